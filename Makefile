@@ -13,7 +13,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-fast check kernels tools javascript-tools system-packages bench learn soak settings-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim environments fmt clean
+.PHONY: demo test test-fast check kernels tools javascript-tools system-packages bench learn soak settings-soak experiment-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -128,6 +128,10 @@ quiet-soak: $(VENV)/dev.stamp kernels  ## three healthy nodes with backups, a we
 sync-soak: $(VENV)/dev.stamp kernels  ## as root: each sync strategy delivers nets to eight hosts; the default against an earlier commit; a cluster with 0.3.0
 	rm -rf $(OUT)/sync
 	$(BIN)/python -m tests.soak.sync_strategies $(OUT)/sync
+
+experiment-soak: $(VENV)/dev.stamp  ## two experiments on three learning nodes; the leader is killed during each
+	rm -rf $(OUT)/experiments
+	$(BIN)/python -m tests.soak.experiments $(OUT)/experiments
 
 settings-soak: $(VENV)/dev.stamp  ## five nodes with different local settings, 20 leader kills; measures how fast a change spreads
 	rm -rf $(OUT)/settings

@@ -25,6 +25,7 @@ from managers.deciders.child_jobs import decide_rivals
 from managers.deciders.curriculum import curriculum_weights
 from managers.deciders.decider_set import DeciderSet
 from managers.deciders.decision import Decision, waiting
+from managers.deciders.experiments import decide_experiments
 from managers.deciders.gauntlet_parts import Ahead, ahead_of
 from managers.deciders.group_status import group_conditions
 from managers.deciders.lost_nets import lost_net_conditions, without_lost
@@ -74,13 +75,14 @@ CLEAN_S = 300.0  # between two clean-ups of job folders, and of unfinished files
 # A node's duty: the services that it runs without being asked
 REQUESTS = frozenset({"AUTO_PROMOTION"})  # only of nets that people submit
 EVALUATION = frozenset({"FEEDBACK_LOOP", "SHADOW_TOURNAMENT", "AUTO_PROMOTION", "ROLLBACK"})
-EVERYTHING = EVALUATION | {
+EXPERIMENTS = frozenset({"EXPERIMENTS"})
+EVERYTHING = EVALUATION | EXPERIMENTS | {
     "QUEUE_POPULATOR", "TRAINING_COORDINATOR", "FIRST_NETS", "DATA_COUNTER", "OWN_SELFPLAY", "DISTILLATION",
     "RIVAL_TRAINING",
 }  # fmt: skip
 QUEUED_BY = {  # without the service, jobs of the kind stay in the queue
     "selfplay": "QUEUE_POPULATOR", "training": "TRAINING_COORDINATOR", "canary": "SHADOW_TOURNAMENT",
-    "rival": "RIVAL_TRAINING",
+    "rival": "RIVAL_TRAINING", "trial": "EXPERIMENTS",
 }  # fmt: skip
 
 logger = logging.getLogger(__name__)
@@ -259,6 +261,7 @@ class Pipeline:
             "RIVAL_TRAINING": lambda state, now: decide_rivals(node.settings, self.deciders.training, state, now),
             "FEEDBACK_LOOP": self._decide_with(lambda deciders: deciders.feedback.decide),
             "SHADOW_TOURNAMENT": self._decide_with(lambda deciders: deciders.shadow.decide),
+            "EXPERIMENTS": self._decide_experiments,
             "DISPATCHER": self._dispatch,
             "GAUNTLET_SPLITTER": lambda state, now: self.deciders.splitter.decide(
                 state, now, self._chunks_ahead(state), self.node.unfit
@@ -381,6 +384,11 @@ class Pipeline:
                     problem = answer.reason
         return problem
 
+    def _decide_experiments(self, state: ClusterState, now: float) -> Decision:
+        if not any(experiment.is_running for experiment in state.experiments.values()):
+            return Decision()
+        return decide_experiments(self.node.settings, state, now, self.node.unfit, self.files.withdrawn_since())
+
     def _dispatch(self, state: ClusterState, now: float) -> Decision:
         dispatcher, unfit = self.deciders.dispatcher, self.node.unfit
         why = unfit.get(self.node.name)
@@ -390,6 +398,7 @@ class Pipeline:
     def _dispatched_here(self, state: ClusterState) -> ClusterState:
         """The state without the queued jobs that this node does not dispatch."""
         resting = {kind for kind, service in QUEUED_BY.items() if service not in self.duty}
+        resting |= {"gauntlet"} if self.duty <= EXPERIMENTS else set()
         active = {
             name: job for name, job in state.jobs.active.items()
             if job.status is not JobStatus.QUEUED or job.kind not in resting

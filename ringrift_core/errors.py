@@ -5,6 +5,7 @@ RingriftError
     StorageError      a file is missing, damaged or of another format
         UnreadableError   a read has failed, though the file may be intact (storage.py)
     TrainingError     a training run cannot continue, though its files are sound
+        DivergedError     its loss is no longer finite
     InvariantError    a bug in RingRift: something that must never happen did
 """
 
@@ -23,6 +24,10 @@ class StorageError(RingriftError):
 
 class TrainingError(RingriftError):
     """A training run cannot continue, although its files are sound."""
+
+
+class DivergedError(TrainingError):
+    """The loss or the weights of a training run are no longer finite."""
 
 
 class InvariantError(RingriftError):

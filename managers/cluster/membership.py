@@ -223,4 +223,4 @@ def is_session(state: ClusterState, node: str, session: int) -> bool:
 
 
 def _is_rare(job: Job) -> bool:
-    return job.kind in {"training", "gauntlet", "canary", "helper", "rival"}
+    return job.kind in {"training", "gauntlet", "canary", "helper", "rival", "trial"}

@@ -24,6 +24,7 @@ from types import MappingProxyType
 from config.schema import Settings
 from managers.deciders.child_jobs import rank_child_nodes
 from managers.deciders.decision import Decision, retry_text, waiting
+from managers.deciders.experiments import member_slots
 from managers.deciders.game_assignment import Assignment
 from managers.deciders.gpu_slots import gpu_slots
 from managers.deciders.job_memory import GB, job_bytes, needed_bytes
@@ -74,7 +75,8 @@ class Dispatcher:
 
         `unfit` maps nodes that get no jobs to the reason. `machines` are the resources in each node's latest heartbeat;
         for a node without one its member record counts. A draining node finishes its jobs, but its selfplay is
-        cancelled, because it would never finish, and its helpers and rivals return to the queue.
+        cancelled, because it would never finish, and its helpers and rivals return to the queue. So do the trials of a
+        rented machine, which is about to be destroyed.
         """
         if state.halt is not None:
             return Decision()
@@ -191,13 +193,15 @@ class RoomTable:
         exhausted = self._barred(job, now)
         if job.kind == "selfplay":
             room = self._way(job).next(job, exhausted)
+        elif job.kind == "trial":
+            room = self._place_trial(job, exhausted)
         else:
             room = self._place_child(job, now) if is_child(job.task) else self._best(job, exhausted, now)
         if room is not None:
             return room.assign(job)
         if (job.game, job.kind) not in self._waiting:
             self._waiting[job.game, job.kind] = job, {} if job.kind in FILLERS else self.obstacles(job, now)
-        if job.kind not in {"selfplay", "part", "canary", *CHILD_KINDS} and now - job.queued_at > AGEING_S:
+        if job.kind not in {"selfplay", "part", "canary", "trial", *CHILD_KINDS} and now - job.queued_at > AGEING_S:
             refused = {
                 *self._selector.refusals(job),
                 *(node for node in self._without_gpu(job, now) if not self._rooms[node].slots),
@@ -278,6 +282,13 @@ class RoomTable:
     def _place_child(self, job: Job, now: float) -> Room | None:
         return next((self._rooms[node] for node, why in self.obstacles(job, now).items() if not why), None)
 
+    def _place_trial(self, job: Job, exhausted: str | None) -> Room | None:
+        """The node on which a trial is least in the way; after each failure, the next one."""
+        refused = {*self._selector.refusals(job), exhausted}
+        rooms = [room for node, room in self._rooms.items() if node not in refused and room.fits(job)]
+        rooms.sort(key=lambda room: (room.other_cores + room.trials) / member_slots(room.member, needs_gpu=False))
+        return rooms[job.attempts % len(rooms)] if rooms else None
+
     def _without_gpu(self, job: Job, now: float) -> tuple[str, ...]:
         if job.kind != "training":
             return ()
@@ -321,6 +332,7 @@ class RoomTable:
             busy = {node for node in with_gpu if not self._rooms[node].has_gpu_without_training}
             beside = (rival_beside(self._state, game, self._settings) for game in self._settings.active_games)
             rivals = {rival.node for rival in beside if rival is not None}
+        busy |= {node for node in with_gpu if 0 < self._rooms[node].member.gpus <= self._rooms[node].trials}
         if not (foreign or busy or rivals or len(set(widths.values())) > 1):
             return ranked
 
@@ -399,12 +411,12 @@ def _drained(state: ClusterState) -> Iterator[Cancel | Release]:
         for job in running.get(node, ()):
             if job.kind == "selfplay":
                 yield Cancel(job=job.id, reason=f"{node} is draining")
-            elif is_child(job.task):
+            elif is_child(job.task) or (job.kind == "trial" and state.is_rented(node)):
                 yield Release(job=job.id, fence=job.fence, reason=f"{node} is draining")
 
 
 def rank(job: Job, now: float) -> float:
-    """The priority of a job, which rises while it waits; selfplay, helpers and rivals never overtake other kinds."""
-    if job.kind == "selfplay" or is_child(job.task):
+    """The priority of a job, which rises while it waits; selfplay and optional jobs never overtake other kinds."""
+    if job.kind in {"selfplay", "trial"} or is_child(job.task):
         return job.priority
     return job.priority + AGEING * max(0.0, now - job.queued_at) / AGEING_S

@@ -84,11 +84,11 @@ class GauntletSplitter:
     def _has_room(self, member: Member, running: Iterable[Job]) -> bool:
         """Whether a node has a core for a part beside its other jobs and the cores that are reserved for selfplay.
 
-        Running selfplay and other parts do not count as jobs. A node without other jobs always has room.
+        Selfplay, trials and other parts do not count as jobs. A node without other jobs always has room.
         """
         if member.draining or not member.cores:
             return False
-        others = sum(job.cores for job in running if job.kind not in {"selfplay", "part"})
+        others = sum(job.cores for job in running if job.kind not in {"selfplay", "part", "trial"})
         return not others or others + 1 <= member.cores - self._scheduler.cores_of_selfplay(member)
 
 

@@ -21,6 +21,8 @@ def devices_of(task: Task) -> int:
     """How many devices a job can use at the same time."""
     if task.kind == "helper" and task.devices:
         return task.devices
+    if task.kind == "trial":
+        return 1
     task = process_task(task)
     return max(1, task.batch // ROWS_PER_DEVICE) if isinstance(task, TrainingTask) else 1
 

@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
 from managers.deciders.decision import INSUFFICIENT_MEMORY
+from managers.deciders.experiments import member_slots
 from managers.deciders.gpu_slots import devices_of, uses_gpu
 from managers.deciders.job_memory import GB, job_bytes
 from managers.deciders.selfplay_teams import is_preemptible, processes_of
@@ -16,6 +17,7 @@ from managers.state.members import Member
 from managers.state.tasks import is_child
 
 JUDGING = frozenset({"gauntlet", "part"})
+ON_SELFPLAY_CORES = frozenset({"selfplay", "trial"})  # so an experiment leaves runs and gauntlets their part of a node
 NOT_BEGUN = 1e12  # unix seconds: later than any job has begun
 
 
@@ -54,7 +56,7 @@ class Room:
 
     member: Member
     free_cores: int  # cores
-    other_cores: int  # cores of jobs other than selfplay
+    other_cores: int  # cores of jobs other than selfplay and trials
     judging_cores: int  # those of them that gauntlets have: a training run does not wait for these
     other_cores_max: int  # limit of `other_cores`: the rest is kept for selfplay
     slots: int  # of GPUs, taken or not
@@ -63,6 +65,7 @@ class Room:
     selfplay: list[Job]  # may be cancelled to make room, the last one first
     memory_max_bytes: float  # for jobs, when none runs
     is_training: bool  # it has a training, helper or rival job
+    trials: int = 0  # of experiments
     assigned_cores: int = 0  # cores that this decision has assigned
     reserved: bool = False  # reserved for a job that has waited long: only selfplay and canaries may still begin
 
@@ -79,7 +82,7 @@ class Room:
         return cls(
             member,
             free_cores=member.cores - sum(job.cores for job in running),
-            other_cores=sum(job.cores for job in running if job.kind != "selfplay"),
+            other_cores=sum(job.cores for job in running if job.kind not in ON_SELFPLAY_CORES),
             judging_cores=sum(job.cores for job in running if job.kind in JUDGING),
             other_cores_max=member.cores - kept_for_selfplay,
             slots=slots,
@@ -91,6 +94,7 @@ class Room:
             ),
             memory_max_bytes=free_bytes + sum(job_bytes(job, gpus=slots > 0) for job in running),
             is_training=any(job.process_kind == "training" for job in running),
+            trials=sum(job.kind == "trial" for job in running),
         )
 
     def cores(self, job: Job) -> int:
@@ -110,13 +114,13 @@ class Room:
         cores, free, free_bytes = self.cores(job), self.free_cores, self.memory_bytes
         if processes_of(job) > self.member.cores:  # a team is made for a larger machine
             return TOO_FEW_CORES
-        if is_child(job.task) and (self.is_training or (self.member.gpus and not self.suits(job))):
-            return ALREADY_TRAINING if self.is_training else NO_GPU
+        if reason := self._optional_job_reason(job):
+            return reason
         if job.kind not in {"selfplay", "canary"}:  # a canary is short, and a rollback may depend on it
             if self.reserved:
                 return CORES_RESERVED
             others = self.other_cores - (self.judging_cores if job.kind == "training" else 0)
-            if others > 0 and others + cores > self.other_cores_max:
+            if job.kind != "trial" and others > 0 and others + cores > self.other_cores_max:
                 return SELFPLAY_SHARE if self.other_cores_max < self.member.cores else TOO_FEW_CORES
         if not is_preemptible(job):
             free += sum(it.cores for it in self.selfplay)
@@ -124,6 +128,14 @@ class Room:
         if free < cores:
             return TOO_FEW_CORES
         return TOO_LITTLE_MEMORY if free_bytes < self.needs(job) else None
+
+    def _optional_job_reason(self, job: Job) -> Condition | None:
+        """Why a helper, rival or trial must wait, rather than compute slowly here."""
+        if is_child(job.task) and (self.is_training or (self.member.gpus and not self.suits(job))):
+            return ALREADY_TRAINING if self.is_training else NO_GPU
+        if job.task.kind == "trial" and (job.task.needs_gpu or self.slots):
+            return None if self.suits(job) and self.trials < member_slots(self.member, needs_gpu=True) else NO_GPU
+        return None
 
     def why_not(self, job: Job) -> str:
         """Why a job cannot begin here, as a message for people; "" when it can."""
@@ -163,7 +175,8 @@ class Room:
         self.memory_bytes -= needed
         self.assigned_cores += cores
         self.is_training |= job.process_kind == "training"
-        self.other_cores += cores if job.kind != "selfplay" else 0
+        self.other_cores += cores if job.kind not in ON_SELFPLAY_CORES else 0
+        self.trials += job.kind == "trial"
         self.judging_cores += cores if job.kind in JUDGING else 0
         return [*bodies, Assign(job=job.id, node=self.member.node, session=self.member.session)]
 

@@ -121,7 +121,7 @@ class TrainingCoordinator:
         require_known_size(state, sizes.size)
         seed = seed_of(f"{self._settings.seed}/training/{game}", len(learner.nets))
         gate = gate_form(self._settings) if self._judges_each else None
-        task = self._task(learner, parent, sizes.size, run, seed)
+        task = self.build_task(learner, parent, sizes.size, run, seed)
         is_paced = parent is not None and training.steps == "auto"
         if state.schema_version >= 2 and (is_paced or not has_gpu):
             task = task.model_copy(update={"sized_for": "gpu" if has_gpu else "cpu"})
@@ -147,7 +147,7 @@ class TrainingCoordinator:
     def distillation_task(self, state: ClusterState, game: str, size: str) -> TrainingTask:
         """The training of a small net from nothing, on the newest games; RulesError when there are too few."""
         learner = state.learner(game)
-        return self._task(
+        return self.build_task(
             learner, None, size, self._first_size(0), seed_of(f"{self._settings.seed}/distillation/{game}", state.seq)
         )
 
@@ -156,7 +156,7 @@ class TrainingCoordinator:
         batch = self._settings.training.batch_size
         return RunSize(steps, BATCH_LEAST if batch == "auto" else batch)
 
-    def _task(
+    def build_task(
         self, learner: Learner, parent: NetRecord | None, size: str | None, run: RunSize, seed: int
     ) -> TrainingTask:
         """A training run from a parent, which may grow to a size, or of a new net."""

@@ -14,7 +14,7 @@ from managers.state.members import Origin
 ORIGINS = tuple(Origin)  # the most trusted first
 SETTING = {  # job kinds that not every machine gets, and the setting that names the least trusted machines allowed
     "training": "trained_by", "gauntlet": "judged_by", "part": "judged_by", "canary": "judged_by",
-    "helper": "trained_by", "rival": "trained_by",
+    "helper": "trained_by", "rival": "trained_by", "trial": "judged_by",
 }  # fmt: skip
 
 

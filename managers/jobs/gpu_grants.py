@@ -104,6 +104,8 @@ class GpuGrants:
     def must_wait(self, task: Task) -> bool:
         """Whether a job that has found no GPU should wait for one instead of running on cores."""
         now, ledgers = self._monotonic(), self._probed()
+        if task.kind == "trial":
+            return task.needs_gpu
         if not isinstance(task, TrainingTask):  # a gauntlet takes turns with the runs on an exclusive GPU
             return task.kind == "gauntlet" and any(ledger.gpu.exclusive and ledger.grants for ledger in ledgers)
         if task.sized_for is not None:

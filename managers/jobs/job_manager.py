@@ -195,7 +195,8 @@ def is_first_run(job: Job) -> bool:
 
 def parent_size(job: Job, state: ClusterState) -> str | None:
     """The size of the net from which a run continues, if the state knows it."""
-    net = state.learner(job.game).nets.get(job.task.parent or "") if isinstance(job.task, TrainingTask) else None
+    run = job.task if is_child(job.task) else process_task(job.task)
+    net = state.learner(job.game).nets.get(run.parent or "") if isinstance(run, TrainingTask) else None
     return None if net is None else net.arch
 
 
@@ -501,7 +502,7 @@ class JobManager:
                 self._note_gpus(running)
                 running.device = device_in(report) or running.device
             self.gpus.check_report(process, report)
-            if device_in(report) == CPU and running.gpus and job.kind == "training" and self.gpus.must_wait(job.task):
+            if device_in(report) == CPU and running.gpus and job.kind != "gauntlet" and self.gpus.must_wait(job.task):
                 self._requeue_for_gpu(running)
                 await child.stop(self.stop_s)
             if report.get("event") == "done":

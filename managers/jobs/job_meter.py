@@ -76,6 +76,8 @@ class JobMeter:
                 self._began = (spent_s, 0.0, 0.0)
                 share = _share(number(report, "compiled"), number(report, "kernels"))
                 return JobGauge(compiled=share if share is not None and share < 1 else None)
+            case "progress", _ if "stage" in report:  # of a trial
+                return JobGauge(share=_share(number(report, "share"), 1.0))
             case "progress", SelfplayTask() as task:
                 return self._selfplay(task, report, spent_s)
             case "progress", TrainingTask() as task:

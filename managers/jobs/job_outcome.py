@@ -24,6 +24,8 @@ from managers.state.tasks import (
     SelfplayTask,
     TrainingOutcome,
     TrainingTask,
+    TrialOutcome,
+    TrialTask,
 )
 from ringrift_core.errors import InvariantError
 
@@ -57,6 +59,8 @@ def _outcome(job: Job, done: dict[str, object]) -> JobOutcome:
             return GauntletOutcome.model_validate({**form, "rows": rows, "ratings": _ratings(done)})
         case PartTask():
             return PartOutcome.model_validate({name: done[name] for name in ("sha256", "games")})
+        case TrialTask():
+            return TrialOutcome.model_validate({name: done[name] for name in ("counts", "diverged")})
         case CanaryTask():
             blocks = [CanaryBlocks.model_validate(_only(it, CanaryBlocks)) for it in _list(done["blocks"])]
             return CanaryOutcome.model_validate({"blocks": blocks, "ratings": _ratings(done)})

@@ -66,6 +66,8 @@ def compiling_text(share: float) -> str:
 
 def progress_text(kind: str, report: Mapping[str, object]) -> str:
     """The progress by the latest report of a job; "" when it has none, or one without the expected numbers."""
+    if isinstance(stage := report.get("stage"), str):  # a trial words its own
+        return stage
     match kind:
         case "selfplay":
             games, net = number(report, "games"), report.get("model")

@@ -18,6 +18,7 @@ from managers.state.tasks import (
     PartTask,
     SelfplayTask,
     TrainingTask,
+    TrialTask,
 )
 from ringrift_core.errors import TrainingError
 from ringrift_core.jobs.ddp.interface import find_interface
@@ -31,14 +32,16 @@ from ringrift_core.jobs.spec import (
     RivalSpec,
     SelfplaySpec,
     TrainingSpec,
+    TrialSpec,
 )
+from ringrift_core.training.run_folder import CANDIDATE
 
 SPOT_SHARD_S = 1.0  # between two shards of a job on an own machine that may be gone at any time
 SPOOL_S = 15.0  # between two writes of a job to its machine's spool
 EPHEMERAL_PACK_S = 2.0  # between two shards of a guest whose games must be copied within five seconds
 
 Precision = Literal["auto", "fp32", "bf16"]
-Spec = SelfplaySpec | TrainingSpec | GauntletSpec | PartSpec | CanarySpec
+Spec = SelfplaySpec | TrainingSpec | GauntletSpec | PartSpec | CanarySpec | TrialSpec
 
 
 def spec_of(job: Job, folder: NodeFolder, *, cores: int, seed: int, precision: Precision = "auto") -> Spec:
@@ -65,6 +68,8 @@ def spec_of(job: Job, folder: NodeFolder, *, cores: int, seed: int, precision: P
                 last=task.last,
                 out=folder.parts(task.game),
             )
+        case TrialTask():
+            return _trial(task, folder, job.id, cores, precision)
         case CanaryTask():
             return CanarySpec(
                 kind="canary",
@@ -140,6 +145,20 @@ def _training(task: TrainingTask, folder: NodeFolder, name: str, cores: int) -> 
         parent=None if task.parent is None else folder.net(task.parent),
         registry=folder.models,
         threads=cores,
+    )
+
+
+def _trial(task: TrialTask, folder: NodeFolder, name: str, cores: int, precision: Precision) -> TrialSpec:
+    runs = []
+    for arm, run in enumerate(task.runs):
+        own = {"out": folder.run(name) / f"arm-{arm}", "precision": precision_here(run, precision)}
+        runs.append(_training(run, folder, name, cores).model_copy(update={**own, "registry": None, "rounds": None}))
+    nets = [str(run.out / CANDIDATE) for run in runs]
+    named = nets or [str(folder.net(player.net)) if player.net else player.built_in for player in task.players]
+    return TrialSpec(
+        **task.model_dump(include={"kind", "game", "seed", "number", "trials", "blocks"}),
+        players=tuple(f"{net}{player.search}" for net, player in zip(named, task.players, strict=True)),
+        runs=tuple(runs),
     )
 
 

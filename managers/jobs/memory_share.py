@@ -29,7 +29,7 @@ def memory_share(kind: str, cores: int, settings: Settings, processes: int = 1, 
         share = int(SLURM_CORE_BYTES * cores)
     else:
         share = usable_memory().total_bytes * cores // max(usable_cores(), settings.node.cores or 1)
-    limit = getattr(settings.jobs.memory_gb_max, kind)
+    limit = getattr(settings.jobs.memory_gb_max, "gauntlet" if kind == "trial" else kind)
     least = processes * LEAST_BYTES.get(kind, OTHERS_LEAST_BYTES)
     bytes_max = max(share, least) if limit == "auto" else int(limit * GIB)
     planned = PLANNED_SHARE * share

@@ -41,7 +41,7 @@ class FirstGuess:
         if not cores:
             return UNKNOWN
         by_net = self.state.learner(game).current is not None
-        each_s = _cost_s(game, NET_GAME if by_net else HEURISTIC_GAME)
+        each_s = scale_to_board(game, NET_GAME if by_net else HEURISTIC_GAME)
         return self._around(count * each_s * max(1, len(self.settings.active_games)) / cores, by_net=by_net)
 
     def duration(self, game: str, kind: str, job: Job | None = None) -> Estimate:
@@ -51,7 +51,7 @@ class FirstGuess:
         if kind != "gauntlet":
             return UNKNOWN
         rows = map(Row.ahead, roles_of(has_champion=self.state.learner(game).champion is not None, anchors=0))
-        return self._around(sum(it.likely * it.cost for it in rows) * _cost_s(game, GAUNTLET_GAME))
+        return self._around(sum(it.likely * it.cost for it in rows) * scale_to_board(game, GAUNTLET_GAME))
 
     def compiling(self, share: float) -> Estimate:
         """Until the kernels are compiled, of which this share is ready."""
@@ -64,7 +64,7 @@ class FirstGuess:
             training, most = self.settings.training, max((it.cores for it in self.state.members.values()), default=1)
             steps = training.bootstrap_steps or USUAL_STEPS
             cores = training.threads or (most if len(self.settings.active_games) == 1 else 1)
-        return float(steps * _cost_s(game, STEP) / max(1, cores) ** THREADS_POWER)
+        return float(steps * scale_to_board(game, STEP) / max(1, cores) ** THREADS_POWER)
 
     def _around(self, seconds: float, *, by_net: bool = True) -> Estimate:
         on_gpu = by_net and any(it.gpus for it in self.state.members.values())
@@ -72,6 +72,7 @@ class FirstGuess:
         return Estimate(BEGIN_S + seconds, low_s, SLOWER * (BEGIN_S + seconds))
 
 
-def _cost_s(game: str, cost: tuple[float, float]) -> float:
+def scale_to_board(game: str, cost: tuple[float, float]) -> float:
+    """A cost on a game's board, from that on square8 and the power of the number of cells with which it grows."""
     seconds, power = cost
     return float(seconds * (len(cells_of(SHAPES[ConfigKey.parse(game).board_type])) / CELLS) ** power)

@@ -27,6 +27,7 @@ from managers.state.tasks import (
     RivalTask,
     SelfplayTask,
     TrainingTask,
+    TrialTask,
 )
 from managers.state.wording import job_reason
 
@@ -145,6 +146,8 @@ def after_cancelling(job: Job) -> str:
             return "the training run continues with one machine fewer"
         case RivalTask():
             return "its progress is lost; the larger net will be trained again beside the next training run"
+        case TrialTask(experiment=number):
+            return f"the trial will start again; `ringrift experiment cancel {number}` ends its experiment"
         case _:
             return "the cluster may start another one"
 
@@ -176,6 +179,8 @@ def _aim(job: Job) -> str:
             return f"helper {task.rank} of {task.world_size - 1} for {task.run}, through {ENGINE_NAMES[task.engine]}"
         case RivalTask() as task:
             return f"{task.training.steps} steps for the {task.training.size} net that will compete in the next contest"
+        case TrialTask() as task:
+            return f"trial {task.number + 1} of {task.trials} in experiment {task.experiment}"
         case task:
             return f"canary {task.number} of the champion {task.model[:16]}"
 

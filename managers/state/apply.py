@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from managers.state import commands as asked
-from managers.state import identity
+from managers.state import experiment_commands, identity
 from managers.state import jobs as queue
 from managers.state import learners as learn
 from managers.state import members as people
@@ -25,6 +25,7 @@ from managers.state.cluster_state import (
     TransitionKind,
     state_format,
 )
+from managers.state.experiments import require_open_trial
 from managers.state.jobs import Job, JobCause, JobStatus
 from managers.state.learners import Learner
 from managers.state.net_labels import label_net
@@ -43,6 +44,8 @@ from managers.state.tasks import (
     Task,
     TrainingOutcome,
     TrainingTask,
+    TrialOutcome,
+    TrialTask,
 )
 from ringrift_core.game.config_key import ConfigKey
 
@@ -153,6 +156,8 @@ def _enqueue(change: WorkingState, body: asked.Enqueue) -> None:
         queue.refuse_part(change.state.jobs, body.task)
     if isinstance(body.task, ChildTask):
         require_parent(change.state.jobs, body.task)
+    if isinstance(body.task, TrialTask):
+        require_open_trial(change.state.experiments, body.task)
     if isinstance(body.task, CanaryTask):
         if body.task.model != learner.champion:
             raise CommandRefused(RefusalCode.CANARY_NEEDS_CHAMPION)
@@ -205,6 +210,8 @@ def _complete(change: WorkingState, body: asked.Complete) -> None:
         case CanaryTask() as task, CanaryOutcome() as outcome:
             learner = learn.add_canary_blocks(learner, task.model, outcome, job.node, change.now)
             change.learner(learn.add_canary_games(learner, task, job.node, failed=False, at=change.now))
+        case TrialTask() as task, TrialOutcome() as outcome:
+            change.state = experiment_commands.complete_trial(change.state, job, task, outcome, change.now)
         case _:
             pass  # selfplay: its games are counted by `count_data`; a part: they count in its gauntlet
 
@@ -502,6 +509,17 @@ def _change_settings(change: WorkingState, body: asked.ChangeSettings) -> None:
     change.note(TransitionKind.SETTINGS_CHANGED)
 
 
+def _end_experiment(change: WorkingState, body: asked.EndExperiment) -> None:
+    change.state = experiment_commands.end(change.state, body, change.now)
+    for job in change.state.jobs.trials(body.experiment):
+        _cancel(change, asked.Cancel(job=job.id, reason=f"experiment {body.experiment} has ended"))
+
+
+def _adopt_variant(change: WorkingState, body: asked.AdoptVariant) -> None:
+    change.state = experiment_commands.record_adoption(change.state, body)
+    _change_settings(change, body.change)
+
+
 def seed_of(name: str, seq: int) -> int:
     """Derive a seed from a name and a seq; the same on every node."""
     return int.from_bytes(hashlib.sha256(f"{name}/{seq}".encode()).digest()[:8], "big") >> (64 - SEED_BITS)
@@ -544,4 +562,9 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     asked.HaltAll: _halt,
     asked.ResumeAll: _resume,
     asked.ChangeSettings: _change_settings,
+    asked.StartExperiment: _without_transitions(experiment_commands.start),
+    asked.MeterExperiment: _without_transitions(experiment_commands.meter),
+    asked.DiscardTrials: _without_transitions(experiment_commands.discard_trials),
+    asked.EndExperiment: _end_experiment,
+    asked.AdoptVariant: _adopt_variant,
 }

@@ -61,6 +61,10 @@ BOUNDS: Mapping[str, float] = {
     "GauntletRow.blocks": 5,
     "GauntletRow.blocks[]": 2e6,
     "PartOutcome.games": 2e6,
+    "counts": 8,  # variants of a trial
+    "counts[][]": 2e6,
+    "diverged": 8,
+    "diverged[]": 8,
     "Qualify.games": 2e6,
     "CanaryOutcome.blocks": 4,  # opponents
     "CanaryBlocks.wins": 5000,  # blocks

@@ -5,6 +5,7 @@ from typing import Literal
 
 from pydantic import Field
 
+from managers.state.experiments import Experiment
 from managers.state.jobs import Jobs
 from managers.state.learners import Learner
 from managers.state.members import LEADER, Halt, Member, Origin, RoleLease
@@ -100,6 +101,7 @@ class ClusterState(StateRecord):
     admin_token: AdminTokenRecord | None = since(2, None)
     former_members: dict[str, Origin] = since(2, {})  # those whose games are counted
     unconfirmed_rentals: tuple[Name, ...] = since(2, ())  # guests from schema 1 that may in fact have been invited
+    experiments: dict[int, Experiment] = since(2, {})  # oldest first
     schema1_members: dict[str, tuple[int, Member]] = since(2, {})  # private to schema1/members.py, and never written
     schema1_roles: dict[str, tuple[int, RoleLease]] = since(2, {})  # likewise
 

@@ -10,6 +10,7 @@ from pydantic import Field, TypeAdapter
 
 from config.net_sizes import NetSize
 from config.sections import SyncStrategyName
+from managers.state.experiments import ExperimentPlan, ExperimentStatus
 from managers.state.jobs import ReportedCause, TrainingPace
 from managers.state.learners import DataCount, UserBaseline
 from managers.state.members import MEMBERS_MAX, Origin
@@ -403,9 +404,62 @@ class ChangeSettings(StateRecord):
     reason: Text = ""
 
 
+class StartExperiment(StateRecord):
+    """Add an experiment."""
+
+    SINCE = 2
+
+    kind: Literal["start_experiment"] = "start_experiment"
+    plan: ExperimentPlan
+
+
+class MeterExperiment(StateRecord):
+    """Report how many slots an experiment is using now, and how many the cluster has."""
+
+    SINCE = 2
+
+    kind: Literal["meter_experiment"] = "meter_experiment"
+    experiment: Count
+    busy: Count
+    slots: Count
+
+
+class DiscardTrials(StateRecord):
+    """Forget the results that a node has reported for an experiment, so that those trials run again."""
+
+    SINCE = 2
+
+    kind: Literal["discard_trials"] = "discard_trials"
+    experiment: Count
+    node: Name
+
+
+class EndExperiment(StateRecord):
+    """End an experiment and cancel its jobs."""
+
+    SINCE = 2
+
+    kind: Literal["end_experiment"] = "end_experiment"
+    experiment: Count
+    status: Literal[ExperimentStatus.FINISHED, ExperimentStatus.CANCELLED, ExperimentStatus.FAILED]
+    reason: Text = ""
+
+
+class AdoptVariant(StateRecord):
+    """Change the settings to those of a variant, and record that with its experiment."""
+
+    SINCE = 2
+
+    kind: Literal["adopt_variant"] = "adopt_variant"
+    experiment: Count
+    variant: Count
+    change: ChangeSettings
+
+
 Body = Annotated[
     Enqueue | Assign | Start | Complete | Fail | Release | Cancel | Found | Join | Expire | Drain | Leave | ReportPace
     | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken | ReportNetwork | SetSyncStrategy
+    | StartExperiment | MeterExperiment | DiscardTrials | EndExperiment | AdoptVariant
     | TakeRole | YieldRole | SetVoters | CountData | Qualify | Judge | AddNet | Promote | RollBack | HoldRollbacks
     | HaltAll | ResumeAll | ChangeSettings | SetBaseline | LabelNet | Finalize,
     Field(discriminator="kind"),

@@ -26,6 +26,7 @@ from managers.state.tasks import (
     SelfplayTask,
     Task,
     TrainingTask,
+    TrialTask,
     process_task,
 )
 
@@ -99,12 +100,12 @@ class Job(StateRecord):
 
     @property
     def kind(self) -> str:
-        """selfplay, training, gauntlet, part, canary, helper or rival."""
+        """selfplay, training, gauntlet, part, canary, helper, rival or trial."""
         return self.task.kind
 
     @property
     def process_kind(self) -> str:
-        """The kind of process that it runs: helpers and rivals run a training process."""
+        """The kind of process that it runs: helpers, rivals and trials with runs count as training."""
         return process_task(self.task).kind
 
     @property
@@ -126,6 +127,11 @@ class Jobs(StateRecord):
     def of_game(self, game: str, kind: str | None = None) -> tuple[Job, ...]:
         """The jobs of a configuration that have not ended."""
         return tuple(job for job in self.active.values() if job.game == game and kind in {None, job.kind})
+
+    def trials(self, experiment: int | None = None) -> list[Job]:
+        """The jobs of one experiment, or of all, that have not ended."""
+        active = self.active.values()
+        return [job for job in active if job.task.kind == "trial" and experiment in {None, job.task.experiment}]
 
     def recent(self, start: float) -> Iterator[Job]:
         """The active jobs, then those that have ended since a time, the latest first."""
@@ -175,6 +181,8 @@ def same_work(one: Task, other: Task) -> bool:
         return (one.gauntlet, one.row, one.first) == (other.gauntlet, other.row, other.first)
     if isinstance(one, HelperTask) and isinstance(other, HelperTask):
         return one.rank == other.rank
+    if isinstance(one, TrialTask) and isinstance(other, TrialTask):
+        return (one.experiment, one.number) == (other.experiment, other.number)
     return True
 
 

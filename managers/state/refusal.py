@@ -57,6 +57,11 @@ class RefusalCode(StrEnum):
     ROLLBACK_TO_CHAMPION = auto()
     NEVER_CHAMPION = auto()
     TOO_MANY_WINS = auto()
+    # experiments
+    TOO_MANY_EXPERIMENTS = auto()
+    EXPERIMENT_NOT_RUNNING = auto()
+    WRONG_TRIAL_GAMES = auto()
+    UNKNOWN_VARIANT = auto()
     # members
     TOO_MANY_MEMBERS = auto()
     NOT_A_MEMBER = auto()

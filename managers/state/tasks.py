@@ -15,6 +15,8 @@ from managers.state.schema import since
 ATTEMPTS_MAX = 3  # default for gauntlets
 NET_FREE_EVALUATORS = ("heuristic", "random")  # players that need no net
 WORLD_SIZE_MAX = 1024  # machines in a group
+VARIANTS_MAX = 8  # of an experiment
+TRIALS_MAX = 64
 CHILD_KINDS = frozenset({"helper", "rival"})
 Model = Annotated[str, Field(pattern="^(heuristic|random|[0-9a-f]{64})$")]
 Share = Annotated[float, Field(ge=0, le=1)]
@@ -161,8 +163,44 @@ class CanaryTask(StateRecord):
     seed: Seed
 
 
+class TrialPlayer(StateRecord):
+    """A player in an experiment; with neither `net` nor `built_in`, it has the net that its run trains."""
+
+    net: Digest | None = None
+    built_in: Annotated[str, Field(pattern="^(level:)?[a-z]{0,40}$")] = ""
+    search: Annotated[str, Field(pattern="^(:[a-z0-9_.=:+-]{1,200})?$")] = ""  # what follows the name, such as ":64"
+
+
+class TrialDesign(StateRecord):
+    """What all trials of an experiment have in common."""
+
+    SINCE = 2
+
+    game: Game
+    players: Annotated[tuple[TrialPlayer, ...], Field(min_length=2, max_length=VARIANTS_MAX + 1)]  # the base first
+    runs: tuple[TrainingTask, ...] = ()  # one for each player; none in a match experiment
+    trials: Annotated[int, Field(ge=1, le=TRIALS_MAX)]
+    blocks: Annotated[int, Field(ge=1, lt=1 << 31)]  # that each variant plays in a trial
+    seed: Seed
+    needs_gpu: bool = False
+
+    @property
+    def nets(self) -> tuple[str, ...]:
+        """The digests of the existing nets that play, or from which the runs start."""
+        named = (*(player.net for player in self.players), *(run.parent for run in self.runs))
+        return tuple(dict.fromkeys(filter(None, named)))
+
+
+class TrialTask(TrialDesign):
+    """Run one seed of a training experiment, or one part of a match experiment."""
+
+    kind: Literal["trial"] = "trial"
+    experiment: Count
+    number: Annotated[int, Field(ge=0, lt=TRIALS_MAX)]
+
+
 Task = Annotated[
-    SelfplayTask | TrainingTask | GauntletTask | PartTask | CanaryTask | HelperTask | RivalTask,
+    SelfplayTask | TrainingTask | GauntletTask | PartTask | CanaryTask | HelperTask | RivalTask | TrialTask,
     Field(discriminator="kind"),
 ]
 
@@ -181,6 +219,8 @@ def nets_of(task: Task) -> tuple[str, ...]:
             named = [task.of.candidate, task.of.champion, *task.of.anchors]
         case CanaryTask():
             named = [task.model, *task.opponents]
+        case TrialTask():
+            named = [*task.nets]
         case ChildTask():
             named = []  # a helper gets its weights from the run, and a rival's are on its node
     return tuple(dict.fromkeys(name for name in named if name is not None and name not in NET_FREE_EVALUATORS))
@@ -281,8 +321,18 @@ class CanaryOutcome(StateRecord):
     ratings: tuple[AgentRating, ...] = ()
 
 
+class TrialOutcome(StateRecord):
+    """For each variant: in how many blocks it won 0, 1, .. P games against the base."""
+
+    SINCE = 2
+
+    kind: Literal["trial"] = "trial"
+    counts: Annotated[tuple[Annotated[tuple[Count, ...], Field(max_length=5)], ...], Field(max_length=VARIANTS_MAX)]
+    diverged: Annotated[tuple[Count, ...], Field(max_length=VARIANTS_MAX)] = ()  # numbers of variants, from 1
+
+
 JobOutcome = Annotated[
-    SelfplayOutcome | TrainingOutcome | GauntletOutcome | PartOutcome | CanaryOutcome | RivalOutcome,
+    SelfplayOutcome | TrainingOutcome | GauntletOutcome | PartOutcome | CanaryOutcome | RivalOutcome | TrialOutcome,
     Field(discriminator="kind"),
 ]
 
@@ -304,4 +354,6 @@ def is_child(task: Task) -> TypeGuard[HelperTask | RivalTask]:
 
 def process_task(task: Task) -> Task:
     """The task that a job's process runs, which determines the resources and files that it needs."""
+    if task.kind == "trial" and task.runs:
+        return max(task.runs, key=lambda run: run.steps * run.batch)
     return task.training if is_child(task) else task

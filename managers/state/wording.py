@@ -78,6 +78,10 @@ REFUSALS: Mapping[RefusalCode, str] = {
     # the cluster
     RefusalCode.ALREADY_FOUNDED: "the cluster already has the id {cluster_id}",
     RefusalCode.HALTED: "halted by {by}",
+    RefusalCode.TOO_MANY_EXPERIMENTS: "{limit} experiments are running or waiting; cancel one, or wait until one ends",
+    RefusalCode.EXPERIMENT_NOT_RUNNING: "experiment {experiment} is not running",
+    RefusalCode.WRONG_TRIAL_GAMES: "{job} reported other games than its experiment has planned",
+    RefusalCode.UNKNOWN_VARIANT: "experiment {experiment} has no variant {variant}",
     RefusalCode.ALREADY_HALTED: "already halted by {by}",
     RefusalCode.STALE_SETTINGS: "the settings are at revision {current}, not {given}",
     RefusalCode.SETTINGS_TOO_LARGE: "the settings would exceed {keys} values or {bytes} bytes",

@@ -26,7 +26,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.training.loss_curve import read_curve
 
 STATUSES = ("active", "ended", *(status.value for status in JobStatus))
-KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival")
+KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial")
 POINTS_MAX = 500  # of a curve
 
 

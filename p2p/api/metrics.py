@@ -29,7 +29,7 @@ GAMES = tuple(f"{board}_{players}p" for board in BOARD_TYPES for players in (2, 
 ENDS = ("succeeded", "failed", "cancelled", "lost")  # of training runs
 TRIGGERS = ("manual", "auto_elo", "auto_error")
 DIGEST_CHARS = 16  # of a net, in labels
-JOB_KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival")
+JOB_KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial")
 JOB_STAGES = {JobStatus.QUEUED: "waiting", JobStatus.LEASED: "assigned", JobStatus.RUNNING: "running"}
 TROUBLES = (  # how the ids of managers/report/advice.py begin
     *("halted", "majority", "failing", "machines", "services", "danger", "gpus"),

@@ -14,6 +14,7 @@ from pydantic import BaseModel
 from config.sections import RollbackSettings
 from managers.cluster.sightings import NodeReport
 from managers.deciders.audit_schedule import AuditRequest, AuditResult
+from managers.experiments.records import AdoptRequest, ExperimentList, ExperimentReport, ExperimentRequest
 from managers.files.ref import Ref
 from managers.jobs.log_tail_store import UPLOAD_BYTES_MAX, LogTailUpload
 from managers.promotion.manual_rollback import RollbackResult
@@ -150,7 +151,7 @@ JOBS = (
     Query(
         "kind",
         "only jobs of this kind: selfplay, training, gauntlet, part (of a gauntlet), canary (shadow tournament), "
-        "helper (of a training run) or rival (training of a larger net)",
+        "helper (of a training run), rival (training of a larger net) or trial (of an experiment)",
     ),
     Query("node", "only jobs that are assigned to this node, or were last assigned to it"),
     Query(
@@ -386,6 +387,12 @@ ROUTES = (
          settings_records.UndoRequest, settings_records.ConfigResult),
     post("/admin/config/games", "add, pause, resume or remove a game",
          settings_records.GameRequest, settings_records.ConfigResult),
+    without_guests(get("/experiments", "the experiments, newest first", ExperimentList)),
+    without_guests(get("/experiments/{id}", "an experiment's plan, progress, cost and verdict", ExperimentReport)),
+    post("/admin/experiments", "start an experiment, or only plan it", ExperimentRequest, ExperimentReport),
+    post("/admin/experiments/{id}/cancel", "end an experiment without a verdict", forms.EmptyForm, ExperimentReport),
+    post("/admin/experiments/{id}/adopt", "apply a variant's settings", AdoptRequest, settings_records.ConfigResult),
+    post("/admin/experiments/{id}/undo", "revert an adoption", forms.EmptyForm, settings_records.ConfigResult),
     post("/admin/halt", "stop all jobs and start no new ones", forms.HaltForm, answers.OrderAnswer),
     post("/admin/resume", "allow jobs again after a halt", forms.EmptyForm, answers.OrderAnswer),
     post("/admin/notify/test", "post a test message to this node's notification URLs", forms.EmptyForm, DeliveryReport,

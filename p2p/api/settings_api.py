@@ -20,7 +20,7 @@ from config.loading import DEFAULT
 from config.schema import Settings
 from managers.deciders.settings_changes import drop_redundant, plan_game_change, plan_undo
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import ChangeSettings
+from managers.state.commands import Body, ChangeSettings
 from managers.state.schema import NotFinalizedError, require_schema
 from managers.state.settings import ChangeSource, ClusterSettings
 from p2p.api import settings_records as records
@@ -97,7 +97,7 @@ class SettingsApi:
 
     async def _change(self, request: web.Request) -> web.Response:
         body = await body_of(request, records.ConfigRequest)
-        return await self._write(
+        return await self.write(
             request, body, lambda settings: parse_patch(settings.values, body.set, body.unset, prune=body.prune)
         )
 
@@ -105,16 +105,22 @@ class SettingsApi:
         body = await body_of(request, records.UndoRequest)
         number = _require_settings(self._node.state).revision if body.undo is None else body.undo
         body = body.model_copy(update={"reason": body.reason or f"reverts revision {number}"})
-        return await self._write(request, body, lambda settings: plan_undo(settings, number), ChangeSource.UNDO)
+        return await self.write(request, body, lambda settings: plan_undo(settings, number), ChangeSource.UNDO)
 
     async def _change_games(self, request: web.Request) -> web.Response:
         body = await body_of(request, records.GameRequest)
         game = str(ConfigKey.parse_typed(body.game))
-        return await self._write(request, body, lambda _: plan_game_change(self._node.settings, body.action, game))
+        return await self.write(request, body, lambda _: plan_game_change(self._node.settings, body.action, game))
 
-    async def _write(
-        self, request: web.Request, body: records.WriteRequest, plan: Plan, source: ChangeSource = ChangeSource.SET
+    async def write(
+        self,
+        request: web.Request,
+        body: records.WriteRequest,
+        plan: Plan,
+        source: ChangeSource = ChangeSource.SET,
+        wrap: Callable[[ChangeSettings], Body] = lambda change: change,
     ) -> web.Response:
+        """Validate and make the change that `plan` returns; `wrap` makes it a part of another command."""
         async with self._write_lock:
             settings = _require_settings(self._node.state)
             if body.revision not in {None, settings.revision}:
@@ -134,7 +140,7 @@ class SettingsApi:
                     source=source,
                     reason=body.reason,
                 )
-                result = await self._node.local.write(command)
+                result = await self._node.local.write(wrap(command))
                 if not result.accepted:
                     raise RequestError(f"nothing was changed: {result.reason}; try again", 409, code=CONFLICT)
         changes = _list_changes(settings.select((*patch.values, *patch.unset)), patch.values)
@@ -157,7 +163,8 @@ def settings_translations(node: NodeFacade) -> Mapping[str, Translation]:
             _require_settings(node.state)
         return content
 
-    return {f"POST /admin/config{suffix}": Translation(refusal=explain) for suffix in ("", "/undo", "/games")}
+    paths = ("config", "config/undo", "config/games", "experiments")
+    return {f"POST /admin/{path}": Translation(refusal=explain) for path in paths}
 
 
 def _require_settings(state: ClusterState) -> ClusterSettings:

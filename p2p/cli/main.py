@@ -10,6 +10,7 @@ from p2p.cli.backup import backup, restore
 from p2p.cli.bench import bench
 from p2p.cli.daemons import daemons
 from p2p.cli.exit_codes import run_and_exit
+from p2p.cli.experiment.commands import experiment
 from p2p.cli.help_layout import RootGroup
 from p2p.cli.loop import loop
 from p2p.cli.old_names import old_names
@@ -42,6 +43,7 @@ app = typer.Typer(
 )
 app.command()(loop)
 app.add_typer(bench, name="bench")
+app.add_typer(experiment, name="experiment")
 app.command()(promote)
 app.command()(report)
 app.command()(serve)

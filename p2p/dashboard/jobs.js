@@ -25,7 +25,7 @@ const HALT = {
 /** Waits for no machine: the job is there, but something else must come first. */
 const isWaiting = (job) => job.status === 'queued';
 
-const TITLES = { part: 'gauntlet part', helper: 'training helper', rival: 'larger net training' };
+const TITLES = { part: 'gauntlet part', helper: 'training helper', rival: 'larger net training', trial: 'experiment trial' };
 const titleOf = (job) => `${TITLES[job.kind] ?? job.kind} ${job.game}`;
 
 const Machine = ({ name }) => html`<a href="#machines/${name}">${name}</a>`;

@@ -17,6 +17,7 @@ const VIEWS = {
   games: { name: 'Games', sign: 'M10.5 2 18 6.3v8.4L10.5 19 3 14.7V6.3z' },
   events: { name: 'Events', sign: 'M10.5 3a7.5 7.5 0 1 0 .1 0zM10.5 6v5l3 2' },
   ...(!record && { settings: { name: 'Settings', sign: 'M3 6h15M3 15h15M8 3v6M13 12v6' } }),
+  ...(!record && { experiments: { name: 'Experiments', sign: 'M7 3h7M8.5 3v6L4 18h13l-4.5-9V3M6 14h9' } }),
 };
 const NAMES = Object.keys(VIEWS);
 const AGAIN_MS = 2500; // after scripts could not be loaded
@@ -51,7 +52,7 @@ function usePlace() {
 const loadViews = () =>
   Promise.all([
     import('./machines.js'), import('./jobs.js'), import('./models.js'), import('./games.js'), import('./events.js'),
-    import('./settings.js'),
+    import('./settings.js'), import('./experiments.js'),
   ]).then((modules) => Object.assign({ Overview }, ...modules));
 
 /** The components of the views, by name. The overview waits for no script of the others. */

@@ -31,6 +31,7 @@ from managers.state.jobs import Job
 from managers.state.tasks import GauntletOutcome
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import local_path
+from p2p.exchange.net_eviction import experiment_nets
 from p2p.exchange.node_files import NodeFiles, champions_of, leader_of
 from p2p.exchange.pass_tracker import PassTracker
 from p2p.exchange.planned_file import PlannedFile
@@ -162,7 +163,8 @@ class ModelKeeper:
             wanted = (file for file in wanted if file.kind == "net")
         files = {file.name: file for file in wanted}
         if self._node.name in state.acting_voters:
-            files |= {file.name: file for file in named_nets(state) if file.name not in files}
+            tested = (MissingFile("net", game, net, None) for net, game in experiment_nets(state).items())
+            files |= {file.name: file for file in chain(named_nets(state), tested) if file.name not in files}
         folder = self._node.folder
         return [file for file in files.values() if local_path(folder, file.name, file.kind, file.game) is None]
 

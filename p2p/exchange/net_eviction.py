@@ -38,18 +38,25 @@ def choose_evicted_nets(
 
 
 def unneeded_nets(state: ClusterState) -> frozenset[str]:
-    """The nets that are not new or named, and neither play, may be promoted, were champion, nor belong to a job."""
+    """The nets that are not new, named, promotable or former champions, and that no job or experiment needs."""
     old = set[str]()
     for learner in state.learners.values():
         nets = list(learner.nets.values())
         fitting = NEWEST_BYTES // len(state.learners) // max([1, *(net.size_bytes for net in nets[-NEWEST:])])
         needed = {*_pending(learner), *(reign.sha256 for reign in learner.reigns)}
         old |= {net.sha256 for net in nets[: -min(NEWEST, max(NEWEST_MIN, fitting))]} - needed
-    return frozenset(old - _named_by_jobs(state))
+    return frozenset(old - _named_by_jobs(state) - experiment_nets(state).keys())
+
+
+def experiment_nets(state: ClusterState) -> dict[str, str]:
+    """The nets that running experiments need, each with its configuration."""
+    designs = (experiment.plan.design for experiment in state.experiments.values() if experiment.is_running)
+    return {net: design.game for design in designs for net in design.nets}
 
 
 def _pinned_on_rented(state: ClusterState, node: str) -> Iterator[str | None]:
-    """The nets of a node's jobs, and those that it has trained and the leader may not have yet."""
+    """The nets of a node's jobs and of experiments, and those that it has trained and the leader may not have."""
+    yield from experiment_nets(state)
     for job in state.jobs.on(node):
         yield from (*nets_of(job.task), state.learner(job.game).player)
     for game, learner in state.learners.items():

@@ -32,6 +32,7 @@ from p2p.api.distribution_api import distribution_handlers
 from p2p.api.elsewhere import Elsewhere
 from p2p.api.event_stream import EventStreams
 from p2p.api.events_api import event_handlers
+from p2p.api.experiments_api import ExperimentsApi
 from p2p.api.export_api import export_handlers
 from p2p.api.forwarding import Forwarder, forwarded
 from p2p.api.games_api import Games
@@ -184,6 +185,7 @@ class NodeServer:
         node, facade = self.node, self._facade
         elsewhere, machines = self._elsewhere, NodeTable(facade, time.monotonic)
         games = Games(self.play, node.exchange, facade)
+        settings_api = SettingsApi(facade, node.settings_sync)
         return {
             **status_handlers(facade, metrics),
             **probe_handlers(self._get_unready_reason),
@@ -203,7 +205,8 @@ class NodeServer:
             **training_handlers(facade),
             **scheduling_handlers(facade),
             **export_handlers(facade, node.exchange.inputs),
-            **SettingsApi(facade, node.settings_sync).handlers,
+            **settings_api.handlers,
+            **ExperimentsApi(facade, settings_api).handlers,
             **notify_handlers(self.incidents.notifier),
             **token_handlers(facade),
             **advice_handlers(facade, self._forwarder.wrap, machines.rows),

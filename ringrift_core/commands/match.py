@@ -1,6 +1,7 @@
 """`ringrift match`: plays players of the roster against each other and reports win rates with 95 % intervals."""
 
 import json
+from dataclasses import asdict
 
 import numpy as np
 
@@ -8,6 +9,7 @@ from ringrift_core.commands.play import agent_names
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.match import MatchResult, play_match
 from ringrift_core.evaluation.openings import openings_for
+from ringrift_core.evaluation.verdict import Comparison, compare_players
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import player_of
 
@@ -37,16 +39,22 @@ def report(result: MatchResult, names: list[str]) -> dict[str, object]:
             zip(names, result.names, result.wins, result.mean_ranks, strict=True)
         )
     ]
-    return {"game": result.key, "games": len(result.games), "players": players}
+    comparison = asdict(_compare(result))
+    return {"game": result.key, "games": len(result.games), "players": players, "comparison": comparison}
 
 
 def text_report(result: MatchResult, names: list[str]) -> str:
-    """One line per player."""
+    """One line per player, and the verdict on the first."""
     lines = [f"{result.key}, {len(result.games)} games; each opening is played once per seat rotation"]
     for number, name in enumerate(names):
         share, low, high = result.share(number)
         lines.append(f"{name:24} wins {result.wins[number]:5}  {share:6.1%}  [{low:.1%}, {high:.1%}]")
-    return "\n".join(lines)
+    base = names[1] if len(set(names[1:])) == 1 else "its average opponent"
+    return "\n".join([*lines, _compare(result).describe(names[0], base)])
+
+
+def _compare(result: MatchResult) -> Comparison:
+    return compare_players(result.blocks())
 
 
 def _bounds(result: MatchResult, number: int) -> dict[str, float]:

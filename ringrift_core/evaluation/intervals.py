@@ -27,8 +27,8 @@ def clopper_pearson(won: int, games: int, confidence: float = CONFIDENCE) -> tup
     return low, high
 
 
-def block_interval(counts: Sequence[int]) -> tuple[float, float]:
-    """Two-sided 95 % interval of the mean win rate; counts[k]: number of blocks with k of P games won, [P + 1].
+def block_interval(counts: Sequence[int], confidence: float = CONFIDENCE) -> tuple[float, float]:
+    """Two-sided interval of the mean win rate; counts[k]: number of blocks with k of P games won, [P + 1].
 
     This is Wilson's interval for the effective number of independent games: all games divided by the design effect.
     Student's quantile accounts for the estimated variance.
@@ -36,10 +36,14 @@ def block_interval(counts: Sequence[int]) -> tuple[float, float]:
     effect = design_effect(counts)
     games, number = len(counts) - 1, float(sum(counts))
     mean = float(np.array(counts, np.float64) @ (np.arange(games + 1) / games)) / number
-    worth = number * games / effect
-    square = float(t.ppf((1 + CONFIDENCE) / 2, max(number - 1, 1))) ** 2
-    middle = (mean + square / (2 * worth)) / (1 + square / worth)
-    half = sqrt(square * (mean * (1 - mean) / worth + square / (4 * worth * worth))) / (1 + square / worth)
+    return wilson_interval(mean, number * games / effect, max(number - 1, 1), confidence)
+
+
+def wilson_interval(mean: float, games: float, freedom: float, confidence: float) -> tuple[float, float]:
+    """Wilson's interval for an effective number of games, with Student's quantile for some degrees of freedom."""
+    square = float(t.ppf((1 + confidence) / 2, freedom)) ** 2
+    middle = (mean + square / (2 * games)) / (1 + square / games)
+    half = sqrt(square * (mean * (1 - mean) / games + square / (4 * games * games))) / (1 + square / games)
     return max(0.0, middle - half), min(1.0, middle + half)
 
 

@@ -29,6 +29,7 @@ from ringrift_core.jobs.spec import (
     PartSpec,
     SelfplaySpec,
     TrainingSpec,
+    TrialSpec,
     read_spec,
 )
 from ringrift_core.jobs.torchrun import is_rank, processes_for, run_ranks
@@ -114,6 +115,10 @@ def run(spec: AnySpec, stop: JobControl) -> None:
         from ringrift_core.jobs.canary import run_canary  # noqa: PLC0415
 
         run_canary(spec, stop.emit, MatchThrottle(stop))
+    elif isinstance(spec, TrialSpec):
+        from ringrift_core.jobs.trial import run_trial  # noqa: PLC0415
+
+        run_trial(spec, stop.emit, stop)
     elif spec.group is not None and spec.group.helper is not None:
         from ringrift_core.jobs.helper import run_ddp_rank  # noqa: PLC0415
 

@@ -240,19 +240,33 @@ class CanarySpec(Spec):
     deterministic: bool = False
 
 
+class TrialSpec(Spec):
+    """Play the variants of an experiment against its base, after training their nets if it has runs."""
+
+    kind: Literal["trial"]
+    game: GameName
+    players: Annotated[tuple[str, ...], Field(min_length=2)]  # as in `ringrift match`; the base first
+    runs: tuple[TrainingSpec, ...] = ()  # that make the players' nets, in the same order
+    seed: Seed  # of the experiment's openings
+    number: Annotated[int, Field(ge=0)] = 0  # of this trial
+    trials: Annotated[int, Field(ge=1)] = 1  # of the experiment
+    blocks: Annotated[int, Field(ge=1)]  # for each variant
+
+
 def kind_of(value: object) -> str:
     """The kind of a job; selfplay when the field is missing."""
     return str(value.get("kind", "selfplay") if isinstance(value, dict) else getattr(value, "kind", ""))
 
 
-AnySpec = SelfplaySpec | TrainingSpec | GauntletSpec | PartSpec | EvidenceSpec | CanarySpec
+AnySpec = SelfplaySpec | TrainingSpec | GauntletSpec | PartSpec | EvidenceSpec | CanarySpec | TrialSpec
 Job = Annotated[
     Annotated[SelfplaySpec, Tag("selfplay")]
     | Annotated[TrainingSpec, Tag("training")]
     | Annotated[GauntletSpec, Tag("gauntlet")]
     | Annotated[PartSpec, Tag("part")]
     | Annotated[EvidenceSpec, Tag("evidence")]
-    | Annotated[CanarySpec, Tag("canary")],
+    | Annotated[CanarySpec, Tag("canary")]
+    | Annotated[TrialSpec, Tag("trial")],
     Discriminator(kind_of),
 ]
 JOBS: TypeAdapter[AnySpec] = TypeAdapter(Job)

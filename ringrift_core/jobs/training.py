@@ -20,7 +20,7 @@ import numpy as np
 import torch
 import torch.distributed as dist
 
-from ringrift_core.errors import StorageError, TrainingError
+from ringrift_core.errors import DivergedError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.ddp.speed import SpeedReporter
@@ -282,7 +282,7 @@ class Run:
                 require_finite_outputs(self._spec.parent, load_checkpoint(self._spec.parent).net)
             except StorageError as error:
                 advice = f"check the parent: {error}"
-        raise TrainingError(f"the loss became NaN or infinite at step {self.trainer.step_number}; {saved}: {advice}")
+        raise DivergedError(f"the loss became NaN or infinite at step {self.trainer.step_number}; {saved}: {advice}")
 
     # ---- files ----
 

@@ -10,6 +10,8 @@ from typing import Any
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
 from managers.state.tasks import CanaryOutcome, CanaryTask, GateForm, GauntletOutcome, TrainingOutcome
+from tests.property.plain_experiments import PlainExperiments, view_experiments
+from tests.property.plain_refusal import No, need
 
 Plain = dict[str, Any]
 GAMES = {"hex8_2p": 2, "square8_3p": 3}  # and their players
@@ -25,16 +27,7 @@ LEAST |= {
 WITHOUT = {"reason", "seed", "by"}
 
 
-class No(Exception):  # noqa: N818 - an answer
-    """The state does not allow it."""
-
-
-def need(condition: object) -> None:
-    if not condition:
-        raise No
-
-
-class PlainCluster:
+class PlainCluster(PlainExperiments):
     """Commands in, answers out: accepted, seq, the job that it queued."""
 
     def __init__(self) -> None:
@@ -54,6 +47,7 @@ class PlainCluster:
         self.halted: Plain | None = None
         self.revision = 0
         self.settings: Plain = {}
+        self.experiments: list[Plain] = []
         self.answers: dict[str, tuple[int, tuple[bool, int, str | None]]] = {}
 
     def ask(self, command: asked.Command | None) -> tuple[bool, int, str | None]:
@@ -90,6 +84,8 @@ class PlainCluster:
             need(body.task.model == champion(learner))
             learner["canaries"] += 1
             learner["canary_at"] = self.now
+        if body.task.kind == "trial":
+            need(str(body.task.number) not in self.running_experiment(body.task.experiment)["results"])
         need("run" not in plain(body.task) or self.has_parent(plain(body.task), "queued"))
         name = self.queue(plain(body.task), body.priority, body.cores, body.attempts_max)
         if body.pinned_node:
@@ -124,8 +120,8 @@ class PlainCluster:
         need(len(self.active) < LEAST["queued"])
         for other in self.active.values():
             if other["task"]["kind"] == task["kind"] != "selfplay" and game_in(other["task"]) == game_in(task):
-                key = {"gauntlet": "candidate", "helper": "rank"}.get(task["kind"])
-                need(key and other["task"][key] != task[key])
+                key = {"gauntlet": "candidate", "helper": "rank", "trial": "number"}.get(task["kind"])
+                need(key and any(other["task"].get(name) != task.get(name) for name in (key, "experiment")))
         name = f"{task['kind']}-{game_in(task)}-{self.seq}"
         self.active[name] = {
             "id": name, "task": task, "priority": priority, "cores": cores, "attempts_max": attempts_max,
@@ -210,6 +206,10 @@ class PlainCluster:
         job["outcome"] = plain(outcome)
         self.end(job, "succeeded")
         learner = self.learners[game_in(task)]
+        if outcome.kind == "trial":
+            need(len(outcome.counts) == len(task["players"]) - 1)
+            need(all(len(row) == GAMES[task["game"]] + 1 and sum(row) == task["blocks"] for row in outcome.counts))
+            self.running_experiment(task["experiment"])["results"][str(task["number"])] = job["node"]
         if isinstance(outcome, TrainingOutcome):
             return self.trained(learner, job, outcome, body)
         if isinstance(outcome, GauntletOutcome) and not task["form"].get("dry_run"):
@@ -579,7 +579,7 @@ def view_of_plain(cluster: PlainCluster) -> Plain:
     }
     return {
         "seq": cluster.seq, "now": cluster.now, "halt": cluster.halted, "learners": learners,
-        "cluster": cluster.cluster_id,
+        "cluster": cluster.cluster_id, "experiments": cluster.experiments,
         "settings": (cluster.revision, cluster.settings) if cluster.revision else None,
         "active": list(cluster.active.items()), "finished": list(cluster.finished.items()),
         "tokens": cluster.tokens, "former": cluster.former, "admin_token": cluster.admin_token,
@@ -597,7 +597,7 @@ def view_of(state: ClusterState) -> Plain:
     jobs, answered = plain(state.jobs), state.answered.items()
     return {
         "seq": state.seq, "now": state.now, "halt": state.halt and plain(state.halt), "learners": learners,
-        "cluster": state.cluster_id,
+        "cluster": state.cluster_id, "experiments": view_experiments(state),
         "settings": state.settings and (state.settings.revision, state.settings.values),
         "active": list(jobs["active"].items()), "finished": list(jobs["finished"].items()),
         "tokens": {name: plain(token) for name, token in (state.invitations | state.view_tokens).items()},

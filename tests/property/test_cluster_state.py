@@ -40,6 +40,7 @@ from tests import commanded
 from tests.property import SCALE
 from tests.property.cluster_checks import check_log, check_round_trip, check_step
 from tests.property.plain_cluster import GAMES, LEAST, PlainCluster, view_of, view_of_plain
+from tests.property.plain_experiments import send_experiment_commands
 
 LIMITS = {
     "queued": (jobs, "QUEUED_MAX"),
@@ -349,6 +350,11 @@ class Commands(RuleBasedStateMachine):
                     self.ask(asked.Assign(job=name, node=node, session=self.session(node)))
             if dice.often():
                 self.ask(dice.one(self.orders(run, fence)))
+
+    @rule(seed=seeds)
+    def run_experiment(self, seed: int) -> None:
+        if self.state.schema_version >= asked.StartExperiment.SINCE:
+            send_experiment_commands(self, self.roll(seed))
 
     # ---- learning ----
 

@@ -18,7 +18,7 @@ def run(user):
         if user.has("0.3.0"):
             user.follow(lessons, moves)
         if user.has("0.4.0"):
-            user.follow(machine_views, net_transfers, cluster_settings, upgrade)
+            user.follow(machine_views, net_transfers, cluster_settings, experiments, upgrade)
     user.follow(without_node)
 
 
@@ -226,6 +226,18 @@ def cluster_settings(user):
         user.run(f"ringrift-p2p config {action} {NODE}")
     values = "settings.training.steps settings.training.passes settings.games"
     user.get("/config", values=values, types=False, note="after the commands")
+
+
+def experiments(user):
+    user.post("/admin/experiments", {"players": ["heuristic:64", "random"], "games": 100_000}, values="id status kind")
+    user.post("/admin/experiments/1/cancel", values="status")
+    user.get("/experiments")
+    user.get("/experiments/1", values="winner")
+    user.post("/admin/experiments/1/adopt")
+    user.post("/admin/experiments/1/undo")
+    for action in ("match expert random --dry-run", "train --set seed=2", "list", "show 1", "cancel 1", "adopt 1",
+                   "undo 1"):  # fmt: skip
+        user.run(f"ringrift experiment {action} {NODE}")
 
 
 def upgrade(user):

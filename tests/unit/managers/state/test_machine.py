@@ -11,11 +11,21 @@ from pydantic import BaseModel, ValidationError
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState, LatestAnswer, Result, StateTransition
 from managers.state.commands import Command, decode, encode
+from managers.state.experiments import Arm
 from managers.state.jobs import Job
 from managers.state.learners import DataCount, Learner, NetRecord, SeenBlocks
 from managers.state.machine import StateMachine
 from managers.state.record import TEXT_MAX
-from managers.state.tasks import GateForm, SelfplayOpponent, SelfplayTask, TrainingOutcome, TrainingTask
+from managers.state.tasks import (
+    GateForm,
+    SelfplayOpponent,
+    SelfplayTask,
+    TrainingOutcome,
+    TrainingTask,
+    TrialOutcome,
+    TrialPlayer,
+    TrialTask,
+)
 from ringrift_core.errors import StorageError
 from tests.commanded import (
     GAME,
@@ -34,6 +44,7 @@ from tests.commanded import (
     training,
     training_outcome,
 )
+from tests.property.plain_experiments import DESIGN, PLAN
 
 MACHINE = StateMachine()
 BODY = asked.CountData(game=GAME, node="n1", count=DataCount(games=1))
@@ -47,6 +58,7 @@ NEVER_OTHER = {
     ("Result", "reason"),  # the state stores the code
     *((name, "kind") for name in ("SelfplayTask", "TrainingTask", "GauntletTask", "CanaryTask")),
     *((name, "kind") for name in ("SelfplayOutcome", "TrainingOutcome", "GauntletOutcome", "CanaryOutcome")),
+    *((name, "kind") for name in ("TrialTask", "TrialOutcome")),
 }
 
 
@@ -77,6 +89,7 @@ def full() -> ClusterState:
     cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="", retry_after_s=None, available=DataCount()))
     cluster.do(asked.ChangeSettings(expected=0, values={"seed": 2, "games": (GAME,)}, by="me", source="set"))
     cluster.do(asked.HoldRollbacks(game=GAME, reason="two in a day"))
+    _run_experiment(cluster, a)
     _queue_everything(cluster, a)
     cluster.crowned(c, GAME_OF_THREE)
     cluster.failed(cluster.candidate(d, GAME_OF_THREE))
@@ -145,6 +158,19 @@ def _train_everything(cluster: Commanded, net: str) -> None:
     outcome = gauntlet_outcome(ratings=(rating(net),))
     cluster.do(asked.Complete(job=result.job, fence=cluster.leased(result.job), outcome=outcome))
     cluster.do(promotion(net, expected=None))
+
+
+def _run_experiment(cluster: Commanded, net: str) -> None:
+    players = (TrialPlayer(net=net, search=":8"), DESIGN.players[0])
+    design = DESIGN.model_copy(update={"players": players, "runs": (training(),) * 2, "needs_gpu": True})
+    arms = (Arm(label="a", settings={"seed": 3}),) * 2
+    cluster.do(asked.StartExperiment(plan=PLAN.model_copy(update={"design": design, "arms": arms})))
+    cluster.do(asked.MeterExperiment(experiment=1, busy=1, slots=2))
+    job = cluster.queued(TrialTask(**dict(design), experiment=1, number=1))
+    cluster.done(job, TrialOutcome(counts=[(3, 0, 0)], diverged=[1]), took_s=5)
+    cluster.do(asked.EndExperiment(experiment=1, status="failed", reason="it broke"))
+    change = asked.ChangeSettings(expected=1, values={"seed": 3}, by="me", source="set")
+    cluster.do(asked.AdoptVariant(experiment=1, variant=1, change=change))
 
 
 def _queue_everything(cluster: Commanded, net: str) -> None:

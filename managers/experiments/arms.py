@@ -1,0 +1,188 @@
+"""Turns the players or settings of a request into the arms of an experiment; RulesError or ConfigError if invalid."""
+
+import re
+from dataclasses import dataclass
+
+from config.catalog import yaml_text
+from config.changes import Values, cluster_values, explicit_values, parse_patch, validate_patch
+from config.hyperparameters import Hyperparameters
+from config.schema import Settings
+from config.scope import validate_cluster_values
+from managers.deciders.learning_pace import BATCH_LEAST, RunSize
+from managers.deciders.net_growth import FIRST_SIZE
+from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.experiments.records import ExperimentRequest
+from managers.report.first_guess import USUAL_STEPS
+from managers.state.cluster_state import ClusterState
+from managers.state.experiments import Arm
+from managers.state.jobs import JobStatus
+from managers.state.learners import Learner, NetRecord
+from managers.state.net_labels import find_named_net
+from managers.state.tasks import NET_FREE_EVALUATORS, TrainingTask, TrialPlayer
+from ringrift_core.errors import RulesError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn.arch import Arch
+from ringrift_core.players.levels import PREFIX, level_of
+from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, NET_SIMS, parse_player, player_name
+from ringrift_core.typed_text import keyword
+
+# These limits pace the loop. A trial's nets have no descendants, and may learn from the games of a stopped cluster.
+UNLIMITED = {"training.passes": 1000.0, "training.max_age_hours": 0.0}
+RUN_SETTINGS = (*Hyperparameters.model_fields, "size", "steps", "batch_size", "ema_decay")
+TESTABLE = tuple(key for name in RUN_SETTINGS if (key := f"training.{name}") not in UNLIMITED)
+DIGEST_PREFIX = re.compile("[0-9a-f]{6,64}")
+NO_PARENT = "none"
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedArm:
+    """An arm with what runs for it."""
+
+    arm: Arm
+    player: TrialPlayer
+    size: str | None  # of its net
+    run: TrainingTask | None = None
+
+
+def find_net(learner: Learner, typed: str) -> NetRecord:
+    """The net with a role, a name, a version such as v12, or a digest that starts with some digits."""
+    name, nets = keyword(typed), learner.nets.values()
+    roles = {"champion": learner.champion, "current": learner.player}
+    if name in roles:
+        if (net := learner.nets.get(roles[name] or "")) is None:
+            raise RulesError(f"{learner.game} has no {name} net yet; wait for one, or name another net")
+        return net
+    if typed and (exact := find_named_net([learner], typed)):
+        return exact
+    is_digest = DIGEST_PREFIX.fullmatch(name) is not None
+    matches = [net for net in nets if net.name and keyword(net.name) == name] or [
+        net for net in nets if name == f"v{net.version}" or (is_digest and net.sha256.startswith(name))
+    ]
+    if not matches:
+        raise RulesError(
+            f"unknown {learner.game} net {typed!r}; use champion, current, a net's name, a version such as v12, "
+            "or the start of a digest"
+        )
+    if len(matches) > 1:
+        raise RulesError(f"{typed} matches {len(matches)} nets; use a digest, such as {matches[-1].sha256[:12]}")
+    return matches[0]
+
+
+def describe_net(learner: Learner, net: NetRecord) -> str:
+    """A name that `find_net` accepts, and that stays true when the champion changes."""
+    is_unique = sum(other.version == net.version for other in learner.nets.values()) == 1
+    return net.name or (f"v{net.version}" if is_unique else net.sha256[:12])
+
+
+def plan_players(request: ExperimentRequest, learner: Learner) -> list[PlannedArm]:
+    """The arms of a match, the base first."""
+    if len(request.players) < 2:
+        raise RulesError("a match needs at least two players; the last one is the base")
+    if unused := [name for name in ("parent", "steps", "seeds") if getattr(request, name) is not None]:
+        raise RulesError(f"{unused[0]} applies only to training experiments")
+    *variants, base = request.players
+    return [_plan_player(text, learner, _default_search(request)) for text in (base, *variants)]
+
+
+def _plan_player(typed: str, learner: Learner, default_search: str) -> PlannedArm:
+    text = player_name(re.sub(r"\s*:\s*(?=[0-9])", ":", typed.strip()))
+    name, effort, *_ = parse_player(text)
+    search = text.removeprefix(name)
+    if name.startswith(PREFIX):
+        level_of(ConfigKey.parse(learner.game), name.removeprefix(PREFIX))
+    if name in BUILT_IN_PLAYERS or name.startswith(PREFIX):
+        if search and name not in NET_FREE_EVALUATORS:
+            raise RulesError(f"{name} has a fixed strength; remove {search}")
+        return PlannedArm(Arm(label=text), TrialPlayer(built_in=name, search=search), None)
+    search = search if effort is not None else default_search + search
+    if name == EXPERT:
+        return PlannedArm(Arm(label=name + search), TrialPlayer(built_in=name, search=search), FIRST_SIZE)
+    net = find_net(learner, name)
+    return PlannedArm(
+        Arm(label=describe_net(learner, net) + search), TrialPlayer(net=net.sha256, search=search), net.arch
+    )
+
+
+def _default_search(request: ExperimentRequest) -> str:
+    if request.seconds is None:
+        return f":{NET_SIMS if request.sims is None else request.sims}"
+    if request.sims is not None:
+        raise RulesError("choose either simulations or seconds per decision, not both")
+    return f":{request.seconds:g}s"
+
+
+def plan_runs(request: ExperimentRequest, state: ClusterState, settings: Settings, game: str) -> list[PlannedArm]:
+    """The arms of a training experiment; the first has the cluster's settings."""
+    learner = state.learner(game)
+    if not learner.total.rows:
+        raise RulesError(f"there are no {game} games to train on yet; let `ringrift loop` or the cluster play some")
+    named = request.parent or (learner.player or NO_PARENT)
+    parent = None if keyword(named) == NO_PARENT else find_net(learner, named)
+    base = _base_size(request, state, settings, game, parent)
+    player, arms = TrialPlayer(search=_default_search(request)), list[PlannedArm]()
+    for typed in ({}, *request.variants):
+        values = _parse_variant(typed, settings)
+        label = ", ".join(f"{key}={yaml_text(value)}" for key, value in values.items()) or "the base"
+        run = _build_run(values, settings, learner, parent, base)
+        if twin := next((other for other in arms if other.run == run), None):
+            raise RulesError(f"{label} would train exactly like {twin.arm.label}; choose another value")
+        size = run.size or (parent.arch if parent else FIRST_SIZE)
+        arms.append(PlannedArm(Arm(label=label, settings=dict(values)), player, size, run))
+    return arms
+
+
+def _parse_variant(typed: Values, settings: Settings) -> Values:
+    current = explicit_values(settings)
+    keyed = {key if "." in key or key in cluster_values(settings) else f"training.{key}": typed[key] for key in typed}
+    patch = parse_patch(current, keyed, ())
+    if untestable := [key for key in patch.values if key not in TESTABLE]:
+        raise RulesError(f"{untestable[0]} cannot be tested in a single training run; use {', '.join(TESTABLE)}")
+    values = validate_patch(current, patch).values
+    for key, value in values.items():
+        if value == "auto" or (key, value) == ("training.steps", 0):
+            raise RulesError(f"{key}={value} leaves the choice to the loop; an experiment needs a fixed value")
+    return values
+
+
+def _base_size(
+    request: ExperimentRequest, state: ClusterState, settings: Settings, game: str, parent: NetRecord | None
+) -> RunSize:
+    """The steps and batch in the request, else in the settings, else in the loop's latest run."""
+    training, latest = settings.training, RunSize(settings.training.bootstrap_steps or USUAL_STEPS, BATCH_LEAST)
+    for job in reversed(state.jobs.finished.values()) if parent else ():
+        if job.task.kind == "training" and job.game == game and job.status is JobStatus.SUCCEEDED:
+            latest = RunSize(job.task.steps, job.task.batch)
+            break
+    configured = training.steps if parent and training.steps != "auto" else 0
+    batch = latest.batch if training.batch_size == "auto" else training.batch_size
+    return RunSize(request.steps or configured or latest.steps, batch)
+
+
+def _build_run(
+    values: Values, settings: Settings, learner: Learner, parent: NetRecord | None, base: RunSize
+) -> TrainingTask:
+    """The run that the loop would queue with a variant's values."""
+    changed = validate_cluster_values({**explicit_values(settings), **values, **UNLIMITED})
+    training = changed.training
+    batch = base.batch if training.batch_size == "auto" else training.batch_size
+    if training.steps == "auto":  # the loop then fixes the samples, so a larger batch means fewer steps
+        steps = max(1, round(base.steps * base.batch / batch))
+    else:
+        steps = training.steps if "training.steps" in values else base.steps
+    size: str | None = None
+    if parent is None:
+        current = learner.nets.get(learner.player or "")
+        size = training.size if training.size != "auto" else current.arch if current else FIRST_SIZE
+    elif "training.size" in values and training.size != parent.arch:
+        size, old, new = training.size, Arch.parse(parent.arch), Arch.parse(training.size)
+        if new.blocks < old.blocks or new.channels < old.channels:
+            raise RulesError(
+                f"a {parent.arch} parent cannot shrink to {size}; choose a smaller parent, or the parent "
+                f"`{NO_PARENT}` to train all nets from random weights"
+            )
+    try:
+        return TrainingCoordinator(changed).build_task(learner, parent, size, RunSize(steps, batch), seed=0)
+    except RulesError:
+        raise RulesError(
+            f"{learner.total.games:,} games are too few for {steps:,} steps; choose fewer steps, or wait for more games"
+        ) from None

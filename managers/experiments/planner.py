@@ -1,0 +1,104 @@
+"""Plans an experiment: its arms, and how many seeds and games its budget buys."""
+
+from collections.abc import Collection, Sequence
+from math import ceil
+
+from config.schema import Settings
+from managers.deciders.experiments import count_slots
+from managers.deciders.learning_pace import LearningPace
+from managers.deciders.net_growth import FIRST_SIZE
+from managers.experiments.arms import PlannedArm, plan_players, plan_runs
+from managers.experiments.cost import CostModel, format_cost
+from managers.experiments.records import GAMES_MAX, SEEDS_MIN, ExperimentRequest
+from managers.state.apply import seed_of
+from managers.state.cluster_state import ClusterState
+from managers.state.experiments import ExperimentPlan
+from managers.state.tasks import TRIALS_MAX, TrialDesign
+from ringrift_core.errors import RulesError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.names import EXPERT, parse_player
+
+SEEDS = 8
+SEED_GAMES = 400  # their noise is then about as large as that between seeds
+MATCH_GAMES = 1000
+MATCH_TRIALS_MIN = 4  # so that a share of less than one slot can be kept by pausing between them
+MATCH_TRIAL_S = 120.0  # little is lost with a machine, and starting the process costs little
+PLANNED_SHARE = 0.8  # of a budget; the rest covers lost trials and errors of the estimate
+BUDGET_FACTOR, BUDGET_MIN_S = 8.0, 3600.0  # without a given budget: times the estimate, and at least
+ESTIMATE_MAX_S = 1e10
+
+
+def plan_experiment(
+    request: ExperimentRequest, state: ClusterState, settings: Settings, unfit: Collection[str] = ()
+) -> ExperimentPlan:
+    """The plan for a request; RulesError or ConfigError says what is wrong with it."""
+    if bool(request.variants) == bool(request.players):
+        raise RulesError("give either the settings of variants to train, or the players of a match")
+    key = ConfigKey.parse_typed(request.game or (settings.active_games or settings.games)[0])
+    game, learner = str(key), state.learner(str(key))
+    arms = plan_runs(request, state, settings, game) if request.variants else plan_players(request, learner)
+    on_gpu, current = count_slots(state, settings, unfit, needs_gpu=True) > 0, learner.nets.get(learner.player or "")
+    speed = LearningPace(settings).speeds(state).get(game)
+    model = CostModel(game, on_gpu, speed, current.arch if current else FIRST_SIZE)
+    fixed_s, block_s = _estimate(model, arms, key.players)
+    trials, blocks = (_size_training if request.variants else _size_match)(request, key.players, fixed_s, block_s)
+    trial_s = fixed_s + blocks * block_s
+    if trials * trial_s > (limit_s := request.budget_s or ESTIMATE_MAX_S):
+        needed, limit = (format_cost(seconds, "GPU" if on_gpu else "core") for seconds in (trials * trial_s, limit_s))
+        raise RulesError(
+            f"this experiment needs about {needed}, but its budget is {limit}; raise the budget, or choose fewer "
+            "seeds, steps, games or simulations"
+        )
+    design = TrialDesign(
+        game=game,
+        players=tuple(arm.player for arm in arms),
+        runs=tuple(arm.run for arm in arms if arm.run is not None),
+        trials=trials,
+        blocks=blocks,
+        seed=seed_of(f"{settings.seed}/experiment", state.seq),
+        needs_gpu=on_gpu,
+    )
+    variants = "; ".join(arm.arm.label for arm in arms[1:])
+    return ExperimentPlan(
+        name=request.name or (variants if request.variants else f"{variants} against {arms[0].arm.label}"),
+        arms=tuple(arm.arm for arm in arms),
+        design=design,
+        share=request.share,
+        budget_s=request.budget_s or max(BUDGET_MIN_S, BUDGET_FACTOR * trials * trial_s),
+        trial_s=trial_s,
+    )
+
+
+def _estimate(model: CostModel, arms: Sequence[PlannedArm], players: int) -> tuple[float, float]:
+    """The seconds of a trial before its games, and for each block of games."""
+    runs_s = sum(model.run_s(arm.run, arm.size) for arm in arms if arm.run and arm.size)
+    decisions_s = [model.decision_s(arm.size, parse_player(EXPERT + arm.player.search)[1] or 0) for arm in arms]
+    return model.start_s + runs_s, model.block_s(decisions_s, players)
+
+
+def _size_training(request: ExperimentRequest, players: int, fixed_s: float, block_s: float) -> tuple[int, int]:
+    """Seeds, and blocks for each. A budget buys seeds, and then as many games as fit."""
+    blocks = ceil((request.games or SEED_GAMES) / players)
+    if request.budget_s is None:
+        return request.seeds or SEEDS, blocks
+    planned_s = PLANNED_SHARE * request.budget_s
+    if request.games is None:  # few seeds cost more precision than few games, so games get half of the time at most
+        blocks = min(blocks, ceil(fixed_s / block_s))
+    seeds = request.seeds or min(TRIALS_MAX, max(SEEDS_MIN, int(planned_s / (fixed_s + blocks * block_s))))
+    if request.games is None:
+        blocks = min(GAMES_MAX // players, max(1, int((planned_s / seeds - fixed_s) / block_s)))
+    return seeds, blocks
+
+
+def _size_match(request: ExperimentRequest, players: int, fixed_s: float, block_s: float) -> tuple[int, int]:
+    """Trials, and blocks for each."""
+
+    def count_trials(total_s: float) -> int:
+        return min(TRIALS_MAX, max(MATCH_TRIALS_MIN, round(total_s / MATCH_TRIAL_S)))
+
+    if request.games is None and request.budget_s is not None:
+        trials = count_trials(planned_s := PLANNED_SHARE * request.budget_s)
+        return trials, min(GAMES_MAX // players // trials, max(1, int((planned_s / trials - fixed_s) / block_s)))
+    blocks = ceil((request.games or MATCH_GAMES) / players)
+    trials = min(blocks, count_trials(blocks * block_s))
+    return trials, ceil(blocks / trials)

@@ -1,0 +1,53 @@
+"""Applies the commands about experiments; apply.py ends their jobs."""
+
+from managers.state.cluster_state import ClusterState
+from managers.state.commands import AdoptVariant, DiscardTrials, EndExperiment, MeterExperiment, StartExperiment
+from managers.state.experiments import AdoptedVariant, Experiment, add_experiment, add_result, require_running
+from managers.state.jobs import Job
+from managers.state.refusal import CommandRefused, RefusalCode
+from managers.state.tasks import TrialOutcome, TrialTask
+
+
+def start(state: ClusterState, body: StartExperiment, now: float) -> ClusterState:
+    """Add an experiment."""
+    return state.model_copy(update={"experiments": add_experiment(state.experiments, body.plan, now)})
+
+
+def meter(state: ClusterState, body: MeterExperiment, now: float) -> ClusterState:
+    """Charge the time since the previous reading, and store the new one."""
+    experiment = require_running(state.experiments, body.experiment)
+    usage = experiment.usage.advance(now).model_copy(update={"busy": body.busy, "slots": body.slots})
+    return _store(state, experiment, usage=usage)
+
+
+def complete_trial(state: ClusterState, job: Job, task: TrialTask, outcome: TrialOutcome, now: float) -> ClusterState:
+    """Store the result of a trial job."""
+    experiment = require_running(state.experiments, task.experiment)
+    return _store(state, add_result(experiment, job, task.number, outcome, now))
+
+
+def discard_trials(state: ClusterState, body: DiscardTrials, _now: float) -> ClusterState:
+    """Forget the results of one node."""
+    experiment = require_running(state.experiments, body.experiment)
+    results = {number: result for number, result in experiment.results.items() if result.node != body.node}
+    return _store(state, experiment, results=results)
+
+
+def end(state: ClusterState, body: EndExperiment, now: float) -> ClusterState:
+    """End an experiment; its results stay."""
+    experiment = require_running(state.experiments, body.experiment)
+    usage = experiment.usage.advance(now)
+    return _store(state, experiment, status=body.status, reason=body.reason, ended_at=now, usage=usage)
+
+
+def record_adoption(state: ClusterState, body: AdoptVariant) -> ClusterState:
+    """Remember which revision of the settings applies a variant."""
+    experiment = state.experiments.get(body.experiment)
+    if experiment is None or not 0 < body.variant < len(experiment.plan.arms):
+        raise CommandRefused(RefusalCode.UNKNOWN_VARIANT, experiment=body.experiment, variant=body.variant)
+    return _store(state, experiment, adopted=AdoptedVariant(variant=body.variant, revision=body.change.expected + 1))
+
+
+def _store(state: ClusterState, experiment: Experiment, **changes: object) -> ClusterState:
+    changed = {**state.experiments, experiment.id: experiment.model_copy(update=changes)}
+    return state.model_copy(update={"experiments": changed})

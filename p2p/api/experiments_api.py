@@ -1,0 +1,137 @@
+"""Handlers that start, show, cancel and adopt experiments (docs/guide/training.md)."""
+
+import asyncio
+from collections.abc import Iterable
+from functools import partial
+
+from aiohttp import web
+
+from config.changes import Patch
+from config.environment import ConfigError
+from managers.deciders.settings_changes import plan_undo
+from managers.experiments.arms import TESTABLE
+from managers.experiments.planner import plan_experiment
+from managers.experiments.records import (
+    AdoptRequest,
+    ExperimentList,
+    ExperimentReport,
+    ExperimentRequest,
+    VariantReport,
+)
+from managers.state.cluster_state import ClusterState
+from managers.state.commands import AdoptVariant, Body, EndExperiment, StartExperiment
+from managers.state.experiments import Experiment, ExperimentStatus
+from managers.state.schema import require_schema
+from managers.state.settings import ChangeSource
+from p2p.api.forms import EmptyForm
+from p2p.api.node_facade import NodeFacade
+from p2p.api.settings_api import SettingsApi
+from p2p.api.settings_records import WriteRequest
+from p2p.net.errors import RequestError, body_of
+from p2p.net.json_answer import Handlers, json_answer
+from ringrift_core.errors import RulesError
+
+
+class ExperimentsApi:
+    """The handlers of one node."""
+
+    def __init__(self, node: NodeFacade, settings: SettingsApi) -> None:
+        self._node, self._settings = node, settings
+        self._start_lock = asyncio.Lock()  # so the newest experiment is that of the request
+
+    @property
+    def handlers(self) -> Handlers:
+        """The handlers, by route."""
+        return {
+            "GET /experiments": self._list,
+            "GET /experiments/{id}": self._show,
+            "POST /admin/experiments": self._start,
+            "POST /admin/experiments/{id}/cancel": self._cancel,
+            "POST /admin/experiments/{id}/adopt": self._adopt,
+            "POST /admin/experiments/{id}/undo": self._undo,
+        }
+
+    async def _list(self, _request: web.Request) -> web.Response:
+        state = self._node.state
+        newest_first = list(reversed(state.experiments.values()))
+        reports = await asyncio.to_thread(_build_reports, state, newest_first) if newest_first else ()
+        return json_answer(ExperimentList(experiments=reports, testable=TESTABLE))
+
+    async def _show(self, request: web.Request) -> web.Response:
+        return json_answer(await self._report(self._find(request)))
+
+    async def _start(self, request: web.Request) -> web.Response:
+        body, node = await body_of(request, ExperimentRequest), self._node
+        require_schema(node.state, Experiment.SINCE, "an experiment")
+        async with self._start_lock:
+            try:
+                plan = await asyncio.to_thread(plan_experiment, body, node.state, node.settings, node.local.unfit)
+            except (RulesError, ConfigError) as error:
+                raise RequestError(str(error)) from None
+            # The first report is slow. If the client gives up meanwhile, nothing has started.
+            report = await self._report(Experiment(id=0, plan=plan, created_at=node.clock()))
+            if not body.dry_run:
+                await self._write(StartExperiment(plan=plan))
+                report = await self._report(node.state.experiments[max(node.state.experiments)])
+        return json_answer(report)
+
+    async def _cancel(self, request: web.Request) -> web.Response:
+        await body_of(request, EmptyForm)
+        await self._write(EndExperiment(experiment=self._find(request).id, status=ExperimentStatus.CANCELLED))
+        return await self._show(request)
+
+    async def _adopt(self, request: web.Request) -> web.Response:
+        body, experiment = await body_of(request, AdoptRequest), self._find(request)
+        variant = _choose_variant(await self._report(experiment), body)
+        return await self._settings.write(
+            request,
+            WriteRequest(reason=f"adopted from experiment {experiment.id}"),
+            lambda _: Patch(variant.settings),
+            wrap=lambda change: AdoptVariant(experiment=experiment.id, variant=variant.number, change=change),
+        )
+
+    async def _undo(self, request: web.Request) -> web.Response:
+        await body_of(request, EmptyForm)
+        experiment = self._find(request)
+        if experiment.adopted is None or (await self._report(experiment)).adopted is None:
+            raise RequestError(f"nothing to undo: no adopted settings of experiment {experiment.id} are in force", 409)
+        body = WriteRequest(reason=f"reverts the adoption of experiment {experiment.id}")
+        plan = partial(plan_undo, number=experiment.adopted.revision)
+        return await self._settings.write(request, body, plan, ChangeSource.UNDO)
+
+    def _find(self, request: web.Request) -> Experiment:
+        typed = request.match_info["id"]
+        if not typed.isdecimal() or (experiment := self._node.state.experiments.get(int(typed))) is None:
+            raise RequestError(f"unknown experiment {typed}; `ringrift experiment list` shows their numbers", 404)
+        return experiment
+
+    async def _report(self, experiment: Experiment) -> ExperimentReport:
+        return (await asyncio.to_thread(_build_reports, self._node.state, [experiment]))[0]
+
+    async def _write(self, command: Body) -> None:
+        result = await self._node.local.write(command)
+        if not result.accepted:
+            raise RequestError(result.reason, 409)
+
+
+def _build_reports(state: ClusterState, experiments: Iterable[Experiment]) -> tuple[ExperimentReport, ...]:
+    from managers.experiments.report import build_report  # noqa: PLC0415 - statistics take a second to import
+
+    return tuple(build_report(state, experiment) for experiment in experiments)
+
+
+def _choose_variant(report: ExperimentReport, request: AdoptRequest) -> VariantReport:
+    if report.kind == "match":
+        raise RequestError("a match has no settings to adopt; to use its winning net, run `ringrift promote`", 409)
+    default = report.winner or (1 if len(report.variants) == 1 else None)
+    number = default if request.variant is None else request.variant
+    if number is None:
+        raise RequestError(f"experiment {report.id} has no winner; use --variant and --force to adopt one anyway", 409)
+    if not 1 <= number <= len(report.variants):
+        raise RequestError(f"experiment {report.id} has no variant {number}")
+    if report.adopted not in {None, number}:
+        raise RequestError(f"variant {report.adopted} is adopted; undo that first", 409)
+    variant = report.variants[number - 1]
+    if variant.verdict != "better" and not request.force:
+        raise RequestError(f"{variant.label} was not shown to be better; use --force to adopt it anyway", 409)
+    return variant

@@ -1,0 +1,70 @@
+"""ExperimentClient: starts and follows the experiments of a cluster through any of its nodes."""
+
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from managers.experiments.records import ExperimentList, ExperimentReport, ExperimentRequest
+from managers.state.experiments import ExperimentStatus
+from p2p.api.settings_records import ConfigResult
+from p2p.net.node_errors import NodeUnreachable
+from ringrift_core.errors import RingriftError
+
+POLL_S = 2.0
+OUTAGE_S = 300.0  # for a node to restart while `wait` is following it
+LAG_S = 10.0  # for a follower to learn of a new experiment
+
+Send = Callable[[str, str, Mapping[str, object] | None], bytes]  # method, path and JSON body, as in `NodeHttp.ask`
+
+
+@dataclass(frozen=True, slots=True)
+class ExperimentClient:
+    """Each method raises RingriftError with the node's message if the node refuses the request."""
+
+    send: Send
+
+    def start(self, request: ExperimentRequest) -> ExperimentReport:
+        """Start an experiment, or with `dry_run` only plan it."""
+        return self._report("POST", "/admin/experiments", request.model_dump(mode="json", exclude_unset=True))
+
+    def get(self, experiment: int) -> ExperimentReport:
+        """The progress or the verdict of an experiment."""
+        return self._report("GET", f"/experiments/{experiment}")
+
+    def list(self) -> tuple[ExperimentReport, ...]:
+        """All experiments that the cluster remembers, newest first."""
+        return ExperimentList.model_validate_json(self.send("GET", "/experiments", None), extra="ignore").experiments
+
+    def wait(self, experiment: int, on_progress: Callable[[ExperimentReport], None] | None = None) -> ExperimentReport:
+        """Wait until an experiment has ended, even across a restart of the node."""
+        responded_at = time.monotonic()
+        while True:
+            try:
+                report = self.get(experiment)
+            except RingriftError as error:
+                if time.monotonic() - responded_at > (OUTAGE_S if isinstance(error, NodeUnreachable) else LAG_S):
+                    raise
+            else:
+                if report.status is not ExperimentStatus.RUNNING:
+                    return report
+                responded_at = time.monotonic()
+                if on_progress is not None:
+                    on_progress(report)
+            time.sleep(POLL_S)
+
+    def cancel(self, experiment: int) -> ExperimentReport:
+        """End an experiment without a verdict."""
+        return self._report("POST", f"/admin/experiments/{experiment}/cancel", {})
+
+    def adopt(self, experiment: int, variant: int | None = None, *, force: bool = False) -> ConfigResult:
+        """Apply the settings of the winner, or of another variant; `force` if it was not shown to be better."""
+        content = self.send("POST", f"/admin/experiments/{experiment}/adopt", {"variant": variant, "force": force})
+        return ConfigResult.model_validate_json(content, extra="ignore")
+
+    def undo(self, experiment: int) -> ConfigResult:
+        """Restore the settings from before `adopt`."""
+        content = self.send("POST", f"/admin/experiments/{experiment}/undo", {})
+        return ConfigResult.model_validate_json(content, extra="ignore")
+
+    def _report(self, method: str, path: str, body: Mapping[str, object] | None = None) -> ExperimentReport:
+        return ExperimentReport.model_validate_json(self.send(method, path, body), extra="ignore")

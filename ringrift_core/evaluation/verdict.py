@@ -1,0 +1,109 @@
+"""Decides whether a variant is better or worse than a base, for experiments and `ringrift match`.
+
+The number of games must not depend on their results. With several variants each interval is widened (Bonferroni), so
+that all of them hold together with 95 % confidence.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from math import sqrt
+from statistics import fmean, variance
+from typing import Literal
+
+from scipy.stats import t
+
+from ringrift_core.evaluation.intervals import CONFIDENCE, block_interval, wilson_interval
+from ringrift_core.evaluation.odds import ELO_PER_UNIT, elo_of_share
+
+POWER = 0.8  # the chance of detecting the smallest detectable difference
+SEED_ELO = 20.0  # assumed for planning only: the standard deviation of a variant's lead over the base between seeds
+SHARE_MIN = 1e-9  # closer to 0 or 1, a share has no finite Elo difference
+
+BlockCounts = Sequence[int]  # [k]: the number of openings from which the variant won k of the P games
+
+
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """A variant's Elo difference to the base, and its interval; None where the games set no limit."""
+
+    verdict: Literal["better", "worse", "undecided"]
+    games: int
+    wins: int
+    elo: float | None
+    low: float | None
+    high: float | None
+
+    @property
+    def difference(self) -> str:
+        """The difference and its interval in words."""
+        if self.elo is not None and self.low is not None and self.high is not None:
+            return f"{round(self.elo):+} Elo (95% interval {round(self.low):+} to {round(self.high):+})"
+        if self.low is not None:
+            return f"at least {round(self.low):+} Elo (it won all {self.games:,} games)"
+        if self.high is not None:
+            return f"at most {round(self.high):+} Elo (it lost all {self.games:,} games)"
+        return f"{self.wins:,} of {self.games:,} games won; one seed is too few for an interval"
+
+    def describe(self, variant: str, base: str) -> str:
+        """The verdict as a sentence."""
+        if self.verdict == "undecided":
+            return f"{variant} against {base} is undecided: {self.difference}."
+        return f"{variant} is {self.verdict} than {base}: {self.difference}."
+
+
+def compare_players(counts: BlockCounts, variants: int = 1) -> Comparison:
+    """Compare two fixed players: only openings and games vary."""
+    return _build_comparison([counts], *block_interval(counts, _confidence(variants)))
+
+
+def compare_seeds(seeds: Sequence[BlockCounts], variants: int = 1) -> Comparison:
+    """Compare two ways to train, from one equally long match for each seed.
+
+    The seed is the unit of the test, so no number of games can make one lucky net look like a better recipe. Seeds
+    that happen to agree never make the interval narrower than that of independent games.
+    """
+    if len(seeds) < 2:
+        return _build_comparison(seeds, 0.0, 1.0)
+    games, players = count_games(seeds[0]), len(seeds[0]) - 1
+    shares = [count_wins(counts) / games for counts in seeds]
+    mean = fmean(shares)
+    effect = max(1.0, variance(shares) * games / (mean * (1 - mean))) if 0 < mean < 1 else players
+    interval = wilson_interval(mean, len(seeds) * games / effect, len(seeds) - 1, _confidence(variants))
+    return _build_comparison(seeds, *interval)
+
+
+def detectable_elo(games: int, players: int, variants: int = 1, seeds: int | None = None) -> float:
+    """The smallest true difference that gets a verdict with probability POWER; `games` is the total of one variant."""
+    squared_error = ELO_PER_UNIT**2 * players**2 / (players - 1) / games + (SEED_ELO**2 / seeds if seeds else 0.0)
+    freedom = max(1, (seeds or games // players) - 1)
+    return float(t.ppf((1 + _confidence(variants)) / 2, freedom) + t.ppf(POWER, freedom)) * sqrt(squared_error)
+
+
+def count_games(counts: BlockCounts) -> int:
+    """The games in some blocks."""
+    return sum(counts) * (len(counts) - 1)
+
+
+def count_wins(counts: BlockCounts) -> int:
+    """The games that the variant won."""
+    return sum(wins * blocks for wins, blocks in enumerate(counts))
+
+
+def _confidence(variants: int) -> float:
+    return 1 - (1 - CONFIDENCE) / variants
+
+
+def _build_comparison(matches: Sequence[BlockCounts], low: float, high: float) -> Comparison:
+    players, games, wins = len(matches[0]) - 1, sum(map(count_games, matches)), sum(map(count_wins, matches))
+
+    def to_elo(share: float) -> float | None:
+        return round(elo_of_share(share, players), 1) if SHARE_MIN < share < 1 - SHARE_MIN else None
+
+    return Comparison(
+        verdict="better" if low > 1 / players else "worse" if high < 1 / players else "undecided",
+        games=games,
+        wins=wins,
+        elo=to_elo(wins / games),
+        low=to_elo(low),
+        high=to_elo(high),
+    )

@@ -1,0 +1,25 @@
+"""A real node that has a few games and plays no more, for tests of experiments."""
+
+from contextlib import contextmanager
+
+from managers.runtime.node_folder import NodeFolder
+from tests.mesh_cluster import Cluster
+from tests.training_shards import KEY, shard
+from tests.waiting import wait_until
+
+SETTINGS = (
+    f"games=[{KEY}]", f"paused_games=[{KEY}]", "node.disable_local_tasks=false", "node.cores=1",
+    "training.batch_size=16", "training.precision=fp32", "training.ema_decay=0",
+)  # fmt: skip
+
+
+@contextmanager
+def experiment_node(folder, *settings, environment=None):
+    cluster = Cluster(folder, ["a"])
+    shard(NodeFolder(folder / "a").shards(KEY))
+    try:
+        cluster.start("a", (), *SETTINGS, *settings, environment=environment)
+        wait_until(lambda: cluster.ask("a", path="/config/cluster").get("writable"))
+        yield cluster
+    finally:
+        cluster.end()
