@@ -27,7 +27,7 @@ ANYBODY = (
     ("POST", "/cluster/proof"),
 )
 VIEWERS = (
-    "/config/cluster", "/config/history", "/experiments", "/experiments/{id}",
+    "/config/cluster", "/config/history", "/experiments", "/experiments/1",
     "/status", "/metrics", "/events", "/jobs", "/jobs/17", "/models", f"/models/{'a' * 64}", "/nodes", "/elo",
     "/openapi.json", "/advice", "/jobs/17/log", "/jobs/17/curve", "/games", "/games/live", "/games/live/1",
     "/usage", "/nodes/n/usage", "/jobs/17/log-tails",
@@ -48,7 +48,7 @@ WATCHERS = (
 )  # fmt: skip
 ADMINS = (
     "/admin/config", "/admin/config/undo", "/admin/config/games", "/admin/notify/test",
-    "/admin/experiments", *(f"/admin/experiments/{{id}}/{action}" for action in ("cancel", "adopt", "undo")),
+    "/admin/experiments", *(f"/admin/experiments/1/{action}" for action in ("cancel", "adopt", "undo")),
     "/admin/promote", "/admin/distribute-model", "/admin/rollback", "/admin/halt", "/admin/resume", "/admin/sync",
     "/admin/daemons/sync/restart", "/events", "/admin/rollback/hex8_2p/baseline", "/admin/tokens",
     "/admin/nodes/n/drain", "/admin/nodes/n/pause", "/admin/nodes/n/resume", "/admin/nodes/n/remove",
