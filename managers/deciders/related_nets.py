@@ -15,7 +15,7 @@ def related_champion(state: ClusterState, game: str) -> tuple[str, str] | None:
 
     A larger board changes less than another player does, so the nearest number of players comes first.
     """
-    if state.learner(game).nets:
+    if state.learner(game).has_started:
         return None
     key = ConfigKey.parse(game)
 

@@ -23,7 +23,7 @@ from managers.deciders.gpu_slots import uses_gpu
 from managers.deciders.selfplay_teams import is_open_ended
 from managers.jobs.gpu_grants import CPU, POLL_S, GpuGrants, device_in, device_trouble, name_of, names_of
 from managers.jobs.job_meter import JobMeter
-from managers.jobs.job_outcome import outcome_of
+from managers.jobs.job_outcome import build_completion
 from managers.jobs.job_progress import JobGauge
 from managers.jobs.job_spec import group_options, shard_options, spec_of
 from managers.jobs.lost_games import GamesLostError
@@ -35,7 +35,7 @@ from managers.jobs.team import PROCESS, SEPARATOR, Team, team_of
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Body, Complete, Enqueue, Fail, Qualify, Release, Start
+from managers.state.commands import Enqueue, Fail, Qualify, Release, Start
 from managers.state.jobs import Job, JobCause, JobStatus, ReportedCause
 from managers.state.learners import DataCount
 from managers.state.line import one_line
@@ -56,8 +56,7 @@ from managers.state.proposer import PROPOSE_S, Proposer
 from managers.state.tasks import CanaryTask, TrainingTask, is_child, process_task
 from ringrift_core.errors import InvariantError, RingriftError, StorageError
 from ringrift_core.jobs.spec import GauntletSpec, RecordSpec, SelfplaySpec
-from ringrift_core.storage import make_folder, move_whole
-from ringrift_core.training.run_folder import CANDIDATE
+from ringrift_core.storage import make_folder
 
 REFUSAL_MAX = 500  # characters of the log line about a part that a gauntlet refused
 BACKOFF_DOUBLINGS_MAX = 10
@@ -546,10 +545,7 @@ class JobManager:
             return
         if ending.cause is EndCause.DONE and done is not None:
             try:
-                body: Body = Complete(job=job.id, fence=job.fence, outcome=outcome_of(job, done))
-                if job.kind == "rival":
-                    trained = self._folder.run(job.id) / CANDIDATE
-                    await asyncio.to_thread(move_whole, trained, self._folder.rival(job.game))
+                body = await build_completion(job, done, self._folder)
             except (InvariantError, StorageError) as error:
                 await self._propose_failure(proposer, job, str(error))
                 return

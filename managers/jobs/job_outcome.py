@@ -1,11 +1,17 @@
 """Turns the last report of a job into its outcome; a malformed report makes the job fail."""
 
+import asyncio
+import logging
 from collections.abc import Mapping
+from pathlib import Path
 
 from pydantic import ValidationError
 
+from managers.runtime.node_folder import NodeFolder
 from managers.state.bounds import BOUNDS
+from managers.state.commands import Complete
 from managers.state.jobs import Job
+from managers.state.run_history import LOSSES, RUN_SAMPLES_MAX, LossCurve, LossSample
 from managers.state.tasks import (
     AgentRating,
     CanaryBlocks,
@@ -27,10 +33,41 @@ from managers.state.tasks import (
     TrialOutcome,
     TrialTask,
 )
-from ringrift_core.errors import InvariantError
+from ringrift_core.errors import InvariantError, StorageError
+from ringrift_core.storage import move_whole
+from ringrift_core.training.loss_curve import read_curve
+from ringrift_core.training.run_folder import CANDIDATE
 
 RATINGS_MAX = int(BOUNDS["ratings"])  # of the strongest agents
 Report = Mapping[str, object]
+
+logger = logging.getLogger(__name__)
+
+
+async def build_completion(job: Job, done: Report, folder: NodeFolder) -> Complete:
+    """Collect what a job has left in its folder; InvariantError for a malformed report, StorageError for a lost net."""
+    outcome, curve = outcome_of(job, done), tuple[LossSample, ...]()
+    if job.kind == "rival":
+        await asyncio.to_thread(move_whole, folder.run(job.id) / CANDIDATE, folder.rival(job.game))
+    elif job.kind == "training" and "candidate" in done:
+        # In a contest each net has its own folder.
+        curve = await asyncio.to_thread(_read_losses, Path(str(done["candidate"])).parent)
+    return Complete(job=job.id, fence=job.fence, outcome=outcome, curve=curve)
+
+
+def _read_losses(run_folder: Path) -> LossCurve:
+    """A net is worth more than its curve, so an unreadable journal does not fail the job."""
+    try:
+        return tuple(
+            LossSample.model_validate(
+                {"step": point.step, "learning_rate": point.learning_rate}
+                | {name: point.loss.get(name) for name in LOSSES}
+            )
+            for point in read_curve(run_folder, RUN_SAMPLES_MAX, with_validation=False)
+        )
+    except (StorageError, ValidationError) as error:
+        logger.warning("the learning curves will lack the training losses in %s: %s", run_folder, error)
+        return ()
 
 
 def outcome_of(job: Job, done: Report) -> JobOutcome:

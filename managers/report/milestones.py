@@ -117,7 +117,7 @@ def milestones_of(
 
 def _milestones(outlook: Outlook, game: str, missing: int, rate: GamesRate, *, held: bool) -> Iterator[Milestone]:
     learner = outlook.state.learner(game)
-    first, chance = "next candidate" if learner.nets else "first candidate", chance_of(learner)
+    first, chance = "next candidate" if learner.has_started else "first candidate", chance_of(learner)
     judging = outlook.duration(game, "gauntlet")
     training = next(iter(outlook.state.jobs.of_game(game, "training")), None)
     gauntlet = next((job for job in outlook.state.jobs.of_game(game, "gauntlet") if not is_dry_run(job.task)), None)
@@ -135,7 +135,7 @@ def _milestones(outlook: Outlook, game: str, missing: int, rate: GamesRate, *, h
         played = UNKNOWN if held and gauntlet is None else NOW
     begins = played.together(judged)
     trained = begins.then(outlook.duration(game, "training"))
-    yield _milestone("training", "next training starts" if learner.nets else "first training starts", begins)
+    yield _milestone("training", "next training starts" if learner.has_started else "first training starts", begins)
     yield _milestone("candidate", first, trained)
     if gauntlet is None:
         yield _milestone("verdict", "gauntlet result", trained.then(judging), chance)

@@ -283,7 +283,7 @@ class _GameStatusBuilder:
         signals = self._signals.compute_signals(state, game, sight.now)
         counted_per_h, total = sight.games_per_h.get(game), learner.total_without(sight.withdrawn)
         # The first counts include the wait for the compiler
-        per_h = counted_per_h if counted_per_h and learner.nets else _per_h(playing) or counted_per_h
+        per_h = counted_per_h if counted_per_h and learner.has_started else _per_h(playing) or counted_per_h
         unsaved = self._unsaved(game, total.games, playing)
         missing = signals.games_wanted - signals.new_games
         missing = max(1, missing - unsaved) if missing > 0 else missing
@@ -291,7 +291,7 @@ class _GameStatusBuilder:
         rate = GamesRate(per_h, sight.games_spread.get(game))
         return GameStatus(
             game=game,
-            phase="learning" if learner.nets else "bootstrap",
+            phase="learning" if learner.has_started else "bootstrap",
             champion=_champion(state, learner),
             current=learner.current,
             selfplay_with=self._scheduler.model_of(state, game),

@@ -100,6 +100,11 @@ class NodeFolder:
         return self.root / "data" / "rental.json"
 
     @property
+    def spending(self) -> Path:
+        """The total cost of rented machines over time."""
+        return self.root / "data" / "spending.json"
+
+    @property
     def games(self) -> Path:
         """Recorded games with search data, a folder per kind."""
         return self.root / "data" / "games"

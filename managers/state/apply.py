@@ -31,6 +31,7 @@ from managers.state.learners import Learner
 from managers.state.net_labels import label_net
 from managers.state.record import with_newest
 from managers.state.refusal import CommandRefusal, CommandRefused, RefusalCode
+from managers.state.run_history import LossCurve, RunRecord, append_run, rebuild_history
 from managers.state.settings import ClusterSettings, Provenance, add_revision
 from managers.state.tally import counted
 from managers.state.tasks import (
@@ -204,7 +205,7 @@ def _complete(change: WorkingState, body: asked.Complete) -> None:
     learner = change.state.learner(job.game)
     match job.task, body.outcome:
         case TrainingTask() as task, TrainingOutcome() as outcome:
-            _trained(change, learner, job, task, outcome)
+            _trained(change, _record_run(change.state, job, body.curve), job, task, outcome)
         case GauntletTask() as task, GauntletOutcome() as outcome:
             change.learner(learn.record_verdict(learner, task, outcome, change.now))
         case CanaryTask() as task, CanaryOutcome() as outcome:
@@ -214,6 +215,15 @@ def _complete(change: WorkingState, body: asked.Complete) -> None:
             change.state = experiment_commands.complete_trial(change.state, job, task, outcome, change.now)
         case _:
             pass  # selfplay: its games are counted by `count_data`; a part: they count in its gauntlet
+
+
+def _record_run(state: ClusterState, job: Job, curve: LossCurve) -> Learner:
+    learner = state.learner(job.game)
+    if state.schema_version < RunRecord.SINCE:
+        return learner
+    earlier = (other for other in state.jobs.finished.values() if other is not job)
+    history = learner.history or rebuild_history(earlier, job.game)
+    return learner.model_copy(update={"history": append_run(history, job, curve)})
 
 
 def _trained(change: WorkingState, learner: Learner, job: Job, task: TrainingTask, outcome: TrainingOutcome) -> None:

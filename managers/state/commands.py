@@ -29,6 +29,7 @@ from managers.state.record import (
     Text,
     Time,
 )
+from managers.state.run_history import LossCurve
 from managers.state.schema import SCHEMA_NEWEST, since
 from managers.state.settings import KEYS_MAX, ChangeSource, SettingKey, SettingValues
 from managers.state.tasks import GateForm, JobOutcome, Task
@@ -84,6 +85,7 @@ class Complete(StateRecord):
     job: Name
     fence: Count
     outcome: JobOutcome
+    curve: LossCurve = since(2, ())  # of a training; not part of the outcome, which stays with thousands of jobs
 
 
 class Fail(StateRecord):

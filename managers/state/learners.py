@@ -27,6 +27,7 @@ from managers.state.record import (
     Time,
 )
 from managers.state.refusal import CommandRefused, RefusalCode
+from managers.state.run_history import RunHistory, apply_ratings
 from managers.state.schema import since
 from managers.state.tasks import (
     AgentRating,
@@ -192,6 +193,7 @@ class Learner(StateRecord):
     rated_at: Time | None = None
     tally: dict[Name, Count] = Field(default_factory=dict)  # counts over all time (tally.py)
     sync_override: SyncOverride | None = since(2, None)  # the latest
+    history: RunHistory = since(2, ())
 
     @property
     def reign(self) -> Reign | None:
@@ -210,6 +212,11 @@ class Learner(StateRecord):
         if current is not None and champion is not None and current.elo <= champion.elo + DISASTER_ELO:
             return self.champion
         return self.current
+
+    @property
+    def has_started(self) -> bool:
+        """Whether a net was trained, tested or promoted; one that was only uploaded does not count."""
+        return any(net.job or net.aborted or net.status is not NetStatus.UNJUDGED for net in self.nets.values())
 
     @property
     def rollback_target(self) -> str | None:
@@ -457,7 +464,8 @@ def add_canary_games(learner: Learner, task: CanaryTask, node: str | None, *, fa
 
 def replace_ratings(learner: Learner, ratings: tuple[AgentRating, ...], at: float) -> Learner:
     """Replace the ratings by newer ones, if there are any."""
-    return learner.model_copy(update={"ratings": ratings, "rated_at": at}) if ratings else learner
+    changes = {"ratings": ratings, "rated_at": at, "history": apply_ratings(learner.history, ratings)}
+    return learner.model_copy(update=changes) if ratings else learner
 
 
 def known_net(learner: Learner, sha256: str) -> NetRecord:

@@ -1,23 +1,53 @@
-"""Handler of `/curves`: how the games, the loss and the win rate of a configuration have developed."""
+"""Handlers of `/curves`: a game's recent progress, and the learning curves of all its training runs."""
 
+import asyncio
 from functools import partial
 
 from aiohttp import web
 
 from managers.deciders.training_coordinator import gate_form
+from managers.rental.spending import read_spending
+from managers.report.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
 from managers.report.curves import curves_of
+from managers.report.learning_curves import LearningCurves, build_learning_curves
 from managers.runtime.live_settings import list_cluster_games
 from p2p.api.cluster_api import game_of, made
 from p2p.api.node_facade import NodeFacade
 from p2p.net.json_answer import Handlers
+from ringrift_core.game.config_key import ConfigKey
 
 
 def curves_handlers(source: NodeFacade) -> Handlers:
-    """The handler, by route."""
+    """The handlers, by route."""
 
     async def curves(request: web.Request) -> web.Response:
         game = game_of(request) or list_cluster_games(source.state, source.settings)[0]
         samples = source.board.samples(game)
         return await made(partial(curves_of, source.state, game, samples, gate_form(source.settings)))
 
-    return {"GET /curves": curves}
+    def load(request: web.Request) -> LearningCurves:
+        game = str(ConfigKey.parse_typed(request.match_info["game"]))
+        return build_learning_curves(source.state, game, read_spending(source.folder))
+
+    async def as_json(request: web.Request) -> web.Response:
+        return await made(partial(load, request))
+
+    async def as_csv(request: web.Request) -> web.Response:
+        history = await asyncio.to_thread(load, request)
+        return _attachment(await asyncio.to_thread(encode_csv, history), f"{history.game}-curves.csv", "text/csv")
+
+    async def as_tensorboard(request: web.Request) -> web.Response:
+        history = await asyncio.to_thread(load, request)
+        return _attachment(await asyncio.to_thread(encode_tensorboard, history), tensorboard_filename(history.game))
+
+    return {
+        "GET /curves": curves,
+        "GET /curves/{game}": as_json,
+        "GET /curves/{game}/csv": as_csv,
+        "GET /curves/{game}/tensorboard": as_tensorboard,
+    }
+
+
+def _attachment(content: bytes, filename: str, content_type: str = "application/octet-stream") -> web.Response:
+    headers = {"Content-Disposition": f'attachment; filename="{filename}"'}
+    return web.Response(body=content, content_type=content_type, headers=headers)

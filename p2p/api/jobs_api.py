@@ -1,6 +1,7 @@
 """Handlers of jobs: lists, details, curves of training runs, and cancellation.
 
-A curve is on the node that has run the job; this node asks it (elsewhere.py).
+A curve is on the node that has run the job; this node asks it (elsewhere.py). When that fails, the coarser curve in
+the replicated state is used.
 """
 
 from collections.abc import Callable, Iterator
@@ -14,6 +15,7 @@ from managers.report.status import JobActivity, outlook_of
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Cancel
 from managers.state.jobs import Job, JobStatus
+from managers.state.run_history import LOSSES
 from managers.state.tasks import TrainingOutcome, TrainingTask
 from p2p.api.answers import CurveAnswer, CurveRow, JobAnswer, JobsAnswer
 from p2p.api.cluster_api import digits_of, game_of, in_thread, made, one_of
@@ -51,9 +53,14 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere) -> Handlers:
         if not isinstance(found.task, TrainingTask):
             raise RequestError(f"{found.id} is not a training job, so it has no loss curve", 404)
         node = place(source, found)
-        if elsewhere.must_ask(request, node):
-            return json_answer(await elsewhere.read(node, f"/jobs/{found.id}/curve", CurveAnswer))
-        return await made(partial(_curve, source.folder, found, source.work.get(found.id)))
+        try:
+            if elsewhere.must_ask(request, node):
+                return json_answer(await elsewhere.read(node, f"/jobs/{found.id}/curve", CurveAnswer))
+            return await made(partial(_curve, source.folder, found, source.work.get(found.id)))
+        except RequestError:
+            if (replicated := _replicated_curve(source, found)) is None:
+                raise
+            return json_answer(replicated)
 
     async def cancel(request: web.Request) -> web.Response:
         found, form = known_job(source, request), await body_of(request, CancelForm)
@@ -117,6 +124,16 @@ def _curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> CurveAnswe
         points = ()
     rows = (CurveRow(step=it.step, at=it.at, loss=dict(it.loss), rows_per_s=it.rows_per_s) for it in points)
     return CurveAnswer(points=tuple(rows), steps=next(_steps(job, work)))
+
+
+def _replicated_curve(source: NodeFacade, job: Job) -> CurveAnswer | None:
+    run = next((run for run in source.state.learner(job.game).history if run.job == job.id and run.curve), None)
+    if run is None:
+        return None
+    losses = [(sample.step, sample.model_dump(include=set(LOSSES))) for sample in run.curve]
+    losses.append((run.steps, {f"validation_{name}": loss for name, loss in run.validation.items()}))
+    rows = (CurveRow(step=step, at=None, loss=loss, rows_per_s=None) for step, loss in losses if loss)
+    return CurveAnswer(points=tuple(rows), steps=run.steps)
 
 
 def _steps(job: Job, work: JobActivity | None) -> Iterator[int]:

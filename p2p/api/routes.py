@@ -21,9 +21,11 @@ from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.promotion_ticket import Ticket
 from managers.rental.costs import BudgetForm, Costs
 from managers.rental.ledger import Ledger
+from managers.rental.spending import Spending
 from managers.rental.traffic import TrafficCounters
 from managers.report.advice_records import Advice
 from managers.report.curves import Curves
+from managers.report.learning_curves import LearningCurves
 from managers.report.model_rows import ModelRow
 from managers.report.status_records import Status
 from managers.state.commands import Command
@@ -347,6 +349,9 @@ ROUTES = (
     get("/session", "the caller's identity and permissions", answers.CallerAnswer, EVERYBODY),
     get("/curves", "games, loss and win rate against the heuristic over time", Curves,
         queries=(Query("game", "a configuration; default: the first one"),)),
+    without_guests(get("/curves/{game}", "losses, Elo, cost and hyperparameters of all training runs", LearningCurves)),
+    without_guests(get("/curves/{game}/csv", "the learning curves as CSV", None)),
+    without_guests(get("/curves/{game}/tensorboard", "the learning curves as a TensorBoard event file", None)),
     get("/advice", "a one-sentence cluster summary, and the current problems with their cost and remedy, most costly "
         "first", Advice),
     post("/events", "publish an event on all nodes", forms.EventForm, answers.PublishedAnswer, status=202,
@@ -471,6 +476,7 @@ ROUTES = (
         "detect differences", StateDigests, NODES),
     without_guests(get("/cluster/rental", "the ledger of rented machines, for other nodes that have provider API keys",
                        Ledger, NODES)),
+    without_guests(get("/cluster/spending", "the total cost of rented machines over time", Spending, NODES)),
     without_guests(get("/cluster/traffic", "this machine's network counters, for the renter", TrafficCounters, NODES)),
     get("/cluster/watch", "changes to the replicated state, for non-voting nodes; msgpack", None, NODES, WATCH),
     Route("GET", "/cluster/relay", NODES, "keep this connection open (`Upgrade: tcp`) so that calls can "

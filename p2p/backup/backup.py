@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from managers.rental.spending import copy_spending
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
@@ -80,6 +81,7 @@ def write_backup(
         elif head is not None:
             state = _choose_newer_state(state, target)
         writer = _BackupWriter(folder, target)
+        copy_spending(folder, NodeFolder(target))
         for _ in range(PASSES):
             for file in _select_files(folder, games_bytes):
                 writer.add(file)

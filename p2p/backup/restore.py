@@ -11,6 +11,7 @@ from pathlib import Path
 
 from managers.log.durable_log import DurableLog
 from managers.log.log_files import DiskFiles
+from managers.rental.spending import copy_spending
 from managers.runtime.node_folder import NodeFolder
 from managers.state.apply import apply
 from managers.state.cluster_state import ClusterState
@@ -56,6 +57,7 @@ def restore(backup: Path, folder: NodeFolder) -> Restored:
     contents = read_contents(backup)
     prepare_folder(folder.root)
     copied = _copy_missing(_drop_merged_parts(contents.files), folder.root)
+    copy_spending(NodeFolder(contents.root), folder)
     if (latest := read_head(contents.root)) is None:  # else its files would pass for damaged ones
         raise StorageError(f"{backup} was unmounted or removed during the restore: reconnect it and try again")
     new = for_new_cluster(contents.state, secrets.token_hex(ID_BYTES))

@@ -15,7 +15,7 @@ PANELS = {
     },
     "ringrift-p2p": {
         "Start nodes": ("up", "rent", "guard"),
-        "Monitor": ("status", "jobs", "models", "events", "incidents", "doctor", "probe", "notify"),
+        "Monitor": ("status", "jobs", "models", "curves", "events", "incidents", "doctor", "probe", "notify"),
         "Manage the cluster": ("config", "nodes", "tokens", "voters", "upgrade"),
     },
 }

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, NoReturn
 import typer
 
 from p2p.cli.config import config as config_commands
+from p2p.cli.curves import curves
 from p2p.cli.doctor import doctor
 from p2p.cli.events import events, incidents
 from p2p.cli.exit_codes import run_and_exit
@@ -33,7 +34,7 @@ app = typer.Typer(
     cls=RootGroup,
     pretty_exceptions_enable=False,
 )
-for command in (up, status, probe, events, incidents, doctor, rent):
+for command in (up, status, probe, events, incidents, curves, doctor, rent):
     app.command()(command)
 app.command(context_settings=PASS_ON)(guard)
 app.add_typer(config_commands, name="config")

@@ -15,6 +15,7 @@ from pydantic import BaseModel
 from managers.rental.costs import Costs
 from managers.report.advice_records import Advice
 from managers.report.curves import Curves
+from managers.report.learning_curves import LearningCurves
 from managers.report.model_rows import ModelRow
 from managers.report.status_records import JobStatusRow, Status
 from p2p.api.answers import (
@@ -101,6 +102,8 @@ def record_views(recorder: Recorder, status: Status) -> None:
     for game in games:
         recorder.take(Curves, f"curves?game={game}")
     decisive = [] if models is None else list(record_nets(recorder, models.models, games))
+    for game in games:
+        recorder.take(LearningCurves, f"curves/{game}")
     record_games(recorder, decisive, games)
     if jobs is not None:
         record_jobs(recorder, jobs.jobs)

@@ -1,6 +1,6 @@
 """Answers GET requests for a report from the folder of a node that is not running."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
@@ -8,9 +8,11 @@ from pydantic import BaseModel
 
 from config.schema import Settings
 from managers.deciders.training_coordinator import gate_form
+from managers.rental.spending import Spending, read_spending
 from managers.report.advice import advice
 from managers.report.curves import curves_of
 from managers.report.job_view import JobFilter, job_rows
+from managers.report.learning_curves import build_learning_curves
 from managers.report.milestones import Outlook
 from managers.report.model_history import gate_of_state, lineage
 from managers.report.model_rows import ModelRow, model_rows
@@ -43,6 +45,7 @@ class StoredNode:
     registry: ModelRegistry
     games: Shelf
     settings: Settings
+    spending: Spending = field(default_factory=Spending)
 
     def ask(self, path: str) -> bytes:
         """The JSON that the node would answer; RingriftError if the folder does not hold it."""
@@ -57,8 +60,12 @@ class StoredNode:
                 return self.status
             case ["advice"]:
                 return advice(self.status)
-            case ["curves"]:
-                return curves_of(self.state, query["game"], (), gate_form(self.settings))
+            case ["curves", *game_in_path]:
+                return (
+                    build_learning_curves(self.state, game_in_path[0], self.spending)
+                    if game_in_path
+                    else curves_of(self.state, query["game"], (), gate_form(self.settings))
+                )
             case ["models"]:
                 return ModelsAnswer(models=self.models)
             case ["models", sha256, "lineage"]:
@@ -89,7 +96,7 @@ def stored_node(data_dir: Path) -> StoredNode:
     folders = Folders(status.node_id, folder.games, folder.results(""), folder.shards(""), folder.fetched)
     registry = ModelRegistry(folder.models)
     models = model_rows(state, registry, tuple(game.game for game in status.games))
-    return StoredNode(state, status, models, registry, Shelf(folders, now_s), settings)
+    return StoredNode(state, status, models, registry, Shelf(folders, now_s), settings, read_spending(folder))
 
 
 async def _of_single_node(settings: Settings) -> tuple[ClusterState, Status]:

@@ -3,6 +3,7 @@ import { useState } from './vendor/hooks.mjs';
 import { Board, SeatSign } from './board.js';
 import { GateBar } from './charts.js';
 import { Act } from './dialog.js';
+import { LearningCurves } from './learning_curves.js';
 import { GauntletGames, JobOf } from './links.js';
 import { DownloadButton, LabelButton, UploadButton } from './net_actions.js';
 import { now, useAnswer } from './node.js';
@@ -18,10 +19,12 @@ const OPPONENTS = { heuristic: 'the heuristic', random: 'the random player', cha
 const STANDINGS = { champion: 'champion', previous: 'previous champion', blocked: 'rolled back',
   current: 'used for selfplay', candidate: 'candidate' };
 
+const quotedName = (net) => (net.name ? `“${net.name}”` : netName(net));
+
 /** The request that makes a former champion champion again. */
 function rollbackOf(net, champion) {
   const [, board, players] = net.game.match(/^(.+)_(\d)p$/);
-  const name = `${net.game} ${modelName(net)}`;
+  const name = `${net.game} ${quotedName(net)}`;
   return {
     title: `Roll back to ${name}`,
     verb: 'Roll back',
@@ -116,8 +119,8 @@ function standing(net) {
 const machines = (number) => (isKnown(number) ? `${num(number)} ${plural(number, 'machine')}` : '–');
 
 /** Nets of the same parent have the same version. */
-const distinctName = (net, nets) => (!net.name && nets.some((other) => other !== net && !other.name
-  && other.version === net.version) ? `${netName(net)} (${net.sha256.slice(0, 6)})` : modelName(net));
+const distinctName = (net, nets) => (!net.name && isKnown(net.version) && nets.some((other) => other !== net
+  && !other.name && other.version === net.version) ? `${netName(net)} (${net.sha256.slice(0, 6)})` : modelName(net));
 
 function Versions({ nets, champion, shown, distribution, pace, upload }) {
   const [limit, setLimit] = useState(SHOWN);
@@ -160,9 +163,9 @@ const decisiveOf = (rows) => rows.find((it) => it.outcome === 'failed')
 
 /** The sentence about a net: the match that decided, or why there is none. */
 function sentence(net, gate, decisive, old) {
-  const name = `${net.game} ${modelName(net)}`;
+  const name = `${net.game} ${quotedName(net)}`;
   if (decisive) {
-    const against = old ? modelName(old) : (OPPONENTS[decisive.opponent] ?? decisive.opponent);
+    const against = old ? quotedName(old) : (OPPONENTS[decisive.opponent] ?? decisive.opponent);
     const verb = decisive.outcome === 'passed' || decisive.share > decisive.threshold ? 'beat' : 'did not beat';
     return `${name} ${verb} ${against}: ${percent(decisive.share)} of ${num(decisive.games)} games.`;
   }
@@ -186,12 +189,19 @@ export function Models({ place, status, session, say }) {
   const gate = useAnswer(net ? `models/${net.sha256}/gate` : null, 300);
   if (!answer.data) return html`<h1 class="vh">Models</h1><${Missing} what="the nets" answer=${answer} />`;
   const gameKeys = [...new Set([...games, ...all].map((row) => row.game))];
-  const tabs = gameKeys.length > 1 && html`<nav class="tabs" aria-label="Boards">${gameKeys.map((key) => html`<a
-    key=${key} href="#models/${key}" aria-current=${key === game ? 'true' : undefined}>${key}</a>`)}</nav>`;
+  const showsCurves = place[2] === 'curves';
+  const tab = (href, text, isCurrent) => html`<a key=${text} href="#models/${href}"
+    aria-current=${isCurrent ? 'true' : undefined}>${text}</a>`;
+  const tabs = html`${gameKeys.length > 1 && html`<nav class="tabs" aria-label="Boards">${gameKeys.map((key) =>
+    tab(showsCurves ? `${key}/curves` : key, key, key === game))}</nav>`}
+    <nav class="tabs" aria-label="Pages of Models">${tab(game, 'Nets', !showsCurves)}${tab(`${game}/curves`,
+      'Learning curves', showsCurves)}</nav>`;
+  if (showsCurves) return html`${tabs}<${LearningCurves} key=${game} game=${game} />`;
   const isViewer = session?.may.includes('play') === false;
   const upload = !isViewer && html`<${UploadButton} onUploaded=${(model) => {
     setUploaded(model);
     location.hash = `models/${model.sha256}`;
+    setTimeout(() => scrollTo(0, 0)); // after the dialog has returned the focus to its button
   }} />`;
   if (!net) {
     const thresholds = Object.entries(status.data?.promotion_status.games[game]?.thresholds ?? {}).filter(([who]) =>

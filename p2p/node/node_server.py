@@ -92,6 +92,7 @@ from p2p.node.local_services import local_services
 from p2p.node.orchestrator import Node
 from p2p.node.screen import NodeScreen
 from p2p.rental.costs_api import costs_handlers
+from p2p.rental.spending_sync import SpendingSync
 
 REFRESH_S = 5.0  # between two updates of the status that nobody asks for
 LIVE_REFRESH_S = 1.0  # the same while a live screen shows it
@@ -118,6 +119,7 @@ class NodeServer:
         self._elsewhere = Elsewhere(local.name, node.link.file_calls)
         self._usage = UsageApi(self._facade, self._elsewhere, node.link.basics.kept.samples)
         self._uploads = UploadsApi(self._facade, time.monotonic)
+        self._spending = SpendingSync(local, node.renting, node.link.file_calls)
         self._log_tails = LogTailStore(local.folder.log_tails)
         self._log_shipper = LogShipper(local, node.link.file_calls, self._log_tails, self._list_secrets)
         local.jobs.failure_listeners.append(self._log_shipper.save_failure)
@@ -235,6 +237,7 @@ class NodeServer:
             **cluster_watch_handlers(self._facade, node.voters, self._feed, wall, exchange.policy.may_count),
             **heartbeat_handlers(self._facade, Clocks(wall, time.monotonic)),
             **schema_handlers(),
+            **self._spending.handlers,
             **gossip_handlers(node.gossip, node.event_spread),
             **relay_handlers(link.relays.relay),
             **exchange.handlers,
@@ -258,6 +261,7 @@ class NodeServer:
             self.moves.service,
             self._usage.service,
             self._uploads.service,
+            self._spending.service,
             self._log_shipper.service,
             *node.services,
             *self.incidents.services,

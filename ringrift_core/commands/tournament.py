@@ -1,13 +1,14 @@
 """`ringrift tournament`: plays and stores a round-robin tournament, and shows the leaderboard of all stored games."""
 
 import json
+from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.commands.play import agent_names
-from ringrift_core.evaluation.leaderboard import json_form, leaderboard, read_tally, text_table
+from ringrift_core.evaluation.leaderboard import NAME_COLUMNS_MAX, json_form, leaderboard, read_tally, text_table
 from ringrift_core.evaluation.record import printable
 from ringrift_core.evaluation.tournament import Tournament, play_tournament
 from ringrift_core.game.config_key import ConfigKey
@@ -35,21 +36,33 @@ def tournament(arguments: TournamentArguments, out: Path, report: Callable[[str]
     key = ConfigKey.parse(arguments.game)
     names = [*(agent_names(arguments.agents) if arguments.agents else ()), *arguments.nets]
     entrants: dict[str, Agent] = {}
+    typed: dict[str, str] = {}
     for name in [*names, *(BASELINES if arguments.baselines else ())]:
         agent = agent_of(name, key)
         if agent.identity.id not in entrants:
-            entrants[agent.identity.id] = agent
+            entrants[agent.identity.id], typed[agent.identity.id] = agent, name
         elif name in names:
             report(
                 f"{name} is the same agent as {printable(entrants[agent.identity.id].identity.name)}, so it plays "
                 "only once"
             )
     play_tournament(
-        Tournament(key, list(entrants.values()), arguments.games, arguments.seed),
+        Tournament(key, _name_distinctly(entrants, typed), arguments.games, arguments.seed),
         out,
         lambda: datetime.now(UTC),
         report,
     )
+
+
+def _name_distinctly(entrants: dict[str, Agent], typed: dict[str, str]) -> list[Agent]:
+    """Agents that share a name, as all nets of `ringrift train` do, are named as they were typed; both are by id."""
+    counts = Counter(agent.identity.name for agent in entrants.values())
+    agents = dict(entrants)
+    for key, agent in entrants.items():
+        if counts[agent.identity.name] > 1:
+            name = printable(typed[key])[-NAME_COLUMNS_MAX:]
+            agents[key] = replace(agent, identity=agent.identity.model_copy(update={"name": name}))
+    return list(agents.values())
 
 
 def newest_nets(models: Path, game: str) -> tuple[str, ...]:

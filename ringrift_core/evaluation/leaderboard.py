@@ -1,5 +1,6 @@
 """Leaderboards: rates the agents of stored matches and lists them best first, one table per configuration."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import chain
@@ -117,7 +118,7 @@ def text_table(board: Leaderboard) -> str:
     """The leaderboard as text, with notes on uncertain ratings, the advantage of seats and the quality of the fit."""
     tally = board.tally
     anchor = "heuristic-v1 has" if board.ratings.anchored else "heuristic-v1 did not play: the mean rating is"
-    names = [printable(row.agent.name)[:NAME_COLUMNS_MAX] for row in board.rows]
+    names = list(distinct_names(row.agent for row in board.rows).values())
     width = max(map(len, [*names, "agent"]))
     lines = [
         f"{tally.key}: {tally.games:,} games in {tally.matches:,} matches; {anchor} {ANCHOR_ELO:.0f} Elo",
@@ -135,6 +136,13 @@ def text_table(board: Leaderboard) -> str:
     return "\n".join([*lines, *_notes(board)])
 
 
+def distinct_names(agents: Iterable[MatchAgent]) -> dict[str, str]:
+    """Names for a table, by id; equal ones, as from separate tournaments, get the start of their digest."""
+    names = {agent.id: printable(agent.name)[:NAME_COLUMNS_MAX] for agent in agents}
+    counts = Counter(names.values())
+    return {key: f"{name} ({key[:8]})" if counts[name] > 1 else name for key, name in names.items()}
+
+
 def _has(board: Leaderboard, link: Connection) -> bool:
     return any(row.rating.link is link for row in board.rows)
 
@@ -144,7 +152,7 @@ def _notes(board: Leaderboard) -> list[str]:
     fit = board.consistency
     notes = [f"Elo advantage of starting in {', '.join(seats)}"]
     if fit.p_value is not None and fit.p_value < ALARM:
-        worst = " and ".join(printable(board.tally.agents[agent].name) for agent in fit.worst)
+        worst = " and ".join(distinct_names(board.tally.agents.values())[agent] for agent in fit.worst)
         notes.append(f"the ratings fit the results poorly, especially those of {worst} (p = {fit.p_value:.2g})")
     elif fit.p_value is not None:
         notes.append(f"the ratings fit the results (p = {fit.p_value:.2g})")

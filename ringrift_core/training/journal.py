@@ -29,7 +29,7 @@ class Journal:
         `at`: unix seconds; None for values that are the same whenever they are measured.
         """
         when = {} if at is None else {"at": round(at, 1)}
-        numbers = {name: round(value, 6) for name, value in values.items()}
+        numbers = {name: round(value, 12 if name == "learning_rate" else 6) for name, value in values.items()}
         line = json.dumps({"step": step, "kind": kind, **when, **numbers})
         with self._as_storage_errors():
             with self._path.open("a", encoding="utf-8") as file:

@@ -20,11 +20,14 @@ class CurvePoint:
     at: float | None  # unix seconds
     loss: Mapping[str, float]
     rows_per_s: float | None
+    learning_rate: float | None = None
 
 
-def read_curve(folder: Path, points_max: int) -> tuple[CurvePoint, ...]:
+def read_curve(folder: Path, points_max: int, *, with_validation: bool = True) -> tuple[CurvePoint, ...]:
     """The points of a run, thinned out evenly, always with the last one; StorageError if the journal is missing."""
     points = tuple(_points(read_bounded(folder / JOURNAL, JOURNAL_BYTES_MAX)))
+    if not with_validation:
+        points = tuple(point for point in points if "validation_total" not in point.loss)
     every = -(-len(points) // points_max) or 1
     return tuple(reversed(points[::-1][::every]))
 
@@ -40,4 +43,6 @@ def _points(content: bytes) -> Iterator[CurvePoint]:
         prefix = "validation_" if entry.get("kind") == "validation" else ""
         numbers = {name: float(it) for name, it in entry.items() if type(it) in {int, float} and isfinite(it)}
         loss = {f"{prefix}{name}": value for name, value in numbers.items() if name not in OTHERS}
-        yield CurvePoint(entry["step"], numbers.get("at"), loss, numbers.get("rows_per_s"))
+        yield CurvePoint(
+            entry["step"], numbers.get("at"), loss, numbers.get("rows_per_s"), numbers.get("learning_rate")
+        )

@@ -52,6 +52,7 @@ from p2p.api.answers import (
     NodeUsageRow,
 )  # fmt: skip
 from tests.http_door import FakeDoor
+from tests.run_history import build_example_curves
 
 HOUR_S, DAY_S = 3600.0, 86400.0
 GAMES = ("hex8_2p", "square8_2p", "square19_2p")
@@ -239,8 +240,10 @@ class Cluster:
         at = self.now - (9 - number) * 2800
         return OutcomeLine(at=at, event="champion_promoted", game=GAMES[0], weight="outcome", text=text)
 
-    def on_curves(self, _name: str, query: Query) -> BaseModel:
+    def on_curves(self, game: str, query: Query) -> BaseModel:
         """Ten minutes of games, and unless the cluster is empty a training and a gauntlet."""
+        if game:
+            return build_example_curves(0 if self.is_empty else 12)
         self.began = self.began or int(self.now) - 600
         began, count = self.began, 10 if self.is_empty else 60
         samples = tuple(

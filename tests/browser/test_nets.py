@@ -191,3 +191,21 @@ def test_an_admin_uploads_names_and_downloads_a_net_and_others_change_nothing(cl
 
     with proxy("nginx", cluster, tmp_path) as url:
         browse(use)
+
+
+def test_the_learning_curves_show_their_values_on_each_axis():
+    async def use(page, prepared):
+        await page.open(f"{prepared.url}#models")
+        await page.click("document.querySelector('a[href$=curves]')")
+        await wait_for_text(page, "learning_rate 0.002 → 0.001")
+        await check_layout(page)
+        for axis, position in (("samples", "4.92M samples"), ("cost", "$24.00")):
+            await page.js(
+                "{const select = document.querySelector('[aria-label=\"Horizontal axis\"]');"
+                f"select.value = '{axis}'; select.dispatchEvent(new Event('change'))}}"
+            )
+            await page.js("document.querySelector('.learning-curves svg').focus()")
+            await page.press("ArrowLeft")
+            await wait_for_text(page, f"v12 · {position} · 1933")
+
+    browse(use)

@@ -13,7 +13,7 @@ from tests.browser.test_dashboard import browse, go
 STRANGER = "</script><script>document.title='harmed'</script><img src=x onerror=\"document.title='harmed'\">"
 PLACES = {
     "overview": "Strength", "machines": "machines are", "jobs": "Waiting", "jobs/training-square8_2p-t1": "Loss",
-    "models": "Lineage", "events": "Since", "games": "Before search",
+    "models/square8_2p/curves": "Policy loss", "models": "Lineage", "events": "Since", "games": "Before search",
 }  # fmt: skip
 CHANGES = (
     "Halt all jobs|Cancel job|Roll back|Drain|Sign in|Play a game|Play from here|Play against|Learn the game|Puzzles"

@@ -91,3 +91,6 @@ def test_a_training_continues_on_another_machine_with_more_processes(cluster: Cl
     models = cluster.ask("a", path=f"/models?game={GAME}")["models"]
     assert isinstance(models, list)
     assert len(models) == 1
+    curve = cluster.ask("a", path=f"/curves/{GAME}")["runs"][0]["curve"]
+    assert (curve[0]["step"] <= COPIED, curve[-1]["step"]) == (True, STEPS), "it has the steps of both machines"
+    assert all(point["policy"] == after[point["step"]]["policy"] for point in curve)

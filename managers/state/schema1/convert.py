@@ -1,7 +1,7 @@
 """Converts commands, results and states between schema 1 and typed fields, subject by subject."""
 
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Body
+from managers.state.commands import Body, Complete
 from managers.state.schema1 import canary_players, job_causes, members, net_archs, refusals, training
 
 
@@ -18,6 +18,8 @@ def downgrade_command(body: Body, state: ClusterState) -> Body:  # noqa: ARG001
     body = members.downgrade_command(body)
     body = job_causes.downgrade_command(body)
     body = net_archs.downgrade_command(body)
+    if isinstance(body, Complete):  # schema 1 keeps no history of runs
+        body = body.model_copy(update={"curve": ()})
     return training.downgrade_command(body)
 
 

@@ -262,6 +262,9 @@ def net_transfers(user):
     user.post("/admin/models/$net9/dry-run")
     user.post("/models/$net9/fetch", values="done")
     user.get("/models/00000000/file")
+    for path in ("/curves/hex8_2p", "/curves/hex8_2p/csv", "/curves/hex9_2p/tensorboard"):
+        user.get(path)
+    user.run(f"ringrift-p2p curves {NODE}", values="game")
 
 
 def machine_views(user):

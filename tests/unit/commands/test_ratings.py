@@ -7,6 +7,7 @@ from xml.etree import ElementTree
 import pytest
 
 from ringrift_core.commands.curve import curve
+from ringrift_core.commands.net import new_net
 from ringrift_core.commands.tournament import TournamentArguments, newest_nets, standings, tournament
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.stored_match import write_match
@@ -33,6 +34,22 @@ def test_without_baselines_only_those_named_play(tmp_path: Path):
     assert len(list(tmp_path.iterdir())) == 1
     with pytest.raises(RulesError, match="at least two different agents, not 0"):
         tournament(TournamentArguments("hex8_2p", "", 2, 1, baselines=False), tmp_path, lambda _: None)
+
+
+def test_nets_with_the_same_file_name_get_distinct_rows(tmp_path: Path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for seed in (1, 2):
+        Path(str(seed)).mkdir()
+        new_net(Path(f"{seed}/net.pth"), "hex8_2p", "nano", seed, None)
+        tournament(
+            TournamentArguments("hex8_2p", f"{seed}/net.pth:0,random", 2, 1, baselines=False), Path("apart"), print
+        )
+    assert standings("hex8_2p", Path("apart"), as_json=False).count("net v0:0 (") == 2
+    tournament(
+        TournamentArguments("hex8_2p", "1/net.pth:0,2/net.pth:0", 2, 1, baselines=False), Path("together"), print
+    )
+    rows = json.loads(standings("hex8_2p", Path("together"), as_json=True))["agents"]
+    assert {row["name"] for row in rows} == {"1/net.pth:0", "2/net.pth:0"}
 
 
 def test_a_leaderboard_of_nothing_is_an_error(tmp_path: Path):

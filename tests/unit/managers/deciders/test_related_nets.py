@@ -26,5 +26,7 @@ def test_no_net_comes_from_a_board_of_another_shape_or_to_a_configuration_that_h
     crowned(cluster, "square8_2p", A)
     assert related_champion(cluster.state, "hex8_2p") is None
     cluster.do(AddNet(game="square19_2p", sha256=B, size_bytes=1, version=1, parent=None))
+    assert related_champion(cluster.state, "square19_2p") is not None, "an upload alone changes nothing"
+    cluster.trained("f" * 64, "square19_2p")
     assert related_champion(cluster.state, "square19_2p") is None
     assert related_champion(cluster.state, "square8_3p") == ("square8_2p", A)

@@ -45,6 +45,7 @@ from tests.commanded import (
     training_outcome,
 )
 from tests.property.plain_experiments import DESIGN, PLAN
+from tests.run_history import train_with_curve
 
 MACHINE = StateMachine()
 BODY = asked.CountData(game=GAME, node="n1", count=DataCount(games=1))
@@ -180,6 +181,7 @@ def _queue_everything(cluster: Commanded, net: str) -> None:
     )  # fmt: skip
     done = cluster.queued(task)
     cluster.do(asked.Complete(job=done, fence=cluster.leased(done), outcome=selfplay_outcome()))
+    train_with_curve(cluster, 99)
     unlucky = cluster.queued(selfplay())
     cluster.do(asked.Fail(job=unlucky, fence=cluster.leased(unlucky), reason="it broke", cause="out_of_memory"))
     cluster.do(

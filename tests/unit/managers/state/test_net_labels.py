@@ -48,6 +48,7 @@ def test_a_passed_dry_run_changes_nothing():
     cluster = Commanded()
     cluster.do(added(digest(1)))
     before = cluster.learner()
+    assert not before.has_started
     job = cluster.do(Judge(game=GAME, candidate=digest(1), seed=1, form=GateForm(asked=True, dry_run=True))).job
     cluster.done(job, gauntlet_outcome("passed"))
     assert (cluster.learner(), passed_nets(cluster.learner()), last_evaluation(cluster.state)) == (before, (), None)

@@ -30,6 +30,7 @@ VIEWERS = (
     "/config/cluster", "/config/history", "/experiments", "/experiments/1",
     "/status", "/metrics", "/events", "/jobs", "/jobs/17", "/models", f"/models/{'a' * 64}", "/nodes", "/elo",
     "/openapi.json", "/advice", "/jobs/17/log", "/jobs/17/curve", "/games", "/games/live", "/games/live/1",
+    "/curves/hex8_2p", "/curves/hex8_2p/csv", "/curves/hex8_2p/tensorboard",
     "/usage", "/nodes/n/usage", "/jobs/17/log-tails",
     "/games/1", "/costs", f"/models/{'a' * 64}/gate", f"/models/{'a' * 64}/lineage",
     f"/models/{'a' * 64}/against/{'b' * 64}", "/curves", "/lessons", "/upgrade",
@@ -81,7 +82,7 @@ PATHS = (
     | {route: {A, V, W, O} for route in (("POST", "/models/1/fetch"), ("GET", "/models/1/file"))}
     | {("POST", "/cluster/notifications"): {V, W}}
     | {("POST", f"/cluster/games/{'a' * 64}"): {V, W}, ("POST", "/cluster/shards"): {V, W}}
-    | {("GET", f"/cluster/{what}"): {V, W} for what in ("shards", "traffic", "audit-policy")}
+    | {("GET", f"/cluster/{what}"): {V, W} for what in ("shards", "traffic", "spending", "audit-policy")}
     | {("POST", f"/cluster/{what}"): {V, W} for what in ("handover", "audits", "log-tails/17")}
     | {(method, "/cluster/runs/training-1"): {V, W} for method in ("GET", "POST")}
     | {("GET", "/cluster/runs/training-1/group"): {V, W}}

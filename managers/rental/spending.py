@@ -1,0 +1,82 @@
+"""Spending: the total cost of rented machines over time, for learning curves.
+
+Guests read the replicated state but must not see costs, so this is a file that only own nodes copy.
+"""
+
+import logging
+from bisect import bisect_right
+from typing import Annotated, Literal
+
+from pydantic import Field, ValidationError
+
+from managers.rental.ledger import Dollars
+from managers.runtime.node_folder import NodeFolder
+from managers.state.record import StateRecord, Time
+from ringrift_core.storage import exists, make_folder, read_bounded, write_whole
+
+POINTS_MAX = 512
+BYTES_MAX = 1 << 20
+
+Point = tuple[Time, Dollars]
+
+logger = logging.getLogger(__name__)
+
+
+class Spending(StateRecord):
+    """The file data/spending.json."""
+
+    format: Literal["ringrift.spending/1"] = "ringrift.spending/1"
+    ledgers: dict[str, Dollars] = Field(default_factory=dict)  # totals by cluster; a restored one starts a new ledger
+    points: Annotated[tuple[Point, ...], Field(max_length=POINTS_MAX)] = ()  # unix seconds, and the sum until then
+
+    @property
+    def dollars(self) -> float:
+        """The latest total. It never falls, so of two copies the one with more is newer."""
+        return sum(self.ledgers.values())
+
+    def record(self, cluster: str, dollars: float, now: float) -> "Spending":
+        """Add a ledger's total if it has grown; beyond POINTS_MAX, drop the point that interpolation restores best."""
+        if cluster in self.ledgers and dollars <= self.ledgers[cluster]:
+            return self
+        ledgers = {**self.ledgers, cluster: dollars}
+        points = [*(point for point in self.points if point[0] < now), (now, round(sum(ledgers.values()), 4))]
+        if len(points) > POINTS_MAX:
+            del points[min(range(1, POINTS_MAX), key=lambda index: _removal_error(*points[index - 1 : index + 2]))]
+        return Spending(ledgers=ledgers, points=tuple(points))
+
+    def dollars_at(self, at: float) -> float | None:
+        """The total at a time; None if nothing was ever spent, or the record begins too late."""
+        index = bisect_right(self.points, at, key=lambda point: point[0])
+        if not (self.dollars and self.points) or (index == 0 and self.points[0][1]):
+            return None
+        return round(_interpolate(self.points[max(0, index - 1)], self.points[min(index, len(self.points) - 1)], at), 4)
+
+
+def read_spending(folder: NodeFolder) -> Spending:
+    """The spending in a data folder or a backup. A damaged file counts as empty, so that a peer's copy replaces it."""
+    try:
+        if exists(folder.spending):
+            return Spending.model_validate_json(read_bounded(folder.spending, BYTES_MAX))
+    except ValidationError:
+        logger.warning("ignoring %s, which is damaged or was written by a newer version", folder.spending)
+    return Spending()
+
+
+def write_spending(folder: NodeFolder, spending: Spending) -> None:
+    """Replace the file atomically."""
+    make_folder(folder.spending.parent)
+    write_whole(folder.spending, spending.model_dump_json().encode())
+
+
+def copy_spending(source: NodeFolder, target: NodeFolder) -> None:
+    """Copy the file unless the target's is at least as new."""
+    if (spending := read_spending(source)).dollars > read_spending(target).dollars:
+        write_spending(target, spending)
+
+
+def _interpolate(first: Point, last: Point, at: float) -> float:
+    return first[1] + (last[1] - first[1]) * (at - first[0]) / (last[0] - first[0] or 1)
+
+
+def _removal_error(before: Point, point: Point, after: Point) -> float:
+    return abs(point[1] - _interpolate(before, after, point[0]))

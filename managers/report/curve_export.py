@@ -1,0 +1,90 @@
+"""Encodes learning curves as CSV, and as an event file for TensorBoard."""
+
+import csv
+import io
+from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime
+
+from managers.report.learning_curves import LearningCurves, LossPoint, TrainingRunRow
+from managers.state.run_history import LOSSES
+
+COLUMNS = (
+    "run", "step", "samples", "time", "dollars", *(f"train_{name}" for name in LOSSES), "learning_rate",
+    *(f"validation_{name}" for name in LOSSES), "elo", "elo_margin", "games", "job", "version", "sha256", "arch",
+    "batch",
+)  # fmt: skip
+
+Scalars = tuple[int, float, Mapping[str, object]]  # TensorBoard's step, unix seconds, values by tag
+
+
+def encode_csv(curves: LearningCurves) -> bytes:
+    """A row for each point; the last row of a run also has its validation losses and its Elo."""
+    rows = [row for run in curves.runs for row in _list_rows(run)]
+    text = io.StringIO()
+    writer = csv.DictWriter(text, list(dict.fromkeys([*COLUMNS, *(name for row in rows for name in row)])))
+    writer.writeheader()
+    writer.writerows(rows)
+    return text.getvalue().encode()
+
+
+def _list_rows(run: TrainingRunRow) -> Iterator[dict[str, object]]:
+    by_step = {
+        point.step: {
+            **_build_position(point.samples, point.at, point.dollars),
+            **_prefix("train_", _get_losses(point)),
+            "learning_rate": point.learning_rate,
+        }
+        for point in run.curve
+    }
+    by_step.setdefault(run.steps, _build_position(run.samples, run.ended_at, run.dollars)).update(
+        _prefix("validation_", run.validation), elo=run.elo, elo_margin=run.elo_margin
+    )
+    shared = run.model_dump(include={"games", "job", "version", "sha256", "arch", "batch"})
+    for step, values in by_step.items():
+        yield {"run": run.number, "step": step, **values, **shared, **_prefix("hp_", run.hyperparameters)}
+
+
+def _build_position(samples: int, at: float, dollars: float | None) -> dict[str, object]:
+    time = datetime.fromtimestamp(at, UTC).isoformat(timespec="seconds")
+    return {"samples": samples, "time": time, "dollars": dollars}
+
+
+def tensorboard_filename(game: str) -> str:
+    """TensorBoard reads only files with `tfevents` in their name."""
+    return f"events.out.tfevents.{game}"
+
+
+def encode_tensorboard(curves: LearningCurves) -> bytes:
+    """Scalars whose step is the number of samples; for `elo/by_cents` it is the cost."""
+    from tensorboard.compat.proto.event_pb2 import Event  # noqa: PLC0415 - most nodes never need its memory
+    from tensorboard.summary.writer.record_writer import RecordWriter  # noqa: PLC0415
+
+    content = io.BytesIO()
+    writer = RecordWriter(content)
+    started_at = curves.runs[0].started_at if curves.runs else 0
+    writer.write(Event(wall_time=started_at, file_version="brain.Event:2").SerializeToString())
+    for run in curves.runs:
+        for step, at, scalars in _list_scalars(run):
+            values = [
+                {"tag": tag, "simple_value": value} for tag, value in scalars.items() if isinstance(value, int | float)
+            ]
+            writer.write(Event(step=step, wall_time=at, summary={"value": values}).SerializeToString())
+    return content.getvalue()
+
+
+def _list_scalars(run: TrainingRunRow) -> Iterator[Scalars]:
+    for point in run.curve:
+        yield point.samples, point.at, _prefix("train/", {**_get_losses(point), "learning_rate": point.learning_rate})
+    results = {"elo/by_samples": run.elo, "elo/margin": run.elo_margin, "cost/dollars": run.dollars, "games": run.games}
+    settings = _prefix("hyperparameters/", {**run.hyperparameters, "batch": run.batch, "steps": run.steps})
+    yield run.samples, run.ended_at, {**_prefix("validation/", run.validation), **results, **settings}
+    if run.dollars is not None and run.elo is not None:
+        yield round(100 * run.dollars), run.ended_at, {"elo/by_cents": run.elo}
+
+
+def _get_losses(point: LossPoint) -> dict[str, float]:
+    return {name: getattr(point, name) for name in LOSSES}
+
+
+def _prefix(prefix: str, values: Mapping[str, object]) -> dict[str, object]:
+    return {f"{prefix}{name}": value for name, value in values.items()}

@@ -1,0 +1,58 @@
+"""SPENDING_SYNC: the node that rents records the cluster's spending, and all other own nodes keep a copy."""
+
+import asyncio
+import logging
+from itertools import count
+
+from aiohttp import web
+from pydantic import ValidationError
+
+from managers.local_node import LocalNode
+from managers.rental.spending import BYTES_MAX, Spending, read_spending, write_spending
+from managers.runtime.every import periodic
+from p2p.consensus.following import Calls
+from p2p.exchange.node_files import leader_of
+from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.node_calls import CallError
+from p2p.rental.renting import COPY_S, Renting
+
+INTERVAL_S = 60.0
+IDLE_PASSES = 10  # between two copies from the leader while no other node rents
+PATH = "/cluster/spending"
+
+logger = logging.getLogger(__name__)
+
+
+class SpendingSync:
+    """Keeps this node's data/spending.json up to date."""
+
+    def __init__(self, node: LocalNode, renting: Renting, calls: Calls) -> None:
+        self._node, self._renting, self._calls = node, renting, calls
+        self._passes = count()
+        self.service = periodic("SPENDING_SYNC", INTERVAL_S, self.sync, timeout_s=10 * INTERVAL_S)
+        self.handlers: Handlers = {f"GET {PATH}": self._serve}
+
+    async def sync(self) -> None:
+        """Take over a newer copy, then add what this node's ledger has spent since."""
+        node, renter = self._node, self._renting.other
+        if node.state.is_guest(node.name):
+            return
+        stored = spending = await asyncio.to_thread(read_spending, node.folder)
+        source = renter or (None if next(self._passes) % IDLE_PASSES else leader_of(node.state))
+        if source and source != node.name and node.state.schema_version > 1:  # 0.3.0 lacks the route
+            spending = max(stored, await self._fetch(source), key=lambda copy: copy.dollars)
+        if renter is None and self._renting.can_rent:
+            spending = spending.record(self._renting.ledger.cluster, self._renting.ledger.dollars, node.clock())
+        if spending != stored:
+            await asyncio.to_thread(write_spending, node.folder, spending)
+
+    async def _fetch(self, source: str) -> Spending:
+        try:
+            content = await self._calls.ask(source, "GET", PATH, timeout_s=COPY_S, bytes_max=BYTES_MAX)
+            return Spending.model_validate_json(content, extra="ignore")
+        except (CallError, ValidationError) as error:
+            logger.info("could not copy the spending history from %s: %s", source, error)
+            return Spending()
+
+    async def _serve(self, _request: web.Request) -> web.Response:
+        return json_answer(await asyncio.to_thread(read_spending, self._node.folder))
