@@ -18,6 +18,8 @@ __version__ = VERSION
 __all__ = [
     "Board",
     "Cluster",
+    "ExperimentReport",
+    "ExperimentRequest",
     "Game",
     "GameBatch",
     "MatchResult",
@@ -41,6 +43,7 @@ __all__ = [
 ]
 
 _NAMES_BY_MODULE = {
+    "managers.experiments.records": ["ExperimentReport", "ExperimentRequest"],
     "ringrift.cluster": ["Cluster"],
     "ringrift.dataset": ["iter_samples", "load_samples"],
     "ringrift.nets": ["encode", "evaluate", "load_net", "new_net", "save_net"],
@@ -55,6 +58,7 @@ _NAMES_BY_MODULE = {
 }
 
 if TYPE_CHECKING:
+    from managers.experiments.records import ExperimentReport, ExperimentRequest
     from ringrift.cluster import Cluster
     from ringrift.dataset import iter_samples, load_samples
     from ringrift.nets import encode, evaluate, load_net, new_net, save_net

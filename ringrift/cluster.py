@@ -9,6 +9,7 @@ from config.environment import process_environment
 from managers.report.status_records import Status
 from p2p.api.scheduling_records import ExportResponse
 from p2p.cli.node_target import TOKEN, answer, choose_node, read
+from p2p.client.experiments import ExperimentClient
 from p2p.client.pipeline_actions import EXPORT_S
 from p2p.net.node_client import fetch
 from ringrift_core.errors import StorageError
@@ -24,6 +25,7 @@ class Cluster:
     def __init__(self, url: str | None = None, *, data_dir: str | Path | None = None, token: str | None = None) -> None:
         environment = {**process_environment(), **({TOKEN: token} if token else {})}
         self._node = choose_node(url, None if data_dir is None else Path(data_dir).expanduser(), environment)
+        self.experiments = ExperimentClient(self._send)
 
     def status(self) -> Status:
         """The nodes, jobs and champions (docs/formats/status.md)."""

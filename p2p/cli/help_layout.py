@@ -6,17 +6,27 @@ from typer.core import TyperGroup
 
 PANELS = {
     "ringrift": {
-        "Play": ("learn", "play", "show", "serve"),
-        "Train continuously": ("loop", "experiment", "promote", "report"),
-        "Train by hand": ("selfplay", "train", "net", "shards"),
-        "Compare players": ("match", "gauntlet", "tournament", "curve", "gate", "results"),
-        "Maintain a node": ("backup", "restore", "sync", "daemons", "old-names"),
-        "Check the engine": ("warmup", "bench", "verify-traces", "verify-vectors"),
+        "Commands to play": ("learn", "play", "show", "serve"),
+        "Commands to train continuously": ("loop", "experiment", "promote", "report"),
+        "Commands to train by hand": ("selfplay", "train", "net", "shards"),
+        "Commands to compare players": ("match", "gauntlet", "tournament", "curve", "gate", "results"),
+        "Commands to maintain a node": ("backup", "restore", "sync", "daemons", "old-names"),
+        "Commands to check the engine": ("warmup", "bench", "verify-traces", "verify-vectors"),
     },
     "ringrift-p2p": {
-        "Start nodes": ("up", "rent", "guard"),
-        "Monitor": ("status", "jobs", "models", "curves", "events", "incidents", "doctor", "probe", "notify"),
-        "Manage the cluster": ("config", "nodes", "tokens", "voters", "upgrade"),
+        "Commands to start nodes": ("up", "rent", "guard"),
+        "Commands to monitor the cluster": (
+            "status",
+            "jobs",
+            "models",
+            "curves",
+            "events",
+            "incidents",
+            "doctor",
+            "probe",
+            "notify",
+        ),
+        "Commands to manage the cluster": ("config", "nodes", "tokens", "voters", "upgrade"),
     },
 }
 

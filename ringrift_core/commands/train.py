@@ -67,6 +67,8 @@ def parse_settings(assignments: Sequence[str]) -> dict[str, Any]:
         if section != "training" or name not in SPEC_FIELDS:
             choices = ", ".join(f"training.{name}" for name in sorted(SPEC_FIELDS))
             raise RulesError(f"{path} is not a setting of a single training run; choose from {choices}")
+        if value == "auto" and name != "precision":
+            raise RulesError(f"{path}=auto works only in a node; choose a value, or leave the setting out")
         options[SPEC_FIELDS[name]] = value
     return options
 

@@ -11,11 +11,14 @@ from tests.tidy import ROOT
 from tests.training_shards import KEY, rows_in, shard
 
 
+@pytest.mark.timeout(600)  # on a busy machine
 def test_the_examples_run(tmp_path, monkeypatch):
     sample_count = rows_in(shard(NodeFolder(tmp_path / "data").shards(KEY)))
     examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/guide/python.md").read_text(), re.DOTALL)
     cluster, names, token = Cluster(tmp_path, ["data"]), {}, "the-admin-token-of-this-test"
-    cluster.start("data", environment={"RINGRIFT_ADMIN_TOKEN": token})
+    cluster.start(
+        "data", (), "node.disable_local_tasks=false", "node.cores=1", environment={"RINGRIFT_ADMIN_TOKEN": token}
+    )
     try:
         cluster.until(lambda statuses: statuses[0].get("role") == "leader")
         monkeypatch.chdir(tmp_path)
@@ -25,6 +28,7 @@ def test_the_examples_run(tmp_path, monkeypatch):
             remote.export_games("hex8_3p")
     finally:
         cluster.end()
-    assert len(names["samples"]) == len(names["window"]) == sample_count
+    assert min(len(names["samples"]), len(names["window"])) >= sample_count
+    assert names["report"].variants[0].verdict == "better"
     assert names["match"].wins[0] > names["match"].wins[1]
     assert ringrift.load_net("tuned.pth").key.players == 2

@@ -96,6 +96,7 @@ def test_a_stopped_run_keeps_shards_that_the_node_deletes(node, shards, tmp_path
         ("curve --data-dir node-1", "no matches yet"),
         ("train --data-dir node-1 --game hex8_2p", f"only of {GAME}"),
         ("train --data-dir node-1 --set training.machines=2", "not a setting of a single training run"),
+        ("train --data-dir node-1 --set training.steps=auto", "works only in a node"),
         ("train --data-dir node-1 --size nano --set training.weight_decay=7", "weight_decay"),
         (f"train node-1/data/shards --game {GAME}", "leaves out the games of other nodes"),
     ],
