@@ -23,9 +23,10 @@ import numpy as np
 from config.environment import process_environment
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs.selfplay import settings_of
+from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn import device_link, net_evaluator
 from ringrift_core.search.evaluator import Evaluation, Positions
-from ringrift_core.search.gumbel import SearchSettings
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 
 ANSWERS = 1 << 22  # logits that are drawn in advance
@@ -66,11 +67,13 @@ def timed(spent: Spent, name: str, work: Callable[[], Any]) -> Any:  # noqa: ANN
     return found
 
 
-def measured(game: str, sims: int, slots: int, seconds: float) -> Mapping[str, object]:
+def measured(game: str, sims: int, slots: int, seconds: float, version: int) -> Mapping[str, object]:
     """Play for so many seconds of CPU time."""
     numba.set_num_threads(1)
     key, spent = ConfigKey.parse(game), Spent()
-    search = SearchSettings(max(2, min(16, sims // 2)), value_weight=4.0)
+    # unvalidated, because older checkouts have no search version
+    spec = SelfplaySpec.model_construct(game=game, model="", out=Path(), seed=5, sims=sims, search_version=version)
+    search = settings_of(spec, by_net=True).search
     settings = SelfplaySettings(sims=sims, opening_max=OPENING_MAX, search=search)
     selfplay = Selfplay(key, [Answers(key, spent)], settings, slots=slots, seed=5)
     for name in ("collect", "feed"):
@@ -91,7 +94,7 @@ def measured(game: str, sims: int, slots: int, seconds: float) -> Mapping[str, o
 def run(checkout: Path, given: argparse.Namespace, game: str) -> Mapping[str, Any]:
     """Measure a version in a process of its own."""
     line = [sys.executable, "-P", str(Path(__file__)), "--games", game, "--runs", "1"]
-    for name in ("sims", "slots", "seconds"):
+    for name in ("sims", "slots", "seconds", "search"):
         line += [f"--{name}", str(getattr(given, name))]
     environment = {**process_environment(), "PYTHONPATH": str(checkout), "OMP_NUM_THREADS": "1"}
     done = subprocess.run(line, cwd=checkout, env=environment, stdout=subprocess.PIPE, check=True, text=True)  # noqa: S603
@@ -104,6 +107,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.beside_net")
     parser.add_argument("--games", default="hex8_2p,hexagonal_2p")
     parser.add_argument("--sims", type=int, default=16)
+    parser.add_argument("--search", type=int, choices=(1, 2), default=1, help="version of the search")
     parser.add_argument("--slots", type=int, default=1024)
     parser.add_argument("--seconds", type=float, default=10.0, help="of CPU time for each measurement")
     parser.add_argument("--runs", type=int, default=5, help="of each version, with --other")
@@ -111,7 +115,7 @@ def main() -> int:
     given = parser.parse_args()
     for game in given.games.split(","):
         if given.other is None:
-            print(json.dumps(measured(game, given.sims, given.slots, given.seconds)), flush=True)
+            print(json.dumps(measured(game, given.sims, given.slots, given.seconds, given.search)), flush=True)
             continue
         versions = Path(__file__).parents[1], given.other.resolve()
         pairs = [[run(version, given, game) for version in versions] for _ in range(given.runs)]

@@ -66,6 +66,15 @@ class SelfplaySettings(Section):
         le=100_000,
         description="decisions per game that are sampled from the search result; after those, the best move is played",
     )
+    search_version: int = Field(
+        default=1, ge=1, le=2, description="version of the search with which nets play; 1 until an upgrade is finalized"
+    )
+    target_weight: float | None = Field(
+        default=None,
+        gt=0,
+        le=1000,
+        description="weight of values in the policy targets of search version 2; less is softer; null: the default",
+    )
     find_wins: bool = Field(
         default=False,
         description="on square8 and hex8, this node's selfplay checks at each decision whether the player can win in "

@@ -27,7 +27,7 @@ from ringrift_core.game.rules.kernel_folder import COMPLETE
 from ringrift_core.jobs.parent import end_with_parent
 from ringrift_core.nn.kernels import encode, forward, learning  # noqa: F401
 from ringrift_core.players.kernels import heuristic  # noqa: F401
-from ringrift_core.search.kernels import simulate, winning_turn  # noqa: F401
+from ringrift_core.search.kernels import graph_batches, graph_results, simulate, turn_solver, winning_turn  # noqa: F401
 from ringrift_core.selfplay.kernels import replay  # noqa: F401
 
 SECOND_PROCESS = (

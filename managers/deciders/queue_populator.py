@@ -154,7 +154,8 @@ class QueuePopulator:
         is_paced = self._settings.selfplay.sims == "auto" and task.model not in NET_FREE_EVALUATORS
         opponents = [(opponent.model in NET_FREE_EVALUATORS, opponent.share) for opponent in task.opponents]
         sims = None if is_paced else task.sims
-        return sims, task.cheap_sims, task.full_share, task.opening_max, task.drawn_decisions, opponents
+        search = sims, task.cheap_sims, task.full_share, task.search_version, task.target_weight
+        return search, task.opening_max, task.drawn_decisions, opponents
 
     def _outdated(self, job: Job, model: str, now: float) -> bool:
         """Whether a job that was queued with another net than the current one should end.

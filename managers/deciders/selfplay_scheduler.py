@@ -209,7 +209,7 @@ class SelfplayScheduler:
         opponents = [] if first or not selfplay.heuristic_share else [("heuristic", selfplay.heuristic_share)]
         if not first and selfplay.previous_share and learner.rollback_target:
             opponents.append((learner.rollback_target, selfplay.previous_share))
-        return SelfplayTask(
+        task = SelfplayTask(
             game=game,
             model=model,
             sims=self.sims(state, game),
@@ -219,6 +219,9 @@ class SelfplayScheduler:
             drawn_decisions=selfplay.drawn_decisions,
             opponents=tuple(SelfplayOpponent(model=name, share=share) for name, share in opponents),
         )
+        if first or selfplay.search_version == 1 or state.schema_version < 2:  # older nodes have only version 1
+            return task
+        return task.model_copy(update=selfplay.model_dump(include={"search_version", "target_weight"}))
 
 
 def _quality(learner: Learner) -> float:

@@ -1,10 +1,15 @@
 """Rules for the shards of guests: which are recent enough to train on, and which match a job. Pure."""
 
+import json
+from dataclasses import asdict
+from functools import lru_cache
+
 from managers.files.ref import Ref
 from managers.state.cluster_state import ClusterState
 from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingTask
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 from ringrift_core.selfplay.manifest import Manifest
+from ringrift_core.selfplay.search_settings import net_search_settings
 from ringrift_core.training.window_size import window_rows
 
 BUILT_IN_PLAYERS = {HEURISTIC_V1_DIGEST: "heuristic", UNIFORM_DIGEST: "random"}  # that no file describes
@@ -13,6 +18,8 @@ JOB_LAG_S = 600.0  # for which a job may write shards after it has ended in the 
 AHEAD_S = 120.0  # by which the clock of an audited guest may be ahead: voters refuse its commands at half of that
 SHARD_BYTES_MAX = 64 << 20  # an auditor holds a shard in memory; jobs write at most a quarter of that
 NET = "net"  # stands for every net of a configuration, because running jobs switch to new ones
+
+Kind = tuple[str, str, int, str]  # of selfplay: configuration, player, simulations, and `_describe_search`
 
 
 def window_start(state: ClusterState, game: str) -> float:
@@ -43,11 +50,12 @@ class RequestedSelfplay:
 
     def __init__(self, state: ClusterState) -> None:
         self.state = state
-        self._until: dict[tuple[str, str, int], float] = {}  # when the last job of each kind ended
-        self._latest: dict[tuple[str | None, str], tuple[str, str, int]] = {}  # by node and configuration
+        self._until: dict[Kind, float] = {}  # when the last job of each kind ended
+        self._latest: dict[tuple[str | None, str], Kind] = {}  # by node and configuration
         for job in (*state.jobs.finished.values(), *state.jobs.active.values()):
             if isinstance(task := job.task, SelfplayTask):
-                kind = (job.game, task.model if task.model in NET_FREE_EVALUATORS else NET, task.sims)
+                search = _requested_search(task.search_version, task.sims, task.target_weight)
+                kind = (job.game, task.model if task.model in NET_FREE_EVALUATORS else NET, task.sims, search)
                 ended_at = float("inf") if job.ended_at is None else job.ended_at
                 self._until[kind] = max(ended_at, self._until.get(kind, 0.0))
                 self._latest[job.node, job.game] = kind
@@ -64,8 +72,18 @@ class RequestedSelfplay:
             return f"its games were played by an unknown {game} net"
         if type(sims) is not int:
             return "it does not name its number of simulations"
-        kind = (game, player, sims)
+        kind = (game, player, sims, _describe_search(head.search.get("search_version", 1), head.search.get("search")))
         is_recent = kind in self._until and head.created_at.timestamp() <= self._until[kind] + JOB_LAG_S
         if is_recent or self._latest.get((guest, game)) == kind:
             return ""
-        return f"no job has asked for {game} games by the {player} player with {sims} simulations"
+        return f"no job has asked for {game} games by the {player} player with {sims} simulations of this search"
+
+
+@lru_cache(maxsize=64)
+def _requested_search(version: int, sims: int, target_weight: float | None) -> str:
+    return _describe_search(version, asdict(net_search_settings(version, sims, target_weight)))
+
+
+def _describe_search(version: object, settings: object) -> str:
+    """What a shard must share with its job. The settings of version 2 count, because some of them save work."""
+    return "" if version == 1 else json.dumps([version, settings], sort_keys=True)

@@ -130,6 +130,8 @@ def _selfplay(task: SelfplayTask, folder: NodeFolder, seed: int) -> SelfplaySpec
         full_share=task.full_share,
         opening_max=task.opening_max,
         drawn_decisions=task.drawn_decisions,
+        search_version=task.search_version,
+        target_weight=task.target_weight,
         opponents=tuple(OpponentSpec(model=_named(it.model, folder), share=it.share) for it in task.opponents),
     )
 

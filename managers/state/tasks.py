@@ -44,6 +44,8 @@ class SelfplayTask(StateRecord):
     opening_max: Annotated[int, Field(ge=0, le=1000)] = 6
     drawn_decisions: Count = 20
     opponents: tuple[SelfplayOpponent, ...] = ()
+    search_version: Annotated[int, Field(ge=1, le=2)] = since(2, 1)
+    target_weight: Annotated[float, Field(gt=0, le=1000)] | None = since(2, None)
 
 
 class GateForm(StateRecord):

@@ -34,6 +34,7 @@ from ringrift_core.search.winning_turn import can_find_wins
 from ringrift_core.selfplay.games_in_play import GamesInPlay, positions_per_game
 from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
+from ringrift_core.selfplay.search_settings import net_search_settings
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import read_manifest, write_shard
 from ringrift_core.selfplay.spool import PACK_S, lock_spool, pack_spool
@@ -42,10 +43,6 @@ from ringrift_core.selfplay.unfinished import take_unfinished, write_unfinished
 GAMES_PER_SHARD = 256
 FIRST_SHARD_AGE_S = 1.0  # in an empty folder, so that a new user soon sees games being counted
 REPORT_EVERY_S = 1.0
-# The search of selfplay by nets: with these, 16 simulations give targets as good as 32 do with the ordinary settings
-# (docs/measurements.md). The heuristic's values are too sure of themselves for such a weight.
-NET_VALUE_WEIGHT = 4.0
-CONSIDERED_MAX = 16  # half as many as simulations, so that each is looked at twice
 
 logger = logging.getLogger(__name__)
 
@@ -122,7 +119,7 @@ def games_in_play(spec: SelfplaySpec, judge: NamedEvaluator, settings: SelfplayS
 def settings_of(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
     """The selfplay settings from a spec; `by_net`: a net judges the positions."""
     cheap, share = spec.searches
-    considered = max(2, min(CONSIDERED_MAX, spec.sims // 2))
+    search = net_search_settings(spec.search_version, spec.sims, spec.target_weight) if by_net else SearchSettings()
     return SelfplaySettings(
         sims=spec.sims,
         cheap_sims=cheap,
@@ -130,8 +127,8 @@ def settings_of(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
         opening_max=spec.opening_max,
         drawn_decisions=spec.drawn_decisions,
         opponent_shares=tuple(opponent.share for opponent in spec.opponents),
-        search=SearchSettings(considered, value_weight=NET_VALUE_WEIGHT) if by_net else SearchSettings(),
-        find_wins=spec.find_wins and can_find_wins(ConfigKey.parse(spec.game)),
+        search=search,
+        find_wins=spec.find_wins and isinstance(search, SearchSettings) and can_find_wins(ConfigKey.parse(spec.game)),
     )
 
 
@@ -174,7 +171,7 @@ class ShardWriter:
         self._spec = spec
         self._key = key
         self._judges = judges
-        self._search = asdict(settings)
+        self._search = settings.to_record()
         self._selfplay = selfplay
         self._evaluations = 0  # already counted in written shards
         self._emit = emit

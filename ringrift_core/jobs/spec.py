@@ -85,7 +85,9 @@ class SelfplaySpec(Spec):
     full_share: Annotated[float, Field(gt=0, le=1)] | None = None  # None: 1 below 32 simulations, else 0.3
     opening_max: Annotated[int, Field(ge=0, le=1000)] = 6
     drawn_decisions: Annotated[int, Field(ge=0)] = 20
-    find_wins: bool = False  # has no effect on the large boards
+    find_wins: bool = False  # has no effect on the large boards, or with search version 2
+    search_version: Annotated[int, Field(ge=1, le=2)] = 1  # of a net
+    target_weight: Annotated[float, Field(gt=0, le=1000)] | None = None  # of search version 2; None: its default
     opponents: tuple[OpponentSpec, ...] = ()
     slots: Annotated[int, Field(ge=1, le=65_536)] | None = None  # games at once; None: the model's best batch
     memory_bytes_max: Annotated[int, Field(ge=1)] | None = None  # to choose `slots` by; None: no limit

@@ -8,10 +8,13 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.players.player import in_first_turns
+from ringrift_core.search.batched import BatchedSearch
 from ringrift_core.search.evaluator import Evaluator, runs_on_gpu
 from ringrift_core.search.findings import RootFindings, findings_at
-from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
+from ringrift_core.search.gumbel import SearchSettings
 from ringrift_core.search.limit import SearchLimit
+from ringrift_core.search.settings import AnySettings
+from ringrift_core.search.versions import create_search
 
 SLOTS_MAX = 256  # games searched at once
 GPU_SLOTS_MAX = 512  # the same on a GPU: all games that a series plays at once there
@@ -27,7 +30,7 @@ class SearchPlayer:
         evaluator: Evaluator,
         sims: int,
         rng: np.random.Generator,
-        settings: SearchSettings | None = None,
+        settings: AnySettings | None = None,
         drawn_turns: int = 0,
         seconds: float | None = None,
     ) -> None:
@@ -44,7 +47,7 @@ class SearchPlayer:
         self._rng = rng
         self._settings = settings or SearchSettings()
         self._drawn_turns = drawn_turns
-        self._search: GumbelSearch | None = None
+        self._search: BatchedSearch | None = None
         self.found: RootFindings | None = None  # at the latest call, in the first of its games
 
     def can_overlap(self, other: Self) -> bool:
@@ -68,10 +71,10 @@ class SearchPlayer:
             chosen[first : first + self._slots_max] = np.where(early, roots.drawn, roots.best)
         return chosen
 
-    def _search_for(self, batch: GameBatch, games: int) -> GumbelSearch:
+    def _search_for(self, batch: GameBatch, games: int) -> BatchedSearch:
         search = self._search
         players = batch.variant.players
         if search is None or (search.board, search.players) != (batch.board, players) or search.slots < games:
-            search = GumbelSearch(batch.board, players, games, self._settings, parallel_leaves=self._on_gpu)
+            search = create_search(batch.board, players, games, self._settings, parallel_leaves=self._on_gpu)
             self._search = search
         return search

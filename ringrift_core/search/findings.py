@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ringrift_core.search.gumbel import GumbelSearch, Roots
+from ringrift_core.search.batched import BatchedSearch, Roots
 
 TOP = 8  # decisions that are kept
 
@@ -17,7 +17,7 @@ class RootFindings:
     top: list[tuple[int, float, int]]  # id, prior, visits; most visits first
 
 
-def findings_at(search: GumbelSearch, roots: Roots, i: int, slot: int) -> RootFindings:
+def findings_at(search: BatchedSearch, roots: Roots, i: int, slot: int) -> RootFindings:
     """What the search in `slot` found, whose results are number `i` of `roots`."""
     first, last = roots.legal.offsets[i : i + 2]
     visits, prior = roots.visits[first:last], search.prior(slot)

@@ -6,8 +6,8 @@ from time import perf_counter
 import numpy as np
 
 from ringrift_core.game.batch import Int16Array, IntArray
+from ringrift_core.search.batched import BatchedSearch, Roots
 from ringrift_core.search.evaluator import Evaluator
-from ringrift_core.search.gumbel import GumbelSearch, Roots
 
 FIRST_SIMS = 16  # of a search by time: they show how fast it is
 CELLS_MAX = 1 << 23  # simulations times cells of all searches by time together: they take up to 50 bytes each
@@ -21,7 +21,7 @@ class SearchLimit:
     seconds: float | None = None
 
     def run(
-        self, search: GumbelSearch, evaluator: Evaluator, slots: IntArray, states: Int16Array, seeds: IntArray
+        self, search: BatchedSearch, evaluator: Evaluator, slots: IntArray, states: Int16Array, seeds: IntArray
     ) -> Roots:
         """Search the positions `states` [k, words] in `slots` without noise.
 

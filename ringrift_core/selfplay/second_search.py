@@ -9,7 +9,7 @@ A game is recorded under the net that finished it, so only positions after that 
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any
 
@@ -21,8 +21,9 @@ from ringrift_core.game.batch import GameBatch, Uint16Array
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.search.evaluator import Evaluator, Float32Array
-from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
 from ringrift_core.search.noisy_evaluator import NoisyEvaluator
+from ringrift_core.search.settings import AnySettings, SearchSettings, default_settings
+from ringrift_core.search.versions import create_search
 from ringrift_core.search.winning_turn import can_find_wins, with_wins
 from ringrift_core.selfplay.columns import IntArray, offsets_of, quantised, restored
 from ringrift_core.selfplay.played_game import FULL, OPENING
@@ -125,7 +126,7 @@ class _Searched:
     def of(shard: Shard, rows: _Rows, judge: Evaluator, rng: np.random.Generator) -> "_Searched":
         key, count = shard.manifest.head.config_key, len(rows.states)
         sims, drawn_decisions, settings = _settings(shard.manifest.head.search)
-        search, slots = GumbelSearch(Board.of(key.board_type), key.players, count, settings), np.arange(count)
+        search, slots = create_search(Board.of(key.board_type), key.players, count, settings), np.arange(count)
         search.begin(slots, rows.states, np.full(count, sims), rng.integers(1, LEHMER_MODULUS, count))
         roots = search.run(judge, slots)
         if shard.manifest.head.search.get("find_wins") and can_find_wins(key):
@@ -156,15 +157,16 @@ def _count_unexplained_moves(reference: _Searched, played: IntArray, control: In
     return int((gain > 0).sum()), int(((gain < 0) & is_unlikely).sum())
 
 
-def _settings(search: Mapping[str, Any]) -> tuple[int, int, SearchSettings]:
+def _settings(search: Mapping[str, Any]) -> tuple[int, int, AnySettings]:
     """The simulations, the number of drawn decisions and the other settings that a shard names."""
     try:
-        sims, drawn, settings = int(search["sims"]), int(search["drawn_decisions"]), SearchSettings(**search["search"])
+        sims, drawn = int(search["sims"]), int(search["drawn_decisions"])
+        settings = replace(default_settings(search.get("search_version", 1)), **search["search"])
     except (KeyError, TypeError, ValueError, RulesError) as error:
         raise StorageError(
             f"the search of this shard cannot be repeated, because its recorded settings are invalid: {error!r}"
         ) from None
-    if sims < 0 or settings.cache_entries > SearchSettings().cache_entries:
+    if sims < 0 or (isinstance(settings, SearchSettings) and settings.cache_entries > SearchSettings().cache_entries):
         raise StorageError(
             f"the search of this shard cannot be repeated, because its recorded settings are out of range: {sims} "
             f"simulations, {settings}"

@@ -5,7 +5,7 @@ its own random generator, seeded with the run's seed and the game's number.
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 
 import numpy as np
 
@@ -15,9 +15,11 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.play.game_watch import GameWatch
+from ringrift_core.search.batched import Roots
 from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.findings import findings_at
-from ringrift_core.search.gumbel import GumbelSearch, Roots, SearchSettings
+from ringrift_core.search.settings import AnySettings, SearchSettings
+from ringrift_core.search.versions import create_search
 from ringrift_core.search.winning_turn import with_wins
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, Ending, PlayedGame
 from ringrift_core.selfplay.unfinished import no_ending, replayed
@@ -35,7 +37,7 @@ class SelfplaySettings:
     opening_max: int = 6  # a game begins with a random number of random decisions, at most this
     drawn_decisions: int = 20  # after the opening this many decisions are sampled from the policy target
     opponent_shares: tuple[float, ...] = ()  # shares of the games against players 1, 2, ... of the table
-    search: SearchSettings = field(default_factory=SearchSettings)
+    search: AnySettings = field(default_factory=SearchSettings)
     find_wins: bool = False  # try all ways to finish a turn, and play one that wins
 
     def __post_init__(self) -> None:
@@ -46,6 +48,10 @@ class SelfplaySettings:
             raise RulesError(f"the share of full searches must be above 0 and at most 1, not {self.full_share}")
         if min(self.opponent_shares, default=0) < 0 or sum(self.opponent_shares) > 1:
             raise RulesError("the shares of opponents must not be negative, and must add up to at most 1")
+
+    def to_record(self) -> dict[str, object]:
+        """The settings as a shard's manifest has them; earlier releases wrote no version for version 1."""
+        return asdict(self) | ({} if self.search.VERSION == 1 else {"search_version": self.search.VERSION})
 
 
 @dataclass(slots=True)
@@ -161,7 +167,7 @@ class Selfplay:
         self._games: list[ActiveGame | None] = [None] * slots
         self._searching = np.full(slots, -1)  # by slot: index of the player whose search is running, -1 for none
         self._first_judge = 0  # number of the learner in the search's cache, which keeps judges apart by their numbers
-        self.search = GumbelSearch(self._batch.board, key.players, slots, settings.search)
+        self.search = create_search(self._batch.board, key.players, slots, settings.search)
 
     def resume(self, games: Sequence[PlayedGame]) -> None:
         """Go on with unfinished games, as many as there are slots; call it before `play`.

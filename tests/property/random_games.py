@@ -60,7 +60,11 @@ class Guarded:
     def __init__(self, view: Any) -> None:
         self.view = view
 
-    def __getitem__(self, index: int) -> Any:
+    def __getitem__(self, index: int | slice) -> Any:
+        if isinstance(index, slice):
+            if not 0 <= (index.start or 0) <= (len(self) if index.stop is None else index.stop) <= len(self):
+                raise IndexError(f"{index} is out of range")
+            return Guarded(self.view[index])
         if index < 0:
             raise IndexError(f"negative index {index}")
         return self.view[index]

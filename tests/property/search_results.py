@@ -13,9 +13,11 @@ from ringrift_core.game.rules import jit
 from ringrift_core.game.rules.phases import list_legal
 from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
 from ringrift_core.search.kernels import simulate
+from ringrift_core.search.turn_solver import solve
 from ringrift_core.search.winning_turn import winning_decisions
 from tests.property.random_games import guard_kernels
 from tests.unit.search.judges import HashJudge, late_states, middle_states
+from tests.unit.search.test_puct import make_batch, run
 
 
 def results() -> dict[str, object]:
@@ -36,6 +38,10 @@ def results() -> dict[str, object]:
             targets += roots.target.tolist()
         forced += search.counters.forced
         wins += winning_decisions(GameBatch(search.board, GameBatch.start(key, 1).variant, states), slots[2:]).tolist()
+        roots = run(make_batch(key, states), 8, noise=parallel)
+        visits += roots.visits.tolist()
+        targets += roots.target.tolist()
+        wins += solve(search.board, search.players, late_states(key, 6, 1), 4).tolist()
     return {"compiled": jit.COMPILED, "visits": visits, "targets": targets, "forced": forced, "wins": wins}
 
 

@@ -4,51 +4,72 @@ Direct-mapped; the logits lie in a ring buffer, so an entry whose logits were ov
 state hash leaves the clocks out, so transpositions, other games' openings and the last search's subtree are found.
 """
 
-from ringrift_core.game.rules.jit import kernel
-from ringrift_core.search.kernels.tree import AGENTS_MAX, JUDGE, Floats, Tree
+from collections.abc import MutableSequence, Sequence
+from typing import NamedTuple
+
+from numba import types
+
+from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Words, kernel
+
+Floats = MutableSequence[float]
 
 JUDGE_FACTOR = 1181783497276652981  # odd, spreads judges over all bits
 KEY_MAX = (1 << 62) - 1
 
 
+class Cache(NamedTuple):
+    """The arrays of the cache."""
+
+    keys: Words  # int64 [entries] key + 1, 0 = empty
+    places: Rows  # int64 [entries, 2] absolute place of the logits, their number
+    values: Sequence[Floats]  # float32 [entries, AGENTS_MAX] by seat
+    logits: Floats  # float32 [room] a ring buffer
+    head: Words  # int64 [1] absolute place of the next logit
+
+
+ARGUMENTS["cache"] = types.NamedTuple(
+    tuple(ARGUMENTS[name] for name in ("longs", "longs_rows", "floats_rows", "floats", "longs")), Cache
+)
+
+
 @kernel
-def cache_key(t: Tree, slot: int, node: int) -> int:
+def cache_key(state_hash: int, evaluator: int) -> int:
     """State hash and judge in one number, 0 <= key < 2^62."""
-    return t.keys[node] ^ (t.slot[slot][JUDGE] * JUDGE_FACTOR & KEY_MAX)
+    return state_hash ^ (evaluator * JUDGE_FACTOR & KEY_MAX)
 
 
 @kernel
-def find_judgement(t: Tree, key: int, count: int) -> int:
+def find_judgement(cache: Cache, key: int, count: int) -> int:
     """Entry of a key with `count` legal decisions, -1 if it is not cached."""
-    entry = key % len(t.cache_keys)
-    if t.cache_keys[entry] != key + 1 or t.cache_places[entry][1] != count:
+    entry = key % len(cache.keys)
+    if cache.keys[entry] != key + 1 or cache.places[entry][1] != count:
         return -1
-    if t.cache_head[0] - t.cache_places[entry][0] > len(t.cache_logits):
+    if cache.head[0] - cache.places[entry][0] > len(cache.logits):
         return -1
     return entry
 
 
 @kernel
-def cached_logits(t: Tree, entry: int) -> int:
+def cached_logits(cache: Cache, entry: int) -> int:
     """Place of the entry's first logit in the ring buffer."""
-    return t.cache_places[entry][0] % len(t.cache_logits)
+    return cache.places[entry][0] % len(cache.logits)
 
 
 @kernel
-def keep_judgement(t: Tree, key: int, logits: Floats, first: int, count: int, values: Floats) -> None:
+def keep_judgement(cache: Cache, key: int, logits: Floats, first: int, count: int, values: Floats) -> None:
     """Store a judgement, in place of whatever had its entry."""
-    room = len(t.cache_logits)
+    room = len(cache.logits)
     if count > room:
         return
-    place = t.cache_head[0]
+    place = cache.head[0]
     if place % room + count > room:  # logits of one entry stay together
         place += room - place % room
-    t.cache_head[0] = place + count
-    entry = key % len(t.cache_keys)
-    t.cache_keys[entry] = key + 1
-    t.cache_places[entry][0] = place
-    t.cache_places[entry][1] = count
+    cache.head[0] = place + count
+    entry = key % len(cache.keys)
+    cache.keys[entry] = key + 1
+    cache.places[entry][0] = place
+    cache.places[entry][1] = count
     for i in range(count):
-        t.cache_logits[place % room + i] = logits[first + i]
-    for seat in range(AGENTS_MAX):
-        t.cache_values[entry][seat] = values[seat]
+        cache.logits[place % room + i] = logits[first + i]
+    for seat in range(len(values)):
+        cache.values[entry][seat] = values[seat]

@@ -42,10 +42,10 @@ def take_judgement(
 @kernel
 def judge_from_cache(t: Tree, slot: int, node: int, ids: Words) -> bool:
     """Give a new node, whose legal ids are in `ids`, the judgement from the cache; False if it is not cached."""
-    found = find_judgement(t, cache_key(t, slot, node), t.node[node][tree.COUNT])
+    found = find_judgement(t.cache, cache_key(t.keys[node], t.slot[slot][tree.JUDGE]), t.node[node][tree.COUNT])
     if found < 0:
         return False
-    take_judgement(t, slot, node, ids, 0, t.cache_logits, cached_logits(t, found), t.cache_values[found])
+    take_judgement(t, slot, node, ids, 0, t.cache.logits, cached_logits(t.cache, found), t.cache.values[found])
     t.counters[tree.CACHED] += 1
     return True
 
@@ -207,7 +207,8 @@ def feed(t: Tree, slots: Words, nodes: Words, offsets: Words, ids: Words, logits
         leaf = tree.root_of(t, slot) + nodes[i]
         first = offsets[i]
         take_judgement(t, slot, leaf, ids, first, logits, first, values[i])
-        keep_judgement(t, cache_key(t, slot, leaf), logits, first, t.node[leaf][tree.COUNT], values[i])
+        key = cache_key(t.keys[leaf], t.slot[slot][tree.JUDGE])
+        keep_judgement(t.cache, key, logits, first, t.node[leaf][tree.COUNT], values[i])
         if nodes[i] > 0:
             tree.back_up(t, slot, leaf)
         t.slot[slot][tree.WAITING] -= 1

@@ -16,6 +16,7 @@ from numba import types
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Table, Words, kernel
+from ringrift_core.search.kernels.cache import Cache
 
 Floats = MutableSequence[float]
 FloatRows = Sequence[MutableSequence[float]]
@@ -78,11 +79,7 @@ class Tree(NamedTuple):
     logits: Floats  # float32 [actions] scratch, as the next two: logits less the largest one
     priors: Floats  # float32 [actions] their exponentials, then priors
     scores: Floats  # float32 [actions] noise + logits
-    cache_keys: Words  # int64 [entries] state hash + 1, 0 = empty
-    cache_places: Rows  # int64 [entries, 2] absolute place of the logits, their number
-    cache_values: FloatRows  # float32 [entries, AGENTS_MAX] by seat
-    cache_logits: Floats  # float32 [room] a ring buffer
-    cache_head: Words  # int64 [1] absolute place of the next logit
+    cache: Cache
     nodes: int  # rows of each slot
     choices: int  # of each slot
     kept_max: int  # choices of a node below the root
@@ -109,11 +106,7 @@ ARGUMENTS["tree"] = types.NamedTuple(
         ARGUMENTS["floats"],
         ARGUMENTS["floats"],
         ARGUMENTS["floats"],
-        ARGUMENTS["longs"],
-        ARGUMENTS["longs_rows"],
-        ARGUMENTS["floats_rows"],
-        ARGUMENTS["floats"],
-        ARGUMENTS["longs"],
+        ARGUMENTS["cache"],
         types.int64,
         types.int64,
         types.int64,

@@ -10,7 +10,6 @@ import torch
 from benchmarks.audited_players import RandomMoves, evaluator_in
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.selfplay import NET_VALUE_WEIGHT
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.heuristic import HeuristicEvaluator
@@ -19,6 +18,7 @@ from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import SearchSettings
 from ringrift_core.selfplay import second_search
 from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
+from ringrift_core.selfplay.search_settings import NET_VALUE_WEIGHT, net_search_settings
 from ringrift_core.selfplay.second_search import LAST_ROWS, compare
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import Shard, read_shard, write_shard
@@ -42,7 +42,7 @@ def played(folder, judge, kind=Selfplay, *, seed=3, games=GAMES, settings=SETTIN
     """Games whose shard says that heuristic-v1 has played them."""
     selfplay = kind(KEY, [judge], settings, slots=games, seed=seed)
     finished = [game for done in selfplay.play(iter(range(games))) for game in done]
-    return read_shard(write_shard(folder, finished, replace(HEAD, search=asdict(settings), seed=seed)))
+    return read_shard(write_shard(folder, finished, replace(HEAD, search=settings.to_record(), seed=seed)))
 
 
 @pytest.fixture(scope="module")
@@ -78,6 +78,14 @@ def test_wins_that_a_player_has_looked_for_are_looked_for_again(tmp_path):
     undeclared = Shard(replace(shard.manifest, head=HEAD), shard.columns)
     assert shares(found(shard))[0] < Suspicion().share < shares(found(undeclared))[0]
     assert Suspicion().accuses(found(played(tmp_path, UniformEvaluator(), settings=settings, games=4 * GAMES)))
+
+
+def test_search_version_2_is_audited_with_that_version(tmp_path):
+    settings = replace(SETTINGS, search=net_search_settings(2, SETTINGS.sims))
+    shard = played(tmp_path, HeuristicEvaluator(), settings=settings, games=2 * GAMES)
+    assert not Suspicion().accuses(found(shard))
+    assert Suspicion().accuses(found(Shard(replace(shard.manifest, head=HEAD), shard.columns)))
+    assert Suspicion().accuses(found(played(tmp_path, UniformEvaluator(), settings=settings, games=2 * GAMES)))
 
 
 def test_who_searches_with_another_net_is_found(tmp_path):

@@ -1,0 +1,272 @@
+"""BatchedSearch: searches many games at once, so that an evaluator gets their positions in batches.
+
+    search = create_search(board, players, slots, PuctSettings())
+    search.begin(slots, states, budgets, seeds)
+    while len(positions := search.collect(slots)):
+        search.feed(evaluator.evaluate(positions))
+    roots = search.roots(slots)
+
+This is what both versions of the search share: gumbel.py is version 1, puct.py version 2.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+import numpy.typing as npt
+
+from ringrift_core.errors import RulesError
+from ringrift_core.game.batch import Int16Array, IntArray, Ragged, Uint16Array
+from ringrift_core.game.board import Board
+from ringrift_core.game.rules import jit
+from ringrift_core.game.rules.playout import LEHMER_MODULUS
+from ringrift_core.game.state import row_words, scratch_words
+from ringrift_core.search.evaluator import Evaluation, Evaluator, Float32Array, Positions
+from ringrift_core.search.kernels import simulate, tree
+from ringrift_core.search.kernels.cache import Cache
+from ringrift_core.search.kernels.graph_search import EXCLUDED_LOGIT
+from ringrift_core.search.lines import Branch
+
+NUMBER_MAX = 1 << 31  # nodes and choices are numbered in 32 bits
+NOTHING = -1
+
+
+@dataclass(frozen=True, slots=True)
+class Roots:
+    """Results of k finished searches."""
+
+    legal: Ragged  # the root's legal ids, ascending
+    target: Float32Array  # [legal ids] improved policy
+    values: Float32Array  # [k, players] win probability by agent, agent 1 first
+    surprise: Float32Array  # [k] KL divergence of `target` from the prior policy, nats
+    best: IntArray  # [k] id of the best decision
+    drawn: IntArray  # [k] id sampled from `target`
+    distinct: IntArray  # [k] distinct positions in the tree
+    visits: IntArray  # [legal ids] visits of each decision
+
+
+@dataclass(frozen=True, slots=True)
+class Counters:
+    """The work of a search since it was created."""
+
+    evaluated: int  # positions sent to the evaluator
+    cached: int  # evaluations taken from the cache
+    ended: int  # simulations that reached the end of a game
+    forced: int  # positions sent to the evaluator with fewer than two legal decisions: a bug if not 0
+    batches: int  # batches sent to the evaluator
+    batch_slots: int  # slots passed to `collect`, summed over these batches
+
+
+class BatchedSearch(ABC):
+    """Runs up to `slots` searches at once; each call takes the numbers of the slots it applies to. Not thread-safe."""
+
+    def __init__(self, board: Board, players: int, slots: int, batch_max: int, slot_columns: int) -> None:
+        self.board = board
+        self.players = players
+        self.slots = slots
+        self._g = jit.for_kernel(board.flat)
+        self._w = np.zeros((1, scratch_words(board)), np.int16)
+        self._out: Uint16Array = np.zeros(board.actions.size, np.uint16)
+        self._counters = np.zeros(tree.COUNTERS, np.int64)
+        self._batches = 0
+        self._batch_slots = 0
+        self._leaves = np.zeros(batch_max, np.int64)
+        self._offsets = np.zeros(batch_max + 1, np.int64)
+        self._ids: Uint16Array = np.zeros(batch_max * board.actions.size, np.uint16)
+        self._asked = np.zeros(0, np.int64)  # slots whose leaves the last `collect` returned, until they are evaluated
+        self._asked_nodes = np.zeros(0, np.int64)  # those leaves within their slots: rows change when the trees grow
+        self._asked_legal = Ragged(self._ids[:0], self._offsets[:1])
+        self._restrictions: dict[int, tuple[Mapping[int, float], int]] = {}  # by slot: root logits and evaluator number
+        self._restriction_count = 0
+        self._slot = np.zeros((slots, slot_columns), np.int32)
+        self._slot[:, tree.BUDGET] = NOTHING  # until a search has begun in the slot
+        self._trees: dict[str, npt.NDArray[Any]] = {}  # [slots, ...]
+        self._nodes = 0  # that a slot has room for
+        self._states: Int16Array = np.zeros((0, row_words(board, players)), np.int16)  # [slots * nodes, words]
+
+    # ---- running searches ----
+
+    def begin(
+        self,
+        slots: IntArray,
+        states: Int16Array,
+        budgets: IntArray,
+        seeds: IntArray,
+        *,
+        noise: bool = True,
+        judges: IntArray | int = 0,
+    ) -> None:
+        """Start a search of each of `states` [k, words] with `budgets` [k] simulations; 0 only evaluates the root.
+
+        Every state must have at least two legal decisions: play forced ones first. `seeds` [k] are 1 .. 2^31 - 2.
+        `noise` adds Gumbel noise at the root. `judges` numbers the evaluator of each slot: the cache keeps evaluations
+        with different numbers apart. Invalid arguments raise RulesError and start nothing.
+        """
+        self._start(slots, states, budgets, seeds, self._check_begin(slots, states, budgets, seeds))
+        self._slot[slots, tree.BUDGET] = budgets
+        self._slot[slots, tree.NOISE] = noise
+        self._slot[slots, tree.JUDGE] = judges
+        self._restrictions = {slot: entry for slot, entry in self._restrictions.items() if slot not in slots}
+
+    def restrict_root(self, slot: int, logits: Mapping[int, float]) -> None:
+        """Search only these legal decisions at the root, with these logits; call it once, directly after `begin`."""
+        self._restrictions[slot] = logits, int(self._slot[slot, tree.JUDGE])
+        self._restriction_count += 1
+        # An evaluator number of its own keeps the root from sharing a cache entry with other searches.
+        self._slot[slot, tree.JUDGE] = -1 - self._restriction_count % NUMBER_MAX
+
+    def collect(self, slots: IntArray) -> Positions:
+        """Run each search until it needs an evaluation or is finished; return the positions to evaluate."""
+        self._check_begun(slots)
+        count = self._collect_leaves(slots)
+        leaves, offsets = self._leaves[:count].copy(), self._offsets[: count + 1].copy()
+        legal = Ragged(self._ids[: offsets[-1]].copy(), offsets)
+        self._asked, self._asked_nodes = np.divmod(leaves, self._nodes)
+        self._asked_legal = legal
+        if count:
+            self._batches += 1
+            self._batch_slots += len(slots)
+        return Positions(self.board, self.players, self._states, leaves, legal)
+
+    def feed(self, evaluation: Evaluation) -> None:
+        """Take the evaluation of the positions that the last `collect` returned.
+
+        RulesError when its shapes do not fit these positions or a number is not finite.
+        """
+        asked, legal = self._asked, self._asked_legal
+        expected = (len(legal.ids),), (len(asked), self.players)
+        found = evaluation.logits.shape, evaluation.values.shape
+        if found != expected:
+            raise RulesError(f"the evaluator returned policy and value arrays with shapes {found}; expected {expected}")
+        if not (np.isfinite(evaluation.logits).all() and np.isfinite(evaluation.values).all()):
+            raise RulesError("an evaluation is NaN or infinite; the net that produced it is broken")
+        values = np.zeros((len(asked), tree.AGENTS_MAX), np.float32)
+        values[:, : self.players] = evaluation.values
+        logits = np.ascontiguousarray(evaluation.logits, np.float32)
+        restricted = [slot for slot in self._restrictions if self._slot[slot, tree.WAITING] and slot in asked]
+        if restricted:
+            logits = self._replace_root_logits(logits, restricted)
+        self._feed_leaves(logits, values)
+        for slot in restricted:
+            _, self._slot[slot, tree.JUDGE] = self._restrictions.pop(slot)
+        self._asked, self._asked_legal = asked[:0], Ragged(legal.ids[:0], legal.offsets[:1])
+
+    def run(self, evaluator: Evaluator, slots: IntArray) -> Roots:
+        """Finish the searches in `slots` with one evaluator and return their results."""
+        while len(positions := self.collect(slots)):
+            self.feed(evaluator.evaluate(positions))
+        return self.roots(slots)
+
+    @property
+    def counters(self) -> Counters:
+        """How many positions were evaluated or found in the cache, and other counts, since this object was created."""
+        judged, cached, ended, forced = (int(number) for number in self._counters)
+        return Counters(judged, cached, ended, forced, self._batches, self._batch_slots)
+
+    def _replace_root_logits(self, logits: Float32Array, slots: list[int]) -> Float32Array:
+        logits, legal, asked = logits.copy(), self._asked_legal, self._asked.tolist()
+        for slot in slots:
+            i, (allowed, _) = asked.index(slot), self._restrictions[slot]
+            root_logits = [allowed.get(decision, EXCLUDED_LOGIT) for decision in legal[i].tolist()]
+            logits[legal.offsets[i] : legal.offsets[i + 1]] = root_logits
+        return logits
+
+    # ---- what each version defines ----
+
+    @abstractmethod
+    def stop(self, slots: IntArray) -> None:
+        """End searches with the simulations that they have made; call it after `feed`, when none waits."""
+
+    @abstractmethod
+    def finished(self, slots: IntArray) -> IntArray:
+        """Those of `slots` whose searches are over."""
+
+    @abstractmethod
+    def roots(self, slots: IntArray) -> Roots:
+        """Results of the searches in `slots`; RulesError when one is not finished."""
+
+    @abstractmethod
+    def prior(self, slot: int) -> Float32Array:
+        """The evaluator's policy at the root of a slot, over its legal ids in ascending order."""
+
+    @abstractmethod
+    def branches(self, slot: int) -> dict[int, Branch]:
+        """What each visited decision of a slot's root leads to."""
+
+    @abstractmethod
+    def _start(self, slots: IntArray, states: Int16Array, budgets: IntArray, seeds: IntArray, decisions: int) -> None:
+        """Make room for searches whose roots have up to so many decisions, and reset their slots."""
+
+    @abstractmethod
+    def _collect_leaves(self, slots: IntArray) -> int:
+        """Fill `_leaves`, `_offsets` and `_ids`; return the number of leaves."""
+
+    @abstractmethod
+    def _feed_leaves(self, logits: Float32Array, values: Float32Array) -> None:
+        """Take the checked evaluations of the leaves that were collected last."""
+
+    # ---- arguments ----
+
+    def _check_begin(self, slots: IntArray, states: Int16Array, budgets: IntArray, seeds: IntArray) -> int:
+        """Return the largest number of decisions in one of the states."""
+        self._check_slots(slots)
+        k = len(slots)
+        if states.shape != (k, self._states.shape[1]) or budgets.shape != (k,) or seeds.shape != (k,):
+            raise RulesError(f"each of the {k} slots needs a game state, a budget and a seed")
+        if len(np.unique(slots)) != k:
+            raise RulesError("a slot can run only one search at a time")
+        if k and (budgets.min() < 0 or seeds.min() < 1 or seeds.max() >= LEHMER_MODULUS):
+            raise RulesError(f"budgets must not be negative, and seeds must be in 1..{LEHMER_MODULUS - 1}")
+        rows = np.array(states, np.int16)  # a copy, since the kernel is compiled for writable arrays
+        counts = np.zeros(k, np.int64)
+        arrays = (jit.for_kernel(array) for array in (rows, self._w, self._out, counts))
+        if simulate.least_choice(self._g, *arrays) < 2:
+            raise RulesError(
+                "a search needs a position with a choice: play forced decisions first, and do not search a "
+                "finished game"
+            )
+        return int(counts.max(initial=1))
+
+    def _check_begun(self, slots: IntArray) -> None:
+        self._check_slots(slots)
+        if (self._slot[slots, tree.BUDGET] == NOTHING).any():
+            raise RulesError("no search has been started in that slot")
+
+    def _check_slots(self, slots: IntArray) -> None:
+        if len(slots) and not (0 <= slots.min() <= slots.max() < self.slots and len(slots) <= self.slots):
+            raise RulesError(f"a search can start only in the slots 0..{self.slots - 1}")
+
+    def _check_finished(self, slots: IntArray) -> None:
+        self._check_begun(slots)
+        if len(self.finished(slots)) != len(slots):
+            raise RulesError("the results of a search can be read only after it has finished")
+
+    # ---- arrays ----
+
+    def _allocate(self, shapes: Mapping[str, tuple[tuple[int, ...], Any]]) -> None:
+        """Give each slot arrays of these shapes and types in `_trees`, with the content of the smaller ones."""
+        for name, (shape, kind) in shapes.items():
+            before = self._trees.get(name)
+            if before is None or before.shape[1:] != shape:
+                self._trees[name] = np.zeros((self.slots, *shape), kind)
+                if before is not None:
+                    self._take_over(before, self._trees[name])
+
+    def _take_over(self, before: npt.NDArray[Any], larger: npt.NDArray[Any]) -> None:
+        """Copy the rows of slots in which a search has begun; the others take no memory until they are written to."""
+        for slot in np.flatnonzero(self._slot[:, tree.BUDGET] != NOTHING):
+            larger[slot][tuple(slice(length) for length in before.shape[1:])] = before[slot]
+
+
+def allocate_cache(entries: int, logits: int) -> Cache:
+    """An empty cache for so many evaluations, with room for so many logits in all."""
+    arrays = (
+        np.zeros(entries, np.int64),
+        np.zeros((entries, 2), np.int64),
+        np.zeros((entries, tree.AGENTS_MAX), np.float32),
+        np.zeros(logits, np.float32),
+        np.zeros(1, np.int64),
+    )
+    return Cache(*(jit.for_kernel(array) for array in arrays))

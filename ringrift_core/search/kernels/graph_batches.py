@@ -1,0 +1,82 @@
+"""Collects the leaves of many graphs into a batch, and takes their evaluations.
+
+A PUCT search has one leaf at a time. To need fewer batches it can *prefetch*: add positions that it is likely to reach
+soon, whose evaluations only go to the cache. That changes no result.
+"""
+
+from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules.hashing import state_hash
+from ringrift_core.game.rules.jit import Table, Words, entry, kernel
+from ringrift_core.search.kernels import graph as gr
+from ringrift_core.search.kernels import tree
+from ringrift_core.search.kernels.cache import Cache, cache_key, find_judgement, keep_judgement
+from ringrift_core.search.kernels.graph import ROOT, Graph, Graphs, Parameters
+from ringrift_core.search.kernels.graph_proofs import Shared
+from ringrift_core.search.kernels.graph_search import evaluate_leaf, play_next_choice, run_graph
+from ringrift_core.search.kernels.simulate import append_leaf
+from ringrift_core.search.kernels.tree import NODES, FloatRows, Floats
+
+PREFETCH_MAX = 8  # positions of a slot in one batch; they lie in spare nodes after those in use
+RECENT_NODES = 8
+
+
+@kernel
+def prefetch_child(g: Table, graph: Graph, shared: Shared, parent: int, spare: int) -> int:
+    """Put the position after a node's next choice into a spare node; its number of decisions, or 0 if not needed."""
+    row, choice = graph.node[parent], gr.next_choice(graph, parent)
+    if choice <= row[gr.PREFETCHED] or row[gr.WINNER] != at.NONE:
+        return 0
+    row[gr.PREFETCHED] = choice
+    count = play_next_choice(g, graph, shared, parent, graph.states[spare])
+    graph.node[spare][gr.HASH] = state_hash(g, graph.states[spare])
+    key = cache_key(graph.node[spare][gr.HASH], graph.slot[tree.JUDGE])
+    return count if find_judgement(shared.cache, key, count) < 0 else 0
+
+
+@entry("g graphs shared parameters int longs ids longs longs")
+def collect_leaves(
+    g: Table, graphs: Graphs, shared: Shared, p: Parameters, prefetch: int, slots: Words, ids: Words, leaves: Words,
+    offsets: Words,
+) -> int:  # fmt: skip
+    """Run each slot up to its next leaf, and add up to `prefetch` positions for each; return how many there are.
+
+    Writes slot * nodes + node to `leaves`, and the legal ids of position i to ids[offsets[i] : offsets[i + 1]].
+    """
+    k = 0
+    for i in range(len(slots)):
+        graph = gr.slot_graph(graphs, slots[i])
+        run_graph(g, graph, shared, p)
+        if graph.slot[tree.WAITING] == 0:
+            continue
+        first, leaf, depth = slots[i] * len(graph.node), graph.slot[NODES] - 1, graph.slot[gr.DEPTH]
+        spare = leaf + 1
+        for j in range(depth + min(RECENT_NODES, leaf - ROOT)):  # the nodes above the leaf, then the newest ones
+            if spare > leaf + prefetch:
+                break
+            parent = graph.edge[graph.path[j]][gr.PARENT] if j < depth else leaf - 1 - (j - depth)
+            count = prefetch_child(g, graph, shared, parent, spare)
+            if count > 0:
+                append_leaf(first + spare, shared.legal, count, k, ids, leaves, offsets)
+                shared.counters[tree.JUDGED] += 1
+                k, spare = k + 1, spare + 1
+        row = graph.node[leaf]
+        append_leaf(first + leaf, graph.ids[row[gr.FIRST_CHOICE] :], row[gr.CHOICE_COUNT], k, ids, leaves, offsets)
+        k += 1
+    return k
+
+
+@entry("graphs cache parameters longs longs longs floats floats_rows")
+def feed_leaves(
+    graphs: Graphs, cache: Cache, p: Parameters, slots: Words, nodes: Words, offsets: Words, logits: Floats,
+    values: FloatRows,
+) -> None:  # fmt: skip
+    """Take the evaluations of the collected positions; values are by seat, [k, AGENTS_MAX]."""
+    for i in range(len(slots)):
+        graph = gr.slot_graph(graphs, slots[i])
+        if graph.slot[tree.WAITING] == 0:  # another search has begun here
+            continue
+        key = cache_key(graph.node[nodes[i]][gr.HASH], graph.slot[tree.JUDGE])
+        keep_judgement(cache, key, logits, offsets[i], offsets[i + 1] - offsets[i], values[i])
+        if nodes[i] < graph.slot[NODES]:
+            graph.slot[tree.WAITING] = 0
+            evaluate_leaf(graph, p, logits[offsets[i] :], values[i])

@@ -1,0 +1,177 @@
+"""Runs the simulations of search version 2 up to the positions that need an evaluation.
+
+A descent ends at a new edge or a proven result, and costs a simulation only if it adds a node. Before a search ends it
+*verifies* its choice: it follows the best line to the end of the turn, and solves the next player's turn thoroughly.
+"""
+
+import math
+
+from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules.hashing import state_hash
+from ringrift_core.game.rules.jit import Table, Words, kernel
+from ringrift_core.game.rules.phases import advance, apply
+from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
+from ringrift_core.search.kernels import graph as gr
+from ringrift_core.search.kernels import tree
+from ringrift_core.search.kernels.cache import cache_key, cached_logits, find_judgement
+from ringrift_core.search.kernels.graph import ROOT, Graph, Parameters
+from ringrift_core.search.kernels.graph_proofs import EFFORT_STEP, Shared, solve_node, solve_root
+from ringrift_core.search.kernels.puct import back_up_path, best_edge, is_settled, select_edge
+from ringrift_core.search.kernels.tree import BUDGET, CHOICES, NODES, Floats
+
+EXCLUDED_LOGIT = -1e9  # of a root decision that must not be chosen
+LOGIT_MIN = -20.0  # below the largest one; every decision keeps a positive prior
+TIE_NOISE = 1e-4  # without noise only equal decisions are told apart, not always in favour of the lowest id
+
+
+@kernel
+def softmax(logits: Floats, priors: Floats, temperature: float) -> None:
+    """Write the probabilities of logits; both may be the same array."""
+    largest = logits[0]
+    for i in range(len(priors)):
+        largest = max(largest, logits[i])
+    scale = 1 / temperature
+    for i in range(len(priors)):
+        priors[i] = max((logits[i] - largest) * scale, LOGIT_MIN)
+    total = 0.0
+    for i in range(len(priors)):
+        priors[i] = math.exp(priors[i])
+        total += priors[i]
+    scale = 1 / total
+    for i in range(len(priors)):
+        priors[i] *= scale
+
+
+@kernel
+def copy_root_choices(graph: Graph, logits: Floats) -> None:
+    """Keep the root's policy, and give the root a copy of its allowed choices, with noisy logits as priors."""
+    row = graph.node[ROOT]
+    count = end = row[gr.CHOICE_COUNT]
+    softmax(logits, graph.priors[:count], 1.0)
+    scale = 1.0 if graph.slot[tree.NOISE] == 1 else TIE_NOISE
+    for i in range(count):
+        if logits[i] > EXCLUDED_LOGIT or (i == count - 1 and end == count):
+            graph.slot[gr.SEED] = next_random(graph.slot[gr.SEED])
+            graph.ids[end] = graph.ids[i]
+            graph.priors[end] = logits[i] - scale * math.log(-math.log(graph.slot[gr.SEED] / LEHMER_MODULUS))
+            end += 1
+    row[gr.FIRST_CHOICE] = count
+    row[gr.CHOICE_COUNT] = end - count
+    graph.slot[CHOICES] = end
+
+
+@kernel
+def evaluate_leaf(graph: Graph, p: Parameters, logits: Floats, values: Floats) -> None:
+    """Give the newest node its logits and its values by seat, and finish the simulation."""
+    node = graph.slot[NODES] - 1
+    s, row, stat = graph.states[node], graph.node[node], graph.stat[node]
+    for column in range(gr.STAT_COLUMNS):
+        stat[column] = 0.0
+    for seat in range(s[at.SEATS]):
+        agent = s[at.AGENT + 1 + seat] - 1
+        stat[gr.VALUE + agent] = stat[gr.MEAN + agent] = min(max(values[seat], 0.0), 1.0)
+    if node == ROOT:
+        copy_root_choices(graph, logits)
+        logits = graph.priors[row[gr.FIRST_CHOICE] :]
+    else:
+        graph.slot[tree.DONE] += 1
+    softmax(logits, graph.priors[row[gr.FIRST_CHOICE] : graph.slot[CHOICES]], p.policy_temperature)
+    gr.sort_next_choice(graph, node)
+    row[gr.VISITS] = 1
+    back_up_path(graph)
+
+
+@kernel
+def play_next_choice(g: Table, graph: Graph, shared: Shared, parent: int, s: Words) -> int:
+    """Write the state after a node's next choice to `s`, and its decisions to `shared.legal`; return their number."""
+    before = graph.states[parent]
+    for i in range(len(s)):
+        s[i] = before[i]
+    apply(g, s, shared.solver.scratch, shared.legal, graph.ids[gr.next_choice(graph, parent)])
+    return advance(g, s, shared.solver.scratch, shared.legal)
+
+
+@kernel
+def find_child(g: Table, graph: Graph, shared: Shared, p: Parameters, parent: int) -> int:
+    """The node that the next choice of `parent` leads to: a winner, a transposition, or a new one."""
+    s = graph.states[graph.slot[NODES]]
+    count = play_next_choice(g, graph, shared, parent, s)
+    if count == 0:
+        return s[at.AGENT + s[at.WINNER]] - 1
+    node = gr.prepare_node(graph, state_hash(g, s))
+    row = graph.node[node]
+    known = graph.table[gr.table_index(graph, row[gr.HASH], row[gr.TURN])]
+    if known != 0:
+        return known
+    if s[at.TURN] == graph.node[parent][gr.TURN] and graph.node[parent][gr.EFFORT] == gr.SOLVED:
+        row[gr.EFFORT] = gr.SOLVED
+    if solve_node(g, graph, shared, node, p.solver_effort):
+        return row[gr.AGENT]
+    gr.add_node(graph, shared.legal, count)
+    return node
+
+
+@kernel
+def descend_graph(g: Table, graph: Graph, shared: Shared, p: Parameters) -> int:
+    """Go from the root to a new edge or a proof, and return the node there; NONE once the best line is verified."""
+    is_verifying = is_settled(graph, p)
+    node = ROOT
+    graph.slot[gr.DEPTH] = 0
+    while True:
+        edge = best_edge(graph, p, node) if is_verifying else select_edge(graph, p, node)
+        if edge == at.NONE:
+            edge = gr.add_edge(graph, node, find_child(g, graph, shared, p, node))
+            gr.sort_next_choice(graph, node)
+        graph.path[graph.slot[gr.DEPTH]] = edge
+        graph.slot[gr.DEPTH] += 1
+        node = graph.edge[edge][gr.CHILD]
+        row = graph.node[node]
+        if row[gr.WINNER] != at.NONE or graph.edge[edge][gr.EDGE_VISITS] == 0:
+            return node
+        is_reply = is_verifying and row[gr.TURN] != graph.node[ROOT][gr.TURN]
+        if solve_node(g, graph, shared, node, p.solver_effort * (graph.slot[BUDGET] if is_reply else row[gr.VISITS])):
+            gr.prove(graph, node, row[gr.AGENT])
+            return node
+        if is_reply:
+            return at.NONE
+
+
+@kernel
+def next_leaf(g: Table, graph: Graph, shared: Shared, p: Parameters) -> int:
+    """Search until there is a new node, and return it; NONE when the search is over."""
+    slot = graph.slot
+    if slot[NODES] == 0:
+        gr.clear(graph)
+        gr.prepare_node(graph, state_hash(g, graph.states[ROOT]))
+        gr.add_node(graph, shared.legal, advance(g, graph.states[ROOT], shared.solver.scratch, shared.legal))
+        return ROOT
+    if slot[gr.EDGES] == 0:
+        solve_root(g, graph, shared, EFFORT_STEP * p.solver_effort * slot[BUDGET])
+    has_room = slot[NODES] < slot[gr.NODE_LIMIT] and slot[CHOICES] <= slot[gr.CHOICE_LIMIT]
+    while has_room and slot[gr.DESCENTS_LEFT] > 0 and graph.node[ROOT][gr.WINNER] == at.NONE:
+        slot[gr.DESCENTS_LEFT] -= 1
+        node = descend_graph(g, graph, shared, p)
+        if node == at.NONE or (node > ROOT and graph.node[node][gr.VISITS] == 0):
+            return node
+        shared.counters[tree.ENDED] += int(graph.node[node][gr.WINNER] != at.NONE)
+        back_up_path(graph)
+    return at.NONE
+
+
+@kernel
+def run_graph(g: Table, graph: Graph, shared: Shared, p: Parameters) -> None:
+    """Search until the newest node needs an evaluation that the cache lacks, or the search is over."""
+    cache = shared.cache
+    while graph.slot[tree.WAITING] == 0 and graph.slot[gr.IS_FINISHED] == 0:
+        node = next_leaf(g, graph, shared, p)
+        if node == at.NONE:
+            graph.slot[gr.IS_FINISHED] = 1
+            return
+        row = graph.node[node]
+        hit = find_judgement(cache, cache_key(row[gr.HASH], graph.slot[tree.JUDGE]), row[gr.CHOICE_COUNT])
+        if hit < 0:
+            graph.slot[tree.WAITING] = 1
+            shared.counters[tree.JUDGED] += 1
+        else:
+            evaluate_leaf(graph, p, cache.logits[cached_logits(cache, hit) :], cache.values[hit])
+            shared.counters[tree.CACHED] += 1

@@ -1,0 +1,64 @@
+"""The settings of both versions of the search; their type selects the version. Loads no kernels.
+
+Stored results name a version and rely on its defaults, so a released default changes only with a new version.
+"""
+
+import math
+from dataclasses import asdict, dataclass
+from typing import ClassVar
+
+from ringrift_core.errors import RulesError
+
+NEWEST_SEARCH = 2
+PARAMETER_MAX = 1000.0
+TEMPERATURE_MIN = 0.01
+
+
+@dataclass(frozen=True, slots=True)
+class SearchSettings:
+    """Parameters of version 1; equal settings, seeds and evaluations give equal results."""
+
+    VERSION: ClassVar[int] = 1
+    considered: int = 16  # largest number of root decisions that get simulations (m)
+    visit_weight: float = 50.0  # c_visit
+    value_weight: float = 1.0  # c_scale; Q is a win probability in [0, 1] and is not rescaled
+    cache_entries: int = 1 << 15
+
+    def __post_init__(self) -> None:
+        """Raise RulesError when a number is out of range."""
+        if self.considered < 1 or self.cache_entries < 1:
+            raise RulesError("a search must consider at least one decision, and its cache needs at least one entry")
+        if not (0 <= self.visit_weight < math.inf and 0 <= self.value_weight < math.inf):
+            raise RulesError("the visit and value weights must be finite and non-negative")
+
+
+@dataclass(frozen=True, slots=True)
+class PuctSettings:
+    """Parameters of version 2; docs/design/search.md has the formulas."""
+
+    VERSION: ClassVar[int] = 2
+    c_puct: float = 0.5  # weight of exploration
+    fpu_reduction: float = 0.15  # first-play urgency: how much worse than its node an unvisited decision is taken to be
+    policy_temperature: float = 1.2
+    root_width: float = 0.04  # root decisions that get a visit in any case, for each simulation; at most 16
+    lcb_weight: float = 0.08  # how much the final choice distrusts a value with few visits
+    solver_effort: float = 4.0  # of the turn solver, for each visit of a node; 0 turns it off
+    early_stop: float = 1.5  # stop when the lead in visits, times this, exceeds the remaining budget; 0: never
+    target_weight: float = 30.0  # of values in the policy target; less gives softer targets
+
+    def __post_init__(self) -> None:
+        """Raise RulesError when a number is out of range."""
+        for name, value in asdict(self).items():
+            lowest = TEMPERATURE_MIN if name == "policy_temperature" else 0
+            if not lowest <= value <= PARAMETER_MAX:
+                raise RulesError(f"{name} must be between {lowest:g} and {PARAMETER_MAX:g}, not {value}")
+
+
+AnySettings = SearchSettings | PuctSettings
+
+
+def default_settings(version: int) -> AnySettings:
+    """The settings with which a version plays matches; RulesError for an unknown version."""
+    if version not in {SearchSettings.VERSION, PuctSettings.VERSION}:
+        raise RulesError(f"unknown search version {version}; choose 1 or 2")
+    return SearchSettings() if version == SearchSettings.VERSION else PuctSettings()

@@ -1,0 +1,84 @@
+"""Decides whether the mover can win before its turn ends (docs/design/search.md#the-turn-solver)."""
+
+from collections.abc import Iterable
+from functools import cache
+
+import numpy as np
+import numpy.typing as npt
+
+from ringrift_core.errors import RulesError
+from ringrift_core.game import geometry
+from ringrift_core.game.batch import Int16Array, IntArray
+from ringrift_core.game.board import Board
+from ringrift_core.game.rules import jit
+from ringrift_core.game.state import row_words, scratch_words
+from ringrift_core.search.kernels import bitboard, turn_claims, turn_frames
+from ringrift_core.search.kernels.turn_solver import WIN, SolverArrays, solve_turns
+
+DEFAULT_EFFORT = 4096
+EFFORT_MAX = 1 << 20
+DEPTH_MAX = 64  # decisions in a turn, in a search with the full rules
+
+
+def solve(board: Board, players: int, states: Int16Array, effort: int = DEFAULT_EFFORT) -> npt.NDArray[np.int8]:
+    """WIN, NO_WIN or UNKNOWN (kernels/turn_solver.py) for each of `states` [k, words].
+
+    `effort` limits the work: chains of captures can branch into millions of positions.
+    """
+    if states.shape[1:] != (row_words(board, players),) or not 1 <= effort <= EFFORT_MAX:
+        raise RulesError(f"the solver needs states of the given game, and an effort from 1 to {EFFORT_MAX}")
+    verdicts = np.zeros(len(states), np.int8)
+    rows, arrays = jit.for_kernel(np.array(states, np.int16, order="C")), allocate_solver(board, players, effort)
+    solve_turns(jit.for_kernel(board.flat), rows, arrays, effort, jit.for_kernel(verdicts))
+    return verdicts
+
+
+def can_win(board: Board, players: int, states: Int16Array, effort: int = DEFAULT_EFFORT) -> npt.NDArray[np.bool_]:
+    """For each of `states` [k, words], whether the solver proves a win within the turn."""
+    wins: npt.NDArray[np.bool_] = solve(board, players, states, effort) == WIN
+    return wins
+
+
+def allocate_solver(board: Board, players: int, effort_max: int) -> SolverArrays:
+    """The arrays that one thread needs to solve positions with up to this effort."""
+    frames = effort_max + turn_claims.PENDING_MAX + 1
+    arrays = (
+        _build_tables(board).copy(),
+        np.zeros(turn_frames.QUEUE + frames * turn_frames.FRAME_WORDS_MAX, np.int64),
+        np.empty((DEPTH_MAX, row_words(board, players)), np.int16),
+        np.empty((DEPTH_MAX, board.actions.size), np.uint16),
+        np.empty(DEPTH_MAX, np.int64),
+        np.zeros(scratch_words(board), np.int16),
+    )
+    return SolverArrays(*(jit.for_kernel(array) for array in arrays))
+
+
+@cache
+def _build_tables(board: Board) -> IntArray:
+    """The `tables` of kernels/bitboard.py."""
+    if board.cell_count > bitboard.CELLS:
+        return np.zeros(1, np.int64)
+    tables = [0] * bitboard.TABLE_WORDS
+    tables[bitboard.BOARD] = _to_bits(range(board.cell_count))
+    for cell in range(board.cell_count):
+        for axis, (x, y) in enumerate(board.axes):
+            for table, step in (bitboard.RAY_UP, (x, y)), (bitboard.RAY_DOWN, (-x, -y)):
+                number = cell * len(board.directions) + board.directions.index(step)
+                ray = board.ray_to[board.ray_start[number] : board.ray_start[number + 1]].tolist()
+                tables[table + cell * bitboard.DIRECTIONS + axis] = _to_bits(ray)
+                for i, other in enumerate(ray):
+                    tables[bitboard.BETWEEN + cell * bitboard.CELLS + other] = _to_bits(ray[:i])
+                    tables[bitboard.BEYOND + cell * bitboard.CELLS + other] = _to_bits(ray[i + 1 :])
+                    tables[bitboard.DISTANT + cell * bitboard.HEIGHTS + i + 1] |= _to_bits(ray[i:])
+    border = geometry.neighbours(board.cells, board.index, geometry.SQUARE_DIRS if board.shape.border_grows else ())
+    for table, neighbours in (bitboard.SIDE_STEP, board.neighbours), (bitboard.BORDER_STEP, border):
+        for cell, others in enumerate(neighbours.tolist()):
+            cells = _to_bits(other for other in others if other < board.cell_count)
+            for byte in range(256):
+                if byte >> cell % 8 & 1:
+                    tables[table + cell // 8 * 256 + byte] |= cells
+    return np.array(tables, np.uint64).view(np.int64)
+
+
+def _to_bits(cells: Iterable[int]) -> int:
+    return sum(1 << cell for cell in cells)

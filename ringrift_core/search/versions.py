@@ -1,0 +1,16 @@
+"""Creates the search of the version that some settings belong to."""
+
+from ringrift_core.game.board import Board
+from ringrift_core.search.batched import BatchedSearch
+from ringrift_core.search.gumbel import GumbelSearch
+from ringrift_core.search.puct import PuctSearch
+from ringrift_core.search.settings import AnySettings, PuctSettings
+
+
+def create_search(
+    board: Board, players: int, slots: int, settings: AnySettings, *, parallel_leaves: bool = False
+) -> BatchedSearch:
+    """A search of up to `slots` games at once; `parallel_leaves` asks for larger batches, with equal results."""
+    if isinstance(settings, PuctSettings):
+        return PuctSearch(board, players, slots, settings, parallel_leaves=parallel_leaves)
+    return GumbelSearch(board, players, slots, settings, parallel_leaves=parallel_leaves)
