@@ -74,8 +74,8 @@ class VoterView:
         return "" if has_own_trouble else self._seat.write_problem
 
     def doubt(self, leader: str) -> None:
-        """The leader is not responding: ask another voter who the leader is now."""
-        if isinstance(self._seat.engine, FollowingConsensus):
+        """The leader is not responding: ask another voter who the leader is now, if there is another."""
+        if isinstance(self._seat.engine, FollowingConsensus) and len(self._seat.state.voters) > 1:
             self._seat.engine.leave_voter(leader)
 
     @property

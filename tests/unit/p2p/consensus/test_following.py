@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from types import SimpleNamespace
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -33,6 +34,7 @@ from p2p.consensus.state_copy import read_copy
 from p2p.consensus.watch import FeedSettings, WatchFeed, WatchRequest
 from p2p.consensus.watch_form import DumpPiece, Records, decode
 from p2p.consensus.watch_form import encode as form_of
+from p2p.membership.voter_view import VoterView
 from p2p.net.node_calls import CallRefused, Unreachable
 from ringrift_core.errors import StorageError
 
@@ -164,6 +166,20 @@ def test_a_voter_that_has_vanished_is_left_as_soon_as_somebody_doubts_it():
             await until(lambda: found.asked[-1].startswith(other))
             await found.do(joining(1))
             await caught_up(follower, found)
+
+    asyncio.run(run())
+
+
+def test_a_slow_request_does_not_cut_a_follower_off_from_the_only_voter(monkeypatch):
+    monkeypatch.setattr("p2p.consensus.following.SILENT_S", 0)
+
+    async def run() -> None:
+        async with voters("v1") as group, following(group, replace(TIMING, wait_s=SOON_S)) as follower:
+            await caught_up(follower, group)
+            await until(lambda: group.at_once == 1)
+            VoterView(None, SimpleNamespace(engine=follower, state=follower.state), None, float).doubt("v1")
+            await asyncio.sleep(0.01)
+            assert not follower.write_problem
 
     asyncio.run(run())
 
