@@ -22,9 +22,14 @@ NET = "net"  # stands for every net of a configuration, because running jobs swi
 Kind = tuple[str, str, int, str]  # of selfplay: configuration, player, simulations, and `_describe_search`
 
 
-def window_start(state: ClusterState, game: str) -> float:
-    """A time before the oldest shard in the replay window of any running or future training; 0 if unknown."""
+def window_start(state: ClusterState, game: str, node: str = "") -> float:
+    """A time before the oldest shard in the replay window of any running or future training; 0 if unknown.
+
+    The trials on `node` count too: they read one window for much longer than a run of the loop.
+    """
     running = [job.task.rows_made for job in state.jobs.of_game(game, "training") if isinstance(job.task, TrainingTask)]
+    trials = (job.task for job in state.jobs.on(node) if job.task.kind == "trial" and job.game == game)
+    running += [run.rows_made for trial in trials for run in trial.runs]
     rows = min([state.learner(game).total.rows, *running])
     first_row = rows - window_rows(rows)
     for job in reversed(state.jobs.finished.values()):

@@ -79,7 +79,7 @@ class Retention:
         # A training may have fetched shards that its window does not name yet.
         training = {job.game for job in self._node.jobs.trainings}
         mine = [ref for ref in await table.refs() if not ref.own or ref.stem in table.announced]
-        starts = {game: window_start(state, game) for game in {ref.game for ref in mine}}
+        starts = {game: window_start(state, game, self._node.name) for game in {ref.game for ref in mine}}
         chosen = choose_evicted(
             [it for it in mine if it.game not in training or it.at < starts[it.game]], starts, lacking
         )

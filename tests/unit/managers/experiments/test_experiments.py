@@ -10,6 +10,7 @@ from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.experiments.planner import plan_experiment
 from managers.experiments.records import ExperimentRequest
 from managers.experiments.report import build_report
+from managers.files.guest_shard_rules import window_start
 from managers.state import commands
 from managers.state.experiments import EXPERIMENTS_MAX, RUNNING_MAX
 from managers.state.tasks import TrialOutcome
@@ -199,6 +200,17 @@ def test_a_net_is_kept_until_its_experiment_ends():
     assert digest(2) not in unneeded_nets(lab.state)
     lab.finish()
     assert digest(2) in unneeded_nets(lab.state)
+
+
+def test_a_guest_keeps_the_window_of_its_trial_while_the_loop_moves_on():
+    lab = Lab(nodes=1, rented=2)
+    lab.start()
+    (job,) = lab.tick()
+    for number in range(2, 5):
+        lab.later(3600)
+        lab.counted(number * 50_000, number * 3_000_000)
+        lab.trained(digest(number), gate=None)
+    assert window_start(lab.state, GAME, job.node) < job.queued_at < window_start(lab.state, GAME)
 
 
 @pytest.mark.parametrize("fields", [{}, {"players": ["champion:64", "champion:16"]}])
