@@ -129,9 +129,11 @@ sync-soak: $(VENV)/dev.stamp kernels  ## as root: each sync strategy delivers ne
 	rm -rf $(OUT)/sync
 	$(BIN)/python -m tests.soak.sync_strategies $(OUT)/sync
 
-experiment-soak: $(VENV)/dev.stamp  ## two experiments on three learning nodes; the leader is killed during each
+experiment-soak: $(VENV)/dev.stamp  ## two experiments on three learning nodes, with leader kills; one on guests, one in Chromium
 	rm -rf $(OUT)/experiments
-	$(BIN)/python -m tests.soak.experiments $(OUT)/experiments
+	$(BIN)/python -m tests.soak.experiments $(OUT)/experiments/own
+	$(BIN)/python -m tests.soak.experiment_guests $(OUT)/experiments/guests
+	RINGRIFT_TEST_SCALE=10 $(BIN)/pytest tests/browser/test_experiments.py
 
 settings-soak: $(VENV)/dev.stamp  ## five nodes with different local settings, 20 leader kills; measures how fast a change spreads
 	rm -rf $(OUT)/settings

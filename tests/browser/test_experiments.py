@@ -21,6 +21,7 @@ from tests.browser.test_settings import (
     wait_for_text,
 )
 from tests.experiment_node import experiment_node
+from tests.skips import slow
 from tests.training_shards import KEY
 from tests.waiting import wait_until
 
@@ -67,6 +68,7 @@ async def try_as_viewer(page, node):
         assert "403" in page.errors.pop()
 
 
+@slow("a node trains six nets")
 @pytest.mark.timeout(900)
 def test_upload_experiment_verdict_adopt_and_undo(tmp_path):
     def has_ended():

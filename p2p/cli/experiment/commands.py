@@ -100,7 +100,7 @@ def match(
 
     request = build_request(
         share, budget, games=games, sims=sims, seconds=seconds, game=game, name=name, dry_run=dry_run,
-        players=players[0].split(",") if len(players) == 1 else players,  # as in `ringrift match --agents`
+        players=players[0].split(",") if len(players) == 1 else players,  # as in `ringrift match`
     )  # fmt: skip
     with open_session(url, data_dir, as_json=as_json, computes=not dry_run, may_create=True) as session:
         session.start(request, wait=wait)

@@ -1,0 +1,55 @@
+"""An owner that runs no jobs gets a verdict from two audited guests, and never receives a net of the experiment.
+
+python -m tests.soak.experiment_guests FOLDER
+"""
+
+import sys
+from pathlib import Path
+
+from managers.experiments.records import ExperimentRequest
+from p2p.client.experiments import ExperimentClient
+from p2p.client.nets import NetClient
+from p2p.client.node_http import NodeHttp
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.names import expert_net
+from tests.mesh_cluster import Cluster
+from tests.waiting import wait_until
+
+GAME = "hex8_2p"
+OWNER = (
+    f"games=[{GAME}]", "jobs.trained_by=invited", "jobs.judged_by=invited", "training.batch_size=32",
+    "selfplay.bootstrap_games=100000",
+)  # fmt: skip
+REQUEST = {"variants": [{"learning_rate": 0.5}], "parent": "mine", "steps": 10, "seeds": 3, "games": 60, "sims": 0}
+
+
+def start_guest(cluster, port_name):
+    (invitation,) = wait_until(lambda: cluster.ask("owner", "POST", "/admin/tokens", {}).get("tokens"))
+    guest = invitation["node"]
+    cluster.ports[guest] = cluster.ports[port_name]
+    cluster.command("tokens", "use", invitation["token"], "--data-dir", str(cluster.folder / guest)).check_returncode()
+    cluster.start(guest, (), "node.disable_local_tasks=false", "node.cores=1")
+    return guest
+
+
+def main(folder):
+    folder.mkdir(parents=True)
+    cluster = Cluster(folder, ["owner", "first", "second"])
+    try:
+        cluster.start("owner", (), *OWNER)
+        guests = {start_guest(cluster, name) for name in ("first", "second")}
+        http = NodeHttp(f"http://127.0.0.1:{cluster.ports['owner']}")
+        parent = NetClient(http).upload(expert_net(ConfigKey.parse(GAME)), name="mine")
+        probe = {**REQUEST, "dry_run": True}
+        wait_until(lambda: "plan" in cluster.ask("owner", "POST", "/admin/experiments", probe), limit_s=900, poll_s=2)
+        client = ExperimentClient(http.ask)
+        report = client.wait(client.start(ExperimentRequest(**REQUEST, share=1)).id)
+        print(report.summary, report.cost, *report.trials, sep="\n")
+        assert (report.variants[0].verdict, {trial.node for trial in report.trials}) == ("worse", guests)
+        assert {path.stem for path in (folder / "owner").rglob("*.pth")} == {parent.sha256}
+    finally:
+        cluster.end()
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]).absolute())
