@@ -31,6 +31,7 @@ UNLIMITED = {"training.passes": 1000.0, "training.max_age_hours": 0.0}
 RUN_SETTINGS = (*Hyperparameters.model_fields, "size", "steps", "batch_size", "ema_decay")
 TESTABLE = tuple(key for name in RUN_SETTINGS if (key := f"training.{name}") not in UNLIMITED)
 DIGEST_PREFIX = re.compile("[0-9a-f]{6,64}")
+SEARCH = re.compile(r"\s*:\s*([0-9]|\w+\s*=).*")  # what follows a name, which may itself have spaces and capitals
 NO_PARENT = "none"
 
 
@@ -85,7 +86,7 @@ def plan_players(request: ExperimentRequest, learner: Learner) -> list[PlannedAr
 
 
 def _plan_player(typed: str, learner: Learner, default_search: str) -> PlannedArm:
-    text = player_name(re.sub(r"\s*:\s*(?=[0-9])", ":", typed.strip()))
+    text = player_name(SEARCH.sub(lambda search: "".join(search[0].lower().split()), typed.strip()))
     name, effort, *_ = parse_player(text)
     search = text.removeprefix(name)
     if name.startswith(PREFIX):

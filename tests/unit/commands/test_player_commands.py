@@ -27,6 +27,11 @@ def test_a_match_reports_every_player_with_bounds():
     assert "[" in match("hex8_2p", "greedy,random", 2, 1, as_json=False)
 
 
+def test_a_match_ends_with_a_verdict():
+    assert "\nheuristic is better than random: " in match("hex8_2p", "heuristic,random", 40, 1, as_json=False)
+    assert json.loads(match("hex8_3p", "random,heuristic", 90, 1, as_json=True))["comparison"]["verdict"] == "worse"
+
+
 @pytest.mark.parametrize("agents", ["random", "random,random,random", ""])
 def test_a_match_needs_two_agents_or_as_many_as_seats(agents):
     with pytest.raises(RulesError, match="two agents"):
