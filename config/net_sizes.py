@@ -1,11 +1,9 @@
-"""The sizes of nets: a name such as `nano`, or BLOCKSxCHANNELS such as `4x48`."""
+"""The versions and sizes of nets. A size is a name such as `nano`, or BLOCKSxCHANNELS such as `4x48`."""
 
 import re
-from typing import Annotated, Literal
 from unicodedata import normalize
 
-from pydantic import AfterValidator, Field
-
+NET_VERSION = 2  # the newest one (docs/design/net.md#versions)
 NAMED_SIZES = {  # blocks and channels, the smallest first
     "nano": (4, 32),
     "micro": (6, 64),
@@ -48,7 +46,3 @@ def can_grow(size: str, target: str) -> bool:
 def list_larger_sizes(size: str) -> list[str]:
     """The named sizes to which a net can grow, the smallest first."""
     return [name for name in NAMED_SIZES if can_grow(size, name)]
-
-
-CustomSize = Annotated[str, AfterValidator(normalize_size), Field(json_schema_extra={"allowed": CUSTOM_SIZES})]
-NetSize = Literal["nano", "micro", "small", "base", "large", "huge"] | CustomSize

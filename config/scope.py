@@ -36,7 +36,7 @@ DECLARATIONS: Mapping[Scope, Mapping[str, str]] = {
         "selfplay": "bootstrap bootstrap_games bootstrap_sims sims cheap_sims full_share opening_max drawn_decisions "
         "search_version target_weight minutes_per_job previous_share heuristic_share minimum_share_of_cores",
         "training": "learning_rate weight_decay root_share ownership_weight score_weight passes max_age_hours "
-        "trigger_threshold_games min_interval_seconds max_concurrent_jobs machines size distilled_size "
+        "trigger_threshold_games min_interval_seconds max_concurrent_jobs machines size net_version distilled_size "
         "bootstrap_steps steps batch_size ema_decay save_every precision threads trusted_network diloco",
         "evaluation": "games games_max anchors_max shadow_interval_seconds shadow_games_per_config time_share "
         "split_max proving_games",

@@ -14,7 +14,8 @@ from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, model_va
 
 from config.auto_number import Nominal
 from config.hyperparameters import Hyperparameters
-from config.net_sizes import NetSize
+from config.net_sizes import NET_VERSION
+from config.net_types import NetSize, NetVersion
 from config.networks import parse_private_network
 from config.paths import Folder
 from config.section_base import DAY_S, Section
@@ -136,6 +137,10 @@ class TrainingSettings(Hyperparameters, Section):
             "net size to grow to; auto: start with nano, and switch to a larger size once that plays better in "
             "the same time"
         ),
+    )
+    net_version: NetVersion = Field(
+        default=NET_VERSION,
+        description="version of new nets, to which training also converts older ones; 1 until an upgrade is finalized",
     )
     distilled_size: NetSize | None = Field(
         default="nano",

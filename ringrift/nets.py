@@ -56,7 +56,9 @@ def encode(net: Net, positions: Samples | GameBatch) -> Inputs:
     if states.shape[1] != row_words(board, net.key.players):
         raise RulesError(f"this net plays {net.key}, but the positions are from another game")
     legal = positions.legal if isinstance(positions, Samples) else positions.legal()
-    arrays = Encoder(board).encode(Positions(board, net.key.players, states, np.arange(len(states)), legal))
+    arrays = Encoder(board, net.arch.version).encode(
+        Positions(board, net.key.players, states, np.arange(len(states)), legal)
+    )
     return Inputs.of(arrays, next(net.parameters()).device)
 
 

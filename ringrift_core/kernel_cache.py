@@ -26,13 +26,14 @@ from ringrift_core.game.rules import jit, kernel_folder
 from ringrift_core.game.rules.kernel_folder import COMPLETE
 from ringrift_core.jobs.parent import end_with_parent
 from ringrift_core.nn.kernels import encode, forward, learning  # noqa: F401
+from ringrift_core.nn.tactics.kernels import observe  # noqa: F401
 from ringrift_core.players.kernels import heuristic  # noqa: F401
 from ringrift_core.search.kernels import graph_batches, graph_results, simulate, turn_solver, winning_turn  # noqa: F401
 from ringrift_core.selfplay.kernels import replay  # noqa: F401
 
 SECOND_PROCESS = (
     "legal_decisions", "legal_many", "map_actions", "map_states", "observe_many",
-    "observe_rows", "list_members", "least_choice", "replay_games", "judge_decisions",
+    "observe_rows", "observe_tactics", "list_members", "least_choice", "replay_games", "judge_decisions",
 )  # fmt: skip
 """Entries that the second process compiles, about half of the work: mostly those that list decisions."""
 FIRST_GAMES = (

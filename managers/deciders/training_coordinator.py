@@ -32,7 +32,7 @@ from managers.state.schema import NotFinalizedError
 from managers.state.tasks import GateForm, RivalTask, TrainingTask
 from ringrift_core.errors import RulesError
 from ringrift_core.training.budget import steps_of_run
-from ringrift_core.training.window_size import window_rows
+from ringrift_core.training.window_size import WINDOW_MIN, window_rows
 
 TRAINING_PRIORITY = 70
 GAUNTLET_PRIORITY = 80
@@ -121,7 +121,7 @@ class TrainingCoordinator:
         require_known_size(state, sizes.size)
         seed = seed_of(f"{self._settings.seed}/training/{game}", len(learner.nets))
         gate = gate_form(self._settings) if self._judges_each else None
-        task = self.build_task(learner, parent, sizes.size, run, seed)
+        task = _fit_schema(state, self.build_task(learner, parent, sizes.size, run, seed))
         is_paced = parent is not None and training.steps == "auto"
         if state.schema_version >= 2 and (is_paced or not has_gpu):
             task = task.model_copy(update={"sized_for": "gpu" if has_gpu else "cpu"})
@@ -146,10 +146,8 @@ class TrainingCoordinator:
 
     def distillation_task(self, state: ClusterState, game: str, size: str) -> TrainingTask:
         """The training of a small net from nothing, on the newest games; RulesError when there are too few."""
-        learner = state.learner(game)
-        return self.build_task(
-            learner, None, size, self._first_size(0), seed_of(f"{self._settings.seed}/distillation/{game}", state.seq)
-        )
+        seed = seed_of(f"{self._settings.seed}/distillation/{game}", state.seq)
+        return _fit_schema(state, self.build_task(state.learner(game), None, size, self._first_size(0), seed))
 
     def _first_size(self, steps: int) -> RunSize:
         """How much a net learns that begins with random weights; 0 steps: as many as two passes need."""
@@ -170,7 +168,7 @@ class TrainingCoordinator:
             passes=training.passes,
             wanted=run.steps,
         )
-        rate = training.learning_rate if parent is None else LATER_RATE * training.learning_rate
+        rate = training.learning_rate * (1.0 if parent is None else LATER_RATE * import_warmup(learner, parent))
         return TrainingTask(
             game=learner.game,
             parent=None if parent is None else parent.sha256,
@@ -182,6 +180,7 @@ class TrainingCoordinator:
             batch=run.batch,
             ema=training.ema_decay,
             save_every=training.save_every,
+            net_version=training.net_version,
             precision=training.precision,
             **training.hyperparameters | {"learning_rate": rate},
         )
@@ -245,6 +244,26 @@ class TrainingCoordinator:
         least = self._settings.selfplay.bootstrap_games if bootstrap else 0
         least = max(least, self._settings.training.trigger_threshold_games if not bootstrap else 1)
         return least, learner.untrained.games
+
+
+def _fit_schema(state: ClusterState, task: TrainingTask) -> TrainingTask:
+    """Until a cluster is finalized, its members may run a release that reads only nets of version 1."""
+    return task if state.schema_version >= 2 else task.model_copy(update={"net_version": 1})
+
+
+def import_warmup(learner: Learner, net: NetRecord) -> float:
+    """The factor on the learning rate of a net that was trained elsewhere, and of its descendants.
+
+    It rises to 1 as the replay window fills: at the full rate, a few games would undo what many have taught.
+    """
+    rows = max(1, learner.total.rows)
+    if rows >= WINDOW_MIN:
+        return 1.0
+    for _ in learner.nets:  # bounded, because nothing rules out a cycle of parents
+        if net.job is None:
+            return rows / WINDOW_MIN if net.samples_total >= WINDOW_MIN else 1.0
+        net = learner.nets.get(net.parent or "", net)
+    return 1.0
 
 
 def gate_form(settings: Settings) -> GateForm:

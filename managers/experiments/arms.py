@@ -28,7 +28,7 @@ from ringrift_core.typed_text import keyword
 
 # These limits pace the loop. A trial's nets have no descendants, and may learn from the games of a stopped cluster.
 UNLIMITED = {"training.passes": 1000.0, "training.max_age_hours": 0.0}
-RUN_SETTINGS = (*Hyperparameters.model_fields, "size", "steps", "batch_size", "ema_decay")
+RUN_SETTINGS = (*Hyperparameters.model_fields, "size", "net_version", "steps", "batch_size", "ema_decay")
 TESTABLE = tuple(key for name in RUN_SETTINGS if (key := f"training.{name}") not in UNLIMITED)
 DIGEST_PREFIX = re.compile("[0-9a-f]{6,64}")
 SEARCH = re.compile(r"\s*:\s*([0-9]|\w+\s*=).*")  # what follows a name, which may itself have spaces and capitals

@@ -137,9 +137,10 @@ def _selfplay(task: SelfplayTask, folder: NodeFolder, seed: int) -> SelfplaySpec
 
 
 def _training(task: TrainingTask, folder: NodeFolder, name: str, cores: int) -> TrainingSpec:
-    same = task.model_dump(exclude={"parent", "rival_size", "sized_for", "games_made", "gate"})
+    same = task.model_dump(exclude={"parent", "rival_size", "sized_for", "games_made", "gate", "net_version"})
     return TrainingSpec(
         **same,
+        net_version=task.net_version,
         rival=RivalSpec(size=task.rival_size, kept=folder.rival(task.game)) if task.rival_size else None,
         data=(folder.shards(task.game), folder.fetched_shards(task.game)),
         out=folder.run(name),

@@ -222,6 +222,7 @@ class ManualPromotion:
         if isinstance(order, str):
             return order
         if net.sha256 not in self._consensus.state.learner(order.game).nets:
+            await self._intake.require_readable(net, self._consensus.state)
             await self._proposer.propose(AddNet(game=order.game, **net.model_dump(exclude={"rules_digest"})))
         answer = await self._proposer.propose(order)
         return "" if answer.accepted else answer.reason

@@ -14,11 +14,14 @@ from typing import TypeVar
 
 from pydantic import ValidationError
 
+from managers.deciders.net_growth import require_known_size
 from managers.runtime.node_folder import NodeFolder
+from managers.state.cluster_state import ClusterState
 from managers.state.ports import NO_INPUTS, JobInputs
+from managers.state.schema import require_schema
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.file_kind import needs_conversion
+from ringrift_core.nn.file_kind import needs_conversion, read_net_version
 from ringrift_core.players.names import EXPERT, expert_net
 from ringrift_core.registry.admission import ADAPT, RECHECK, AdmittedNet, admit_read
 from ringrift_core.registry.model_files import SIZE_MAX, digest_of
@@ -98,6 +101,13 @@ class NetIntake:
     async def admit_upload(self, path: Path, key: ConfigKey | None) -> AdmittedNet:
         """Register an uploaded file, of any game if `key` is None; StorageError if it is not a usable net."""
         return await self._in_turn(self._read, path, key)
+
+    async def require_readable(self, net: AdmittedNet, state: ClusterState) -> None:
+        """NotFinalizedError if members may still run a release that cannot read this registered net."""
+        require_known_size(state, net.arch)
+        if state.schema_version < 2:
+            version = await asyncio.to_thread(read_net_version, self._folder.net(net.sha256))
+            require_schema(state, 1 if version == 1 else 2, f"a net of version {version}")
 
     async def recheck(self, sha256: str, key: ConfigKey) -> None:
         """Read a registered net again; StorageError if it is unusable."""

@@ -8,7 +8,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field, TypeAdapter
 
-from config.net_sizes import NetSize
+from config.net_types import NetSize
 from config.sections import SyncStrategyName
 from managers.state.experiments import ExperimentPlan, ExperimentStatus
 from managers.state.jobs import ReportedCause, TrainingPace

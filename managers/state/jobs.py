@@ -12,7 +12,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from config.net_sizes import NetSize
+from config.net_types import NetSize
 from managers.state.record import Count, Name, StateRecord, Text, Time, with_newest
 from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.schema import since

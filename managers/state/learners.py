@@ -11,7 +11,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from config.net_sizes import NetSize
+from config.net_types import NetSize
 from config.sections import SyncStrategyName
 from managers.state.bounds import total_of
 from managers.state.jobs import Job, JobCause, JobStatus

@@ -8,7 +8,7 @@ from typing import Annotated, Literal, TypeGuard
 from pydantic import Field
 
 from config.hyperparameters import Hyperparameters
-from config.net_sizes import NetSize
+from config.net_types import NetSize, NetVersion
 from managers.state.record import Count, Digest, Elo, Game, Name, Saturated, StateRecord, Stem, Text
 from managers.state.schema import since
 
@@ -90,6 +90,7 @@ class TrainingTask(Hyperparameters, TrainingRun):
     gate: GateForm | None = None
     rival_size: Name | None = since(2, None)  # of a larger net that competes with `size` in this run
     sized_for: Literal["gpu", "cpu"] | None = since(2, None)  # None: its steps do not depend on the device
+    net_version: NetVersion = since(2, 1)  # of a new net, or to which an older parent is converted
 
 
 class ChildTask(StateRecord):

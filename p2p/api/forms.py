@@ -4,7 +4,7 @@ from typing import Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from config.net_sizes import NetSize
+from config.net_types import NetSize
 from config.sections import SyncStrategyName
 from managers.events.event import Reason
 from managers.promotion.promotion_ticket import ModelPath

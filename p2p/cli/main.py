@@ -6,6 +6,7 @@ from typing import Annotated, NoReturn
 
 import typer
 
+from config.net_sizes import NET_VERSION
 from p2p.cli.backup import backup, restore
 from p2p.cli.bench import bench
 from p2p.cli.daemons import daemons
@@ -384,11 +385,15 @@ def net_new(
             help="Start from the weights of this net, such as a smaller one or one for a smaller board.",
         ),
     ] = None,
+    net_version: Annotated[
+        int | None,
+        typer.Option(min=1, max=NET_VERSION, help="Net version (default: that of --from, otherwise 1)."),
+    ] = None,
 ) -> None:
     """Create a net with random weights, or one that starts from the weights of another net."""
     from ringrift_core.commands.net import new_net
 
-    typer.echo(new_net(path, config_key(game, board_type, num_players), size, seed, start))
+    typer.echo(new_net(path, config_key(game, board_type, num_players), size, seed, start, version=net_version))
 
 
 @net.command("show")

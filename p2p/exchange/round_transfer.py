@@ -6,7 +6,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from config.net_sizes import NetSize
+from config.net_types import NetSize
 from config.sections import MACHINES_MAX
 from managers.files.ref import PeerMessage
 from managers.state.record import Count, Digest, Name

@@ -12,6 +12,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.adaptation import adapted
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.conversion import convert_net
 from ringrift_core.nn.export import export_net
 from ringrift_core.nn.growth import grown
 from ringrift_core.nn.net import Net
@@ -21,10 +22,13 @@ from ringrift_core.players.names import expert_net
 from ringrift_core.typed_text import keyword
 
 
-def new_net(path: Path, game: str, size: str | None, seed: int, start: Path | None = None) -> str:
+def new_net(
+    path: Path, game: str, size: str | None, seed: int, start: Path | None = None, *, version: int | None = None
+) -> str:
     """Write a net with random weights, or with those of the net in `start`; refuses to overwrite a file.
 
-    Without a `size` it is nano, or as large as the net in `start`.
+    Without a `size` it is nano, or as large as the net in `start`. Without a `version` it has
+    that net's, or else 1, which every release reads and training converts.
     """
     key = ConfigKey.parse(game)
     if path.exists():
@@ -32,9 +36,11 @@ def new_net(path: Path, game: str, size: str | None, seed: int, start: Path | No
     torch.manual_seed(seed)
     known = None if start is None else load_checkpoint(start)
     if known is None:
-        net = Net(key, keyword(size or "nano"))
+        net = Net(key, keyword(size or "nano"), version or 1)
+    elif version is not None and version < known.net.arch.version:
+        raise RulesError(f"{start} has net version {known.net.arch.version} and cannot be converted to an older one")
     else:
-        net = adapted(known.net, key)
+        net = convert_net(adapted(known.net, key), version or 1)
         net = grown(net, keyword(size)) if size else net
     head = CheckpointHead(
         version=0,
@@ -44,7 +50,7 @@ def new_net(path: Path, game: str, size: str | None, seed: int, start: Path | No
     )
     digest = save_checkpoint(path, net, head)
     made = "random weights" if known is None else f"the weights of a net for {known.net.key}"
-    count = weights_of(str(key), net.arch.name)
+    count = weights_of(str(key), net.arch.name, net.arch.version)
     return f"wrote {path}: {net.arch.name} net for {key} with {made}, {count} parameters, sha256 {digest}"
 
 
@@ -54,7 +60,8 @@ def show_net(path: Path, *, as_json: bool) -> str:
     form = {
         "config_key": str(checkpoint.net.key),
         "arch": checkpoint.net.arch.name,
-        "weights": weights_of(str(checkpoint.net.key), checkpoint.net.arch.name),
+        "weights": weights_of(str(checkpoint.net.key), checkpoint.net.arch.name, checkpoint.net.arch.version),
+        "net_version": checkpoint.net.arch.version,
         "sha256": checkpoint.sha256,
         **asdict(checkpoint.head),
     }

@@ -20,7 +20,10 @@ from ringrift_core.training.run_folder import RUN, begun_settings
 SEED_BITS = 48
 THREADS_MAX = 256  # of a spec
 SPEC_FIELDS = {  # by the name of the setting in the section `training`
-    **{name: name for name in (*Hyperparameters.model_fields, "size", "steps", "save_every", "precision")},
+    **{
+        name: name
+        for name in (*Hyperparameters.model_fields, "size", "net_version", "steps", "save_every", "precision")
+    },
     "batch_size": "batch",
     "ema_decay": "ema",
 }

@@ -20,6 +20,7 @@ from pydantic import (
 
 from config.hyperparameters import Hyperparameters
 from config.lenient import normalize_fields
+from config.net_types import NetVersion
 from config.networks import parse_private_network
 from config.text_file import read_text
 from ringrift_core.errors import RulesError, StorageError
@@ -146,6 +147,7 @@ class TrainingSpec(Hyperparameters, Spec):
     registry: Path | None = None  # registry to which the candidate is added; None: it is only in `out`
     parent: Path | None = None  # the checkpoint to start from; None: random weights
     size: Annotated[str | None, InAnyCase] = None  # of the net, at least the parent's; None: the parent's
+    net_version: NetVersion | None = None  # at least; None: that of the unfinished run in `out`, else the newest
     rival: RivalSpec | None = None  # a larger net that competes with this one (contest.py)
     rounds: Path | None = None  # folder through which other machines may make some of the steps (rounds.py)
     helps: Path | None = None  # folder through which this job makes steps for another run instead (helper.py)

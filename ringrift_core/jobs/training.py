@@ -31,6 +31,7 @@ from ringrift_core.jobs.rounds import Rounds
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.conversion import convert_net
 from ringrift_core.nn.fastest import RunSettings
 from ringrift_core.nn.growth import grown
 from ringrift_core.nn.net import Net
@@ -53,6 +54,7 @@ from ringrift_core.training.run_folder import (
     STATE,
     TUNED,
     WINDOW,
+    default_net_version,
     fixed_settings,
     locked,
     note_saved,
@@ -103,7 +105,7 @@ class Run:
         self._steps = self._steps_on(self._window)
         settings = TrainerSettings(steps=self._steps, ema=spec.ema, **spec.hyperparameters)
         self._stream = self._stream_of(self._window)
-        self._assembler = BatchBuilder(self._key, self._device)
+        self._assembler = BatchBuilder(self._key, self._device, self._net.arch.version)
         self._cores = max(1, spec.threads // rank.on_machine.of)
         way = self._tuned()
         alone_on_cores = rank.of == 1 and self._device.type == "cpu"
@@ -335,9 +337,12 @@ class Run:
 
     def _claimed(self) -> str:
         """Write `run.json`, or compare it with this run; returns its digest. StorageError when it is another run."""
+        settings = self._spec.model_dump(mode="json", exclude={*CHANGEABLE_FIELDS, "net_version"})
+        if self._net.arch.version > 1:  # earlier releases can continue a run without this field
+            settings["net_version"] = self._net.arch.version
         form = {
             "form": "ringrift.run/1",
-            "spec": self._spec.model_dump(mode="json", exclude=set(CHANGEABLE_FIELDS)),
+            "spec": settings,
             "parent": None if self._parent is None else self._parent.sha256,
             "window": self._window.sha256,
         }
@@ -380,13 +385,15 @@ class Run:
         self.report("resumed")
 
     def _first_net(self) -> Net:
-        """The parent's net, enlarged to the size in the spec, or a new one; the same on all ranks and after a stop."""
+        """The parent's net, in the spec's size and version, or a new one; the same on all ranks and after a stop."""
         size, parent = self._spec.size, self._parent
+        version = self._spec.net_version or default_net_version(self._spec.out)
         with torch.random.fork_rng(devices=[]):
             torch.manual_seed(self._spec.seed)
             if parent is None:
-                return Net(self._key, size or "")
-            return parent.net if size is None else grown(parent.net, size)
+                return Net(self._key, size or "", version)
+            net = convert_net(parent.net, version)
+            return net if size is None else grown(net, size)
 
     def _head(self, validation: dict[str, float]) -> CheckpointHead:
         """The candidate's metadata: its parent, data and training settings."""

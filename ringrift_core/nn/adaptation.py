@@ -39,10 +39,11 @@ def adapted(net: Net, key: ConfigKey) -> Net:
     """
     if Board.of(key.board_type).shape.hexagonal != net.grid.hexagonal:
         raise RulesError(f"a net for {net.key} cannot be adapted to {key}: the board has a different shape")
-    new, known = Net(key, net.arch.name), net.key.players
+    new, known = Net(key, net.arch.name, net.arch.version), net.key.players
     weights = net.state_dict()
     seats = [min(seat, known - 1) for seat in range(key.players)]
-    planes, globals_ = (torch.tensor(sources(names, known)) for names in (features.PLANE_NAMES, GLOBALS))
+    plane_names = features.CELL_INPUTS[net.arch.version].names
+    planes, globals_ = (torch.tensor(sources(names, known)) for names in (plane_names, GLOBALS))
     hidden = weights["hidden.weight"]
     channels = hidden.shape[1] - len(GLOBALS)
     weights |= {
@@ -52,6 +53,8 @@ def adapted(net: Net, key: ConfigKey) -> Net:
     }
     rows = {"win": seats, "score": [2 * seat + part for seat in seats for part in (0, 1)]}
     rows["ownership"] = [0, *(seat + 1 for seat in seats)]
+    if net.finish is not None:
+        rows["finish"] = torch.arange(net.finish.out_features).view(known, -1)[seats].flatten().tolist()
     for head, chosen in rows.items():
         weights |= {name: weights[name][chosen] for name in (f"{head}.weight", f"{head}.bias")}
     new.load_state_dict(weights)

@@ -3,28 +3,36 @@
 from dataclasses import dataclass
 from typing import Self
 
-from config.net_sizes import NAMED_SIZES, normalize_size, parse_size
+from config.net_sizes import NAMED_SIZES, NET_VERSION, normalize_size, parse_size
 from ringrift_core.errors import RulesError
 
 POOL_EVERY = 3  # blocks 2, 5, 8, ... have a global pooling branch
 RAY_WIDTH = 16  # length of the source and destination vectors, whose product gives the logit of a RAY id
 DISTANCES = 8  # rays of this length or more share one bias
-HIDDEN = 64  # of the value head
+HIDDEN = 64  # units of the value head in version 1
+FINISH_ROUNDS = (1, 3)  # the finish head predicts who wins within this many rounds; for the mover, 1 is this turn
+LEAK = 0.1  # a unit that is negative in all positions still has a gradient, and can recover
 
 
 @dataclass(frozen=True, slots=True)
 class Arch:
-    """Size of a net."""
+    """Size and version of a net."""
 
     name: str
     blocks: int
     channels: int
+    version: int = NET_VERSION
+
+    @property
+    def value_units(self) -> int:
+        """The width of the value head's hidden layer."""
+        return HIDDEN if self.version == 1 else 2 * max(HIDDEN, self.channels)
 
     @classmethod
-    def parse(cls, size: str) -> Self:
+    def parse(cls, size: str, version: int = NET_VERSION) -> Self:
         """The architecture with a named size or BLOCKSxCHANNELS; RulesError for any other text."""
         try:
-            return cls(normalize_size(size), *parse_size(size))
+            return cls(normalize_size(size), *parse_size(size), version)
         except ValueError as error:
             raise RulesError(str(error)) from None
 

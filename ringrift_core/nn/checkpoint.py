@@ -25,18 +25,19 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import (
     FIELDS,
-    FORMAT,
+    FORMATS,
     CheckpointHead,
     NetDescription,
     comment_of,
     describe,
+    find_version,
     form_of,
     raw_comment,
     with_comment,
 )
 from ringrift_core.nn.file_kind import (
     DAMAGE_SIGNATURES,
-    EXPORT_FORMAT,
+    EXPORT_FORMATS,
     WRAPPERS,
     ZIP,
     identify_archive,
@@ -96,7 +97,7 @@ def save_checkpoint(path: Path, net: Net, head: CheckpointHead) -> str:
 def encode_checkpoint(path: Path, net: Net, head: CheckpointHead) -> bytes:
     """The content that `save_checkpoint` writes; errors name `path`."""
     content = io.BytesIO()
-    form = form_of(NetDescription(net.key, net.arch.name, head))
+    form = form_of(NetDescription(net.key, net.arch.name, head, net.arch.version))
     describe(path, form)
     _refuse_infinite(path, net)
     weights = {name: tensor.detach().float().cpu() for name, tensor in net.state_dict().items()}
@@ -122,7 +123,11 @@ def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -
         raise StorageError(describe_older_data(path, CHECKPOINT))
     with _allocating(path):
         header = parse_safetensors_header(content)
-        form = parse_container(path, content, FORMAT) if header is None else _parse_export(path, content, *header)
+        form = (
+            parse_container(path, content, *FORMATS.values())
+            if header is None
+            else _parse_export(path, content, *header)
+        )
         description = describe(path, form, key)
         if header is None:
             _refuse_other_comment(path, form, content)
@@ -130,15 +135,16 @@ def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -
         if WEIGHT_BYTES * weights_of(str(description.key), description.arch) > len(content) + MISSING_BYTES_MAX:
             raise StorageError(f"{path}: its weights are invalid: too few for a net of size {description.arch}")
         with torch.random.fork_rng(devices=[]):  # the new net draws random weights; the caller's generator is unchanged
-            net = Net(description.key, description.arch)
+            net = Net(description.key, description.arch, description.net_version)
         _load_weights(path, net, form["state_dict"])
         _refuse_infinite(path, net)
     is_standard = header is None and form["state_dict"].keys() == net.state_dict().keys()
     return Checkpoint(net.eval(), description.head, hashlib.sha256(content).hexdigest(), is_standard)
 
 
-def parse_container(path: Path, content: bytes, name: str) -> dict[str, Any]:
-    """Read a file of tensors and plain values; StorageError if it is damaged or its `format` is not `name`."""
+def parse_container(path: Path, content: bytes, *formats: str) -> dict[str, Any]:
+    """Read a file of tensors and plain values; StorageError if it is damaged or has none of these formats."""
+    name = " or ".join(formats)
     _check_archive(path, content, name)
     try:
         with _allocating(path):
@@ -150,7 +156,7 @@ def parse_container(path: Path, content: bytes, name: str) -> dict[str, Any]:
     except DAMAGE as error:
         reason = str(error).splitlines()[0] if str(error) else type(error).__name__
         raise StorageError(f"{path}: damaged, or not a file in the format {name} ({reason})") from None
-    if not isinstance(form, dict) or form.get("format") != name:
+    if not isinstance(form, dict) or form.get("format") not in formats:
         raise StorageError(f"{path}: not a file in the format {name}: {_identify_content(form)}")
     return form
 
@@ -206,7 +212,7 @@ def _identify_content(form: object) -> str:
 def _parse_export(path: Path, content: bytes, header: dict[str, Any], offset: int) -> dict[str, Any]:
     """The fields of a checkpoint from a safetensors file, whose library nodes do not install."""
     metadata = header.pop("__metadata__", None)
-    if not isinstance(metadata, dict) or metadata.get("ringrift_format") != EXPORT_FORMAT:
+    if not isinstance(metadata, dict) or not (version := find_version(EXPORT_FORMATS, metadata.get("ringrift_format"))):
         raise StorageError(f"{path}: this safetensors file lacks the metadata that `ringrift net export` writes")
     data, weights = np.frombuffer(content, np.uint8, offset=offset).copy(), {}
     try:
@@ -218,7 +224,7 @@ def _parse_export(path: Path, content: bytes, header: dict[str, Any], offset: in
         head = CheckpointHead(int(metadata["version"]), UNKNOWN_TIME, parent=metadata["sha256"])
     except DAMAGE:
         raise StorageError(f"{path}: this safetensors file is truncated or damaged; copy or export it again") from None
-    return {**metadata, **asdict(head), "format": FORMAT, "state_dict": weights}
+    return {**metadata, **asdict(head), "format": FORMATS[version], "state_dict": weights}
 
 
 def _refuse_other_comment(path: Path, form: dict[str, Any], content: bytes) -> None:

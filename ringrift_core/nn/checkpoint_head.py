@@ -15,9 +15,9 @@ from config.net_sizes import SIZE_CHOICES, normalize_size
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.nn.encoder_digest import ENCODER
+from ringrift_core.nn.encoder_digest import ENCODERS
 
-FORMAT = "ringrift.checkpoint/1"
+FORMATS = {version: f"ringrift.checkpoint/{version}" for version in ENCODERS}  # by net version
 DEPTH_MAX = 8  # levels of nested mappings and lists
 END = b"PK\x05\x06"  # begins the last record of a zip file, which ends with the length of the comment and the comment
 END_BYTES = 22  # of that record without the comment
@@ -57,16 +57,17 @@ class NetDescription:
     key: ConfigKey
     arch: str
     head: CheckpointHead
+    net_version: int
 
 
 def form_of(description: NetDescription) -> dict[str, Any]:
     """The fields of a checkpoint, without the weights."""
     return {
-        "format": FORMAT,
+        "format": FORMATS[description.net_version],
         **{name: getattr(description.head, name) for name in HEAD_FIELDS},
         "config_key": str(description.key),
         "arch": description.arch,
-        "encoder": ENCODER,
+        "encoder": ENCODERS[description.net_version],
         "rules_digest": RULES_DIGEST,
     }
 
@@ -79,9 +80,15 @@ def describe(path: Path, form: Mapping[str, Any], key: ConfigKey | None = None) 
     for name, kinds in HEAD_TYPES.items():
         if type(form[name]) not in kinds or not _is_plain(form[name], DEPTH_MAX):
             raise StorageError(f"{path}: {name!r} is of the wrong type or contains something other than plain values")
-    _refuse_foreign(path, form, key)
+    version = find_version(FORMATS, form["format"]) or max(FORMATS)
+    _refuse_foreign(path, form, key, version)
     head = CheckpointHead(**{name: form[name] for name in HEAD_FIELDS})
-    return NetDescription(ConfigKey.parse(form["config_key"]), normalize_size(form["arch"]), head)
+    return NetDescription(ConfigKey.parse(form["config_key"]), normalize_size(form["arch"]), head, version)
+
+
+def find_version(formats: Mapping[int, str], mark: object) -> int | None:
+    """The net version whose format has this mark, if there is one."""
+    return next((version for version, name in formats.items() if name == mark), None)
 
 
 def with_comment(content: bytes, form: Mapping[str, Any]) -> bytes:
@@ -122,8 +129,8 @@ def _is_plain(value: object, depth: int) -> bool:
     return value is None or isinstance(value, str | int)
 
 
-def _refuse_foreign(path: Path, form: Mapping[str, Any], key: ConfigKey | None) -> None:
-    expected = {"format": FORMAT, "encoder": ENCODER, "rules_digest": RULES_DIGEST}
+def _refuse_foreign(path: Path, form: Mapping[str, Any], key: ConfigKey | None, version: int) -> None:
+    expected = {"format": FORMATS[version], "encoder": ENCODERS[version], "rules_digest": RULES_DIGEST}
     if key is not None:
         expected["config_key"] = str(key)
     for name, value in expected.items():

@@ -5,12 +5,15 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
+from config.net_sizes import NET_VERSION
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
 from ringrift_core.game.state import scratch_words
+from ringrift_core.nn.features import CELL_INPUTS
 from ringrift_core.nn.kernels import encode
+from ringrift_core.nn.tactics.kernels.observe import SCRATCH_ROWS, observe_tactics
 from ringrift_core.search.evaluator import Positions
 
 MEMBERS_ROOM = 4096  # initial room for the cells of lines and regions; it grows when needed
@@ -19,22 +22,29 @@ MEMBERS_ROOM = 4096  # initial room for the cells of lines and regions; it grows
 class Encoder:
     """Converts positions to the arrays that a net takes; reuses its scratch memory between calls."""
 
-    def __init__(self, board: Board) -> None:
+    def __init__(self, board: Board, version: int = NET_VERSION) -> None:
+        """The arrays serve nets of this version and earlier ones."""
+        self._fields = len(CELL_INPUTS[version].fields)
         self._board = board
         self._g = jit.for_kernel(board.flat)
         self._w = np.zeros((1, scratch_words(board)), np.int16)
         self._room = MEMBERS_ROOM
+        self._tactics_scratch = [
+            np.zeros((rows, board.cell_count + 1), np.int64) for rows in (len(board.directions), SCRATCH_ROWS)
+        ]
 
     def encode(self, positions: Positions) -> dict[str, npt.NDArray[Any]]:
         """The fields of `Inputs` as arrays."""
         rows, ids = positions.rows, positions.legal.ids
-        cells = np.empty((len(rows), len(CELL_FIELDS) * self._board.cell_count), np.int8)
+        cells = np.empty((len(rows), self._fields * self._board.cell_count), np.int8)
         values = np.empty((len(rows), len(GLOBAL_FIELDS)), np.int16)
         encode.observe_rows(self._g, *(jit.for_kernel(array) for array in (positions.states, rows, cells, values)))
+        if self._fields > len(CELL_FIELDS):
+            observe_tactics(self._g, *map(jit.for_kernel, (positions.states, rows, *self._tactics_scratch, cells)))
         first = self._board.actions.first
         member_of, member_cell = self._members(positions)
         return {
-            "cells": cells.reshape(len(rows), len(CELL_FIELDS), -1),
+            "cells": cells.reshape(len(rows), self._fields, -1),
             "globals": values,
             "counts": np.diff(positions.legal.offsets),
             "ids": ids.astype(np.int32),

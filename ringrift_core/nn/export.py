@@ -8,8 +8,8 @@ from pathlib import Path
 from ringrift_core.errors import StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.nn.checkpoint import Checkpoint
-from ringrift_core.nn.encoder_digest import ENCODER
-from ringrift_core.nn.file_kind import EXPORT_FORMAT as FORMAT
+from ringrift_core.nn.encoder_digest import ENCODERS
+from ringrift_core.nn.file_kind import EXPORT_FORMATS
 from ringrift_core.storage import make_folder, write_whole
 
 
@@ -31,12 +31,12 @@ def export_net(checkpoint: Checkpoint, path: Path) -> None:
 def metadata_of(checkpoint: Checkpoint) -> dict[str, str]:
     """What both formats say about the net."""
     return {
-        "ringrift_format": FORMAT,
+        "ringrift_format": EXPORT_FORMATS[checkpoint.net.arch.version],
         "config_key": str(checkpoint.net.key),
         "arch": checkpoint.net.arch.name,
         "version": str(checkpoint.head.version),
         "sha256": checkpoint.sha256,
-        "encoder": ENCODER,
+        "encoder": ENCODERS[checkpoint.net.arch.version],
         "rules_digest": RULES_DIGEST,
     }
 

@@ -1,7 +1,7 @@
 """Defines the input of a net: planes per cell and a vector of global features, made from raw observation fields.
 
 Each plane is a one-hot or a ramp of a single field, so a 1x1 convolution over the planes is a sum of table rows.
-`CELL_PLANES` has the planes for each value of each field; the net multiplies this table by the weights of its first
+`CELL_INPUTS` has the planes for each value of each field; the net multiplies this table by the weights of its first
 layer instead of building the planes. Seats are relative to the mover, and each has its own planes. The turn number is
 left out, so that positions with equal state hashes have equal inputs. `encoder_digest` identifies all these
 definitions; a checkpoint with another one is rejected.
@@ -10,12 +10,14 @@ definitions; a checkpoint with another one is rejected.
 import hashlib
 import json
 import math
+from dataclasses import dataclass
 
 import numpy as np
 import numpy.typing as npt
 
 from ringrift_core.game.rules import observation
 from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
+from ringrift_core.nn.tactics.kernels.fields import TACTICAL_FIELDS
 
 SEATS = 4
 FIELD_MAX = {
@@ -23,6 +25,7 @@ FIELD_MAX = {
     "height": 63,
     "cap": 63,
     **{f"rings_{seat}": 31 for seat in range(SEATS)},
+    **{field: (1 << len(flags)) - 1 for field, flags in TACTICAL_FIELDS.items()},
     "role": 15,
 }
 HEIGHT_STEPS = (1, 2, 3, 4, 5, 6, 7, 9)  # a stack's height is its shortest move
@@ -45,6 +48,8 @@ def planes_of(field: str, value: int) -> dict[str, float]:
         return {f"{field}>=1": float(value >= 1), field: _ramp(value)}
     if field == "role":
         return {name: float(value >> bit & 1) for bit, name in enumerate(ROLES)}
+    if field in TACTICAL_FIELDS:
+        return {f"{field}.{flag}": float(value >> bit & 1) for bit, flag in enumerate(TACTICAL_FIELDS[field])}
     seen = {f"{field}={value}": 1.0} if value else {}
     if field == "controller":
         seen["on_board"] = 1.0
@@ -57,11 +62,22 @@ def _ramp(value: int) -> float:
     return math.log2(1 + value) / 4
 
 
-def _cell_planes() -> tuple[tuple[str, ...], npt.NDArray[np.float32], tuple[int, ...]]:
+@dataclass(frozen=True, slots=True)
+class CellInputs:
+    """The planes that one version of the net makes from the fields of a cell."""
+
+    fields: tuple[str, ...]
+    names: tuple[str, ...]  # of the planes
+    table: npt.NDArray[np.float32]  # [rows, planes], a row for each value of each field
+    start: tuple[int, ...]  # by field: the row of value 0
+    last: tuple[int, ...]  # by field: the value that larger ones count as
+
+
+def _build_cell_inputs(fields: tuple[str, ...]) -> CellInputs:
     names: dict[str, int] = {}
     rows: list[dict[str, float]] = []
     starts = []
-    for field in CELL_FIELDS:
+    for field in fields:
         starts.append(len(rows))
         for value in range(FIELD_MAX[field] + 1):
             rows.append(planes_of(field, value))
@@ -71,11 +87,11 @@ def _cell_planes() -> tuple[tuple[str, ...], npt.NDArray[np.float32], tuple[int,
     for row, planes in enumerate(rows):
         for name, weight in planes.items():
             table[row, names[name]] = weight
-    return tuple(names), table, tuple(starts)
+    return CellInputs(fields, tuple(names), table, tuple(starts), tuple(FIELD_MAX[field] for field in fields))
 
 
-PLANE_NAMES, CELL_PLANES, FIELD_START = _cell_planes()  # CELL_PLANES: [rows, planes]; FIELD_START: row of value 0
-FIELD_LAST = tuple(FIELD_MAX[field] for field in CELL_FIELDS)
+CELL_INPUTS = {1: _build_cell_inputs(CELL_FIELDS), 2: _build_cell_inputs((*CELL_FIELDS, *TACTICAL_FIELDS))}
+"""By net version; each version's fields and planes begin with those of the one before."""
 
 
 def _global_planes() -> tuple[tuple[str, ...], tuple[tuple[int, int], ...]]:
@@ -114,7 +130,8 @@ def count_scales(rings: int, rings_to_win: int, territory_to_win: int) -> list[f
     return [float(scales[field.rpartition("_")[0]]) for field in COUNT_FIELDS]
 
 
-def encoder_digest() -> str:
-    """What ENCODER (encoder_digest.py) must be."""
-    text = json.dumps([PLANE_NAMES, FIELD_START, GLOBAL_NAMES, COUNT_FIELDS, COUNT_SCALES])
-    return f"planes-{hashlib.sha256(text.encode() + CELL_PLANES.tobytes()).hexdigest()[:12]}"
+def encoder_digest(version: int) -> str:
+    """What ENCODERS (encoder_digest.py) must have for a net version."""
+    cells = CELL_INPUTS[version]
+    text = json.dumps([cells.names, cells.start, GLOBAL_NAMES, COUNT_FIELDS, COUNT_SCALES])
+    return f"planes-{hashlib.sha256(text.encode() + cells.table.tobytes()).hexdigest()[:12]}"

@@ -5,10 +5,10 @@ import re
 from pathlib import Path
 from typing import Any
 
-from ringrift_core.nn.checkpoint_head import COMMENT_MAX, END_BYTES, comment_of
+from ringrift_core.nn.checkpoint_head import COMMENT_MAX, END_BYTES, FORMATS, comment_of, find_version
 from ringrift_core.storage import UnreadableError
 
-EXPORT_FORMAT = "ringrift.export/1"
+EXPORT_FORMATS = {version: f"ringrift.export/{version}" for version in FORMATS}  # by net version
 ZIP = b"PK\x03\x04"
 LENGTH_BYTES = 8  # a safetensors file starts with the length of its JSON header
 START_BYTES = 4 << 20  # both formats list the names of the weights at their start
@@ -69,6 +69,21 @@ def parse_safetensors_header(content: bytes) -> tuple[dict[str, Any], int] | Non
 
 def needs_conversion(path: Path) -> bool:
     """Whether a file looks like a net in a form that nodes do not exchange; StorageError if it cannot be read."""
+    start, tail = _read_ends(path)
+    if start.startswith(ZIP):
+        return comment_of(tail) is None and WRAPPED_NAME.search(start) is not None
+    return parse_safetensors_header(start) is not None
+
+
+def read_net_version(path: Path) -> int:
+    """The net version of a valid checkpoint; StorageError if it cannot be read."""
+    start, tail = _read_ends(path)
+    if version := find_version(FORMATS, (comment_of(tail) or {}).get("format")):
+        return version
+    return max((version for version, mark in FORMATS.items() if mark.encode() in start), default=max(FORMATS))
+
+
+def _read_ends(path: Path) -> tuple[bytes, bytes]:
     try:
         with path.open("rb") as file:
             start = file.read(START_BYTES)
@@ -76,6 +91,4 @@ def needs_conversion(path: Path) -> bool:
             tail = file.read(END_BYTES + COMMENT_MAX)
     except OSError as error:
         raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
-    if start.startswith(ZIP):
-        return comment_of(tail) is None and WRAPPED_NAME.search(start) is not None
-    return parse_safetensors_header(start) is not None
+    return start, tail

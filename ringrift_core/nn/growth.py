@@ -13,6 +13,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.nn.arch import Arch
 from ringrift_core.nn.net import Net, ResidualBlock
 
+VALUE_OUTPUTS = ("win.weight", "score.weight", "finish.weight")  # they read value units, not channels
 CELL_BIAS = 0.15  # more than an empty cell can subtract: new channels are positive there
 
 
@@ -28,12 +29,17 @@ def grown(net: Net, arch: str) -> Net:
             f"{', '.join([old.name, *list_larger_sizes(old.name)])} or another size with at least {old.blocks} blocks "
             f"and {old.channels} channels"
         )
-    larger = Net(net.key, size)
+    larger = Net(net.key, size, old.version)
     _make_active(larger, old)
     known = net.state_dict()
     for name, weight in larger.state_dict().items():
-        if name in known:
+        if name in VALUE_OUTPUTS:
+            _copy(known[name], weight, old.value_units, larger.arch.value_units)
+        elif name in known:
             _copy(known[name], weight, old.channels, larger.arch.channels)
+    if larger.arch.value_units > old.value_units:
+        for weight in larger.hidden.parameters():  # the head subtracts the mean of its units, which must stay the same
+            weight[old.value_units :] += weight[: old.value_units].mean(0) - weight[old.value_units :].mean(0)
     return larger
 
 

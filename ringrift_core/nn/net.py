@@ -15,12 +15,13 @@ import torch
 import torch.nn.functional as F  # noqa: N812 - its usual name
 from torch import Tensor, nn
 
+from config.net_sizes import NET_VERSION
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.nn import features
-from ringrift_core.nn.arch import DISTANCES, HIDDEN, POOL_EVERY, RAY_WIDTH, Arch
+from ringrift_core.nn.arch import DISTANCES, FINISH_ROUNDS, LEAK, POOL_EVERY, RAY_WIDTH, Arch
 
 Trunk = Callable[[Tensor], tuple[Tensor, Tensor]]  # as `Net.trunk`
 
@@ -51,6 +52,7 @@ class Outputs:
     win: Tensor  # float32 [k, players] logits
     score: Tensor | None  # float32 [k, players, 2] final eliminated rings and territory, each divided by what wins
     ownership: Tensor | None  # float32 [k, players + 1, cells] logits: nobody, then seats
+    finish: Tensor | None = None  # float32 [k, players, FINISH_ROUNDS] logits of a win that soon; from version 2 on
 
 
 class ResidualBlock(nn.Module):
@@ -147,14 +149,14 @@ class Stem(nn.Module):
     count_field: Tensor
     count_scale: Tensor
 
-    def __init__(self, channels: int, scales: list[float]) -> None:
+    def __init__(self, channels: int, scales: list[float], inputs: features.CellInputs) -> None:
         super().__init__()
-        self.cells = nn.Linear(features.CELL_PLANES.shape[1], channels, bias=False)
+        self.cells = nn.Linear(len(inputs.names), channels, bias=False)
         self.globals = nn.Linear(features.GLOBALS, channels)
         constants = {
-            "planes": torch.from_numpy(features.CELL_PLANES),
-            "start": torch.tensor(features.FIELD_START, dtype=torch.int32),
-            "last": torch.tensor(features.FIELD_LAST, dtype=torch.int8),
+            "planes": torch.from_numpy(inputs.table),
+            "start": torch.tensor(inputs.start, dtype=torch.int32),
+            "last": torch.tensor(inputs.last, dtype=torch.int8),
             "pair_field": torch.tensor([field for field, _ in features.GLOBAL_PAIRS]),
             "pair_value": torch.tensor([value for _, value in features.GLOBAL_PAIRS], dtype=torch.int16),
             "count_field": torch.tensor(features.COUNT_INDEX),
@@ -171,7 +173,7 @@ class Stem(nn.Module):
 
     def forward(self, cells: Tensor, vector: Tensor) -> Tensor:
         """Raw cell fields [k, fields, cells] and global features -> [k, cells, channels]."""
-        rows = torch.minimum(cells.permute(0, 2, 1), self.last) + self.start
+        rows = torch.minimum(cells[:, : len(self.last)].permute(0, 2, 1), self.last) + self.start
         table = self.planes @ self.cells.weight.t()
         summed = F.embedding_bag(rows.reshape(-1, rows.shape[2]), table, mode="sum")
         spread: Tensor = summed.view(rows.shape[0], rows.shape[1], -1) + self.globals(vector)[:, None]
@@ -263,24 +265,25 @@ class PolicyHead(nn.Module):
 class Net(nn.Module):
     """The net of one configuration (board type and number of players)."""
 
-    def __init__(self, key: ConfigKey, arch: str) -> None:
+    def __init__(self, key: ConfigKey, arch: str, version: int = NET_VERSION) -> None:
         super().__init__()
         self.key = key
-        self.arch = Arch.parse(arch)
+        self.arch = Arch.parse(arch, version)
         board = Board.of(key.board_type)
         channels, players = self.arch.channels, key.players
         rings = board.shape.rings_per_player
         scales = features.count_scales(rings, rings * (players + 1) // 3, board.cell_count // players + 1)
         self.grid = Grid(board)
-        self.stem = Stem(channels, scales)
+        self.stem = Stem(channels, scales, features.CELL_INPUTS[version])
         self.blocks = nn.ModuleList(
             ResidualBlock(channels, pools=number % POOL_EVERY == 1) for number in range(self.arch.blocks)
         )
         self.policy = PolicyHead(board, channels)
-        self.hidden = nn.Linear(2 * channels + features.GLOBALS, HIDDEN)
-        self.win = nn.Linear(HIDDEN, players)
-        self.score = nn.Linear(HIDDEN, 2 * players)
+        self.hidden = nn.Linear(2 * channels + features.GLOBALS, self.arch.value_units)
+        self.win = nn.Linear(self.arch.value_units, players)
+        self.score = nn.Linear(self.arch.value_units, 2 * players)
         self.ownership = nn.Linear(channels, players + 1)
+        self.finish = nn.Linear(self.arch.value_units, players * len(FINISH_ROUNDS)) if version > 1 else None
         nn.init.zeros_(self.win.weight)
 
     @torch.no_grad()
@@ -296,11 +299,14 @@ class Net(nn.Module):
         return self.eval().requires_grad_(requires_grad=False)
 
     def summary(self, pooled: Tensor, vector: Tensor) -> Tensor:
-        """What the win and score heads read, from the pooled trunk and the global features."""
-        return torch.relu(self.hidden(torch.cat([pooled, vector], 1)))
+        """What the win, score and finish heads read, from the pooled trunk and the global features."""
+        hidden = self.hidden(torch.cat([pooled, vector], 1))
+        if self.arch.version == 1:
+            return torch.relu(hidden)
+        return F.leaky_relu(hidden - hidden.mean(1, keepdim=True), LEAK)  # centred units cannot all drift below zero
 
     def forward(self, inputs: Inputs, *, auxiliary: bool = False, trunk: Trunk | None = None) -> Outputs:
-        """Evaluate positions; score and ownership are computed only if `auxiliary`. `trunk` is used instead of ours."""
+        """Evaluate positions; heads for training are computed only if `auxiliary`. `trunk` is used instead of ours."""
         vector = self.stem.vector(inputs.globals)
         cells, pooled = (trunk or self.trunk)(self.grid.to_grid(self.stem(inputs.cells, vector)))
         return self.heads(cells, pooled, vector, inputs, auxiliary=auxiliary)
@@ -321,4 +327,5 @@ class Net(nn.Module):
             win=self.win(hidden).float(),
             score=self.score(hidden).float().view(-1, players, 2) if auxiliary else None,
             ownership=self.ownership(cells).float().transpose(1, 2) if auxiliary else None,
+            finish=self.finish(hidden).float().view(len(hidden), players, -1) if auxiliary and self.finish else None,
         )

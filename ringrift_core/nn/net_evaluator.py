@@ -67,7 +67,7 @@ class NetEvaluator:
     _cpu_net: CpuNet | None = field(init=False, default=None)
 
     def __post_init__(self) -> None:
-        self._encoder = Encoder(Board.of(self.net.key.board_type))
+        self._encoder = Encoder(Board.of(self.net.key.board_type), self.net.arch.version)
         self._build_backend()
 
     def _build_backend(self) -> None:
@@ -119,13 +119,14 @@ class NetEvaluator:
         self.compiled, self._card_net = True, None
 
     def load_weights(self, net: Net, dtype: torch.dtype) -> None:
-        """Continue with another net; RulesError unless it has the same game and size.
+        """Continue with another net; RulesError unless it has the same game, size and version.
 
         On a GPU the weights are copied into the existing tensors, unless the type changes.
         """
         if (net.key, net.arch) != (self.net.key, self.net.arch):
             raise RulesError(
                 f"cannot load a {net.arch.name} net for {net.key} into a {self.net.arch.name} net for {self.net.key}"
+                f" (net versions {net.arch.version} and {self.net.arch.version})"
             )
         if dtype != self.dtype:
             self.release_memory()

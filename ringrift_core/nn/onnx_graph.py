@@ -15,8 +15,8 @@ from torch import Tensor, nn
 
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
-from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
-from ringrift_core.nn.arch import RAY_WIDTH
+from ringrift_core.game.rules.observation import GLOBAL_FIELDS
+from ringrift_core.nn.arch import LEAK, RAY_WIDTH
 from ringrift_core.nn.net import Grid, Net, PolicyHead, ResidualBlock, Stem
 
 OPSET = 17
@@ -63,10 +63,10 @@ def onnx_model(net: Net, metadata: dict[str, str]) -> onnx.ModelProto:
         "Gather", graph.op("Transpose", graph.op("Reshape", x, [0, 0, -1]), perm=[0, 2, 1]), grid.place, axis=1
     )
     _policy(graph, cells, pooled, net.policy, board)
-    hidden = graph.op("Relu", graph.linear(graph.op("Concat", pooled, vector, axis=1), net.hidden))
+    hidden = _summary(graph, pooled, vector, net)
     graph.op("Softmax", graph.linear(hidden, net.win), axis=1, to_name="chances")
     inputs = [
-        helper.make_tensor_value_info("cells", TensorProto.INT32, [BATCH, len(CELL_FIELDS), board.cell_count]),
+        helper.make_tensor_value_info("cells", TensorProto.INT32, [BATCH, len(net.stem.last), board.cell_count]),
         helper.make_tensor_value_info("globals", TensorProto.INT32, [BATCH, len(GLOBAL_FIELDS)]),
     ]
     outputs = [
@@ -127,6 +127,14 @@ def _pooled(graph: Graph, x: str, grid: Grid) -> str:
     """As `Grid.pool`."""
     mean = graph.op("Mul", graph.op("GlobalAveragePool", x), torch.tensor(grid.side**2 / grid.cells))
     return graph.op("Flatten", graph.op("Concat", mean, graph.op("GlobalMaxPool", x), axis=1))
+
+
+def _summary(graph: Graph, pooled: str, vector: str, net: Net) -> str:
+    """As `Net.summary`."""
+    hidden = graph.linear(graph.op("Concat", pooled, vector, axis=1), net.hidden)
+    if net.arch.version == 1:
+        return graph.op("Relu", hidden)
+    return graph.op("LeakyRelu", graph.op("Sub", hidden, graph.op("ReduceMean", hidden, axes=[1])), alpha=LEAK)
 
 
 def _policy(graph: Graph, cells: str, pooled: str, head: PolicyHead, board: Board) -> None:

@@ -414,11 +414,11 @@ def _load(path: Path, sha256: str, key: ConfigKey | None) -> NetDescription:
     if not checkpoint.is_standard:
         raise StorageError(f"{path}: not a standard checkpoint; convert it with `ringrift net new --from`")
     require_finite_outputs(path, checkpoint.net)
-    return NetDescription(checkpoint.net.key, checkpoint.net.arch.name, checkpoint.head)
+    return NetDescription(checkpoint.net.key, checkpoint.net.arch.name, checkpoint.head, checkpoint.net.arch.version)
 
 
 def _convert(path: Path, content: bytes, key: ConfigKey | None) -> tuple[NetDescription, bytes]:
-    """A net as the standard checkpoint that every release reads; the same content always gives the same bytes."""
+    """A net as the standard checkpoint that nodes exchange; the same content always gives the same bytes."""
     from ringrift_core.nn.checkpoint import encode_checkpoint, parse_checkpoint  # noqa: PLC0415 - as in `_load`
     from ringrift_core.nn.output_check import require_finite_outputs  # noqa: PLC0415
 
@@ -426,7 +426,7 @@ def _convert(path: Path, content: bytes, key: ConfigKey | None) -> tuple[NetDesc
     net, head = checkpoint.net, checkpoint.head
     require_finite_outputs(path, net)
     standard = content if checkpoint.is_standard else encode_checkpoint(path, net, head)
-    return NetDescription(net.key, net.arch.name, head), standard
+    return NetDescription(net.key, net.arch.name, head, net.arch.version), standard
 
 
 def _new_version(

@@ -37,6 +37,7 @@ class Samples:
     surprise: Float32Array  # [B] KL divergence of the target from the prior
     states: Int16Array  # [B, words] encoded states
     row_of: IntArray  # [B, 2] number of the game in the shard, number of the choice in the game
+    turns_left: IntArray  # [B] turns of all seats that follow this one; 0: the game ends in it
 
     def __len__(self) -> int:
         return len(self.states)
@@ -66,6 +67,7 @@ def samples_of(replayer: Replayer, first: int, last: int) -> Samples:
         surprise=columns.surprise[rows].astype(np.float32),
         states=replayed.rows,
         row_of=np.stack([game_of + first, choice_of], axis=1),
+        turns_left=(replayed.finals[game_of, at.TURN] - replayed.rows[:, at.TURN]).astype(np.int64),
     )
 
 

@@ -1,8 +1,8 @@
 """BatchEncoder: turns rows into the arrays of a batch, each row mapped by a random symmetry of the board.
 
-Only symmetries that preserve every rule are used (`Board.exact_symmetries`): under the others the decisions in a policy
-target would not match the legal decisions of the mapped position. Nothing here imports torch, which takes more memory
-than everything else in a loader process.
+Every symmetry preserves the legal decisions. On hex8, eight of the twelve can change which border markers a claim
+takes, but the variety gains more than that error costs. Version 1 keeps to the exact four, so that the runs of earlier
+releases resume unchanged. Nothing here imports torch, which takes more memory than everything else in a loader process.
 """
 
 from collections.abc import Mapping
@@ -11,6 +11,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
+from config.net_sizes import NET_VERSION
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray, Ragged
 from ringrift_core.game.config_key import ConfigKey
@@ -26,15 +27,18 @@ Arrays = Mapping[str, npt.NDArray[Any]]
 class BatchEncoder:
     """Makes the arrays of batches for one configuration."""
 
-    def __init__(self, key: ConfigKey) -> None:
+    def __init__(self, key: ConfigKey, net_version: int = NET_VERSION) -> None:
+        self.net_version = net_version
         start = GameBatch.start(key, 1)
         self._board, self._variant = start.board, start.variant
-        self._exact = np.array(start.board.exact_symmetries)
-        self._encoder = Encoder(start.board)
+        self._symmetries = np.array(
+            start.board.exact_symmetries if net_version == 1 else range(len(start.board.symmetries))
+        )
+        self._encoder = Encoder(start.board, net_version)
 
     def symmetries(self, rows: int, rng: np.random.Generator) -> IntArray:
-        """One exact symmetry of the board for each row, [rows]."""
-        drawn: IntArray = self._exact[rng.integers(len(self._exact), size=rows)]
+        """One symmetry of the board for each row, [rows]."""
+        drawn: IntArray = self._symmetries[rng.integers(len(self._symmetries), size=rows)]
         return drawn
 
     def symmetries_of_step(self, rows: int, seed: int, step: int) -> IntArray:
@@ -55,6 +59,7 @@ class BatchEncoder:
             "value": rows.value,
             "ownership": ownership.astype(np.int64),
             "score": rows.score,
+            "finish": rows.finish,
         }
 
 

@@ -38,5 +38,5 @@ def parts_of(inputs: Inputs, targets: Targets, count: int, starts: IntArray | No
             member_of=inputs.member_of[members] - legal.start,
             member_cell=inputs.member_cell[members],
         )
-        rest = (it[first:last] for it in (targets.value, targets.ownership, targets.score))
+        rest = (it[first:last] for it in (targets.value, targets.ownership, targets.score, targets.finish))
         yield part, Targets(targets.policy[legal], *rest), (last - first) / rows

@@ -6,6 +6,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from config.net_sizes import NET_VERSION
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Inputs
@@ -22,6 +23,7 @@ class Targets:
     value: Tensor  # float32 [B, players] probability that the seat wins
     ownership: Tensor  # int64 [B, cells] owner at the end: 0 for nobody, else the seat + 1
     score: Tensor  # float32 [B, players, 2] final score, as in Samples.score
+    finish: Tensor  # float32 [B, players, FINISH_ROUNDS] 1 if the seat wins that soon
 
 
 Batch = tuple[Inputs, Targets, IntArray]  # the last one: `row_starts`, in this process's memory
@@ -30,8 +32,8 @@ Batch = tuple[Inputs, Targets, IntArray]  # the last one: `row_starts`, in this 
 class BatchBuilder(BatchEncoder):
     """Makes batches for one configuration, as tensors on a device."""
 
-    def __init__(self, key: ConfigKey, device: torch.device) -> None:
-        super().__init__(key)
+    def __init__(self, key: ConfigKey, device: torch.device, net_version: int = NET_VERSION) -> None:
+        super().__init__(key, net_version)
         self._device = device
 
     def assemble(self, rows: SampleRows, symmetries: IntArray) -> tuple[Inputs, Targets]:

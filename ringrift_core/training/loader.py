@@ -41,7 +41,7 @@ class Loader:
         """`ring`: where steps come from and go to; `reports`: where messages go to."""
         self._order, self._file, self._ring, self._reports = order, file, ring, reports
         self._stream = order.stream()
-        self._encoder = BatchEncoder(ConfigKey.parse(order.window.config_key))
+        self._encoder = BatchEncoder(ConfigKey.parse(order.window.config_key), order.net_version)
         self._sent = self._taken = 0  # batches
         self._slots = AHEAD_LEAST
 

@@ -18,6 +18,7 @@ class LoaderOrder(BaseModel):
     batch: int
     seed: int
     root_share: float
+    net_version: int
     cursor: Cursor
     rank: int  # the process that trains takes every `ranks`-th row of a batch, from this one on
     ranks: int

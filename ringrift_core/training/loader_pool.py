@@ -86,6 +86,7 @@ class LoaderPool:
             batch=stream.batch,
             seed=stream.seed,
             root_share=stream.root_share,
+            net_version=self._builder.net_version,
             cursor=stream.cursor,
             rank=rank.number,
             ranks=rank.of,

@@ -1,4 +1,4 @@
-"""The training losses: policy and value cross-entropy, and the auxiliary ownership and score losses."""
+"""The training losses: policy and value cross-entropy, and the auxiliary ownership, score and finish losses."""
 
 from dataclasses import dataclass
 
@@ -9,12 +9,14 @@ from torch import Tensor
 from ringrift_core.nn.net import Inputs, Outputs
 from ringrift_core.training.batches import Targets
 
+FINISH_WEIGHT = 2.0
+
 
 @dataclass(frozen=True, slots=True)
 class Losses:
     """Means over a batch, as scalar tensors; policy and value in nats."""
 
-    total: Tensor
+    total: Tensor  # weighted sum of the others and of the finish loss
     policy: Tensor
     value: Tensor
     ownership: Tensor
@@ -31,6 +33,8 @@ def losses_of(
     ownership = F.cross_entropy(outputs.ownership, targets.ownership)
     score = F.smooth_l1_loss(outputs.score, targets.score)
     total = policy + value + ownership_weight * ownership + score_weight * score
+    if outputs.finish is not None:
+        total = total + FINISH_WEIGHT * F.binary_cross_entropy_with_logits(outputs.finish, targets.finish)
     return Losses(total, policy, value, ownership, score)
 
 

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from config.net_sizes import NET_VERSION
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, read_bounded, write_whole
 
@@ -49,6 +50,16 @@ def begun_settings(path: Path) -> Mapping[str, Any]:
     except (ValueError, RecursionError):
         pass
     raise StorageError(f"{path}: damaged; choose another folder")
+
+
+def default_net_version(folder: Path) -> int:
+    """The net version of the run that has begun in a folder, else the newest."""
+    match exists(folder / RUN) and fixed_settings(read_bounded(folder / RUN, RUN_BYTES_MAX)):
+        case {"spec": {"net_version": int(version)}} if 1 <= version <= NET_VERSION:
+            return version
+        case {"spec": _}:
+            return 1
+    return NET_VERSION
 
 
 def window_shards(folder: Path) -> tuple[str, ...]:

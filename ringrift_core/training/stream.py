@@ -18,6 +18,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.batch import Int16Array, Ragged
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn.arch import FINISH_ROUNDS
 from ringrift_core.selfplay.samples import Int8Array, Samples
 from ringrift_core.training.window import ShardStore, Window, WindowShard
 
@@ -63,6 +64,7 @@ class SampleRows:
     value: Float32Array  # [R, players] target, relative to the mover
     ownership: Int8Array  # [R, cells]
     score: Float32Array  # [R, players, 2]
+    finish: Float32Array  # [R, players, FINISH_ROUNDS]
     surprise: Float32Array  # [R]
     position: IntArray  # [R] hash of the position
 
@@ -81,6 +83,7 @@ class SampleRows:
             self.value[which],
             self.ownership[which],
             self.score[which],
+            self.finish[which],
             self.surprise[which],
             self.position[which],
         )
@@ -212,9 +215,17 @@ def rows_of(samples: Samples, root_share: float) -> SampleRows:
         value_targets(samples, root_share),
         samples.ownership,
         samples.score,
+        finish_targets(samples),
         samples.surprise,
         samples.states.astype(np.int64) @ multipliers(samples.states.shape[1]),
     )
+
+
+def finish_targets(samples: Samples) -> Float32Array:
+    """1 where a seat has won within so many rounds, counted from this turn; [R, players, FINISH_ROUNDS]."""
+    turns = samples.win.shape[1] * np.array(FINISH_ROUNDS)
+    targets: Float32Array = samples.win[:, :, None] * (samples.turns_left[:, None, None] < turns)
+    return targets
 
 
 def value_targets(samples: Samples, root_share: float) -> Float32Array:
@@ -256,6 +267,7 @@ def joined(parts: list[SampleRows]) -> SampleRows:
         np.concatenate([part.value for part in parts]),
         np.concatenate([part.ownership for part in parts]),
         np.concatenate([part.score for part in parts]),
+        np.concatenate([part.finish for part in parts]),
         np.concatenate([part.surprise for part in parts]),
         np.concatenate([part.position for part in parts]),
     )

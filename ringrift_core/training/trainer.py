@@ -28,10 +28,12 @@ from ringrift_core.training.batch_parts import parts_of
 from ringrift_core.training.batches import Targets
 from ringrift_core.training.losses import Losses, losses_of
 from ringrift_core.training.mixed_precision import MixedPrecision
+from ringrift_core.training.muon import Muon
 
 CLIP = 2.0  # largest norm of a gradient
 WARMUP_STEPS = 100
 FINAL_RATE = 0.05  # share of the learning rate that is left at the last step
+MUON_DECAY = 0.04  # extra weight decay: Muon's steps do not shrink with the gradient, so weights would grow without end
 CONVOLUTION_DIMS = 4  # of a weight
 
 logger = logging.getLogger(__name__)
@@ -82,7 +84,7 @@ class Trainer:
             ignore = DistributedDataParallel._set_params_and_buffers_to_ignore_for_model  # noqa: SLF001
             ignore(self._forward, constants)  # type: ignore[no-untyped-call]
             self._forward = DistributedDataParallel(self._forward, gradient_as_bucket_view=True)
-        self._optimiser = torch.optim.AdamW(
+        self._optimiser = Muon(
             parameter_groups(self.net, settings.weight_decay), lr=settings.learning_rate, betas=(0.9, 0.99)
         )
 
@@ -242,10 +244,18 @@ def rate_share(step: int, steps: int) -> float:
 
 
 def parameter_groups(net: Net, weight_decay: float) -> list[dict[str, Any]]:
-    """Parameter groups for the optimiser: weight decay applies to weights, not to biases."""
-    weights: list[Tensor] = [it for it in net.parameters() if it.ndim > 1]
-    biases: list[Tensor] = [it for it in net.parameters() if it.ndim <= 1]
-    return [{"params": weights, "weight_decay": weight_decay}, {"params": biases, "weight_decay": 0.0}]
+    """Parameter groups for the optimiser: weight decay applies to weights, not to biases.
+
+    Nets of version 1 use AdamW alone, so that earlier releases can continue their runs.
+    """
+    hidden_layers = nn.ModuleList([net.stem, net.blocks, net.hidden, net.policy.out] if net.arch.version > 1 else [])
+    matrices = dict.fromkeys(weight for weight in hidden_layers.parameters() if weight.ndim > 1)
+    weights = [weight for weight in net.parameters() if weight.ndim > 1 and weight not in matrices]
+    biases = [weight for weight in net.parameters() if weight.ndim <= 1]
+    groups = [{"params": weights, "weight_decay": weight_decay}, {"params": biases, "weight_decay": 0.0}]
+    if matrices:
+        groups.append({"params": list(matrices), "weight_decay": weight_decay + MUON_DECAY, "muon": True})
+    return groups
 
 
 def detached(losses: Losses, share: float) -> Losses:

@@ -15,9 +15,12 @@ import pytest
 import torch
 
 from ringrift_core.commands.net import new_net
+from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.checkpoint import load_checkpoint
+from ringrift_core.nn.net import Net
 from ringrift_core.training.train_state import read_state
+from ringrift_core.training.trainer import parameter_groups
 from tests.training_shards import KEY, games, shard, spec, train
 from tests.typed import typed
 from tests.unit.nn.positions import encoded, random_positions
@@ -140,8 +143,11 @@ def differences(one: dict[str, Any], other: dict[str, Any]) -> torch.Tensor:
     Adam makes whole steps of gradients that are rounding errors, so weights on which no loss depends differ freely.
     """
     mine, yours = one["net"], other["net"]
-    order = [*(name for name in mine if mine[name].ndim > 1), *(name for name in mine if mine[name].ndim <= 1)]
-    squares = [one["optimiser"]["state"][number]["exp_avg_sq"] for number in range(len(order))]
+    net = Net(ConfigKey.parse(KEY), "nano" if len(mine["stem.globals.bias"]) == 32 else "micro")
+    names = {weight: name for name, weight in net.named_parameters()}
+    order = [names[weight] for group in parameter_groups(net, 0) for weight in group["params"]]
+    states = [one["optimiser"]["state"][number] for number in range(len(order))]
+    squares = [state.get("exp_avg_sq", 0 * state["exp_avg"]) for state in states]  # Muon has none
     noise = torch.cat([((square > 0) & (square < NOISE**2)).flatten() for square in squares])
     apart = torch.cat([(mine[name] - yours[name]).abs().flatten() for name in order])
     assert noise.float().mean() < 0.02  # about 1 % in a run of only eight steps

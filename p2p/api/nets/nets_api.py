@@ -72,6 +72,7 @@ class NetsApi:
         except StorageError as error:
             raise RequestError(str(error)) from error
         if net.sha256 not in self._node.state.learner(str(key)).nets:
+            await self._node.intake.require_readable(net, self._node.state)
             await self._write(AddNet(game=str(key), **net.model_dump(exclude={"rules_digest"})))
 
     def _choose_name(self, label: LabelNet, suggestion: str) -> str | None:

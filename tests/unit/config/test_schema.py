@@ -7,7 +7,7 @@ import pytest
 from pydantic import ValidationError
 
 from config.catalog import catalog, sections, yaml_text
-from config.net_sizes import NetSize
+from config.net_types import NetSize
 from config.node_section import host_name
 from config.older_sections import OLDER_SECTIONS
 from config.schema import ALIASES, BOARD_TYPES, Settings

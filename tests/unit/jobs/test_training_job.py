@@ -744,3 +744,14 @@ def test_samples_of_ancestors_are_a_number_or_none(tmp_path):
         head = replace(plain.head, train={"samples_total": recorded})
         save_checkpoint(tmp_path / "again.pth", plain.net, head)
         assert job.samples_before(load_checkpoint(tmp_path / "again.pth")) == expected
+
+
+def test_a_run_begun_in_version_1_stays_so_and_the_next_run_converts_its_net(tmp_path: Path, data: Path):
+    old, new = tmp_path / "old", tmp_path / "new"
+    train(spec(data, old, steps=4, net_version=1), stop_at=2)
+    assert "net_version" not in (old / "run.json").read_text()
+    with pytest.raises(StorageError, match="different settings"):
+        train(spec(data, old, steps=4, net_version=2))
+    train(spec(data, old, steps=4))
+    train(spec(data, new, steps=2, parent=old / "candidate.pth"))
+    assert [load_checkpoint(out / "candidate.pth").net.arch.version for out in (old, new)] == [1, 2]

@@ -20,7 +20,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn import checkpoint
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import END, CheckpointHead, comment_of, describe
-from ringrift_core.nn.encoder_digest import ENCODER
+from ringrift_core.nn.encoder_digest import ENCODERS
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from tests.unit.nn.positions import random_net, random_positions
 
@@ -97,7 +97,7 @@ def test_two_lines_of_python_read_it(content):
     assert (form["config_key"], form["arch"], form["encoder"], form["rules_digest"], form["elo"]) == (
         KEY,
         "nano",
-        ENCODER,
+        ENCODERS[2],
         Game.RULES_DIGEST,
         1234.5,
     )
@@ -168,7 +168,7 @@ def test_other_comments_describe_nothing(comment):
 @pytest.mark.parametrize(
     ("field", "value", "message"),
     [
-        ("format", "ringrift.checkpoint/2", "format"),
+        ("format", "ringrift.checkpoint/3", "format"),
         ("encoder", "planes-000000000000", "encoder"),
         ("rules_digest", "0" * 16, "rules_digest"),
         ("config_key", "hex9_2p", "is not a known game"),

@@ -15,7 +15,7 @@ def gradients(net: Net, module: torch.nn.Module, inputs: Inputs) -> dict[str, to
     outputs = module(inputs, auxiliary=True)
     torch.manual_seed(5)
     parts = [(it.float() * torch.randn(it.shape)).sum() for it in (outputs.logits, outputs.win, outputs.ownership)]
-    (sum(parts) + outputs.score.sum()).backward()
+    (sum(parts) + outputs.score.sum() + outputs.finish.sum()).backward()
     return {name: it.grad.clone() for name, it in net.named_parameters()}
 
 

@@ -11,7 +11,7 @@ import torch
 from safetensors import safe_open
 
 from benchmarks.onnx_export import TOLERANCE, compare
-from ringrift_core.commands.net import export
+from ringrift_core.commands.net import export, new_net
 from ringrift_core.errors import RingriftError
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
@@ -19,8 +19,9 @@ from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointHead
 from ringrift_core.nn.encoder import Encoder
-from ringrift_core.nn.encoder_digest import ENCODER
+from ringrift_core.nn.encoder_digest import ENCODERS
 from ringrift_core.nn.net import Net
+from ringrift_core.nn.tactics.kernels.fields import TACTICAL_FIELDS
 from ringrift_core.players.names import expert_net
 from ringrift_core.players.player import positions_of
 from tests.tidy import ROOT
@@ -54,18 +55,19 @@ def test_a_larger_net_for_four_players_too_and_the_comparison_can_fail(tmp_path:
 
 
 def test_the_program_on_the_page_feeds_what_our_encoder_does(tmp_path: Path, monkeypatch, capsys):
-    export(tmp_path / "hex8.onnx", None, "hex8_2p")
+    new_net(tmp_path / "net.pth", "hex8_2p", None, 1, version=1)
+    export(tmp_path / "hex8.onnx", tmp_path / "net.pth", None)
     monkeypatch.chdir(tmp_path)
     names: dict = {}
     exec(re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)[0], names)
-    ours = Encoder(Board.of("hex8")).encode(positions_of(GameBatch.start(KEY, 1), np.arange(1)))
+    ours = Encoder(Board.of("hex8"), 1).encode(positions_of(GameBatch.start(KEY, 1), np.arange(1)))
     assert (names["cells"].tolist(), names["values"].tolist()) == (ours["cells"].tolist(), ours["globals"].tolist())
     Game.start(KEY).play(capsys.readouterr().out.rpartition(" ")[0])
 
 
 def test_the_page_has_each_field_at_its_index():
-    assert ENCODER in PAGE
-    for part, fields in zip(PAGE.split("### ")[1:], (CELL_FIELDS, GLOBAL_FIELDS), strict=True):
+    assert all(digest in PAGE for digest in ENCODERS.values())
+    for part, fields in zip(PAGE.split("### ")[1:], ((*CELL_FIELDS, *TACTICAL_FIELDS), GLOBAL_FIELDS), strict=True):
         covered = []
         for first, last, name in re.findall(r"^\| (\d+)(?:(?:,| to) (\d+))? \| `(\w+)`", part, re.MULTILINE):
             assert fields[int(first)] in {name, f"{name}_0"}

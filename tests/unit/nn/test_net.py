@@ -211,7 +211,7 @@ def loss_of(net: Net, inputs: Inputs) -> Tensor:
     outputs = net(inputs, auxiliary=True)
     assert outputs.score is not None
     assert outputs.ownership is not None
-    parts = (outputs.logits, outputs.win, outputs.score, outputs.ownership)
+    parts = (outputs.logits, outputs.win, outputs.score, outputs.ownership, outputs.finish)
     return torch.stack([torch.tanh(part).square().mean() + part.mean() / 7 for part in parts]).sum()
 
 

@@ -26,13 +26,13 @@ def test_the_weights_are_those_of_the_net(game):
         with torch.device("meta"):
             net = Net(ConfigKey.parse(game), size)
         assert weights_of(game, size) == sum(it.numel() for it in net.parameters()), size
-    assert features.CELL_PLANES.shape[1] == PLANES
+    assert {version: len(inputs.names) for version, inputs in features.CELL_INPUTS.items()} == PLANES
     assert features.GLOBALS == GLOBALS
 
 
 def saved_bytes(path: Path, game: str, size: str) -> int:
     head = CheckpointHead(1, "2026-01-31T12:00:00+00:00", train={"notes": "x" * 50_000})
-    save_checkpoint(path, Net(ConfigKey.parse(game), size), head)
+    save_checkpoint(path, Net(ConfigKey.parse(game), size, 1), head)
     found = path.stat().st_size
     path.unlink()
     return found

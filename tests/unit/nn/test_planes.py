@@ -12,13 +12,14 @@ from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules import observation
 from ringrift_core.nn import features
-from ringrift_core.nn.encoder_digest import ENCODER
+from ringrift_core.nn.encoder_digest import ENCODERS
 from ringrift_core.nn.net import Stem
 from ringrift_core.search.evaluator import Positions
 from tests.positions import position
 from tests.unit.nn.positions import encoded, games_as_positions, line_games, random_net, random_positions
 
 KEYS = [str(key) for key in CONFIG_KEYS]
+INPUTS = features.CELL_INPUTS[2]
 
 
 def observed(positions: Positions) -> tuple[np.ndarray, np.ndarray]:
@@ -30,11 +31,11 @@ def observed(positions: Positions) -> tuple[np.ndarray, np.ndarray]:
 
 def explicit_planes(cells: np.ndarray) -> np.ndarray:
     """[fields, cells] -> [cells, planes], one plane after the other."""
-    planes = np.zeros((cells.shape[1], len(features.PLANE_NAMES)), np.float64)
-    for field, values in zip(observation.CELL_FIELDS, cells, strict=True):
+    planes = np.zeros((cells.shape[1], len(INPUTS.names)), np.float64)
+    for field, values in zip(INPUTS.fields, cells, strict=True):
         for cell, value in enumerate(values):
             for name, weight in features.planes_of(field, min(int(value), features.FIELD_MAX[field])).items():
-                planes[cell, features.PLANE_NAMES.index(name)] += weight
+                planes[cell, INPUTS.names.index(name)] += weight
     return planes
 
 
@@ -44,7 +45,7 @@ def test_the_stem_is_planes_times_weights_plus_globals(key):
     positions = random_positions(key, 3, 60)
     inputs = encoded(positions)
     cells, values = observed(positions)
-    np.testing.assert_array_equal(inputs.cells, cells)
+    np.testing.assert_array_equal(inputs.cells[:, : cells.shape[1]], cells)
     np.testing.assert_array_equal(inputs.globals, values)
     with torch.no_grad():
         vector = net.stem.vector(inputs.globals)
@@ -52,7 +53,7 @@ def test_the_stem_is_planes_times_weights_plus_globals(key):
     weights = net.stem.cells.weight.detach().numpy().astype(np.float64)
     added = vector.numpy() @ net.stem.globals.weight.detach().numpy().T + net.stem.globals.bias.detach().numpy()
     for i in range(len(positions)):
-        np.testing.assert_allclose(found[i], explicit_planes(cells[i]) @ weights.T + added[i], atol=2e-4)
+        np.testing.assert_allclose(found[i], explicit_planes(inputs.cells[i].numpy()) @ weights.T + added[i], atol=2e-4)
 
 
 @pytest.mark.parametrize("key", ["square8_2p", "hex8_3p", "hexagonal_4p"])
@@ -77,11 +78,11 @@ def test_the_globals_by_name(key):
 
 
 def test_no_two_values_of_a_field_look_the_same():
-    for number, field in enumerate(observation.CELL_FIELDS):
-        first, count = features.FIELD_START[number], features.FIELD_MAX[field] + 1
-        rows = features.CELL_PLANES[first : first + count]
+    for number, field in enumerate(INPUTS.fields):
+        first, count = INPUTS.start[number], features.FIELD_MAX[field] + 1
+        rows = INPUTS.table[first : first + count]
         assert len(np.unique(rows, axis=0)) == count, field
-    assert len(np.unique(features.CELL_PLANES.any(0))) == 1  # every plane is set by something
+    assert len(np.unique(INPUTS.table.any(0))) == 1  # every plane is set by something
 
 
 def test_small_heights_and_caps_differ_by_a_whole_plane():
@@ -96,7 +97,7 @@ def vectors(fields: list[dict[str, int]]) -> np.ndarray:
     for row, given in zip(values, fields, strict=True):
         for name, value in given.items():
             row[observation.GLOBAL_FIELDS.index(name)] = value
-    return Stem(4, [1.0] * len(features.COUNT_FIELDS)).vector(torch.from_numpy(values)).numpy()
+    return Stem(4, [1.0] * len(features.COUNT_FIELDS), INPUTS).vector(torch.from_numpy(values)).numpy()
 
 
 @pytest.mark.parametrize(
@@ -129,10 +130,10 @@ def test_what_differs_in_observation_differs_in_features(key):
         cells, values = observed(positions)
         vector = net.stem.vector(torch.from_numpy(values)).numpy()
         clipped = (
-            np.minimum(cells, np.array(features.FIELD_LAST)[None, :, None])
-            + np.array(features.FIELD_START)[None, :, None]
+            np.minimum(cells, np.array(features.CELL_INPUTS[1].last)[None, :, None])
+            + np.array(features.CELL_INPUTS[1].start)[None, :, None]
         )
-        planes = features.CELL_PLANES[clipped]
+        planes = INPUTS.table[clipped]
         for i in range(len(positions)):
             raw = cells[i].tobytes() + np.delete(values[i], turn).tobytes()
             made = planes[i].sum(0).tobytes() + vector[i].tobytes()
@@ -183,4 +184,6 @@ def test_rows_of_a_larger_array_are_meant():
 
 
 def test_the_digest_of_the_planes_is_the_one_written_down():
-    assert features.encoder_digest() == ENCODER, "other planes: nets made for the old ones cannot be used any more"
+    assert {version: features.encoder_digest(version) for version in features.CELL_INPUTS} == ENCODERS, (
+        "other planes: nets made for the old ones cannot be used any more"
+    )

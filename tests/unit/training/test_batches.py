@@ -72,11 +72,11 @@ def test_ids_under_a_symmetry_are_the_legal_ones_of_the_turned_state_and_keep_th
     key, rows = made
     start = GameBatch.start(key, 1)
     batch = GameBatch(start.board, start.variant, rows.states)
-    for symmetry in start.board.exact_symmetries:
+    for symmetry in range(len(start.board.symmetries)):
         which = np.full(len(rows), symmetry)
         inputs, targets = assembler_of(key).assemble(rows, which)
         turned = batch.mapped(which)
-        legal, back = turned.legal(), list(start.board.exact_symmetries)
+        legal = turned.legal()
         offsets = rows.legal.offsets
         for i in range(len(rows)):
             ids = inputs.ids[offsets[i] : offsets[i + 1]].numpy()
@@ -84,7 +84,6 @@ def test_ids_under_a_symmetry_are_the_legal_ones_of_the_turned_state_and_keep_th
         assert inputs.counts.tolist() == np.diff(offsets).tolist()
         # turned back, an id is the one that had this target
         inverse = inverse_of(start.board, symmetry)
-        assert inverse in back
         again = turned.map_ids(np.full(len(rows), inverse), as_ragged(inputs.ids.numpy(), offsets))
         np.testing.assert_array_equal(again, rows.legal.ids)
         np.testing.assert_array_equal(targets.policy, rows.policy)
@@ -109,7 +108,7 @@ def test_cells_and_ownership_move_together(made):
     assembler = assembler_of(key)
     plain_inputs, plain = assembler.assemble(rows, np.zeros(len(rows), np.int64))
     assert (plain.ownership > 0).any()
-    for symmetry in board.exact_symmetries[1:]:
+    for symmetry in range(1, len(board.symmetries)):
         inputs, targets = assembler.assemble(rows, np.full(len(rows), symmetry))
         for cell, to in enumerate(board.symmetries[symmetry]):
             assert torch.equal(targets.ownership[:, to], plain.ownership[:, cell])
@@ -134,8 +133,10 @@ def test_each_row_has_a_symmetry_of_its_own(made):
 
 
 @pytest.mark.parametrize("board_type", ["hex8", "square8", "hexagonal"])
-def test_only_symmetries_that_keep_every_rule_are_drawn_and_all_of_them(board_type):
+def test_version_1_draws_the_exact_symmetries_and_version_2_all(board_type):
     drawn = assembler_of(f"{board_type}_2p").symmetries(2000, np.random.default_rng(1))
+    assert len(set(drawn.tolist())) == len(Board.of(board_type).symmetries)
+    drawn = BatchBuilder(ConfigKey(board_type, 2), CPU, 1).symmetries(2000, np.random.default_rng(1))
     assert set(drawn.tolist()) == set(Board.of(board_type).exact_symmetries)
     assert len(Board.of("hex8").exact_symmetries) < len(Board.of("hex8").symmetries)
     counts = np.bincount(drawn, minlength=12)[list(Board.of(board_type).exact_symmetries)]

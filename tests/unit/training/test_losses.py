@@ -139,4 +139,4 @@ def test_losses_of_a_net_are_finite_in_both_precisions(batch, dtype):
     losses.total.backward()
     assert losses.total.dtype == torch.float32
     assert torch.isfinite(losses.total)
-    assert all(torch.isfinite(it.grad).all() for it in net.parameters() if it.grad is not None)
+    assert all(torch.isfinite(it.grad).all() for it in net.parameters())

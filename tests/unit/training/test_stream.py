@@ -17,6 +17,7 @@ from ringrift_core.training.stream import (
     Cursor,
     SampleRows,
     draw_rows,
+    finish_targets,
     value_targets,
     weights_of,
 )
@@ -104,7 +105,7 @@ def test_every_row_for_training_is_drawn_as_often_as_it_weighs(data):
 def test_weights_follow_surprise_up_to_a_bound(data):
     rows = all_rows(data).take(np.arange(5))
     chosen = SampleRows(
-        *(rows.states, rows.legal, rows.policy, rows.value, rows.ownership, rows.score),
+        *(rows.states, rows.legal, rows.policy, rows.value, rows.ownership, rows.score, rows.finish),
         surprise=np.array([0, 0.5, 1, 1.5, 2], np.float32),
         position=np.arange(5),
     )
@@ -339,3 +340,13 @@ def test_taken_rows_keep_what_belongs_to_them(data):
         )
         np.testing.assert_array_equal(taken.states[place], rows.states[row])
     assert len(rows.take(np.zeros(0, np.int64))) == 0
+
+
+def test_only_the_winner_has_finish_targets_and_only_in_the_last_rounds(data):
+    samples = read_shard(next(data.rglob("*.npz"))).samples(0, 1)
+    targets, winner = finish_targets(samples), samples.win == 1
+    assert not targets[~winner].any()
+    by_turn = dict(zip(samples.turns_left.tolist(), targets[winner].tolist(), strict=True))
+    assert by_turn == {left: [left < 2, left < 6] for left in by_turn}
+    assert 0 <= min(by_turn) < 2
+    assert max(by_turn) > 6

@@ -204,7 +204,7 @@ def test_on_a_gpu_weights_gradients_and_moments_are_channels_last(batches, as_on
     for it in (trainer, resumed):
         weights = convolutions(it.net)
         assert len(weights) > 2
-        moments = [it._optimiser.state[weight][name] for weight in weights for name in ("exp_avg", "exp_avg_sq")]
+        moments = [moment for weight in weights for moment in it._optimiser.state[weight].values() if moment.ndim]
         gradients = [weight.grad for weight in weights if weight.grad is not None]
         assert all(map(is_channels_last, (*weights, *convolutions(it.average), *moments, *gradients)))
 
@@ -317,12 +317,14 @@ def test_a_head_of_no_weight_gets_no_gradient(batches, head):
     assert not torch.equal(trainer.net.get_parameter(f"{other}.weight"), before[f"{other}.weight"])
 
 
-def test_weights_decay_and_biases_do_not():
-    net = new_net()
-    decaying, others = parameter_groups(net, 0.1)
-    assert (decaying["weight_decay"], others["weight_decay"]) == (0.1, 0.0)
-    assert all(it.ndim > 1 for it in decaying["params"])
-    assert len(decaying["params"]) + len(others["params"]) == len(list(net.parameters()))
+@pytest.mark.parametrize("version", [1, 2])
+def test_weights_decay_and_biases_do_not(version):
+    net = Net(ConfigKey.parse(KEY), "nano", version)
+    groups = parameter_groups(net, 0.1)
+    assert [group.get("muon") for group in groups] == [None, None, True][: version + 1]
+    assert all(bool(group["weight_decay"]) == (weight.ndim > 1) for group in groups for weight in group["params"])
+    assert groups[0]["weight_decay"] == 0.1
+    assert sum(len(group["params"]) for group in groups) == len(list(net.parameters()))
 
 
 def test_a_gradient_is_clipped(batches):

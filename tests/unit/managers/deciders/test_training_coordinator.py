@@ -7,7 +7,7 @@ from managers.state.commands import AddNet, Enqueue, Promote
 from managers.state.learners import DataCount, NetStatus
 from managers.state.tasks import GateForm, TrainingOutcome, TrainingTask
 from ringrift_core.errors import RulesError
-from tests.commanded import GAME, OTHER_GAME, START, A, B, Commanded, training
+from tests.commanded import GAME, OTHER_GAME, START, A, B, Commanded, training, training_outcome
 from tests.game_settings import settings_of
 
 QUICK = {"trigger_threshold_games": 100, "bootstrap_steps": 20, "steps": 10, "batch_size": 128}
@@ -303,3 +303,28 @@ def test_learning_goes_on_where_a_person_allows_each_row_only_once(cluster: Comm
     cluster.counted(2000, 2_000_000)
     cluster.later(3600)
     assert run_of(cluster, coordinator(passes=1, steps="auto"))[1].steps > 0
+
+
+def test_until_it_is_finalized_a_cluster_trains_only_nets_that_earlier_releases_read(cluster: Commanded):
+    old = Commanded("a", schema=1)
+    old.join()
+    for each in (old, cluster):
+        each.counted(200)
+    assert [run_of(each, coordinator())[1].net_version for each in (old, cluster)] == [1, 2]
+    assert run_of(cluster, coordinator(net_version=1))[1].net_version == 1
+    assert run_of(cluster, coordinator(size="2x16"))[1].size == "2x16"
+    assert "upgrade finalize" in why(old, coordinator(size="2x16"))
+
+
+@pytest.mark.parametrize(
+    ("samples", "rows", "rate"), [(10**7, 25_000, 1e-4), (10**7, 300_000, 1e-3), (0, 25_000, 1e-3)]
+)
+def test_a_net_trained_elsewhere_learns_slowly_until_the_window_fills(cluster: Commanded, samples, rows, rate):
+    cluster.do(AddNet(game=GAME, sha256=A, size_bytes=1, version=9, parent=None, samples_total=samples))
+    cluster.do(Promote(game=GAME, candidate=A, expected=None, how="manual", reason="a net to begin with"))
+    cluster.counted(100, rows)
+    first = coordinator().training_task(cluster.state, GAME)
+    cluster.done(cluster.queued(first), training_outcome(B, 10, 1000), 1.0)
+    second = coordinator().training_task(cluster.state, GAME)
+    assert second.parent == B
+    assert first.learning_rate == second.learning_rate == pytest.approx(rate)

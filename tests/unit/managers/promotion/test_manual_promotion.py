@@ -40,6 +40,9 @@ class Intake:
     rules = Game.RULES_DIGEST
     broken = ""
 
+    async def require_readable(self, _net, _state) -> None:
+        pass
+
     async def recheck(self, sha256: str, _key: ConfigKey) -> None:
         if sha256 == self.broken:
             raise StorageError("its outputs overflow")

@@ -1,0 +1,94 @@
+"""Nets of version 1 keep working, and convert without changing their outputs."""
+
+import asyncio
+from dataclasses import astuple
+from datetime import UTC, datetime
+
+import pytest
+import torch
+
+from managers.promotion.net_intake import NetIntake
+from managers.runtime.node_folder import NodeFolder
+from managers.state.schema import NotFinalizedError
+from ringrift_core.commands.net import export, new_net
+from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.nn.checkpoint import load_checkpoint
+from ringrift_core.nn.conversion import convert_net
+from ringrift_core.nn.file_kind import read_net_version
+from ringrift_core.nn.growth import grown
+from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.registry.admission import admit
+from tests.commanded import Commanded
+from tests.tidy import ROOT
+from tests.unit.nn.positions import encoded, random_net, random_positions
+
+GAME = "hex8_2p"
+
+
+@torch.no_grad()
+def assert_same_outputs(net, other):
+    positions = random_positions(GAME, 12, 50)
+    outputs = [astuple(each(encoded(positions), auxiliary=True))[:4] for each in (net, other)]
+    torch.testing.assert_close(*outputs, atol=1e-4, rtol=1e-4)
+    torch.testing.assert_close(
+        *(astuple(NetEvaluator(each).evaluate(positions)) for each in (net, other)), atol=1e-4, rtol=1e-4
+    )
+
+
+@pytest.mark.parametrize("size", ["nano", "4x72"])
+def test_conversion_keeps_all_outputs(size):
+    old = grown(load_checkpoint(ROOT / "benchmarks/anchors/hex8_2p-720.pth").net, size)
+    new = convert_net(old, 2)
+    assert (old.arch.version, new.arch.version) == (1, 2)
+    assert_same_outputs(old, new)
+
+
+@pytest.mark.parametrize(("small", "large", "units"), [("1x8", "2x21", 128), ("2x65", "2x80", 160)])
+def test_the_value_head_grows_with_the_net(small, large, units):
+    net = random_net(GAME, small)
+    larger = grown(net, large)
+    assert larger.hidden.out_features == units
+    assert_same_outputs(net, larger)
+
+
+def test_value_units_far_below_zero_still_learn():
+    net = random_net(GAME)
+    net.hidden.bias.data[::2] -= 1000
+    net(encoded(random_positions(GAME, 4, 30))).win[:, 0].sum().backward()
+    assert net.win.weight.grad[0].all()
+    assert net.hidden.bias.grad.all()
+
+
+@pytest.mark.parametrize("version", [1, 2])
+def test_files_keep_the_version_of_their_net(tmp_path, version):
+    saved, resaved, exported = (tmp_path / name for name in ("a.pth", "b.pth", "c.safetensors"))
+    new_net(saved, GAME, "2x20", 1, version=version)
+    torch.save(torch.load(saved), resaved)  # drops the ZIP comment
+    export(exported, saved, None)
+    assert torch.load(saved)["format"] == f"ringrift.checkpoint/{version}"
+    assert read_net_version(saved) == read_net_version(resaved) == load_checkpoint(exported).net.arch.version == version
+
+
+def test_there_is_no_way_back_and_a_small_file_cannot_claim_the_largest_size(tmp_path):
+    new_net(tmp_path / "a.pth", GAME, None, 1, version=2)
+    with pytest.raises(RulesError, match="cannot be converted to an older one"):
+        new_net(tmp_path / "b.pth", GAME, None, 1, tmp_path / "a.pth", version=1)
+    torch.save(torch.load(tmp_path / "a.pth") | {"arch": "60x384"}, tmp_path / "b.pth")
+    with pytest.raises(StorageError, match="too few for a net of size 60x384"):
+        load_checkpoint(tmp_path / "b.pth")
+
+
+def test_until_it_is_finalized_a_cluster_takes_only_nets_that_earlier_releases_read(tmp_path):
+    folder = NodeFolder(tmp_path)
+
+    def submit(size, version, schema):
+        path = tmp_path / f"{size}-{version}-{schema}.pth"
+        new_net(path, GAME, size, 1, version=version)
+        net = admit(folder.models, path, None, datetime.now(UTC))
+        asyncio.run(NetIntake(folder, float).require_readable(net, Commanded(schema=schema).state))
+
+    submit("nano", 1, schema=1)
+    submit("2x16", 2, schema=2)
+    for size, version, cause in (("nano", 2, "version 2"), ("2x16", 1, "size 2x16")):
+        with pytest.raises(NotFinalizedError, match=cause):
+            submit(size, version, schema=1)
