@@ -12,6 +12,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.next_net import successor
 from ringrift_core.nn import card_net, compiled_trunk, compiling, tuning
 from ringrift_core.nn.checkpoint import load_checkpoint
+from ringrift_core.nn.conversion import convert_net
 from ringrift_core.nn.fastest import RunSettings
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.tuning import make_evaluator, random_positions, replace_net
@@ -55,7 +56,7 @@ def assert_same(evaluator, other, count=4):
 def test_new_weights_keep_the_stream_and_the_compiled_trunk_until_it_is_released(gpu):
     torch.compiler.reset()
     counters.clear()
-    evaluator = make_evaluator(expert(), GPU)
+    evaluator = make_evaluator(convert_net(expert(), 2), GPU)
     evaluator.compile()
     evaluator.evaluate(random_positions(evaluator.net, 40))
     created, net = len(gpu.devices), random_net("hex8_2p")
