@@ -2,13 +2,16 @@
 
     python -m benchmarks.contest_statistics
 
-Each cell has the rate with the required margin, and in brackets the rate if an even share were enough.
+Each cell has that rate, and in brackets the mean number of games.
 """
 
+from math import ceil
+
 import numpy as np
+from numpy.typing import ArrayLike
 
 from benchmarks.gate_statistics import MODELS, SEED, chances_of
-from ringrift_core.evaluation.equal_time import required_share
+from ringrift_core.evaluation.equal_time import STAGES, count_share, is_decided, required_share
 from ringrift_core.evaluation.intervals import design_effect
 from ringrift_core.evaluation.odds import PLAYERS, share_of_elo
 from ringrift_core.jobs.contest import GAMES
@@ -16,14 +19,23 @@ from ringrift_core.jobs.contest import GAMES
 ELOS = (-20, 0, 35, 70, 100)
 
 
+def simulate_contest(chances: ArrayLike, rng: np.random.Generator) -> tuple[bool, int]:
+    """Whether the larger net wins, and after how many games; it wins k games of an opening with chances[k]."""
+    blocks = np.zeros_like(chances, np.int64)
+    players = len(blocks) - 1
+    for stage in STAGES:
+        blocks += rng.multinomial(ceil(stage * ceil(GAMES / players)) - blocks.sum(), np.asarray(chances))
+        if is_decided(blocks.tolist()):
+            break
+    share, games = count_share(blocks.tolist())
+    return share >= required_share(players, games, design_effect(blocks.tolist())), games
+
+
 def growth_rates(players: int, elo: float, dependence: str, trials: int = 20_000) -> tuple[float, float]:
-    """The share of contests that the larger net wins, with and without the margin; `dependence` is one of MODELS."""
-    blocks = -(-GAMES // players)
-    chances = chances_of(dependence, share_of_elo(elo, players), players)
-    matches = np.random.default_rng(SEED).multinomial(blocks, chances, trials)
-    shares = matches @ np.arange(players + 1) / (blocks * players)
-    required = [required_share(players, GAMES, design_effect(counts)) for counts in matches]
-    return float(np.mean(shares >= required)), float(np.mean(shares >= 1 / players))
+    """The share of contests that the larger net wins, and their mean length; `dependence` is one of MODELS."""
+    chances, rng = chances_of(dependence, share_of_elo(elo, players), players), np.random.default_rng(SEED)
+    rate, games = np.mean([simulate_contest(chances, rng) for _ in range(trials)], axis=0)
+    return float(rate), float(games)
 
 
 def main() -> None:
@@ -32,7 +44,7 @@ def main() -> None:
     print("|---|---|" + "---:|" * len(ELOS))
     for players in PLAYERS:
         for dependence in MODELS:
-            cells = ("{:.1%} ({:.0%})".format(*growth_rates(players, elo, dependence)) for elo in ELOS)
+            cells = ("{:.1%} ({:.0f})".format(*growth_rates(players, elo, dependence)) for elo in ELOS)
             print(f"| {players} | {dependence} |", " | ".join(cells), "|")
 
 

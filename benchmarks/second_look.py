@@ -22,7 +22,7 @@ import torch
 
 from benchmarks.audited_players import PRECISIONS, RandomMoves, evaluator_in, perturbed
 from ringrift_core.evaluation.match import play_match
-from ringrift_core.evaluation.openings import Book
+from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Book
 from ringrift_core.evaluation.second_look import look_again
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.evidence import by_net
@@ -33,6 +33,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.players.names import NET_SIMS, expert_net
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Evaluator
+from ringrift_core.search.settings import NEWEST_SEARCH, default_settings
 from ringrift_core.selfplay import second_search
 from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
@@ -44,12 +45,15 @@ CHANGE, LARGE_CHANGE = 0.05, 0.3  # standard deviation of the factors by which w
 SAMPLES_PER_NET = 2  # of a game, which on a small board then has about eight nets
 
 
-def measure_gauntlets(net: Net, precisions: Sequence[str], games: int) -> None:
+def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, search: int) -> None:
     """Print the costs and the shares of odd decisions."""
-    nets, book, rng = (net, perturbed(net, CHANGE)), Book.of(net.key), np.random.default_rng(1)
-    examiners = [by_net(each, NET_SIMS) for each in nets]
+    nets, book, rng = (net, perturbed(net, CHANGE)), Book.of(net.key, BOOK_BY_SEARCH[search]), np.random.default_rng(1)
+    examiners = [by_net(each, NET_SIMS, search) for each in nets]
     for name in precisions:
-        players = [SearchPlayer("net", evaluator_in(name, each), NET_SIMS, np.random.default_rng(1)) for each in nets]
+        players = [
+            SearchPlayer("net", evaluator_in(name, each), NET_SIMS, np.random.default_rng(1), default_settings(search))
+            for each in nets
+        ]
         began = process_time()
         played = play_match(net.key, players, book.draw(games // net.key.players, 2)).games
         print(f"{len(played)} games in {name}: {process_time() - began:.1f} s")
@@ -117,6 +121,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("game", type=ConfigKey.parse)
     parser.add_argument("--selfplay", type=int, metavar="SIMS")
+    parser.add_argument("--search", type=int, default=NEWEST_SEARCH, help="version, in gauntlets")
     parser.add_argument("--games", type=int, default=32)
     parser.add_argument("--precisions", nargs="*", choices=PRECISIONS, default=PRECISIONS)
     args = parser.parse_args()
@@ -124,7 +129,7 @@ def main() -> None:
     torch.set_num_threads(1)
     net = load_checkpoint(expert_net(args.game), args.game).net
     if args.selfplay is None:
-        measure_gauntlets(net, args.precisions, args.games)
+        measure_gauntlets(net, args.precisions, args.games, args.search)
         return
     with TemporaryDirectory() as out:
         spec = SelfplaySpec(

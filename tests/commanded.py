@@ -332,9 +332,9 @@ def gauntlet_outcome(
     )
 
 
-def canary(model: str, game: str = GAME) -> CanaryTask:
+def canary(model: str, game: str = GAME, search: int = 1) -> CanaryTask:
     """The champion against the rule of thumb."""
-    return CanaryTask(game=game, model=model, opponents=("heuristic",), number=1, games=8, seed=3)
+    return CanaryTask(game=game, model=model, opponents=("heuristic",), number=1, games=8, seed=3, search=search)
 
 
 def canary_outcome(

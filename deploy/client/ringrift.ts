@@ -49,6 +49,8 @@ export interface MoveForm extends PositionForm {
   /** Simulations, and milliseconds; the search ends with whichever comes first. */
   sims?: number;
   ms?: number;
+  /** Version of the search; by default the newest. */
+  search?: number;
   seed?: number;
 }
 
@@ -99,6 +101,7 @@ export interface MoveAnswer extends Continuation {
   line: string[];
   player: ServedPlayer;
   sims: number;
+  search: number;
 }
 
 export interface BoardShape {

@@ -219,7 +219,7 @@ class SelfplayScheduler:
             drawn_decisions=selfplay.drawn_decisions,
             opponents=tuple(SelfplayOpponent(model=name, share=share) for name, share in opponents),
         )
-        if first or selfplay.search_version == 1 or state.schema_version < 2:  # older nodes have only version 1
+        if first or min(selfplay.search_version, state.search_version) == 1:
             return task
         return task.model_copy(update=selfplay.model_dump(include={"search_version", "target_weight"}))
 

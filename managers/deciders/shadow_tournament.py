@@ -55,6 +55,7 @@ class ShadowTournament:
             games=self._games(learner, unproven, len(opponents)),
             number=learner.canaries,
             seed=seed_of(f"{self._settings.seed}/canary/{game}", reign.seq),
+            search=reign.search,
         )
         attempts = self._settings.jobs.attempts_max
         return Decision((Enqueue(task=task, priority=CANARY_PRIORITY, attempts_max=attempts),))

@@ -16,6 +16,7 @@ from managers.state.record import shortened
 from managers.state.settings import ChangeSource, Revision
 from managers.state.tasks import (
     CanaryOutcome,
+    CanaryTask,
     GauntletOutcome,
     GauntletTask,
     TrainingOutcome,
@@ -135,9 +136,9 @@ def _succeeded(job: Job, before: ClusterState, _after: ClusterState) -> TypedPay
             )
         case GauntletOutcome() as found:
             yield from _judged(job, found)
-            yield from _rated(job.game, before, found)
+            yield from _rated(job, before, found)
         case CanaryOutcome() as seen:
-            yield from _rated(job.game, before, seen)
+            yield from _rated(job, before, seen)
 
 
 def _judged(job: Job, found: GauntletOutcome) -> TypedPayloads:
@@ -178,15 +179,18 @@ def _judged(job: Job, found: GauntletOutcome) -> TypedPayloads:
         )
 
 
-def _rated(game: str, before: ClusterState, found: GauntletOutcome | CanaryOutcome) -> TypedPayloads:
+def _rated(job: Job, before: ClusterState, found: GauntletOutcome | CanaryOutcome) -> TypedPayloads:
     """An ELO_UPDATED event for each known net whose rating has changed."""
-    known = {(it.sha256, it.sims): it.elo for it in before.learner(game).ratings}
-    nets = before.learner(game).nets
+    assert isinstance(job.task, GauntletTask | CanaryTask)
+    learner = before.learner(job.game)
+    if job.task.search < learner.rated_search:
+        return
+    known = {(it.sha256, it.sims): it.elo for it in learner.ratings} if learner.is_comparable(job.task.search) else {}
     for rating in found.ratings:
         earlier = known.get((rating.sha256, rating.sims))
-        if rating.sha256 in nets and rating.elo != earlier:
+        if rating.sha256 in learner.nets and rating.elo != earlier:
             payload: Payload = {"model_id": rating.sha256, "new_elo": rating.elo, "previous_elo": earlier}
-            yield DataEventType.ELO_UPDATED, {"config_key": game, **payload}
+            yield DataEventType.ELO_UPDATED, {"config_key": job.game, **payload}
 
 
 def _failed(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:

@@ -80,6 +80,7 @@ def spec_of(job: Job, folder: NodeFolder, *, cores: int, seed: int, precision: P
                 games=task.games,
                 number=task.number,
                 seed=task.seed,
+                search=task.search,
             )
 
 
@@ -181,6 +182,7 @@ def _gauntlet(task: GauntletTask, folder: NodeFolder, name: str) -> GauntletSpec
         candidate_number=task.candidate_number,
         rates=Rates(random=task.form.random, heuristic=task.form.heuristic, champion=task.form.champion),
         qualify_games=0 if task.form.asked else task.form.qualify_games,
+        search=task.search,
     )
 
 

@@ -91,14 +91,14 @@ class ManualRollback:
         return decision.should_roll_back, decision.reason
 
     def baseline_elo(self, model_id: str) -> float | None:
-        """The Elo that `set_baseline` last stored for the champion; None without one. Reads the disk."""
+        """The Elo that `set_baseline` last stored for the champion, if comparable with the ratings. Reads the disk."""
         learner = self._learner(model_id)
         if (net := learner.nets.get(learner.champion or "")) is not None and net.user_baseline is not None:
-            return net.user_baseline.elo
+            return net.user_baseline.elo if learner.is_comparable(net.user_baseline.search) else None
         # Baselines from before state schema 2 are only in the registry of the node that received them.
         key, registry = ConfigKey.parse(model_id), self._installer.registry
         present = registry.production(key)
-        if present is None or present.sha256 != learner.champion:
+        if present is None or present.sha256 != learner.champion or not learner.is_comparable(1):
             return None
         stored = [it.values[BASELINE] for it in registry.metrics(key, present.version) if BASELINE in it.values]
         return _read_elo(stored[-1]) if stored and isinstance(stored[-1], Mapping) else None
@@ -162,7 +162,9 @@ class ManualRollback:
                 "the baseline of %s counts only on this node; set it again after `%s`", key, FINALIZE_COMMAND
             )
             return
-        baseline = UserBaseline(elo=_read_elo(metrics))
+        learner = self._learner(model_id)
+        search = learner.rated_search if learner.ratings else self._consensus.state.search_version
+        baseline = UserBaseline(elo=_read_elo(metrics), search=search)
         result = await self._written(SetBaseline(game=str(key), sha256=present.sha256, baseline=baseline))
         if not result.accepted:
             raise RulesError(f"the baseline of {key} was stored only on this node: {result.reason}")

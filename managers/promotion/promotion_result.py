@@ -12,7 +12,8 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.ratings import rating_of
-from managers.state.record import Digest, Elo, Game, StateRecord, Stem, Text
+from managers.state.record import Digest, Elo, Game, SearchVersion, StateRecord, Stem, Text
+from managers.state.schema import since
 from managers.state.tasks import GateForm, GauntletOutcome, GauntletRow, GauntletTask, OpponentResult, Share
 from managers.state.wording import net_reason
 
@@ -117,6 +118,7 @@ class GatePlan(StateRecord):
     anchors: tuple[Digest, ...]
     candidate_number: Annotated[int, Field(ge=1)]
     form: GateForm
+    search: SearchVersion = since(2, 1)
 
     def job(self, candidate: str, seed: int) -> Job:
         """A job that plays this gauntlet without being in the state."""
@@ -126,7 +128,7 @@ class GatePlan(StateRecord):
         )
 
 
-def gate_plan(learner: Learner, settings: Settings, games: int | None) -> GatePlan:
+def gate_plan(learner: Learner, settings: Settings, games: int | None, search: int) -> GatePlan:
     """The gauntlet that the command `Judge` would queue now."""
     form = requested_form(settings, games)
     return GatePlan(
@@ -135,6 +137,7 @@ def gate_plan(learner: Learner, settings: Settings, games: int | None) -> GatePl
         anchors=learner.anchors(form.anchors_max),
         candidate_number=learner.judged + 1,
         form=form,
+        search=search,
     )
 
 

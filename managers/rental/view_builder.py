@@ -13,6 +13,7 @@ from managers.rental.traffic import TrafficReading
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.members import Member
+from managers.state.ratings import learned_elo
 
 FIRST_ELO = 1200.0  # of what plays before there is a champion
 
@@ -45,11 +46,10 @@ def build_cluster_view(
         for node, member in state.members.items()
         if member.is_guest
     }
-    champions = (learner.reigns[-1] for learner in state.learners.values() if learner.reigns)
     return ClusterView(
         nodes=nodes,
         work="selfplay" if limit is None or limit.machines else "",
-        elo=sum((champion.elo or FIRST_ELO) - FIRST_ELO for champion in champions),
+        elo=sum((learned_elo(learner) or FIRST_ELO) - FIRST_ELO for learner in state.learners.values()),
         obstacle=obstacle,
         useful=None if limit is None else limit.machines,
         limit_reason="" if limit is None else limit.reason,

@@ -362,7 +362,7 @@ def _champion(state: ClusterState, learner: Learner) -> ChampionStatus | None:
         reason=reign.reason,
         elo=promotion_elo(learner, reign.sha256) if rating is None else rating.elo,
         elo_margin=None if rating is None else rating.margin,
-        elo_at_start=reign.elo,
+        elo_at_start=reign.elo if learner.is_comparable(reign.search) else None,
         win_rates=_win_rates(state, learner.game, reign),
         previous=learner.rollback_target,
     )

@@ -48,7 +48,7 @@ class ChampionStatus(StateRecord):
     reason: Line
     elo: float | None  # the latest estimate
     elo_margin: float | None  # 95 %
-    elo_at_start: float | None  # the estimate when it became champion
+    elo_at_start: float | None  # the estimate when it became champion; None if the search version has changed since
     win_rates: tuple[OpponentResult, ...]  # in the gauntlet that it was promoted by, while the state keeps that
     previous: str | None  # what a rollback would install
 

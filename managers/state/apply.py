@@ -209,7 +209,7 @@ def _complete(change: WorkingState, body: asked.Complete) -> None:
         case GauntletTask() as task, GauntletOutcome() as outcome:
             change.learner(learn.record_verdict(learner, task, outcome, change.now))
         case CanaryTask() as task, CanaryOutcome() as outcome:
-            learner = learn.add_canary_blocks(learner, task.model, outcome, job.node, change.now)
+            learner = learn.add_canary_blocks(learner, task, outcome, job.node, change.now)
             change.learner(learn.add_canary_games(learner, task, job.node, failed=False, at=change.now))
         case TrialTask() as task, TrialOutcome() as outcome:
             change.state = experiment_commands.complete_trial(change.state, job, task, outcome, change.now)
@@ -249,7 +249,7 @@ def _trained(change: WorkingState, learner: Learner, job: Job, task: TrainingTas
 
 
 def _judge_next(change: WorkingState, game: str, candidate: str, form: GateForm, seed: int) -> None:
-    learner, task = learn.gauntlet_of(change.state.learner(game), candidate, form, seed)
+    learner, task = learn.gauntlet_of(change.state.learner(game), candidate, form, seed, change.state.search_version)
     change.learner(learner)
     change.queue(task, form.priority, 1, form.attempts_max)
 
@@ -350,6 +350,8 @@ def _label_net(change: WorkingState, body: asked.LabelNet) -> None:
 
 def _promote(change: WorkingState, body: asked.Promote) -> None:
     learner = change.state.learner(body.game)
+    gauntlet = change.state.jobs.judging(body.candidate, body.evidence)
+    task = None if gauntlet is None else gauntlet.task
     reign = learn.Reign(
         sha256=body.candidate,
         seq=change.seq,
@@ -358,6 +360,7 @@ def _promote(change: WorkingState, body: asked.Promote) -> None:
         replaced=body.expected,
         evidence=body.evidence,
         reason=body.reason,
+        search=task.search if isinstance(task, GauntletTask) else change.state.search_version,
     )
     baselines = baselines_of(change.state, body.game, body.candidate, body.evidence)
     change.learner(learn.promote(learner, reign, expected=body.expected, baselines=baselines))
@@ -394,7 +397,7 @@ def _roll_back(change: WorkingState, body: asked.RollBack) -> None:
         reason=body.reason,
         metrics=body.metrics,
     )
-    change.learner(learn.roll_back(change.state.learner(body.game), rollback))
+    change.learner(learn.roll_back(change.state.learner(body.game), rollback, change.state.search_version))
     change.note(TransitionKind.CHAMPION_ROLLED_BACK, game=body.game)
 
 

@@ -105,6 +105,11 @@ class ClusterState(StateRecord):
     schema1_members: dict[str, tuple[int, Member]] = since(2, {})  # private to schema1/members.py, and never written
     schema1_roles: dict[str, tuple[int, RoleLease]] = since(2, {})  # likewise
 
+    @property
+    def search_version(self) -> int:
+        """The newest version of the search that every member has."""
+        return 1 if self.schema_version == 1 else 2
+
     def learner(self, game: str) -> Learner:
         """The learning state of a configuration; an empty one if there is none yet."""
         return self.learners.get(game) or Learner(game=game)

@@ -16,11 +16,13 @@ from config.sections import SyncStrategyName
 from managers.state.bounds import total_of
 from managers.state.jobs import Job, JobCause, JobStatus
 from managers.state.record import (
+    ELO_MAX,
     Count,
     Digest,
     Elo,
     Game,
     Name,
+    SearchVersion,
     StateRecord,
     Stem,
     Text,
@@ -79,6 +81,7 @@ class UserBaseline(StateRecord):
     SINCE = 2
 
     elo: Elo | None  # None: the metrics have none
+    search: SearchVersion = since(2, 1)  # of the ratings when it was set
 
 
 class NetRecord(StateRecord):
@@ -114,6 +117,7 @@ class Reign(StateRecord):
     evidence: Stem | None
     reason: Text
     elo: Elo | None = None  # its rating when the reign began
+    search: SearchVersion = since(2, 1)  # of `elo`, and of the baselines and all canary games of the reign
 
 
 class Rollback(StateRecord):
@@ -191,6 +195,8 @@ class Learner(StateRecord):
     held: Text = ""  # why automatic rollbacks are suspended until a person has looked; "": they are not
     ratings: tuple[AgentRating, ...] = ()
     rated_at: Time | None = None
+    rated_search: SearchVersion = since(2, 1)  # of all nets in `ratings`
+    search_gain: Elo = since(2, 0.0)  # what the champion gained when `rated_search` last changed
     tally: dict[Name, Count] = Field(default_factory=dict)  # counts over all time (tally.py)
     sync_override: SyncOverride | None = since(2, None)  # the latest
     history: RunHistory = since(2, ())
@@ -260,6 +266,10 @@ class Learner(StateRecord):
         found = [rating for rating in self.ratings if rating.sha256 == sha256]
         return max(found, key=lambda rating: rating.sims or 0, default=None)
 
+    def is_comparable(self, search: int) -> bool:
+        """Whether an Elo that was measured with this search version may be compared with the ratings."""
+        return not self.ratings or search == self.rated_search
+
     def anchors(self, most: int) -> tuple[str, ...]:
         """Up to `most` former champions that candidates also play against, latest first; blocked ones are left out."""
         found: list[str] = []
@@ -311,7 +321,9 @@ def add_candidate(learner: Learner, made: TrainingOutcome, *, parent: str | None
     return learner if learner.champion else learner.model_copy(update={"current": made.candidate})
 
 
-def gauntlet_of(learner: Learner, candidate: str, form: GateForm, seed: int) -> tuple[Learner, GauntletTask]:
+def gauntlet_of(
+    learner: Learner, candidate: str, form: GateForm, seed: int, search: int
+) -> tuple[Learner, GauntletTask]:
     """Make the task of this reign's next gauntlet, for a known candidate, and count it."""
     net = known_net(learner, candidate)
     if candidate == learner.champion:
@@ -324,6 +336,7 @@ def gauntlet_of(learner: Learner, candidate: str, form: GateForm, seed: int) -> 
         candidate_number=learner.judged + 1,
         seed=seed,
         form=form,
+        search=search,
     )
     if form.dry_run:
         return learner, task
@@ -358,7 +371,7 @@ def qualify(learner: Learner, task: GauntletTask, *, games: int, wins: int) -> L
 def record_verdict(learner: Learner, task: GauntletTask, outcome: GauntletOutcome, at: float) -> Learner:
     """Record a gauntlet's verdict on its candidate, and its ratings; of a dry run only the ratings."""
     if task.form.dry_run:
-        return replace_ratings(learner, outcome.ratings, at)
+        return replace_ratings(learner, outcome.ratings, task.search, at)
     net = known_net(learner, task.candidate)
     status = NetStatus.PASSED if outcome.verdict == "passed" else NetStatus.NOT_PASSED
     if net.status in {NetStatus.PROMOTED, NetStatus.ROLLED_BACK}:  # by a person, while the gauntlet ran
@@ -372,7 +385,7 @@ def record_verdict(learner: Learner, task: GauntletTask, outcome: GauntletOutcom
             "aborted": None,
         }
     )
-    return replace_ratings(with_net(learner, judged), outcome.ratings, at)
+    return replace_ratings(with_net(learner, judged), outcome.ratings, task.search, at)
 
 
 def give_up(learner: Learner, candidate: str, gauntlet: Job) -> Learner:
@@ -406,7 +419,7 @@ def promote(learner: Learner, reign: Reign, *, expected: str | None, baselines: 
     return _crowned(with_net(learner, promoted), reign, baselines).model_copy(update=changes)
 
 
-def roll_back(learner: Learner, rollback: Rollback) -> Learner:
+def roll_back(learner: Learner, rollback: Rollback, search: int) -> Learner:
     """Make a former champion champion again; the net that it replaces is blocked and no longer plays selfplay."""
     if learner.champion != rollback.from_sha256:
         raise CommandRefused(
@@ -429,6 +442,7 @@ def roll_back(learner: Learner, rollback: Rollback) -> Learner:
         replaced=rollback.from_sha256,
         evidence=None,
         reason=rollback.reason,
+        search=search,
     )
     blocked = _blocked(_without(learner.blocked, rollback.to_sha256), rollback.from_sha256, rollback.reason)
     current = rollback.to_sha256 if learner.current == rollback.from_sha256 else learner.current
@@ -438,13 +452,15 @@ def roll_back(learner: Learner, rollback: Rollback) -> Learner:
     )
 
 
-def add_canary_blocks(learner: Learner, model: str, outcome: CanaryOutcome, node: str | None, at: float) -> Learner:
+def add_canary_blocks(
+    learner: Learner, task: CanaryTask, outcome: CanaryOutcome, node: str | None, at: float
+) -> Learner:
     """Add canary games of the champion; of a former champion only the ratings are taken."""
     players = ConfigKey.parse(learner.game).players
     if any(won > players for blocks in outcome.blocks for won in blocks.wins):
         raise CommandRefused(RefusalCode.TOO_MANY_WINS, limit=players, game=learner.game)
-    learner = replace_ratings(learner, outcome.ratings, at)
-    if model != learner.champion:
+    learner = replace_ratings(learner, outcome.ratings, task.search, at)
+    if task.model != learner.champion:
         return learner
     seen = tuple(SeenBlocks(at=at, node=node, **blocks.model_dump()) for blocks in outcome.blocks)
     return learner.model_copy(update={"seen": (*learner.seen, *seen)[-BLOCKS_MAX:]})
@@ -462,10 +478,16 @@ def add_canary_games(learner: Learner, task: CanaryTask, node: str | None, *, fa
     return learner.model_copy(update={"job_games": (*learner.job_games, job)[-BLOCKS_MAX:]})
 
 
-def replace_ratings(learner: Learner, ratings: tuple[AgentRating, ...], at: float) -> Learner:
-    """Replace the ratings by newer ones, if there are any."""
-    changes = {"ratings": ratings, "rated_at": at, "history": apply_ratings(learner.history, ratings)}
-    return learner.model_copy(update=changes) if ratings else learner
+def replace_ratings(learner: Learner, ratings: tuple[AgentRating, ...], search: int, at: float) -> Learner:
+    """Replace the ratings by newer ones, unless there are none or they are for an older search version."""
+    if not ratings or search < learner.rated_search:
+        return learner
+    history = apply_ratings(learner.history, ratings)
+    rated = learner.model_copy(update={"ratings": ratings, "rated_at": at, "rated_search": search, "history": history})
+    before, after = learner.rating(learner.champion), rated.rating(learner.champion)
+    if search == learner.rated_search or before is None or after is None:
+        return rated
+    return rated.model_copy(update={"search_gain": max(-ELO_MAX, min(ELO_MAX, after.elo - before.elo))})
 
 
 def known_net(learner: Learner, sha256: str) -> NetRecord:
@@ -489,7 +511,7 @@ def with_net(learner: Learner, net: NetRecord) -> Learner:
 
 def _crowned(learner: Learner, reign: Reign, baselines: tuple[Baseline, ...]) -> Learner:
     """Begin a new reign, with no canary results yet and its candidates counted from one."""
-    rating = learner.rating(reign.sha256)
+    rating = learner.rating(reign.sha256) if reign.search == learner.rated_search else None
     begun = reign.model_copy(update={"elo": None if rating is None else rating.elo})
     return learner.model_copy(
         update={

@@ -59,4 +59,5 @@ Text = Annotated[str, AfterValidator(shortened)]
 Count = Annotated[int, Field(ge=0, lt=1 << 62)]
 Saturated = AfterValidator(lambda number: min(number, COUNT_MAX))  # what voters have always accepted, as a `Count`
 Time = Annotated[float, Field(ge=0, lt=1e12)]  # unix seconds, by the proposer's clock
+SearchVersion = Annotated[int, Field(ge=1, le=2)]  # a further version needs a new schema
 Elo = Annotated[float, Field(ge=-ELO_MAX, le=ELO_MAX)]

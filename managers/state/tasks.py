@@ -9,7 +9,7 @@ from pydantic import Field
 
 from config.hyperparameters import Hyperparameters
 from config.net_types import NetSize, NetVersion
-from managers.state.record import Count, Digest, Elo, Game, Name, Saturated, StateRecord, Stem, Text
+from managers.state.record import Count, Digest, Elo, Game, Name, Saturated, SearchVersion, StateRecord, Stem, Text
 from managers.state.schema import since
 
 ATTEMPTS_MAX = 3  # default for gauntlets
@@ -44,7 +44,7 @@ class SelfplayTask(StateRecord):
     opening_max: Annotated[int, Field(ge=0, le=1000)] = 6
     drawn_decisions: Count = 20
     opponents: tuple[SelfplayOpponent, ...] = ()
-    search_version: Annotated[int, Field(ge=1, le=2)] = since(2, 1)
+    search_version: SearchVersion = since(2, 1)
     target_weight: Annotated[float, Field(gt=0, le=1000)] | None = since(2, None)
 
 
@@ -136,6 +136,7 @@ class GauntletTask(StateRecord):
     candidate_number: Annotated[int, Field(ge=1)]
     seed: Seed
     form: GateForm
+    search: SearchVersion = since(2, 1)
 
 
 class PartTask(StateRecord):
@@ -164,6 +165,7 @@ class CanaryTask(StateRecord):
     number: Count  # within the reign; each number has its own openings
     games: Annotated[int, Field(ge=2, le=10_000)]  # against each of them, in whole blocks
     seed: Seed
+    search: SearchVersion = since(2, 1)
 
 
 class TrialPlayer(StateRecord):

@@ -25,6 +25,7 @@ from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.play.records import PlayerRow, PlayersAnswer, SeatRow
 from ringrift_core.players.levels import CHAMPION, LEVELS, PREFIX, Level, level_of
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_ELOS, NET_SIMS
+from ringrift_core.search.settings import NEWEST_SEARCH
 
 PERSON = "person"
 PLAYERS_MAX = 50  # nets in the list of players
@@ -85,15 +86,18 @@ class PlayApi:
         if seat.who in BUILT_IN_PLAYERS:
             known = BUILT_IN_PLAYERS[seat.who]
             row = SeatRow(name=known.label, sha256=known.sha256)
-            if seat.who == SEARCHING:
-                row = row.model_copy(update={"sims": seat.sims or None, "seconds": seat.seconds})
+            if seat.who == SEARCHING and (seat.sims or seat.seconds):
+                row = row.model_copy(
+                    update={"sims": seat.sims or None, "seconds": seat.seconds, "search": NEWEST_SEARCH}
+                )
             return {"who": seat.who, "row": row.model_dump()}
         if seat.who.startswith(PREFIX):
             name = _level_name(level_of(key, seat.who.removeprefix(PREFIX)))
             return {"who": seat.who, "row": SeatRow(name=name).model_dump()}
         sims = NET_SIMS if seat.sims is None and seat.seconds is None else seat.sims
         if seat.who == EXPERT:
-            return {"who": EXPERT, "row": SeatRow(name=EXPERT, sims=sims, seconds=seat.seconds).model_dump()}
+            row = SeatRow(name=EXPERT, sims=sims, seconds=seat.seconds, search=NEWEST_SEARCH)
+            return {"who": EXPERT, "row": row.model_dump()}
         sha256 = self._node.state.learner(str(key)).champion if seat.who == CHAMPION else seat.who
         if sha256 is None:
             raise RequestError(f"{key} has no champion yet; play against {EXPERT} for now", 409)
@@ -104,7 +108,14 @@ class PlayApi:
                 await self._node.intake.inputs.net(str(key), net.sha256)
             except RingriftError as error:
                 raise RequestError(f"the file of this net cannot be fetched: {error}", 503) from error
-        row = SeatRow(name=_name(net), sha256=net.sha256, version=net.generation, sims=sims, seconds=seat.seconds)
+        row = SeatRow(
+            name=_name(net),
+            sha256=net.sha256,
+            version=net.generation,
+            sims=sims,
+            seconds=seat.seconds,
+            search=NEWEST_SEARCH,
+        )
         return {"who": str(path), "row": row.model_dump()}
 
     async def _nets(self, key: ConfigKey) -> tuple[ModelRow, ...]:

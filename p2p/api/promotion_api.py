@@ -50,7 +50,7 @@ def _promotions(node: NodeFacade) -> Handlers:
             if FORWARDED_BY not in request.headers:  # the file is on the node that the user has called
                 await require_model(node, form)
             learner = node.state.learner(str(form.key))
-            plan = gate_plan(learner, node.settings, form.gauntlet_games)
+            plan = gate_plan(learner, node.settings, form.gauntlet_games, node.state.search_version)
             return json_answer(PlanAnswer(dry_run=True, plan=plan))
         promotion = Request.model_validate(form.model_dump(exclude={"dry_run"}))
         return await submitted(node, promotion, request)

@@ -78,7 +78,7 @@ def play(
                 "comes with RingRift) or the path of a net; heuristic:64 and PATH:64 search with 64 simulations, "
                 "PATH:2s for two seconds, PATH:0 uses the policy without search. level:beginner, level:novice, "
                 "level:intermediate and level:advanced are easier versions of the expert. Unspecified seats play "
-                "as random."
+                "as random. Search options go last: expert:64:search=1, PATH:64:c_puct=0.8."
             ),
             show_default="you against beginner",
         ),

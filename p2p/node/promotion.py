@@ -192,7 +192,7 @@ async def _plan(settings: Settings, request: Request) -> GatePlan:
         return await node.plan(request)
     state = await _stored_state(settings)
     effective = resolve_settings(settings, state, prefer_local=True)
-    return gate_plan(state.learner(str(request.key)), effective, request.gauntlet_games)
+    return gate_plan(state.learner(str(request.key)), effective, request.gauntlet_games, state.search_version)
 
 
 async def _stored_state(settings: Settings) -> ClusterState:

@@ -2,34 +2,38 @@
 
     python -m ringrift_core.evaluation.book_maker FOLDER [KEY ...]
 
-writes one file per configuration and prints their digests for openings.py. The same seed makes the same book.
+writes the files of all versions and prints their digests for openings.py. The same seed makes the same book.
+Version 2 leaves out positions that the turn solver proves to be decided.
 """
 
 import hashlib
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.evaluation.openings import VERSION, Opening, pick
+from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, book_stem, pick
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.player import positions_of
+from ringrift_core.search.kernels.bitboard import CELLS
+from ringrift_core.search.turn_solver import can_win
 from ringrift_core.storage import make_folder, write_whole
 
 OPENINGS = 1024  # per configuration; more than the blocks of the longest match of a gate
 SEED = 1
 CHOICES_MIN, CHOICES_MAX = 4, 8
 UNFAIR_MAX = 0.3  # largest relative deviation of a seat's winning chance from 1 / players, as the heuristic judges it
+SOLVER_EFFORT, LARGE_SOLVER_EFFORT = 4096, 256  # large boards have no bitboards, so the solver is slow there
 ROUND = 512  # random games tried at a time
 
 
-def make_openings(key: ConfigKey, count: int, seed: int = SEED) -> Iterator[Opening]:
+def make_openings(key: ConfigKey, count: int, seed: int = SEED, version: int = NEWEST_BOOK) -> Iterator[Opening]:
     """Generate the first `count` openings of the book for a seed."""
     rng = np.random.default_rng([seed, *str(key).encode()])
     known: set[int] = set()
@@ -37,7 +41,7 @@ def make_openings(key: ConfigKey, count: int, seed: int = SEED) -> Iterator[Open
         batch, choices = random_starts(key, rng)
         rows = np.flatnonzero(fit(batch))
         for row, name in zip(rows, names(batch, rows), strict=True):
-            if name not in known and len(known) < count:
+            if name not in known and len(known) < count and (version == 1 or not is_decided(batch.copy([row]))):
                 yield Opening(len(known), choices[row])
                 known.add(name)
 
@@ -65,6 +69,28 @@ def fit(batch: GameBatch) -> npt.NDArray[np.bool_]:
     return good
 
 
+def is_decided(game: GameBatch) -> bool:
+    """Whether the mover of a single game can win in this turn, or cannot keep the next player from doing so."""
+    return _can_win(game) or all(end.over[0] or _can_win(end) for end in _turn_endings(game))
+
+
+def _can_win(game: GameBatch) -> bool:
+    effort = SOLVER_EFFORT if game.board.cell_count <= CELLS else LARGE_SOLVER_EFFORT
+    return bool(can_win(game.board, game.variant.players, game.states, effort)[0])
+
+
+def _turn_endings(game: GameBatch) -> Iterator[GameBatch]:
+    """The position after each way to finish the current turn of a single game."""
+    for decision in game.legal().ids.tolist():
+        child = game.copy([0])
+        child.apply([decision])
+        child.advance()
+        if child.over[0] or child.states[0, at.TURN] != game.states[0, at.TURN]:
+            yield child
+        else:
+            yield from _turn_endings(child)
+
+
 def unfairness(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.float64]:
     """Largest relative deviation of a seat's winning chance from 1 / players, as the heuristic judges it, [k]."""
     values = HeuristicEvaluator().evaluate(positions_of(batch, rows)).values.astype(np.float64)
@@ -81,10 +107,10 @@ def names(batch: GameBatch, rows: IntArray) -> list[int]:
     return smallest
 
 
-def make_book(key: ConfigKey, count: int = OPENINGS) -> str:
-    """Make the openings of a configuration's book; return the text of its file."""
-    head = f"# ringrift.openings/1 {key} v{VERSION} seed {SEED}: the choices of an opening a line, forced ones left out"
-    lines = [" ".join(map(str, opening.choices)) for opening in make_openings(key, count)]
+def format_book(key: ConfigKey, version: int, openings: Sequence[Opening]) -> str:
+    """The text of a book's file."""
+    head = f"# ringrift.openings/1 {key} v{version} seed {SEED}: the choices of an opening a line, forced ones left out"
+    lines = [" ".join(map(str, opening.choices)) for opening in openings]
     return "\n".join([head, *lines]) + "\n"
 
 
@@ -92,9 +118,14 @@ def main(folder: str, *keys: str) -> None:
     """Write books and print their digests."""
     make_folder(Path(folder))
     for key in map(ConfigKey.parse, keys or map(str, CONFIG_KEYS)):
-        content = make_book(key).encode("ascii")
-        write_whole(Path(folder) / f"{key}.txt", content)
-        sys.stdout.write(f'    "{key}": "{hashlib.sha256(content).hexdigest()}",\n')
+        previous: list[Opening] = []
+        for version in range(1, NEWEST_BOOK + 1):
+            openings = list(make_openings(key, OPENINGS, version=version))
+            if openings != previous:
+                stem, content = book_stem(str(key), version), format_book(key, version, openings).encode("ascii")
+                write_whole(Path(folder) / f"{stem}.txt", content)
+                sys.stdout.write(f'    "{stem}": "{hashlib.sha256(content).hexdigest()}",\n')
+            previous = openings
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, GauntletRow
 from ringrift_core.evaluation.intervals import block_interval
 from ringrift_core.evaluation.match import Ending, results_of
-from ringrift_core.evaluation.openings import Book, play_openings
+from ringrift_core.evaluation.openings import NEWEST_BOOK, Book, play_openings
 from ringrift_core.evaluation.sprt import Sprt
 from ringrift_core.evaluation.stored_match import StoredGame, StoredMatch, read_match
 from ringrift_core.game import GameBatch
@@ -26,7 +26,7 @@ TOLERANCE = 1e-6  # for figures that another machine computed
 def check_match(match: StoredMatch) -> None:
     """Replay every game; StorageError names the first one that differs from its record.
 
-    If the openings come from a book, it must be the book of this program, and no opening may be used twice.
+    If the openings come from a book, it must be a book of this program, and no opening may be used twice.
     """
     book = _book_of(match)
     if book is not None:
@@ -149,11 +149,11 @@ def _compare(row: int, game: StoredGame, ending: Ending | None) -> dict[int, str
 def _book_of(match: StoredMatch) -> Book | None:
     if match.book is None:
         return None
-    book = Book.of(match.config_key)
-    if match.book != book.record:
-        raise StorageError(
-            f"cannot check the match: the openings are from the book {match.book.name} "
-            f"({match.book.sha256[:16]}), but this version of RingRift has {book.record.name} "
-            f"({book.record.sha256[:16]})"
-        )
-    return book
+    for version in range(1, NEWEST_BOOK + 1):
+        if (book := Book.of(match.config_key, version)).record == match.book:
+            return book
+    raise StorageError(
+        f"cannot check the match: the openings are from the book {match.book.name} "
+        f"({match.book.sha256[:16]}), but this version of RingRift has {book.record.name} "
+        f"({book.record.sha256[:16]})"
+    )

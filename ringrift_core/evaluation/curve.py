@@ -128,13 +128,16 @@ def learning_curve(tally: Tally) -> Curve:
 
 
 def _nets(tally: Tally) -> list[MatchAgent]:
-    """One agent per net: the one with 64 simulations, else the one that played the most games."""
+    """One agent per net and search version: the gate's, else the one that played the most games.
+
+    A net that has played with two versions has two points, so the gain from the search is a vertical step.
+    """
     played = tally.played()
-    chosen: dict[str, MatchAgent] = {}
-    for agent in sorted(tally.agents.values(), key=lambda agent: (agent.sims == NET_SIMS, played[agent.id], agent.id)):
-        if agent.version is not None:
-            chosen[agent.sha256] = agent
-    return list(chosen.values())
+    nets = [agent for agent in tally.agents.values() if agent.version is not None]
+    nets.sort(key=lambda agent: (not agent.options, agent.sims == NET_SIMS, played[agent.id], agent.id))
+    preferred = {agent.sha256: agent for agent in nets}
+    gated = [agent for agent in nets if agent.sims == NET_SIMS and not agent.options]
+    return list(dict.fromkeys([*preferred.values(), *gated]))
 
 
 def _places(nets: Iterable[MatchAgent]) -> tuple[Axis, list[float]]:
@@ -195,6 +198,7 @@ def _json_point(point: Point) -> dict[str, object]:
         "sha256": point.agent.sha256,
         "version": point.agent.version,
         "sims": point.agent.sims,
+        "search": point.agent.search,
         "evaluations": point.agent.evaluations,
         "x": point.x,
         "placed_by_version": not point.placed,
@@ -208,7 +212,7 @@ def _json_point(point: Point) -> dict[str, object]:
 
 def text_table(curve: Curve) -> str:
     """The points as text."""
-    lines = [f"{curve.tally.key}, nets: {len(curve.points)}, by {curve.axis.value}"]
+    lines = [f"{curve.tally.key}, nets: {len({point.agent.sha256 for point in curve.points})}, by {curve.axis.value}"]
     for point in curve.points:
         against = "  ".join(
             f"{yardstick.name} {share.value:.1%} of {share.games}"
@@ -217,6 +221,6 @@ def text_table(curve: Curve) -> str:
         )
         lines.append(
             f"{point.x:>16,.0f}  v{point.agent.version}  {point.elo:.0f} ± {point.margin:.0f} Elo "
-            f"({point.games} games)  {against}"
+            f"({point.games} games)  {against}{curve.tally.search_note(point.agent)}"
         )
     return "\n".join(lines)

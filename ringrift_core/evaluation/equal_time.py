@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass, replace
 from functools import partial
-from math import sqrt
+from math import ceil, sqrt
 from time import perf_counter
 
 import numpy as np
 
 from ringrift_core.evaluation.intervals import Z, design_effect
-from ringrift_core.evaluation.match import MatchResult, play_match
+from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.openings import openings_for, play_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
@@ -32,7 +32,9 @@ from ringrift_core.players.search_player import SearchPlayer
 TIMED_GAMES = 128  # searched at once while a CPU is timed, unless a net's batch is larger
 TIMED_DECISIONS = 6  # of each player; the first does not count
 TIMED_BATCHES = 12  # of each size on a GPU; the fastest counts, because other work can only slow a batch down
-SIMS_LEAST = 4  # even for a net that is very slow
+COST_RATIO_MAX = 16  # bounds time and memory after a disturbed measurement; neighbouring sizes differ by less
+STAGES = (0.25, 0.5, 1.0)  # shares of the games after which a contest may end
+EARLY_WIN_Z = 3.0  # Haybittle-Peto boundary: so strict that the final test keeps its level
 SHORT_GAMES, SHORT_SIMS = 200, 16  # of a match at equal simulations
 
 logger = logging.getLogger(__name__)
@@ -44,6 +46,7 @@ class EqualTimeResult:
 
     share: float
     sims: tuple[int, int]
+    games: int
     design_effect: float = 1.0  # above 1 if the games of an opening tend to have the same winner
 
 
@@ -63,18 +66,48 @@ class TimedPlayer(SearchPlayer):
 
 
 def equal_time_match(
-    key: ConfigKey, one: NamedEvaluator, other: NamedEvaluator, games: int, seed: int, beat: Callable[[], None]
+    key: ConfigKey,
+    one: NamedEvaluator,
+    other: NamedEvaluator,
+    games: int,
+    seed: int,
+    beat: Callable[[], None],
+    stages: Sequence[float] = (1.0,),
 ) -> EqualTimeResult:
-    """Play `one` against copies of `other`; `beat` is called after each decision, and may end the match."""
+    """Play `one` against copies of `other`; `beat` is called after each decision, and may end the match.
+
+    The match ends after any of the `stages`, which are shares of the games, if it `is_decided`.
+    """
     sims = min((equal_sims(key, one, it, seed, beat) for it in _ways(other, one)), key=lambda it: it[0] / it[1])
-    result = _match(key, [(one, sims[0]), (other, sims[1])], games, seed, beat)
-    return EqualTimeResult(result.share(0)[0], sims, design_effect(result.blocks()))
+    players, (openings, _) = (
+        _seat_players(key, [(one, sims[0]), (other, sims[1])], seed),
+        openings_for(key, games, seed),
+    )
+    blocks = np.zeros(key.players + 1, np.int64)
+    for end in sorted({ceil(stage * len(openings)) for stage in stages}):
+        blocks += play_match(key, players, openings[blocks.sum() : end], beat).blocks()
+        if is_decided(blocks.tolist()):
+            break
+    share, played = count_share(blocks.tolist())
+    return EqualTimeResult(share, sims, played, design_effect(blocks.tolist()))
 
 
-def required_share(players: int, games: int, effect: float = 1.0) -> float:
-    """The share of wins that shows a net to be stronger: a one-sided score test at 2.5 %, with a design effect."""
+def count_share(blocks: Sequence[int]) -> tuple[float, int]:
+    """The share of games won and their number; blocks[k]: openings with k of P games won, [P + 1]."""
+    games = sum(blocks) * (len(blocks) - 1)
+    return sum(won * count for won, count in enumerate(blocks)) / games, games
+
+
+def is_decided(blocks: Sequence[int]) -> bool:
+    """Whether more games are unlikely to change the verdict: the first net is behind, or far ahead."""
+    players, (share, games) = len(blocks) - 1, count_share(blocks)
+    return not 1 / players <= share < required_share(players, games, design_effect(blocks), EARLY_WIN_Z)
+
+
+def required_share(players: int, games: int, effect: float = 1.0, z: float = Z) -> float:
+    """The share of wins that shows a net to be stronger: a one-sided score test, by default at 2.5 %."""
     even = 1 / players
-    return even + Z * sqrt(effect * even * (1 - even) / games)
+    return even + z * sqrt(effect * even * (1 - even) / games)
 
 
 def _ways(judge: NamedEvaluator, rival: NamedEvaluator) -> Iterator[NamedEvaluator]:
@@ -92,30 +125,28 @@ def _ways(judge: NamedEvaluator, rival: NamedEvaluator) -> Iterator[NamedEvaluat
 
 def is_weaker(key: ConfigKey, one: NamedEvaluator, other: NamedEvaluator, seed: int, beat: Callable[[], None]) -> bool:
     """Whether `one` wins significantly less than its share against copies of `other` at equal simulations."""
-    _, _, high = _match(key, [(one, SHORT_SIMS), (other, SHORT_SIMS)], SHORT_GAMES, seed, beat).share(0)
+    players = _seat_players(key, [(one, SHORT_SIMS), (other, SHORT_SIMS)], seed)
+    _, _, high = play_match(key, players, openings_for(key, SHORT_GAMES, seed)[0], beat).share(0)
     return high < 1 / key.players
 
 
-def _match(
-    key: ConfigKey, sides: Sequence[tuple[NamedEvaluator, int]], games: int, seed: int, beat: Callable[[], None]
-) -> MatchResult:
-    """Play the first of two nets, each with its simulations, against copies of the second."""
+def _seat_players(key: ConfigKey, sides: Sequence[tuple[NamedEvaluator, int]], seed: int) -> list[SearchPlayer]:
+    """The first of two nets, each with its simulations, and the second for all other seats."""
     rngs = map(np.random.default_rng, np.random.SeedSequence([seed, 1]).spawn(2))
     players = [
         SearchPlayer(f"{judge.name}:{sims}", judge.evaluator, sims, rng)
         for (judge, sims), rng in zip(sides, rngs, strict=True)
     ]
-    openings, _ = openings_for(key, games, seed)
-    return play_match(key, players[:1] + players[1:] * (key.players - 1), openings, beat)
+    return players[:1] + players[1:] * (key.players - 1)
 
 
 def equal_sims(
     key: ConfigKey, one: NamedEvaluator, other: NamedEvaluator, seed: int, beat: Callable[[], None]
 ) -> tuple[int, int]:
-    """Simulations that take both nets equally long: NET_SIMS for the faster one."""
+    """Simulations that take both nets equally long: NET_SIMS for the slower one, as in a gauntlet."""
     on_gpu = [net.evaluator for net in (one, other) if net.on_card and isinstance(net.evaluator, NetEvaluator)]
     costs = _gpu_costs(on_gpu, beat) if len(on_gpu) == 2 else _search_costs(key, (one, other), seed, beat)
-    first, second = (max(SIMS_LEAST, round(NET_SIMS * min(costs) / cost)) for cost in costs)
+    first, second = (round(NET_SIMS * min(max(costs) / cost, COST_RATIO_MAX)) for cost in costs)
     return first, second
 
 

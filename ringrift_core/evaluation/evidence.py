@@ -24,6 +24,7 @@ from ringrift_core.evaluation.stored_match import StoredMatch, block_counts
 from ringrift_core.evaluation.thresholds import BETA, OpponentRole, alpha_of, gate_rows
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS
+from ringrift_core.search.settings import NEWEST_SEARCH
 
 EXAMINED = 0.1  # share of the games of a row
 GAMES_LEAST = 8  # games of a row that are examined, if it has that many
@@ -44,6 +45,7 @@ class WantedGauntlet:
     champion: str | None = None
     anchors: tuple[str, ...] = ()
     verdict: SprtOutcome = SprtOutcome.PASSED  # as it was submitted
+    search: int = NEWEST_SEARCH
 
     @property
     def opponents(self) -> list[tuple[OpponentRole, str]]:
@@ -63,6 +65,10 @@ def check_evidence(wanted: WantedGauntlet, folder: Path, stem: str) -> tuple[Sto
     says = (result.config_key, result.candidate.sha256, result.seed, result.candidate_number, result.games_min)
     if says != (str(wanted.key), wanted.candidate, settings.seed, settings.candidate_number, settings.games_min):
         raise StorageError("the result belongs to another gauntlet: its game, candidate, seed or test differs")
+    if not all(agent.conforms_to(wanted.search) for agent in result.agents):
+        raise StorageError(f"the gauntlet was not played with the requested search, version {wanted.search}")
+    if result.book != Book.of(wanted.key, settings.book).record:
+        raise StorageError("the gauntlet was not played with the requested opening book")
     if result.verdict is not wanted.verdict:
         raise StorageError(
             f"inconsistent result: the stored verdict is {result.verdict}, but {wanted.verdict} was reported"

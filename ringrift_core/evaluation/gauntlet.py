@@ -21,12 +21,12 @@ from ringrift_core.evaluation.gauntlet_result import (
 )
 from ringrift_core.evaluation.intervals import block_interval
 from ringrift_core.evaluation.match import MatchGame, MatchResult
-from ringrift_core.evaluation.openings import Book, Opening
+from ringrift_core.evaluation.openings import NEWEST_BOOK, Book, Opening
 from ringrift_core.evaluation.parts import ChunkRange
 from ringrift_core.evaluation.row_player import NO_HELPERS, HelperLink, HelperPatience, RowPlayer
 from ringrift_core.evaluation.series import NO_HOOKS, Series, SeriesHooks
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.stored_match import MatchAgent, write_match
+from ringrift_core.evaluation.stored_match import MatchAgent, fit_first_format, write_match
 from ringrift_core.evaluation.thresholds import (
     BETA,
     DOCUMENTED,
@@ -39,7 +39,7 @@ from ringrift_core.evaluation.thresholds import (
 )
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import Agent, agent_of
-from ringrift_core.search.gumbel import SearchSettings
+from ringrift_core.search.settings import SearchSettings
 from ringrift_core.storage import prepare_folder
 
 PURPOSE = "gauntlet"  # stored with the matches
@@ -63,6 +63,7 @@ class GauntletSettings:
     games_max: int | None = None  # maximum per opponent; None: the cap in thresholds.py, or `games` if more
     candidate_number: int = 1  # counts the candidates since the champion was promoted; later ones get a smaller alpha
     thresholds: Thresholds = DOCUMENTED
+    book: int = NEWEST_BOOK  # version of the opening book
 
     def __post_init__(self) -> None:
         """RulesError if a number is out of range or `games` exceeds `games_max`."""
@@ -138,7 +139,7 @@ class GameGauntlet:
         self._watch = watch
         self._helpers = helpers
         self._patience = HelperPatience()
-        self._book = Book.of(key)
+        self._book = Book.of(key, settings.book)
         self._alpha = alpha_of(settings.candidate_number)
         self._rules = gate_rows(key.players, settings.thresholds)
         self._book.draw(max(settings.blocks(rule, key.players)[1] for rule in self._rules.values()), settings.seed)
@@ -159,7 +160,9 @@ class GameGauntlet:
             if not rows[-1].passes:
                 break
         search = asdict(SearchSettings())
+        agents = [candidate.identity, *(row.agent for row in rows)]
         return GauntletResult(
+            form="ringrift.gauntlet/1" if fit_first_format(agents) else "ringrift.gauntlet/2",
             config_key=str(self._key),
             candidate=candidate.identity,
             candidate_number=self._settings.candidate_number,

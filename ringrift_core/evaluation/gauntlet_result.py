@@ -63,7 +63,7 @@ class GauntletRow(FrozenModel):
 
 
 class SearchParameters(FrozenModel):
-    """Search settings that all searching agents share; the number of simulations is in `MatchAgent`."""
+    """The default settings of search version 1; each agent's version and options are in `MatchAgent`."""
 
     considered: int
     visit_weight: float
@@ -75,7 +75,7 @@ class GauntletResult(ResultFile):
     """The rows that were played, at least one, and the verdict."""
 
     INDENT: ClassVar[int | None] = 1
-    form: Literal["ringrift.gauntlet/1"] = "ringrift.gauntlet/1"
+    form: Literal["ringrift.gauntlet/1", "ringrift.gauntlet/2"] = "ringrift.gauntlet/1"
     candidate: MatchAgent
     candidate_number: Annotated[int, Field(ge=1)]  # counted since the champion was promoted
     search: SearchParameters
@@ -86,6 +86,11 @@ class GauntletResult(ResultFile):
     verdict: SprtOutcome
     reason: Label
     created_at: datetime
+
+    @property
+    def agents(self) -> tuple[MatchAgent, ...]:
+        """The candidate and its opponents."""
+        return self.candidate, *(row.agent for row in self.rows)
 
     @property
     def champion(self) -> MatchAgent | None:

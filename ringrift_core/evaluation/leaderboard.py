@@ -92,6 +92,7 @@ def json_form(board: Leaderboard) -> dict[str, object]:
                 "name": row.agent.name,
                 "sha256": row.agent.sha256,
                 "sims": row.agent.sims,
+                "search": row.agent.search,
                 "version": row.agent.version,
                 "elo": round(row.rating.elo, 2),
                 "se": round(row.rating.se, 2),
@@ -130,7 +131,7 @@ def text_table(board: Leaderboard) -> str:
         mark = "" if rating.link is Connection.MEASURED else f"  {rating.link.value}"
         lines.append(
             f"{row.rank:>4}  {name:{width}}  {sims:>6}  {rating.elo:>6.0f}  {rating.margin:>6.0f}  {rating.games:>7}  "
-            f"{rating.wins:>7}{mark}"
+            f"{rating.wins:>7}{tally.search_note(row.agent)}{mark}"
         )
     lines += [MEANINGS[link] for link in Connection if link is not Connection.MEASURED and _has(board, link)]
     return "\n".join([*lines, *_notes(board)])

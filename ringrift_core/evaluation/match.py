@@ -14,7 +14,7 @@ import numpy as np
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.intervals import block_interval
 from ringrift_core.evaluation.openings import Book, Opening, play_openings
-from ringrift_core.evaluation.stored_match import MatchAgent, StoredGame, StoredMatch, block_counts
+from ringrift_core.evaluation.stored_match import MatchAgent, StoredGame, StoredMatch, block_counts, fit_first_format
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
@@ -109,6 +109,7 @@ def stored(
 ) -> StoredMatch:
     """Convert a result into the record that is written to disk; `agents` has one entry per player."""
     return StoredMatch(
+        form="ringrift.match/1" if fit_first_format(agents) else "ringrift.match/2",
         config_key=result.key,
         agents=tuple(agents),
         book=book.record if book else None,

@@ -20,9 +20,11 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 
-VERSION = 1
+NEWEST_BOOK = 2
+BOOK_BY_SEARCH = {1: 1, 2: 2}  # in jobs: releases that lack a search version also lack its book
 FOLDER = "books"
-# SHA-256 of the files; a changed book needs a new VERSION, because stored matches refer to openings by number
+# SHA-256 by file stem. A changed book needs a new version, because stored matches refer to openings by number.
+# A game has no file for a version that leaves its openings unchanged.
 DIGESTS = {
     "square8_2p": "a94a1fdb2dfc71bd393710619410f78803ff3707ed6790bf27ab3afd68b3b16c",
     "square8_3p": "fa5756df5bf673abdf3cbde71fde7b526cddbe4030502e9a0c674bb2fd59c183",
@@ -36,6 +38,14 @@ DIGESTS = {
     "hexagonal_2p": "8e24ac73321ea72ee0358c5089fe40b351140307cf51126a11de43628c266909",
     "hexagonal_3p": "462ecec6109608de03d2e6e3c2942b2c8bc4d6bcd92f97a10e1a8c074456b55e",
     "hexagonal_4p": "7b8a6f1c604ea9f86adccacfbe938bedd7e93e32f1824ae696ae0ec3a7d7ecc5",
+    "square8_2p-v2": "3fcd3583984ba622b512ac6ca95a84c49de0916fa317eae3f1510e027eb5f9f0",
+    "square8_3p-v2": "4bfa2ee968b3e941a421f1c612204347b4bec891bdfba12561cb8148e7e07d3e",
+    "hex8_2p-v2": "9a472c3fc70eec1e73b2bcca8b3d64b60586722bbce7d2461f3b909891a87fc6",
+    "hex8_4p-v2": "59db393acb0050f060a247dff110c348b64d000818f14d1429dd4796d283f56e",
+    "square8_4p-v2": "ade6b266c7059feea4b90924bd0dd8c1560f52b93b0382dd7d6382c2f64c4c9d",
+    "square19_2p-v2": "af60374103deaf10228604b52c6e8f173adcbcd16990d542546dc2267d1d52ba",
+    "square19_3p-v2": "05516bcccb675519e81a3bd0fdb9756936fc34a0a44cee3f15434ca8cb7e179c",
+    "square19_4p-v2": "c8e07bfcec4acd1cade3e4580bbde2c0ec1c6b84f1c34d6f7ab25238d787b10e",
 }
 RANDOM_CHOICES = 4  # of a random opening: two turns, as a placement and a move make one
 GAMES_AT_ONCE = 1024  # bounds the memory of random openings
@@ -58,9 +68,12 @@ class Book:
     openings: tuple[Opening, ...]
 
     @staticmethod
-    def of(key: str | ConfigKey) -> "Book":
-        """Read the book of a configuration; StorageError if its file is missing or differs from the released one."""
-        return _read(str(ConfigKey.parse(str(key))))
+    def of(key: str | ConfigKey, version: int = NEWEST_BOOK) -> "Book":
+        """Read a configuration's latest book up to a version; StorageError if its file is missing or damaged."""
+        game = str(ConfigKey.parse(str(key)))
+        if not 1 <= version <= NEWEST_BOOK:
+            raise RulesError(f"unknown opening book version {version}; choose 1 to {NEWEST_BOOK}")
+        return _read(game, max(number for number in range(1, version + 1) if book_stem(game, number) in DIGESTS))
 
     def draw(self, count: int, seed: int | Sequence[int]) -> tuple[Opening, ...]:
         """Draw `count` different openings at random; RulesError if the book has fewer."""
@@ -127,16 +140,22 @@ def play_openings(batch: GameBatch, openings: Sequence[Opening]) -> list[list[in
     return decisions
 
 
+def book_stem(key: str, version: int) -> str:
+    """The name of a book's file, without its suffix."""
+    return key if version == 1 else f"{key}-v{version}"
+
+
 @cache
-def _read(key: str) -> Book:
-    name = f"{FOLDER}/{key}.txt"
+def _read(key: str, version: int = 1) -> Book:
+    stem = book_stem(key, version)
+    name = f"{FOLDER}/{stem}.txt"
     try:
         content = resources.files(__package__).joinpath(name).read_bytes()
     except OSError as error:
         raise StorageError(f"the opening book {name} is missing ({error.strerror}): reinstall RingRift") from None
     digest = hashlib.sha256(content).hexdigest()
-    if digest != DIGESTS[key]:
+    if digest != DIGESTS[stem]:
         raise StorageError(f"the opening book {name} is damaged or from another version: reinstall RingRift")
     lines = content.decode("ascii").splitlines()[1:]
     openings = tuple(Opening(number, tuple(map(int, line.split()))) for number, line in enumerate(lines))
-    return Book(ConfigKey.parse(key), stored_match.Book(name=f"{key} v{VERSION}", sha256=digest), openings)
+    return Book(ConfigKey.parse(key), stored_match.Book(name=f"{key} v{version}", sha256=digest), openings)

@@ -14,6 +14,7 @@ from config.text_file import read_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.search.settings import NEWEST_SEARCH
 from ringrift_core.storage import make_folder, read_bounded, sync_folder, write_whole
 
 STEM_DIGITS = 16
@@ -31,6 +32,8 @@ Digest = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
 Stem = Annotated[str, Field(pattern=f"^[0-9a-f]{{{STEM_DIGITS}}}$")]
 Label = Annotated[str, Field(min_length=1, max_length=200)]
 GameName = Annotated[str, AfterValidator(_known_game)]
+# Version 1 is not written, so that its records have the bytes that earlier releases read and write.
+SearchVersion = Annotated[int, Field(ge=1, le=NEWEST_SEARCH, exclude_if=lambda version: version == 1)]
 
 
 class FrozenModel(BaseModel):

@@ -3,6 +3,8 @@
 A search of a fixed length without noise finds the same decision again, except where two are almost equally good and
 another machine has rounded differently. So a decision of a net counts as odd only if the new search gives it less than
 NEAR of the visits of its best one; one of the heuristic if another scores higher. Random decisions cannot be examined.
+Search version 2 may spend nearly all visits on one of two equal decisions, or on one that it then refutes, so there
+the values count too.
 """
 
 import math
@@ -21,9 +23,13 @@ from ringrift_core.game.batch import Int16Array, IntArray, Ragged
 from ringrift_core.players.heuristic import HEURISTIC_V1, score_positions
 from ringrift_core.players.player import positions_of
 from ringrift_core.search.evaluator import Evaluator
-from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
+from ringrift_core.search.lines import Branch
+from ringrift_core.search.settings import NEWEST_SEARCH, SearchSettings, default_settings
+from ringrift_core.search.versions import create_search
 
 NEAR = 0.4  # of the most visits: with this many a decision was among the last four that the search compared
+TIE_REGRET = 0.01  # in win probability; up to this a decision is as good as the best one, whatever its visits
+REGRET_MAX = 0.1  # beyond this it is odd, whatever its visits
 SLOTS_MAX = 128  # positions searched at once
 SLOTS_FIRST = 2  # under a time limit, until their speed is known: a huge net needs seconds for each
 SEED = 1  # any: without noise it does not change the best decision
@@ -89,17 +95,31 @@ def decisions_of(book: Book, games: Sequence[MatchGame | StoredGame]) -> tuple[I
         at[rows] += 1
 
 
-def by_search(evaluator: Evaluator, sims: int) -> Examiner:
+def by_search(evaluator: Evaluator, sims: int, version: int = NEWEST_SEARCH) -> Examiner:
     """Examines an agent that searches with this many simulations."""
 
     def examine(batch: GameBatch, made: IntArray) -> Odd:
         slots = np.arange(len(batch))
-        search = GumbelSearch(batch.board, batch.variant.players, len(batch), SearchSettings())
+        search = create_search(batch.board, batch.variant.players, len(batch), default_settings(version))
         search.begin(slots, batch.states, np.full(len(batch), sims), np.full(len(batch), SEED), noise=False)
         roots = search.run(evaluator, slots)
-        return _below(roots.legal, roots.visits, made, NEAR)
+        if version == SearchSettings.VERSION:
+            return _below(roots.legal, roots.visits, made, NEAR)
+        agents = batch.agent_of_seat[slots, batch.mover - 1]
+        odd: Odd = made != roots.best
+        for slot in np.flatnonzero(odd).tolist():
+            branches = search.branches(slot)
+            odd[slot] = not _is_close(branches.get(made[slot]), branches.get(roots.best[slot]), agents[slot])
+        return odd
 
     return examine
+
+
+def _is_close(played: Branch | None, best: Branch | None, agent: int) -> bool:
+    if played is None or best is None:
+        return False
+    regret = best.values[agent - 1] - played.values[agent - 1]
+    return regret <= (REGRET_MAX if played.visits >= NEAR * best.visits else TIE_REGRET)
 
 
 def by_both(first: Examiner, second: Examiner) -> Examiner:

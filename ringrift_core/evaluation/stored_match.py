@@ -5,7 +5,7 @@ from such files alone, so a match also describes its agents.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import Annotated, Literal, Self
@@ -19,6 +19,7 @@ from ringrift_core.evaluation.record import (
     FrozenModel,
     Label,
     ResultFile,
+    SearchVersion,
     read_record,
     write_record,
 )
@@ -27,21 +28,35 @@ from ringrift_core.game.config_key import ConfigKey
 
 MATCH_BYTES_MAX = 1 << 28
 STEM = re.compile(f"[0-9a-f]{{{STEM_DIGITS}}}")  # how matches are named
+SearchOption = Annotated[str, Field(pattern="^[a-z_]{1,40}=[0-9.e+-]{1,30}$")]
 
 
 class MatchAgent(FrozenModel):
-    """An agent that played. Its digest and simulations identify it; the other fields are labels."""
+    """An agent that played. Its digest, simulations and search identify it; the other fields are labels."""
 
     name: Label
     sha256: Digest  # of the net's file; for players without a net, a digest that stands for what they do
     sims: Annotated[int, Field(ge=0, le=100_000)] | None  # 0: the policy alone; None: plays without a search
     version: int | None = None  # of a net
     evaluations: Annotated[int, Field(ge=0)] | None = None  # positions judged by nets in selfplay until it was made
+    search: SearchVersion = 1  # also 1 without a search
+    options: Annotated[tuple[SearchOption, ...], Field(max_length=32, exclude_if=lambda options: not options)] = ()
 
     @property
     def id(self) -> str:
-        """Id of the agent in ratings: the first digits of its digest, and its simulations."""
-        return f"{self.sha256[:STEM_DIGITS]}:{'-' if self.sims is None else self.sims}"
+        """Id of the agent in ratings: the first digits of its digest, its simulations, and its search."""
+        version = [] if self.search == 1 else [f"search={self.search}"]
+        sims = "-" if self.sims is None else str(self.sims)
+        return ":".join([self.sha256[:STEM_DIGITS], sims, *version, *self.options])
+
+    def conforms_to(self, search: int) -> bool:
+        """Whether any search that it makes has this version, with default settings."""
+        return self.search == (search if self.sims else 1) and not self.options
+
+
+def fit_first_format(agents: Iterable[MatchAgent]) -> bool:
+    """Whether version 1 of the formats of matches and gauntlets can describe these agents."""
+    return all(agent.conforms_to(1) for agent in agents)
 
 
 class StoredGame(FrozenModel):
@@ -66,11 +81,11 @@ class Book(FrozenModel):
 class StoredMatch(ResultFile):
     """A match of at least one block; all blocks are complete."""
 
-    form: Literal["ringrift.match/1"] = "ringrift.match/1"
+    form: Literal["ringrift.match/1", "ringrift.match/2"] = "ringrift.match/1"
     agents: tuple[MatchAgent, ...]  # by player
     book: Book | None  # None: random openings
     seed: Annotated[int, Field(ge=0, lt=1 << 63)]
-    purpose: Label  # "gauntlet", "qualification", "canary", "tournament" or "part" if this program played it
+    purpose: Label  # such as "gauntlet" or "canary"
     created_at: datetime
     games: Annotated[tuple[StoredGame, ...], Field(min_length=1)]  # block by block, rotation by rotation
 

@@ -63,6 +63,11 @@ class Tally:
         """Number of games."""
         return sum(self.finishes.values())
 
+    def search_note(self, agent: MatchAgent) -> str:
+        """A suffix for an agent's line in a table: its search version, if the tally has more than one."""
+        is_mixed = any(other.sims and other.search != agent.search for other in self.agents.values())
+        return f"  search {agent.search}" if agent.sims and is_mixed else ""
+
     def played(self) -> Counter[str]:
         """Games of each agent; one that took several seats of a game played one game."""
         return _sum((agent, count) for finish, count in self.finishes.items() for agent in set(finish.agents))

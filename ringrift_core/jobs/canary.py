@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 
 from ringrift_core.evaluation.gauntlet import CHUNK_GAMES
-from ringrift_core.evaluation.openings import Book, Opening
+from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Book, Opening
 from ringrift_core.evaluation.series import Series, SeriesHooks
 from ringrift_core.evaluation.stored_match import write_match
 from ringrift_core.game.config_key import ConfigKey
@@ -38,14 +38,15 @@ def run_canary(spec: CanarySpec, emit: Emit, stopped: Callable[[], bool]) -> Non
     except Stopped:
         emit({"event": "stopped"})
         return
-    emit({"event": "done", "model": model.identity.sha256, "blocks": blocks, "ratings": latest_ratings(spec.out, key)})
+    ratings = latest_ratings(spec.out, key, search=spec.search)
+    emit({"event": "done", "model": model.identity.sha256, "blocks": blocks, "ratings": ratings})
 
 
 def agents_of(spec: CanarySpec, key: ConfigKey) -> tuple[Agent, list[Agent]]:
     """The net and its opponents without duplicates; RulesError or StorageError when one of them cannot play."""
 
     def agent(text: str) -> Agent:
-        return agent_of(text, key, device=spec.device, deterministic=spec.deterministic)
+        return agent_of(text, key, search=spec.search, device=spec.device, deterministic=spec.deterministic)
 
     named = [name if name in BUILT_IN_PLAYERS else f"{name}:{spec.sims}" for name in spec.opponents]
     opponents = {one.identity.id: one for one in map(agent, named)}
@@ -54,7 +55,7 @@ def agents_of(spec: CanarySpec, key: ConfigKey) -> tuple[Agent, list[Agent]]:
 
 def meet(spec: CanarySpec, model: Agent, opponent: Agent, watch: SeriesHooks) -> dict[str, object]:
     """Play against one opponent and store the match; `wins` in the report has the games won in each block."""
-    book = Book.of(spec.game)
+    book = Book.of(spec.game, BOOK_BY_SEARCH[spec.search])
     players = book.key.players
     word = int(opponent.identity.sha256, 16) >> (256 - WORD_BITS)
     seed = [spec.seed, spec.number, word]

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.equal_time import equal_time_match, is_weaker, required_share
+from ringrift_core.evaluation.equal_time import STAGES, equal_time_match, is_weaker, required_share
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.gpu_priority import GpuLease
 from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
@@ -25,7 +25,7 @@ from ringrift_core.storage import copy_whole, exists, is_read_error, make_folder
 from ringrift_core.training.run_folder import RUN, WINDOW
 from ringrift_core.training.window import read_window
 
-GAMES = 400
+GAMES = 400  # at most
 SMALLER, LARGER = "parent", "larger"  # folders of the two runs
 
 
@@ -130,7 +130,7 @@ def _wins(spec: TrainingSpec, reports: Sequence[Relay], emit: Emit, beat: Callab
     """Whether the larger net wins the match by a margin: nets never shrink, so luck must not make one grow."""
     key = ConfigKey.parse(spec.game)
     smaller, larger = (judge_of(str(it.done["candidate"]), key, device=spec.device) for it in reports)
-    result = equal_time_match(key, larger, smaller, GAMES, spec.seed, beat)
+    result = equal_time_match(key, larger, smaller, GAMES, spec.seed, beat, STAGES)
     sims = dict(zip(("larger_sims", "smaller_sims"), result.sims, strict=True))
-    emit({"event": "contest", "games": GAMES, "share": round(result.share, 4), **sims})
-    return result.share >= required_share(key.players, GAMES, result.design_effect)
+    emit({"event": "contest", "games": result.games, "share": round(result.share, 4), **sims})
+    return result.share >= required_share(key.players, result.games, result.design_effect)

@@ -24,6 +24,7 @@ from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.tuning import choose_device, make_evaluator
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.search.noisy_evaluator import NoisyEvaluator
+from ringrift_core.search.settings import NEWEST_SEARCH
 from ringrift_core.storage import is_read_error
 
 NOISY_SEARCHES = 4  # of a decision that is odd in both fp32 and int8
@@ -36,16 +37,17 @@ def run_evidence(spec: EvidenceSpec, emit: Emit, stopped: Callable[[], bool]) ->
     key = ConfigKey.parse(asked.game)
     champion = None if asked.champion is None else asked.champion.stem
     anchors = tuple(path.stem for path in asked.anchors)
-    wanted = WantedGauntlet(key, settings_of(asked), asked.candidate.stem, champion, anchors, spec.verdict)
+    wanted = WantedGauntlet(
+        key, settings_of(asked), asked.candidate.stem, champion, anchors, spec.verdict, asked.search
+    )
     named = (asked.candidate, asked.champion, *asked.anchors)
     nets = {path.stem: path for path in named if path is not None and path.exists()}
     examined, fault = 0, ""
     try:
         matches = check_evidence(wanted, asked.out, spec.result)
-        examiners = Examiners(key, nets, asked.sims, stop_check(stopped))
-        examined = check_players(
-            Book.of(key), matches, spec.blocks, examiners.of, np.random.default_rng(), spec.search_s
-        )
+        examiners = Examiners(key, nets, asked.sims, asked.search, stop_check(stopped))
+        book = Book.of(key, wanted.settings.book)
+        examined = check_players(book, matches, spec.blocks, examiners.of, np.random.default_rng(), spec.search_s)
     except Stopped:
         emit({"event": "stopped"})
         return
@@ -56,7 +58,7 @@ def run_evidence(spec: EvidenceSpec, emit: Emit, stopped: Callable[[], bool]) ->
     emit({"event": "done", "fault": fault, "decisions": examined})
 
 
-def by_net(net: Net, sims: int) -> Examiner:
+def by_net(net: Net, sims: int, search: int = NEWEST_SEARCH) -> Examiner:
     """Examines a net that may have played in any precision.
 
     int8 rounds in the same way on every machine. A GPU's rounding cannot be repeated, so noise stands in for it.
@@ -64,18 +66,23 @@ def by_net(net: Net, sims: int) -> Examiner:
     device = choose_device("auto")
     exact, rounded = make_evaluator(net, device, deterministic=True), NetEvaluator(net, dtype=torch.int8)
     faster, slower = (rounded, exact) if device.type == "cpu" else (exact, rounded)
-    noisy = by_search(NoisyEvaluator(faster, NOISE, np.random.default_rng(1)), sims)
-    return reduce(by_both, [by_search(faster, sims), by_search(slower, sims), *[noisy] * NOISY_SEARCHES])
+    noisy = by_search(NoisyEvaluator(faster, NOISE, np.random.default_rng(1)), sims, search)
+    return reduce(
+        by_both, [by_search(faster, sims, search), by_search(slower, sims, search), *[noisy] * NOISY_SEARCHES]
+    )
 
 
 class Examiners:
     """The examiners of the agents of a gauntlet; each net is read once."""
 
-    def __init__(self, key: ConfigKey, nets: Mapping[str, Path], sims: int, beat: Callable[[], None]) -> None:
+    def __init__(
+        self, key: ConfigKey, nets: Mapping[str, Path], sims: int, search: int, beat: Callable[[], None]
+    ) -> None:
         """`nets` are files by digest; `beat` is called before each examination, and may end it."""
         self._key = key
         self._nets = nets
         self._sims = sims
+        self._search = search
         self._beat = beat
         self._known: dict[str, Examiner] = {HEURISTIC_V1_DIGEST: by_score}
 
@@ -87,7 +94,7 @@ class Examiners:
     def _of(self, agent: MatchAgent) -> Examiner | None:
         if agent.sha256 in self._nets and agent.sha256 not in self._known:
             net = load_checkpoint(self._nets[agent.sha256], self._key).net
-            self._known[agent.sha256] = self._beating(by_net(net, self._sims))
+            self._known[agent.sha256] = self._beating(by_net(net, self._sims, self._search))
         return self._known.get(agent.sha256)
 
     def _beating(self, examiner: Examiner) -> Examiner:

@@ -22,17 +22,18 @@ from ringrift_core.evaluation.gauntlet import (
 )
 from ringrift_core.evaluation.gauntlet_result import GauntletRow
 from ringrift_core.evaluation.odds import elo_of_share
-from ringrift_core.evaluation.openings import Book
+from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Book
 from ringrift_core.evaluation.parts import OfferFileParts
 from ringrift_core.evaluation.row_player import NO_HELPERS, ChunkStarted, HelperLink
 from ringrift_core.evaluation.series import Series, SeriesHooks
 from ringrift_core.evaluation.stored_match import write_match
+from ringrift_core.evaluation.tally import Tally
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.device_report import DeviceReport
 from ringrift_core.jobs.game_sample import game_sample
 from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
-from ringrift_core.jobs.latest_ratings import latest_ratings
+from ringrift_core.jobs.latest_ratings import latest_tally, report_ratings
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.players.roster import Agent, agent_of
 from ringrift_core.storage import prepare_folder
@@ -40,6 +41,9 @@ from ringrift_core.storage import prepare_folder
 CHUNKS = "chunks.jsonl"
 QUALIFICATION = "qualification"  # purpose of the match against the champion before the gate
 QUALIFICATION_SEED = 1 << 32  # in place of a row number, so that the match has other openings than the rows
+CALIBRATION = "calibration"  # purpose of the champion's match against itself with the previous search version
+CALIBRATION_SEED = QUALIFICATION_SEED + 1
+CALIBRATION_GAMES = 128  # a standard error of about 35 Elo
 PLACES = {
     "candidate",
     "champion",
@@ -74,6 +78,9 @@ def run_gauntlet(spec: GauntletSpec, emit: Emit, stopped: Callable[[], bool]) ->
             if champion is not None and spec.qualify_games:
                 emit({"event": "qualified", **qualify(spec, candidate, champion, watch, chunks.begun_at)})
             result = gauntlet.run(candidate, opponents, chunks.begun_at, lambda row: emit(progress(row)))
+            tally = latest_tally(spec.out, key)
+            if champion is not None and tally is not None and calibrate(spec, champion, tally, watch, chunks.begun_at):
+                tally = latest_tally(spec.out, key)
         except Stopped:
             emit({"event": "stopped"})
             return
@@ -87,24 +94,28 @@ def run_gauntlet(spec: GauntletSpec, emit: Emit, stopped: Callable[[], bool]) ->
             "reason": result.reason,
             "rows": [row_form(row) for row in result.rows],
             "parts": helpers.parts_used,
-            "ratings": latest_ratings(spec.out, key),
+            "ratings": report_ratings(tally, spec.search),
         }
     )
 
 
 def agents_of(spec: GauntletSpec, key: ConfigKey) -> tuple[Agent, list[GauntletOpponent]]:
     """The candidate and its opponents; RulesError or StorageError when a file is not a net of this game."""
+    champion = None if spec.champion is None else _load_agent(spec, spec.champion, spec.search)
+    candidate, *anchors = (_load_agent(spec, path, spec.search) for path in (spec.candidate, *spec.anchors))
+    return candidate, opponents_of(key, champion, anchors)
 
-    def agent(path: Path) -> Agent:
-        return agent_of(f"{path}:{spec.sims}", key, device=spec.device, deterministic=spec.deterministic)
 
-    champion = None if spec.champion is None else agent(spec.champion)
-    return agent(spec.candidate), opponents_of(key, champion, [agent(path) for path in spec.anchors])
+def _load_agent(spec: GauntletSpec, net: Path, search: int) -> Agent:
+    key = ConfigKey.parse(spec.game)
+    return agent_of(f"{net}:{spec.sims}", key, search=search, device=spec.device, deterministic=spec.deterministic)
 
 
 def settings_of(spec: GauntletSpec) -> GauntletSettings:
     """The gauntlet's settings from a spec; RulesError when they do not fit together."""
-    return GauntletSettings(spec.seed, spec.games, spec.games_max, spec.candidate_number, spec.rates.thresholds)
+    return GauntletSettings(
+        spec.seed, spec.games, spec.games_max, spec.candidate_number, spec.rates.thresholds, BOOK_BY_SEARCH[spec.search]
+    )
 
 
 def identity(spec: GauntletSpec, candidate: Agent, opponents: list[GauntletOpponent]) -> bytes:
@@ -112,7 +123,7 @@ def identity(spec: GauntletSpec, candidate: Agent, opponents: list[GauntletOppon
     form = {
         "spec": spec.model_dump(mode="json", exclude=PLACES),
         "agents": [candidate.identity.id, *(f"{one.role} {one.agent.identity.id}" for one in opponents)],
-        "book": Book.of(spec.game).record.sha256,
+        "book": Book.of(spec.game, BOOK_BY_SEARCH[spec.search]).record.sha256,
         "rules_digest": Game.RULES_DIGEST,
         "chunk_games": CHUNK_GAMES,
     }
@@ -161,7 +172,7 @@ def qualify(
 
     `elo` follows from the share of wins, moved half a game away from 0 and 1 so that it stays finite.
     """
-    book = Book.of(spec.game)
+    book = Book.of(spec.game, BOOK_BY_SEARCH[spec.search])
     players = book.key.players
     seed = [spec.seed, QUALIFICATION_SEED]
     openings = book.draw(-(-spec.qualify_games // players), seed)
@@ -179,6 +190,23 @@ def qualify(
         "champion": champion.identity.sha256,
         "match": path.stem,
     }
+
+
+def calibrate(spec: GauntletSpec, champion: Agent, tally: Tally, watch: SeriesHooks, now: datetime) -> bool:
+    """Play a champion that is rated with the previous search version against that version, once; True if it played.
+
+    Without this match only the heuristic links the ratings of both versions, and a strong net never loses to it.
+    """
+    previous = champion.identity.model_copy(update={"search": champion.identity.search - 1})
+    is_linked = any(tally.block_counts(champion.identity.id, previous.id))
+    if spec.champion is None or previous.id not in tally.agents or is_linked:
+        return False
+    book, seed = Book.of(spec.game, BOOK_BY_SEARCH[spec.search]), [spec.seed, CALIBRATION_SEED]
+    openings = book.draw(CALIBRATION_GAMES // book.key.players, seed)
+    opponent = _load_agent(spec, spec.champion, previous.search)
+    series = Series(CALIBRATION, champion, opponent, book, openings, seed, watch)
+    write_match(spec.out, series.match(series.play_all(CHUNK_GAMES), seed=spec.seed, purpose=CALIBRATION, now=now))
+    return True
 
 
 def progress(row: RowProgress) -> dict[str, object]:

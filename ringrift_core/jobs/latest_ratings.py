@@ -7,7 +7,7 @@ from pathlib import Path
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.evaluation.rating import rate
 from ringrift_core.evaluation.stored_match import StoredMatch, rated_files, read_match
-from ringrift_core.evaluation.tally import tally_of
+from ringrift_core.evaluation.tally import Tally, tally_of
 from ringrift_core.game.config_key import ConfigKey
 
 BYTES_MAX = 32 << 20  # of match files read: about 30,000 games on a small board, seconds of work
@@ -15,17 +15,34 @@ BYTES_MAX = 32 << 20  # of match files read: about 30,000 games on a small board
 logger = logging.getLogger(__name__)
 
 
-def latest_ratings(folder: Path, key: ConfigKey, bytes_max: int = BYTES_MAX) -> list[dict[str, object]]:
-    """The ratings of a configuration from its latest readable matches, best first; empty where there are none.
+def latest_ratings(
+    folder: Path, key: ConfigKey, bytes_max: int = BYTES_MAX, *, search: int = 1
+) -> list[dict[str, object]]:
+    """The ratings of a configuration from its latest readable matches, as `report_ratings` gives them."""
+    return report_ratings(latest_tally(folder, key, bytes_max), search)
+
+
+def latest_tally(folder: Path, key: ConfigKey, bytes_max: int = BYTES_MAX) -> Tally | None:
+    """Count the latest readable matches of a configuration; None if there are none.
 
     Only the latest `bytes_max` of match files are read: the folder grows without limit, the work for a report must not.
     """
     try:
-        tally = tally_of(_matches(folder, bytes_max), key)
-        ratings = rate(tally).ratings()
+        return tally_of(_matches(folder, bytes_max), key)
     except RingriftError as error:
         if isinstance(error, StorageError):
             logger.warning("cannot compute the ratings: %s", error)
+        return None
+
+
+def report_ratings(tally: Tally | None, search: int) -> list[dict[str, object]]:
+    """Ratings from all games, best first. Nets are listed with one search version only, so that they are comparable."""
+    if tally is None:
+        return []
+    try:
+        ratings = rate(tally).ratings()
+    except RingriftError as error:
+        logger.warning("cannot compute the ratings: %s", error)
         return []
     return [
         {
@@ -41,6 +58,7 @@ def latest_ratings(folder: Path, key: ConfigKey, bytes_max: int = BYTES_MAX) -> 
             "link": row.link.value,
         }
         for row in ratings
+        if tally.agents[row.agent].conforms_to(search)
     ]
 
 

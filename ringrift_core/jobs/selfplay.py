@@ -107,7 +107,9 @@ def _save_unfinished(folder: Path, selfplay: Selfplay, writer: "ShardWriter") ->
 
 def seat_of(judge: NamedEvaluator, spec: SelfplaySpec) -> SeatRow:
     """How recorded games name a player."""
-    return SeatRow(name=judge.name, sha256=judge.sha256, version=judge.version, sims=spec.sims)
+    return SeatRow(
+        name=judge.name, sha256=judge.sha256, version=judge.version, sims=spec.sims, search=spec.search_version
+    )
 
 
 def games_in_play(spec: SelfplaySpec, judge: NamedEvaluator, settings: SelfplaySettings, slots: int) -> GamesInPlay:

@@ -24,6 +24,7 @@ from config.net_types import NetVersion
 from config.networks import parse_private_network
 from config.text_file import read_text
 from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.evaluation.record import SearchVersion
 from ringrift_core.evaluation.sprt import SprtOutcome
 from ringrift_core.evaluation.thresholds import DOCUMENTED, Thresholds
 from ringrift_core.game.config_key import ConfigKey
@@ -87,7 +88,7 @@ class SelfplaySpec(Spec):
     opening_max: Annotated[int, Field(ge=0, le=1000)] = 6
     drawn_decisions: Annotated[int, Field(ge=0)] = 20
     find_wins: bool = False  # has no effect on the large boards, or with search version 2
-    search_version: Annotated[int, Field(ge=1, le=2)] = 1  # of a net
+    search_version: SearchVersion = 1  # of a net
     target_weight: Annotated[float, Field(gt=0, le=1000)] | None = None  # of search version 2; None: its default
     opponents: tuple[OpponentSpec, ...] = ()
     slots: Annotated[int, Field(ge=1, le=65_536)] | None = None  # games at once; None: the model's best batch
@@ -201,6 +202,7 @@ class GauntletSpec(Spec):
     rates: Rates = Rates()
     qualify_games: Annotated[int, Field(ge=0)] = 64  # in the match before the gate; 0: no such match
     sims: Annotated[int, Field(ge=0, le=100_000)] = NET_SIMS  # of all nets; the gate promotes only with the default
+    search: SearchVersion = 1  # also selects the opening book
     record: RecordSpec | None = None  # as in selfplay
     device: Device = "auto"
     deterministic: bool = False
@@ -240,6 +242,7 @@ class CanarySpec(Spec):
     number: Annotated[int, Field(ge=0)] = 0  # of this canary; with the same seed each number has different openings
     games: Annotated[int, Field(ge=1)]  # per opponent, rounded up to whole blocks
     sims: Annotated[int, Field(ge=0, le=100_000)] = NET_SIMS  # of all nets
+    search: SearchVersion = 1  # also selects the opening book
     device: Device = "auto"
     deterministic: bool = False
 

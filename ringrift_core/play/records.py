@@ -38,6 +38,7 @@ class SeatRow(PlayRecord):
     version: int | None = None  # of a net
     sims: int | None = None  # simulations per decision
     seconds: float | None = None  # of search per decision, in place of `sims`; both None: plays without a search
+    search: Annotated[int, Field(exclude_if=lambda version: version == 1)] = 1  # version of the search
 
 
 class GameHead(PlayRecord):

@@ -340,17 +340,18 @@ def row_of(head: GameHead, tape: Tape) -> GameRow:
 
 def seat_of(agent: MatchAgent) -> SeatRow:
     """An agent of a match."""
-    return SeatRow(name=agent.name, sha256=agent.sha256, version=agent.version, sims=agent.sims)
+    return SeatRow(name=agent.name, sha256=agent.sha256, version=agent.version, sims=agent.sims, search=agent.search)
 
 
 def _players(manifest: Manifest, players: list[int]) -> tuple[SeatRow, ...]:
-    sims = manifest.head.search.get("sims")
+    sims, search = manifest.head.search.get("sims"), manifest.head.search.get("search_version")
     table = manifest.head.players
     versions = [NET.fullmatch(player.name) for player in table]
     return tuple(
         SeatRow(
             name=table[it].name,
             sha256=table[it].sha256,
+            search=search if isinstance(search, int) else 1,
             version=None if (found := versions[it]) is None else int(found[1]),
             sims=sims if type(sims) is int else None,
         )

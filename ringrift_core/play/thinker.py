@@ -17,18 +17,20 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.game.state import Row, Variant
 from ringrift_core.play.game_file import Findings
+from ringrift_core.play.winning_line import complete_line
 from ringrift_core.players.level_player import level_player
 from ringrift_core.players.levels import PREFIX, level_of
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT
 from ringrift_core.players.player import Player
 from ringrift_core.players.roster import NamedEvaluator, judge_of, player_of
+from ringrift_core.search.batched import BatchedSearch, Roots
 from ringrift_core.search.findings import findings_at
-from ringrift_core.search.gumbel import GumbelSearch, Roots, SearchSettings
 from ringrift_core.search.limit import SearchLimit
-from ringrift_core.search.lines import branches_of
+from ringrift_core.search.settings import PuctSettings
+from ringrift_core.search.versions import create_search
 
 JUDGES_MAX = 4
-CACHE_ENTRIES = 1 << 10  # a search of one position profits little from more
+SETTINGS = PuctSettings(early_stop=0)  # people see the chances, which still improve when the best decision is clear
 SEARCHED_CELLS_MAX = 1 << 20  # simulations times cells of the searches of one call, which take up to 100 MB
 SLOTS_MAX = 32  # positions that are searched side by side; on a CPU larger batches are no faster
 ONLY = np.zeros(1, np.int64)  # the number of the only game of a batch, and of the only slot of a search
@@ -46,6 +48,10 @@ class Snapshot:
     def of(game: Game) -> "Snapshot":
         """The present position of a game."""
         return Snapshot(game.board, game.variant, game.row)
+
+    def to_batch(self) -> GameBatch:
+        """A new batch of one game in this position."""
+        return GameBatch(self.board, self.variant, self.row[None].copy())
 
     @property
     def key(self) -> ConfigKey:
@@ -90,10 +96,9 @@ class Thinker:
         RulesError or StorageError if the player is unknown.
         """
         if sims is None and seconds is None and (who in BUILT_IN_PLAYERS or who.startswith(PREFIX)):
-            batch = GameBatch(position.board, position.variant, position.row[None].copy())
-            return Found(int(self._player(who, position.key, self._rng).choose(batch, ONLY)[0]), None)
+            return Found(int(self._player(who, position.key, self._rng).choose(position.to_batch(), ONLY)[0]), None)
         judge = self._judge(who, position.key)
-        search = GumbelSearch(position.board, position.variant.players, 1, SearchSettings(cache_entries=CACHE_ENTRIES))
+        search = create_search(position.board, position.variant.players, 1, SETTINGS)
         seeds = self._rng.integers(1, LEHMER_MODULUS, 1)
         most = sims or 0 if seconds is None else SEARCHED_CELLS_MAX // position.board.cell_count
         roots = SearchLimit(most, seconds).run(search, judge.evaluator, ONLY, position.row[None], seeds)
@@ -108,7 +113,7 @@ class Thinker:
         first = positions[0]
         evaluator = self._judge(EXPERT, first.key).evaluator
         slots = max(1, min(len(positions), SLOTS_MAX, SEARCHED_CELLS_MAX // (sims * first.board.cell_count)))
-        search = GumbelSearch(first.board, first.variant.players, slots, SearchSettings())
+        search = create_search(first.board, first.variant.players, slots, SETTINGS)
         for begin in range(0, len(positions), slots):
             part = positions[begin : begin + slots]
             rows, seeds = np.stack([it.row for it in part]), np.ones(len(part), np.int64)
@@ -141,13 +146,13 @@ class Thinker:
             return judge
 
 
-def _assessment(search: GumbelSearch, roots: Roots, slot: int, position: Snapshot) -> Assessment:
+def _assessment(search: BatchedSearch, roots: Roots, slot: int, position: Snapshot) -> Assessment:
     ids, best = roots.legal[slot].tolist(), int(roots.best[slot])
-    branches = branches_of(*search.nodes(slot), ids, search.players)
+    branches = search.branches(slot)
     chosen = branches.get(best)
     return Assessment(
         values=roots.values[slot].tolist() if chosen is None else chosen.values,
-        line=[best] if chosen is None else chosen.line,
+        line=[best] if chosen is None else complete_line(position.to_batch(), chosen),
         priors=dict(zip(ids, search.prior(slot).tolist(), strict=True)),
         chances={decision: it.values[position.agent - 1] for decision, it in branches.items()},
     )

@@ -8,10 +8,11 @@ from math import log
 import numpy as np
 
 from ringrift_core.game.batch import GameBatch, IntArray, Ragged
-from ringrift_core.players.levels import PREFIX, Level
+from ringrift_core.players.levels import LEVEL_SEARCH, PREFIX, Level
 from ringrift_core.players.player import Player, best, positions_of
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Evaluator, Float32Array
+from ringrift_core.search.settings import default_settings
 
 PLAUSIBLE = 0.002  # a decision is ruled out if its prior is below this share of the highest one
 
@@ -34,9 +35,9 @@ class LevelPlayer:
 def level_player(level: Level, expert: Evaluator, rng: np.random.Generator) -> Player:
     """The player of a level, given the expert's net for its game."""
     name = f"{PREFIX}{level.name}"
-    return (
-        SearchPlayer(name, expert, level.sims, rng) if level.sims else LevelPlayer(name, expert, level.temperature, rng)
-    )
+    if level.sims:
+        return SearchPlayer(name, expert, level.sims, rng, default_settings(LEVEL_SEARCH))
+    return LevelPlayer(name, expert, level.temperature, rng)
 
 
 def plausible_ids(legal: Ragged, logits: Float32Array, temperature: float, rng: np.random.Generator) -> IntArray:

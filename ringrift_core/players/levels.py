@@ -13,6 +13,7 @@ from ringrift_core.game.config_key import ConfigKey
 LevelName = Literal["beginner", "novice", "intermediate", "advanced", "champion"]
 CHAMPION = "champion"  # the highest level: whichever net is the strongest, so it is not in the table
 NAMES = ("beginner", "novice", "intermediate", "advanced")
+LEVEL_SEARCH = 1  # the search version with which the levels and the web game's ladder were measured
 PREFIX = "level:"  # of levels among the names of players, where `beginner` alone is another one
 
 

@@ -4,13 +4,16 @@ This module loads no kernels; roster.py creates the players themselves.
 """
 
 import hashlib
+import os
 import re
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.levels import PREFIX
+from ringrift_core.players.search_options import parse_options
 from ringrift_core.typed_text import keyword
 
 HEURISTIC_V1_DIGEST = "f557dad18b93fabbf9f0d9075224837b52ac284a4c3d87456deb3afe19f7c6eb"
@@ -60,16 +63,27 @@ NETS = Path(__file__).with_name("nets")
 NAMED = re.compile(
     f"({'|'.join(['human', *BUILT_IN_PLAYERS, EXPERT])})(:[0-9]+([.][0-9]+)?s?)?|{PREFIX}[a-z]+"
 )  # a player that is not a file, and how long it searches
+OPTION = re.compile(r"[\w-]+=[^/\\]*")
+
+
+class PlayerSpec(NamedTuple):
+    """The parts of `NAME[:EFFORT][:OPTION=VALUE]...`."""
+
+    name: str
+    effort: int | float | None  # simulations (int) or seconds (float) per decision
+    options: tuple[str, ...]  # for search_options.py
 
 
 def player_name(text: str) -> str:
     """Normalise the typed name of a built-in player: ` Heuristic : 64` becomes `heuristic:64`.
 
     Paths and other texts are returned unchanged, and so is the name of an existing file, since a net's file may have
-    any name.
+    any name. Search options are normalised after any name.
     """
-    name = re.sub(" ?: ?", ":", keyword(text))
-    return text if NAMED.fullmatch(name) is None or Path(text.partition(":")[0]).is_file() else name
+    player, options = _split_options(text)
+    name = re.sub(" ?: ?", ":", keyword(player))
+    is_path = NAMED.fullmatch(name) is None or Path(player.partition(":")[0]).is_file()
+    return ":".join([player if is_path else name, *options])
 
 
 def existing_net(path: Path) -> Path:
@@ -89,8 +103,30 @@ def expert_net(key: ConfigKey) -> Path:
     return NETS / f"{key}.pth"
 
 
-def parse_player(text: str) -> tuple[str, int | float | None]:
-    """The name, and the simulations (int) or seconds (float) per decision if there are any."""
+def parse_player(text: str) -> PlayerSpec:
+    """Split a player's text into its parts; RulesError if the effort or an option is invalid."""
+    player, options = _split_options(text)
+    parse_options(options)
+    name, effort = _split_effort(player)
+    if _split_options(name)[1]:
+        raise RulesError(f"{text!r}: search options go last, as in {EXPERT}:64:search=1")
+    if options and (effort == 0 or (effort is None and (name in BUILT_IN_PLAYERS or name.startswith(PREFIX)))):
+        raise RulesError(f"{player} takes no search options; use a player such as {EXPERT}:64 or heuristic:64")
+    return PlayerSpec(name, effort, options)
+
+
+def _split_options(text: str) -> tuple[str, tuple[str, ...]]:
+    """The text before the search options, and these in normal form; an existing file's name has none."""
+    options: tuple[str, ...] = ()
+    while match := re.fullmatch("(.+)[:\uff1a](.+)", text):
+        option = re.sub(" ?= ?", "=", keyword(match[2]))
+        if OPTION.fullmatch(option) is None or os.path.isfile(text):  # unlike Path, it does not raise for long names
+            break
+        text, options = match[1].rstrip(), (option, *options)
+    return text, options
+
+
+def _split_effort(text: str) -> tuple[str, int | float | None]:
     match = re.fullmatch(r"(.+?)(?::([0-9]{1,7})([.][0-9]+)?(s?))?", player_name(text))
     if match is None:
         raise RulesError(

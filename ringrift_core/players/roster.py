@@ -2,8 +2,8 @@
 
 The name of an evaluator is `random`, `heuristic`, `expert` or the path of a checkpoint. The name of a player is one of
 these, `greedy`, `beginner`, `casual`, a level such as `level:advanced`, or an evaluator followed by `:N` for a search
-with N simulations, `:0` for its policy alone, or `:Ns` for a search of N seconds. These searches have no noise. torch
-is imported only to load a checkpoint.
+with N simulations, `:0` for its policy alone, or `:Ns` for a search of N seconds. Search options may follow
+(search_options.py). These searches have no noise. torch is imported only to load a checkpoint.
 """
 
 import hashlib
@@ -41,8 +41,10 @@ from ringrift_core.players.player import (
     PolicyPlayer,
     RandomPlayer,
 )
+from ringrift_core.players.search_options import format_options, parse_options
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Evaluator, UniformEvaluator, runs_on_gpu
+from ringrift_core.search.settings import NEWEST_SEARCH
 
 MAKERS: dict[str, Callable[[np.random.Generator], Player]] = {
     "random": RandomPlayer,
@@ -52,6 +54,7 @@ MAKERS: dict[str, Callable[[np.random.Generator], Player]] = {
     "heuristic": HeuristicPlayer,
 }
 NAME_MAX = 180  # characters of a label, the number of simulations not counted
+LABEL_MAX = 200  # with simulations and options, as stored matches allow
 BATCH = 128  # positions per call, for evaluators whose best batch size is not measured
 
 
@@ -125,12 +128,13 @@ def player_of(text: str, key: ConfigKey, rng: np.random.Generator) -> Player:
 
 def create_player(text: str, key: ConfigKey, rng: np.random.Generator) -> tuple[Player, NamedEvaluator | None]:
     """As `player_of`; also returns the player's evaluator, if it has one."""
-    name, effort = parse_player(text)
+    name, effort, options = parse_player(text)
     if not isinstance(effort, float):
         agent = agent_of(text, key)
         return agent.player(rng), agent.judge
     judge = _searching(name, key)
-    return SearchPlayer(f"{judge.name[:NAME_MAX]}:{effort:g}s", judge.evaluator, SIMS_MAX, rng, seconds=effort), judge
+    label = _label(judge, f"{effort:g}s", options)
+    return SearchPlayer(label, judge.evaluator, SIMS_MAX, rng, parse_options(options), seconds=effort), judge
 
 
 def agent_of(
@@ -138,17 +142,18 @@ def agent_of(
     key: ConfigKey,
     *,
     net_sims: int = NET_SIMS,
+    search: int = NEWEST_SEARCH,
     drawn_turns: int = 0,
     device: str = "auto",
     deterministic: bool = False,
 ) -> Agent:
     """Create the agent `NAME[:SIMS]`; RulesError or StorageError says why this is not possible.
 
-    A net without a number searches with `net_sims` simulations. In the first `drawn_turns` turns of a game, players
-    with an evaluator sample their decisions instead of taking the best, for experiments that need different games from
-    one opening; the identity does not record this.
+    `net_sims` and the version `search` apply where the text names none. In the first `drawn_turns` turns of a game,
+    players with an evaluator sample their decisions instead of taking the best, for experiments that need different
+    games from one opening; the identity does not record this.
     """
-    name, sims = parse_player(text)
+    name, sims, options = parse_player(text)
     if isinstance(sims, float):
         raise RulesError(
             f"{text!r}: with a time per move, a player's strength depends on the machine; use :SIMS instead"
@@ -160,17 +165,23 @@ def agent_of(
         return Agent(MatchAgent(name=known.label, sha256=known.sha256, sims=None), MAKERS[name])
     judge = _searching(name, key, device=device, deterministic=deterministic)
     number = net_sims if sims is None else sims
-    label = f"{judge.name[:NAME_MAX]}:{number}"
+    label, settings = _label(judge, str(number), options), parse_options(options, search)
 
     def player(rng: np.random.Generator) -> Player:
         if number == 0:
             return PolicyPlayer(label, judge.evaluator, rng, drawn_turns)
-        return SearchPlayer(label, judge.evaluator, number, rng, drawn_turns=drawn_turns)
+        return SearchPlayer(label, judge.evaluator, number, rng, settings, drawn_turns)
 
     identity = MatchAgent(
         name=label, sha256=judge.sha256, sims=number, version=judge.version, evaluations=judge.evaluations
     )
+    if number:
+        identity = identity.model_copy(update={"search": settings.VERSION, "options": format_options(settings)})
     return Agent(identity, player, judge)
+
+
+def _label(judge: NamedEvaluator, effort: str, options: tuple[str, ...]) -> str:
+    return ":".join([judge.name[:NAME_MAX], effort, *options])[:LABEL_MAX]
 
 
 def _level_agent(name: str, key: ConfigKey, expert: NamedEvaluator) -> Agent:

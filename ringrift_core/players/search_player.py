@@ -11,9 +11,8 @@ from ringrift_core.players.player import in_first_turns
 from ringrift_core.search.batched import BatchedSearch
 from ringrift_core.search.evaluator import Evaluator, runs_on_gpu
 from ringrift_core.search.findings import RootFindings, findings_at
-from ringrift_core.search.gumbel import SearchSettings
 from ringrift_core.search.limit import SearchLimit
-from ringrift_core.search.settings import AnySettings
+from ringrift_core.search.settings import NEWEST_SEARCH, AnySettings, default_settings
 from ringrift_core.search.versions import create_search
 
 SLOTS_MAX = 256  # games searched at once
@@ -45,7 +44,7 @@ class SearchPlayer:
         slots_max = GPU_SLOTS_MAX if self._on_gpu else SLOTS_MAX
         self._slots_max = slots_max if seconds is None else TIMED_SLOTS_MAX
         self._rng = rng
-        self._settings = settings or SearchSettings()
+        self._settings = settings or default_settings(NEWEST_SEARCH)
         self._drawn_turns = drawn_turns
         self._search: BatchedSearch | None = None
         self.found: RootFindings | None = None  # at the latest call, in the first of its games

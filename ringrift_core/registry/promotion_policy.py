@@ -109,6 +109,8 @@ class PromotionPolicy:
             yield f"{candidate.sha256} is blocked"
         if candidate.sims != NET_SIMS:
             yield f"tested with {candidate.sims} simulations, but the gate requires {NET_SIMS}"
+        if not all(agent.conforms_to(candidate.search) for agent in result.agents):
+            yield "the gate requires the same search version for all nets, without search options"
         if not result.rows:
             yield "the gauntlet has no games"
         alpha = alpha_of(result.candidate_number)

@@ -1,6 +1,7 @@
 """SearchLimit: how long the search for a decision lasts, in simulations or in seconds."""
 
 from dataclasses import dataclass
+from math import inf
 from time import perf_counter
 
 import numpy as np
@@ -8,8 +9,10 @@ import numpy as np
 from ringrift_core.game.batch import Int16Array, IntArray
 from ringrift_core.search.batched import BatchedSearch, Roots
 from ringrift_core.search.evaluator import Evaluator
+from ringrift_core.search.puct import PuctSearch
 
 FIRST_SIMS = 16  # of a search by time: they show how fast it is
+GROWTH_MAX = 4  # of the budget between two searches of version 2: caches and early stops make one look too fast
 CELLS_MAX = 1 << 23  # simulations times cells of all searches by time together: they take up to 50 bytes each
 
 
@@ -25,20 +28,33 @@ class SearchLimit:
     ) -> Roots:
         """Search the positions `states` [k, words] in `slots` without noise.
 
-        The plan of a Gumbel search needs to know the number of simulations. So a search by time is repeated with as
-        many as the time left allows, while that is at least twice as many; the cache has the evaluations of the last.
+        A search needs to know its budget. So a search by time is repeated with as many simulations as the time left
+        allows, while that is at least twice as many; the cache has the evaluations of the last.
         """
-        most, sims, left = self.sims, self.sims, 0.0
-        if self.seconds is not None:
-            most = min(most, CELLS_MAX // (search.board.cell_count * len(slots)))
-            sims, left = min(most, FIRST_SIMS), self.seconds * len(slots)
-        while True:
-            begun = perf_counter()
+
+        def finishes(sims: int, deadline: float = inf) -> bool:
             search.begin(slots, states, np.full(len(slots), sims), seeds, noise=False)
-            roots = search.run(evaluator, slots)
-            took = perf_counter() - begun
-            left -= took
-            more = min(most, int(sims * left / max(took, 1e-6)))
+            while len(positions := search.collect(slots)):
+                search.feed(evaluator.evaluate(positions))
+                if deadline < inf and perf_counter() > deadline:
+                    return False
+            return True
+
+        if self.seconds is None:
+            finishes(self.sims)
+            return search.roots(slots)
+        most = min(self.sims, CELLS_MAX // (search.board.cell_count * len(slots)))
+        sims, begun = min(most, FIRST_SIMS), perf_counter()
+        deadline, is_predictable = begun + self.seconds * len(slots), not isinstance(search, PuctSearch)
+        finishes(sims)
+        while True:
+            now = perf_counter()
+            affordable = int(sims * (deadline - now) / max(now - begun, 1e-6))
+            more = min(affordable, most, most if is_predictable else GROWTH_MAX * sims)
             if more < max(1, 2 * sims):
-                return roots
-            sims = more
+                break
+            if not finishes(more, inf if is_predictable else deadline):
+                finishes(sims)  # from the cache; an interrupted search has not verified its choice
+                break
+            sims, begun = more, now
+        return search.roots(slots)

@@ -5,21 +5,24 @@ searches of many requests can run side by side. It returns the answer.
 """
 
 from collections.abc import Callable, Generator, Iterable
+from functools import partial
 from math import inf
 from typing import Any
 
 import numpy as np
 
-from ringrift_core.game import Game
+from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.batch import Ragged
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import PHASE_CODES
 from ringrift_core.game.words import describe, ending, question
 from ringrift_core.play.tables import legal_ply
 from ringrift_core.play.tape import PHASES, shape_of
+from ringrift_core.play.winning_line import complete_line
 from ringrift_core.players.level_player import plausible_ids
 from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.search.limit import FIRST_SIMS
+from ringrift_core.search.settings import AnySettings, PuctSettings, SearchSettings
 from ringrift_core.serving.orders import MoveOrder
 from ringrift_core.serving.records import (
     SIMS_MAX,
@@ -34,6 +37,8 @@ from ringrift_core.serving.replays import copy_of
 from ringrift_core.serving.searches import Question, SearchResult
 
 CONSIDERED = {"move": 3, "analysis": 16}  # plies in an answer, at most
+# Callers get the simulations that they request, and an analysis has chances for all its plies.
+PUCT_SETTINGS = {"move": PuctSettings(early_stop=0), "analysis": PuctSettings(early_stop=0, root_width=0.25)}
 GROWTH_MAX = 8  # of the simulations from one search by time to the next: cached evaluations make it look too fast
 DIGITS = 4  # of chances
 
@@ -68,16 +73,18 @@ def move_answer(start: Game, order: MoveOrder, judge: NamedEvaluator, task: str,
     if game.outcome is not None:
         values = [float(agent == game.outcome.winner_agent) for agent in sorted(game.agent_of_seat)]
         return _answer(order, start, game, values, [_forced(start, game, values)], 0)
+    settings = PUCT_SETTINGS[task] if order.search == PuctSettings.VERSION else SearchSettings()
+    search = partial(_searched, game, judge, settings, until=order.until, clock=clock)
     if game.plies:  # the ply is forced, so the chances are those at the next choice; a move needs no search for them
-        found = yield from _searched(game, judge, order.sims if task == "analysis" else 0, order.until, clock)
+        found = yield from search(order.sims if task == "analysis" else 0)
         return _answer(order, start, game, found.values, [_forced(start, game, found.values)], found.sims)
-    found = yield from _searched(game, judge, order.sims, order.until, clock)
+    found = yield from search(order.sims)
     chosen = _chosen(found, order)
     others = [_considered(start, found, it) for it in _ranked(found, CONSIDERED[task]) if it != chosen]
     game.decide_legal(chosen)
     game.advance()
     while not game.plies:  # a recovery slide takes up to three decisions
-        game.decide_legal(_chosen((yield from _searched(game, judge, order.sims, order.until, clock)), order))
+        game.decide_legal(_chosen((yield from search(order.sims)), order))
         game.advance()
     plies = [_considered(start, found, chosen, game), *others][: CONSIDERED[task]]
     return _answer(order, start, game, found.values, plies, found.sims)
@@ -94,7 +101,9 @@ def _continuation(game: Game, forced: Iterable[str]) -> dict[str, Any]:
     }
 
 
-def _searched(game: Game, judge: NamedEvaluator, sims: int | None, until: float, clock: Clock) -> Searching:
+def _searched(
+    game: Game, judge: NamedEvaluator, settings: AnySettings, sims: int | None, until: float, clock: Clock
+) -> Searching:
     """Search with `sims` simulations, or with as many as fit; without time for any, use the policy alone.
 
     A search has to know its length in advance. So a search by time is repeated with more simulations while the time
@@ -103,13 +112,14 @@ def _searched(game: Game, judge: NamedEvaluator, sims: int | None, until: float,
     best, planned = None, FIRST_SIMS if sims is None else sims
     while planned:
         begun = clock()
-        found = yield Question(game, judge, planned, until)
-        if found is not None and (best is None or found.sims > best.sims):
-            best = found
+        found = yield Question(game, judge, planned, until, settings=settings)
         now = clock()
+        is_proven = found is not None and found.sims < planned and max(found.values) == 1
+        if found is not None and (best is None or found.sims > best.sims or is_proven):
+            best = found
         more = min(SIMS_MAX, GROWTH_MAX * planned, int(planned * (until - now) / max(now - begun, 1e-6)))
-        planned = more if sims is None and more >= 2 * planned else 0
-    best = best or (yield Question(game, judge, 0, inf))
+        planned = more if sims is None and more >= 2 * planned and not is_proven else 0
+    best = best or (yield Question(game, judge, 0, inf, settings=settings))
     assert best is not None, "a question without an end waits for its slot"
     return best
 
@@ -130,7 +140,7 @@ def _ranked(found: SearchResult, count: int) -> list[int]:
 def _considered(start: Game, found: SearchResult, decision: int, played: Game | None = None) -> ConsideredPly:
     """A decision as a ply with its line; `played` is the game after that ply, if it was chosen."""
     branch, game = found.branches.get(decision), copy_of(start)
-    for action_id in [decision] if branch is None else branch.line:
+    for action_id in [decision] if branch is None else complete_line(GameBatch.of(start, 1), branch):
         game.advance()
         game.decide_legal(action_id)
     game.advance()
@@ -170,6 +180,7 @@ def _answer(
         line=chosen.line,
         player=order.player,
         sims=sims,
+        search=order.search,
     )
 
 

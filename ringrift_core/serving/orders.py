@@ -5,8 +5,9 @@ from typing import Literal
 from pydantic import BaseModel
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.levels import CHAMPION, LEVELS, level_of
+from ringrift_core.players.levels import CHAMPION, LEVEL_SEARCH, LEVELS, level_of
 from ringrift_core.players.names import EXPERT, EXPERT_ELOS, NET_SIMS
+from ringrift_core.search.settings import NEWEST_SEARCH
 from ringrift_core.serving.records import MS_MAX, GamePlayers, MoveForm, ServedPlayer, UnplayableError
 
 ANALYSIS_SIMS = 256  # of an analysis that names no effort
@@ -23,6 +24,7 @@ class MoveOrder(BaseModel):
     player: ServedPlayer
     evaluator: str  # CHAMPION, or a name that the roster knows
     sims: int | None  # None: as many as fit into the time
+    search: int = LEVEL_SEARCH  # version
     temperature: float | None = None  # of a level without a search
     until: float  # when the search ends, by time.monotonic(), which all processes of a machine share
 
@@ -45,7 +47,8 @@ def order_of(form: MoveForm, task: Task, champion: ServedPlayer | None, now: flo
     player = _strongest(key, champion) if form.player is None else _named(form.player, key, champion)
     usual = ANALYSIS_SIMS if task == "analysis" else NET_SIMS
     sims = usual if form.sims is None and form.ms is None else form.sims
-    return MoveOrder(form=form, player=player, evaluator=player.name, sims=sims, until=until)
+    search = form.search or NEWEST_SEARCH
+    return MoveOrder(form=form, player=player, evaluator=player.name, sims=sims, search=search, until=until)
 
 
 def players_of(key: ConfigKey, champion: ServedPlayer | None) -> GamePlayers:

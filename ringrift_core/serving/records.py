@@ -12,6 +12,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.record import GameRecord, parse_head
 from ringrift_core.play.records import BoardShape, LegalPly, Phase, PlayRecord
 from ringrift_core.players.levels import LevelName
+from ringrift_core.search.settings import NEWEST_SEARCH
 
 SIMS_MAX = 2000  # on the largest board such a search takes 40 MB
 MS_MAX = 30_000  # also ends the searches of requests that name no time
@@ -71,6 +72,7 @@ class MoveForm(PositionForm):
     level: LevelName | None = None
     player: Literal["champion", "expert", "heuristic"] | None = None
     sims: Annotated[int | None, Field(ge=0, le=SIMS_MAX, description="simulations of the search")] = None
+    search: Annotated[int | None, Field(ge=1, le=NEWEST_SEARCH, description="version of the search")] = None
     ms: Annotated[int | None, Field(ge=1, le=MS_MAX, description="search time limit in milliseconds")] = None
     seed: Annotated[
         int | None, Field(ge=0, lt=1 << 53, description="seed that makes a level's choice of move reproducible")
@@ -80,8 +82,10 @@ class MoveForm(PositionForm):
     def _has_one_player(self) -> Self:
         if self.level is not None and self.player is not None:
             raise ValueError("choose a level or a player, not both")
-        if self.level not in {None, "champion"} and self.sims is not None:
-            raise ValueError(f"the level {self.level} has a fixed strength; omit sims")
+        if self.level not in {None, "champion"}:
+            for name, value in ("sims", self.sims), ("search", self.search):
+                if value is not None:
+                    raise ValueError(f"the level {self.level} has a fixed strength; omit {name}")
         return self
 
 
@@ -139,6 +143,7 @@ class MoveAnswer(Continuation):
     line: tuple[str, ...]  # the expected plies, beginning with the chosen one
     player: ServedPlayer
     sims: int  # that were made
+    search: int = 1  # its version
 
 
 class PositionAnswer(Continuation):

@@ -1,21 +1,24 @@
 """Searches: runs the searches of many requests side by side, so that their nets get full batches.
 
-Searches with the same evaluator and a similar length share a *lane*, a GumbelSearch whose slots are refilled as soon
+Searches with the same evaluator and settings and a similar length share a *lane*, whose slots are refilled as soon
 as they are free. Lanes share the time equally, so long searches and large boards do not hold up short ones.
 """
 
 from collections import deque
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 
 from ringrift_core.game import Game
 from ringrift_core.game.batch import IntArray
+from ringrift_core.players.levels import LEVEL_SEARCH
 from ringrift_core.players.roster import NamedEvaluator
+from ringrift_core.search.batched import Roots
 from ringrift_core.search.evaluator import Evaluator, Float32Array
-from ringrift_core.search.gumbel import GumbelSearch, Roots, SearchSettings
-from ringrift_core.search.lines import Branch, branches_of
+from ringrift_core.search.lines import Branch
+from ringrift_core.search.settings import AnySettings, SearchSettings, default_settings
+from ringrift_core.search.versions import create_search
 from ringrift_core.serving.records import SIMS_MAX
 
 SLOTS = {0: 128, 256: 128, SIMS_MAX: 16}  # of a lane, by its longest search in simulations
@@ -24,6 +27,7 @@ LARGE_SHARE = 4
 CACHED_SEARCHES = 4  # of full length for each slot, 0.5 KB an evaluation: a game's next search reuses its previous one
 IDLE_S = 60.0  # after which an unused lane frees its memory, and its net if that was replaced
 IDLE_LANES_MAX = 12
+LEVEL_SETTINGS = default_settings(LEVEL_SEARCH)
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +39,7 @@ class Question:
     sims: int
     until: float  # when the search is cut short
     root_logits: Mapping[int, float] | None = None  # of the only decisions that may be chosen; None: all legal ones
+    settings: AnySettings = LEVEL_SETTINGS
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,11 +51,7 @@ class SearchResult:
     values: list[float]  # chance to win, by agent
     best: int
     branches: dict[int, Branch]  # of the decisions that were visited
-
-    @property
-    def sims(self) -> int:
-        """The simulations that were made."""
-        return sum(it.visits for it in self.branches.values())
+    sims: int  # the part of the budget that was spent
 
 
 Ended = list[tuple[int, SearchResult | None]]  # by the number of the request; None: no slot was free in time
@@ -62,8 +63,10 @@ class Lane:
     def __init__(self, first: Question, longest: int) -> None:
         """A lane for the game and the evaluator of a question; `longest` is a key of SLOTS."""
         slots = SLOTS[longest] // (1 if first.game.board.cell_count <= SMALL_CELLS else LARGE_SHARE)
-        settings = SearchSettings(cache_entries=CACHED_SEARCHES * (longest + 1) * slots)
-        self._search = GumbelSearch(first.game.board, first.game.variant.players, slots, settings)
+        settings = first.settings
+        if isinstance(settings, SearchSettings):
+            settings = replace(settings, cache_entries=CACHED_SEARCHES * (longest + 1) * slots)
+        self._search = create_search(first.game.board, first.game.variant.players, slots, settings)
         self.evaluator = first.judge.evaluator
         self._running: dict[int, tuple[int, Question]] = {}  # by slot
         self.waiting: deque[tuple[int, Question]] = deque()
@@ -111,12 +114,14 @@ class Lane:
         if not len(slots):
             return []
         roots = self._search.roots(slots)
-        return [(self._running.pop(slot)[0], self._result(roots, i, slot)) for i, slot in enumerate(slots.tolist())]
+        return [self._pop_result(roots, i, slot) for i, slot in enumerate(slots.tolist())]
 
-    def _result(self, roots: Roots, i: int, slot: int) -> SearchResult:
-        ids = roots.legal[i].tolist()
-        branches = branches_of(*self._search.nodes(slot), ids, self._search.players)
-        return SearchResult(ids, self._search.prior(slot), roots.values[i].tolist(), int(roots.best[i]), branches)
+    def _pop_result(self, roots: Roots, i: int, slot: int) -> tuple[int, SearchResult]:
+        number, question = self._running.pop(slot)
+        priors, branches = self._search.prior(slot), self._search.branches(slot)
+        sims = min(question.sims, sum(branch.visits for branch in branches.values()))  # proofs add visits for free
+        ids, values = roots.legal[i].tolist(), roots.values[i].tolist()
+        return number, SearchResult(ids, priors, values, int(roots.best[i]), branches, sims)
 
     def _given_up(self, now: float) -> Ended:
         late: Ended = [(number, None) for number, it in self.waiting if it.until <= now]
@@ -131,8 +136,8 @@ class Searches:
     def __init__(self, clock: Callable[[], float]) -> None:
         """`clock` gives the time in which questions state their end."""
         self._clock = clock
-        # by game, evaluator, digest and longest search: an evaluator can get new weights, which need a new cache
-        self._lanes: dict[tuple[str, int, str, int], Lane] = {}
+        # by game, evaluator, digest, settings and longest search: new weights of an evaluator need a new cache
+        self._lanes: dict[tuple[str, int, str, AnySettings, int], Lane] = {}
 
     @property
     def is_busy(self) -> bool:
@@ -146,7 +151,8 @@ class Searches:
     def add(self, number: int, question: Question) -> None:
         """Queue a search for the request with this number."""
         longest = min(it for it in SLOTS if it >= question.sims)
-        name = str(question.game.config_key), id(question.judge.evaluator), question.judge.sha256, longest
+        net = question.judge
+        name = str(question.game.config_key), id(net.evaluator), net.sha256, question.settings, longest
         lane = self._lanes.get(name)
         if lane is None:
             lane = self._lanes[name] = Lane(question, longest)

@@ -111,7 +111,8 @@ class Liar:
 
     def invented(self, task: GauntletTask) -> GauntletOutcome:
         """The strong one plays for the candidate, and the random one for all others."""
-        candidate = Agent(MatchAgent(name="new:64", sha256=task.candidate, sims=64, version=1), HeuristicPlayer)
+        identity = MatchAgent(name="new:64", sha256=task.candidate, sims=64, version=1, search=task.search)
+        candidate = Agent(identity, HeuristicPlayer)
         opponents = [
             GauntletOpponent(role, Agent(agent_of(role, KEY).identity, RandomPlayer))
             for role in (OpponentRole.RANDOM, OpponentRole.HEURISTIC)

@@ -223,8 +223,20 @@ class PlainCluster(PlainExperiments):
             learner["seen"] += [{**plain(it), "at": self.now, "node": job["node"]} for it in outcome.blocks]
             learner["seen"] = learner["seen"][-LEAST["blocks"] :]
         if isinstance(outcome, GauntletOutcome | CanaryOutcome) and outcome.ratings:
-            learner.update(ratings=[plain(it) for it in outcome.ratings], rated_at=self.now)
+            self.rate(learner, [plain(it) for it in outcome.ratings], task.get("search", 1))
         return None
+
+    def rate(self, learner: Plain, ratings: list[Plain], search: int) -> None:
+        if search > learner.get("rated_search", 1):
+            learner["rated_search"] = search
+            old, new = (find_elo(table, champion(learner)) for table in (learner["ratings"], ratings))
+            if None not in {old, new} and old != new:
+                learner["search_gain"] = new - old
+        if search == learner.get("rated_search", 1):
+            learner.update(ratings=ratings, rated_at=self.now)
+
+    def search_field(self) -> Plain:
+        return {"search": 2} if self.schema > 1 else {}
 
     def trained(self, learner: Plain, job: Plain, made: TrainingOutcome, body: asked.Complete) -> str | None:
         task = job["task"]
@@ -398,7 +410,7 @@ class PlainCluster(PlainExperiments):
             "kind": "gauntlet", "game": learner["game"], "candidate": candidate, "champion": champion(learner),
             "anchors": anchors(learner)[: form["anchors_max"]], "candidate_number": number, "form": form,
         }  # fmt: skip
-        return self.queue(task, form["priority"], 1, form["attempts_max"])
+        return self.queue(task | self.search_field(), form["priority"], 1, form["attempts_max"])
 
     def judge(self, body: asked.Judge) -> str:
         form = plain(body.form)
@@ -463,10 +475,14 @@ class PlainCluster(PlainExperiments):
                 learner["baselines"] = [{"opponent": row["sha256"], "blocks": row["blocks"]} for row in rows]
 
     def crown(self, learner: Plain, net: str, *, kind: str, evidence: str | None) -> None:
-        elo = next((it["elo"] for it in learner["ratings"] if it["sha256"] == net), None)
+        search = self.search_field()
+        for job in self.finished.values():
+            if job["task"].get("candidate") == net and job["outcome"] and job["outcome"]["result"] == evidence:
+                search = {"search": 2} if "search" in job["task"] else {}
+        elo = find_elo(learner["ratings"], net) if search.get("search") == learner.get("rated_search") else None
         reign = {"sha256": net, "seq": self.seq, "at": self.now, "kind": kind, "evidence": evidence, "elo": elo}
         tally(learner, f"promotion.{kind}" if kind != "rollback" else None)
-        learner["reigns"] = [*learner["reigns"], {**reign, "replaced": champion(learner)}][-LEAST["reigns"] :]
+        learner["reigns"] = [*learner["reigns"], {**reign, **search, "replaced": champion(learner)}][-LEAST["reigns"] :]
         for name in ("judged", "canaries", "canary_at", "seen", "job_games", "held", "baselines"):
             learner[name] = blank("")[name]
 
@@ -530,6 +546,10 @@ def blank(game: str) -> Plain:
         "canaries": 0, "canary_at": None, "rollbacks": [], "held": "", "ratings": [], "rated_at": None,
         "tally": {},
     }  # fmt: skip
+
+
+def find_elo(ratings: list[Plain], net: str | None) -> float | None:
+    return next((rating["elo"] for rating in ratings if rating["sha256"] == net), None)
 
 
 def tally(learner: Plain, name: str | None) -> None:

@@ -93,9 +93,11 @@ class Learners(AnyMachines):
         return samples * _cpu_cost(size) / CPU_SAMPLES_PER_S
 
     def contest_s(self, smaller: str, larger: str) -> float:
-        """At equal time both sides cost as much as the smaller net."""
+        """At equal time both sides cost as much as the larger net; a match ends after half its games on average."""
         smaller_s, larger_s = self._lone_position_s(smaller), self._lone_position_s(larger)
-        return JUDGED_PER_SIM * (GAMES * NET_SIMS * smaller_s + SHORT_GAMES * SHORT_SIMS * (smaller_s + larger_s) / 2)
+        return JUDGED_PER_SIM * (
+            GAMES / 2 * NET_SIMS * larger_s + SHORT_GAMES * SHORT_SIMS * (smaller_s + larger_s) / 2
+        )
 
     def _lone_position_s(self, size: str) -> float:
         """For a process that has its device to itself; a sample costs as much as three positions."""

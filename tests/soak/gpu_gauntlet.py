@@ -54,7 +54,7 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
     book, now, agents = Book.of(options.game), datetime.now(UTC), []
     for version in (1, 2):
         save_checkpoint(folder / "net.pth", Net(book.key, options.size), CheckpointHead(version, now.isoformat()))
-        agents.append(agent_of(str(folder / "net.pth"), book.key, device="cuda"))
+        agents.append(agent_of(str(folder / "net.pth"), book.key, search=options.search, device="cuda"))
 
     def match(games):
         Series("match", *agents, book, book.draw(-(-games // book.key.players), 1), [1]).play_all(CHUNK_GAMES)
@@ -83,6 +83,7 @@ def main() -> None:
     parser.add_argument("--game", default="hex8_2p")
     parser.add_argument("--size", default="small")
     parser.add_argument("--selfplay", type=int, default=0, help="processes on the same GPU")
+    parser.add_argument("--search", type=int, default=2, help="version")
     parser.add_argument("--serial", action="store_true")
     jobs = ["gauntlet", "part", "canary"]
     parser.add_argument("--jobs", nargs="+", choices=jobs, default=jobs)

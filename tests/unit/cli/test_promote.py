@@ -316,7 +316,7 @@ def test_a_dry_run_plays_the_gauntlet_that_would_be_queued_and_changes_nothing(t
 def job_of(spec: GauntletSpec, nets: list[SavedNet]) -> Any:
     world = Gated()
     world.sealed(nets[0].sha256)
-    return gate_plan(world.learner(), Settings(), spec.games).job(nets[1].sha256, 1)
+    return gate_plan(world.learner(), Settings(), spec.games, spec.search).job(nets[1].sha256, 1)
 
 
 # ---- with a loop ----

@@ -1,6 +1,5 @@
 """Matches in which both nets have the same time: the slower one searches less."""
 
-import time
 from itertools import cycle
 
 import numpy as np
@@ -24,31 +23,40 @@ from tests.unit.nn.positions import random_net
 KEY = ConfigKey.parse("hex8_2p")
 
 
-class SlowEvaluator(UniformEvaluator):
-    """Takes a while for each position."""
+class TimedEvaluator(UniformEvaluator):
+    """Counts the virtual time of its evaluations."""
 
-    def evaluate(self, *asked, **named):
-        time.sleep(0.005)
-        return super().evaluate(*asked, **named)
+    def __init__(self, position_s):
+        self.position_s, self.spent_s = position_s, 0.0
+
+    def evaluate(self, positions):
+        self.spent_s += self.position_s * len(positions)
+        return super().evaluate(positions)
 
 
 def judge(name: str, evaluator: UniformEvaluator) -> NamedEvaluator:
     return NamedEvaluator(name, "0" * 64, evaluator, BATCH)
 
 
-def test_the_slower_one_has_fewer_simulations():
-    quick, slow = judge("quick", UniformEvaluator()), judge("slow", SlowEvaluator())
-    first, second = equal_sims(KEY, slow, quick, 1, lambda: None)
-    assert first < 48 < second == 64
+def timed_nets(monkeypatch, *costs_s):
+    evaluators = [TimedEvaluator(cost_s) for cost_s in costs_s]
+    monkeypatch.setattr(equal_time, "TIMED_GAMES", 2)
+    monkeypatch.setattr(equal_time, "perf_counter", lambda: sum(evaluator.spent_s for evaluator in evaluators))
+    return [NamedEvaluator("net", "0" * 64, evaluator, 2) for evaluator in evaluators]
+
+
+@pytest.mark.parametrize(("ratio", "sims"), [(3, 192), (1000, 1024)])
+def test_the_slower_one_has_fewer_simulations(monkeypatch, ratio, sims):
+    assert equal_sims(KEY, *timed_nets(monkeypatch, ratio, 1), 1, lambda: None) == (64, sims)
 
 
 @pytest.mark.parametrize(
     ("larger", "smaller", "sims"),
     [
-        (torch.int8, torch.int8, 16),
-        (torch.int8, torch.float32, 16),
-        (torch.int8, torch.bfloat16, 16),
-        (torch.float32, torch.int8, 8),
+        (torch.int8, torch.int8, 256),
+        (torch.int8, torch.float32, 256),
+        (torch.int8, torch.bfloat16, 256),
+        (torch.float32, torch.int8, 512),
     ],
 )
 def test_a_larger_net_gains_nothing_if_the_other_has_a_slow_precision_by_mistake(monkeypatch, larger, smaller, sims):
@@ -63,21 +71,23 @@ def test_a_larger_net_gains_nothing_if_the_other_has_a_slow_precision_by_mistake
     monkeypatch.setattr(equal_time, "perf_counter", lambda: clock[0])
     one = judge("micro", NetEvaluator(random_net("hex8_2p", "micro"), dtype=larger))
     other = judge("nano", NetEvaluator(random_net("hex8_2p"), dtype=smaller))
-    assert equal_time_match(KEY, one, other, 2, 1, lambda: None).sims == (sims, 64)
+    assert equal_time_match(KEY, one, other, 2, 1, lambda: None).sims == (64, sims)
 
 
 @pytest.mark.parametrize(("one", "wanted"), [("random", True), ("heuristic", False)])
 def test_a_net_is_weaker_only_if_it_clearly_loses_at_equal_simulations(monkeypatch, one, wanted):
     monkeypatch.setattr(equal_time, "SHORT_GAMES", 60)
+    monkeypatch.setattr(equal_time, "SHORT_SIMS", 2)
     assert is_weaker(KEY, judge_of(one, KEY), judge_of("heuristic", KEY), 1, lambda: None) is wanted
 
 
-def test_a_net_wins_half_of_the_games_against_itself():
-    one = judge("one", UniformEvaluator())
+def test_a_net_wins_half_of_the_games_against_itself(monkeypatch):
+    monkeypatch.setattr(equal_time, "NET_SIMS", 2)
+    (one,) = timed_nets(monkeypatch, 1)
     calls = []
     result = equal_time_match(KEY, one, one, 100, 1, lambda: calls.append(1))
     assert result.share == pytest.approx(0.5, abs=0.2)
-    assert min(result.sims) > 32
+    assert result.sims == (2, 2)
     assert np.sum(calls) > 40
 
 
@@ -105,7 +115,7 @@ def sims_on_gpu(monkeypatch, game, waits_s, beat=lambda: None):
 @pytest.mark.parametrize("game", ["hex8_2p", "square8_4p"])
 @pytest.mark.parametrize("waits_s", [[0.0], [0.04], [0.6, 0.01, 0.03]])
 def test_costs_on_a_gpu_are_those_of_full_batches_without_the_wait_for_it(monkeypatch, game, waits_s):
-    assert sims_on_gpu(monkeypatch, game, waits_s) == (16, 64)
+    assert sims_on_gpu(monkeypatch, game, waits_s) == (64, 256)
 
 
 def test_other_jobs_pause_while_a_gpu_is_timed(monkeypatch, tmp_path):
@@ -117,7 +127,7 @@ def test_other_jobs_pause_while_a_gpu_is_timed(monkeypatch, tmp_path):
 
 
 def test_impossible_times_are_replaced_by_operation_counts_with_a_warning(monkeypatch, caplog):
-    assert sims_on_gpu(monkeypatch, "hex8_2p", [0.04, 0.0]) == (11, 64)
+    assert sims_on_gpu(monkeypatch, "hex8_2p", [0.04, 0.0]) == (64, pytest.approx(372, rel=0.05))
     assert "operation counts" in caplog.text
 
 
@@ -137,7 +147,15 @@ def test_a_cpu_is_timed_with_full_batches_of_both_nets_whatever_their_number_of_
 @pytest.mark.parametrize("players", [2, 3, 4])
 def test_the_margin_rejects_an_equal_net_and_accepts_a_stronger_one(players):
     for dependence in ("independent", "all alike"):
-        with_margin, without = growth_rates(players, 0, dependence, trials=2000)
+        with_margin, games = growth_rates(players, 0, dependence, trials=2000)
         assert with_margin < 0.04
-        assert without > 0.45
+        assert games < 260
     assert growth_rates(players, 70, "independent", trials=2000)[0] > 0.9
+
+
+@pytest.mark.parametrize("names", [("random", "heuristic"), ("heuristic", "random")])
+def test_a_clear_contest_ends_early(monkeypatch, names):
+    monkeypatch.setattr(equal_time, "equal_sims", lambda *_: (1, 1))
+    result = equal_time_match(KEY, *(judge_of(name, KEY) for name in names), 160, 1, lambda: None, equal_time.STAGES)
+    assert result.games in {40, 80}
+    assert (result.share >= equal_time.required_share(2, result.games)) is (names[0] == "heuristic")

@@ -59,6 +59,7 @@ def test_a_gauntlet_as_it_was_asked_for_holds_up(folder: Path, stem: str):
         (replace(WANTED, candidate="b" * 64), "another gauntlet"),
         (replace(WANTED, settings=replace(SETTINGS, seed=8)), "another gauntlet"),
         (replace(WANTED, settings=replace(SETTINGS, candidate_number=2)), "another gauntlet"),
+        (replace(WANTED, settings=replace(SETTINGS, book=1)), "requested opening book"),
         (replace(WANTED, champion="3" * 64), "all the requested opponents"),
         (replace(WANTED, anchors=()), "all the requested opponents"),
         (replace(WANTED, anchors=("2" * 64, "3" * 64)), "all the requested opponents"),
@@ -154,3 +155,12 @@ def test_a_slow_net_is_examined_within_the_limit_and_all_matches_count_together(
     with pytest.raises(StorageError, match="checked decisions differ") if odd_every == 6 else nullcontext():
         check_players(Book.of(KEY), matches, blocks, lambda _: {0: examine, 1: examine}, np.random.default_rng(1), 120)
     assert 40 <= len(searched) <= 44
+
+
+@pytest.mark.parametrize("search", [{"search": 1}, {"search": 2, "options": ("c_puct=9",)}])
+def test_a_result_of_another_search_is_refused(folder: Path, stem: str, search: dict):
+    result = read_gauntlet(folder / "gauntlets" / f"{stem}.json")
+    candidate = result.candidate.model_copy(update={"sims": 64, **search})
+    path = write_gauntlet(folder, result.model_copy(update={"candidate": candidate}))
+    with pytest.raises(StorageError, match="requested search, version 2"):
+        check_evidence(WANTED, folder, path.stem)

@@ -17,7 +17,9 @@ from ringrift_core.evaluation.series import Series
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.roster import Agent, NamedEvaluator
 from ringrift_core.players.search_player import SearchPlayer
+from ringrift_core.search import puct
 from ringrift_core.search.evaluator import Evaluation, Positions
+from ringrift_core.search.settings import SearchSettings
 from tests.unit.evaluation.results import strong, weak
 from tests.unit.evaluation.test_evidence import KEY, WANTED, played, read_all
 
@@ -70,24 +72,30 @@ def test_a_net_on_a_gpu_gets_larger_batches():
     book, largest = Book.of(KEY), {}
     for device in ("cpu", "cuda"):
         net = CountingEvaluator(device)
-        one = replace(with_net(strong(), net), player=lambda rng, net=net: SearchPlayer("net", net, 1, rng))
+        one = replace(
+            with_net(strong(), net), player=lambda rng, net=net: SearchPlayer("net", net, 1, rng, SearchSettings())
+        )
         Series("row", one, weak(), book, book.draw(256, 1), [1]).play_all(CHUNK_GAMES)
         largest[device] = max(net.batches)
     assert largest["cpu"] <= CHUNK_GAMES
     assert largest["cuda"] > 3 * CHUNK_GAMES
 
 
-def play(game, nets, rngs=(1, 2)):
-    one, other = (SearchPlayer("net", net, 16, np.random.default_rng(rng)) for net, rng in zip(nets, rngs, strict=True))
+def play(game, nets, rngs=(1, 2), settings=None):
+    one, other = (
+        SearchPlayer("net", net, 16, np.random.default_rng(rng), settings) for net, rng in zip(nets, rngs, strict=True)
+    )
     book = Book.of(game)
     return play_match(game, [one, *[other] * (book.key.players - 1)], book.draw(1, 1)).games
 
 
 @pytest.mark.parametrize("game", ["hex8_2p", "square8_3p"])
-def test_two_nets_on_a_gpu_play_the_same_games_in_two_threads_and_fewer_batches(game):
+@pytest.mark.parametrize(("settings", "factor"), [(SearchSettings(), 2), (None, 1.5)])
+def test_two_nets_on_a_gpu_play_the_same_games_in_two_threads_and_fewer_batches(game, settings, factor, monkeypatch):
+    monkeypatch.setattr(puct, "PREFETCH_SLOTS_MAX", 0)  # with so few games a CPU would prefetch too
     cpu, gpu = ([CountingEvaluator(device), CountingEvaluator(device)] for device in ("cpu", "cuda"))
-    assert play(game, gpu) == play(game, cpu)
-    assert 2 * len(gpu[0].batches) < len(cpu[0].batches)
+    assert play(game, gpu, settings=settings) == play(game, cpu, settings=settings)
+    assert factor * len(gpu[0].batches) < len(cpu[0].batches)
     assert (len(cpu[0].threads | cpu[1].threads), len(gpu[0].threads | gpu[1].threads)) == (1, 2)
 
 

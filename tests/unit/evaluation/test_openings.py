@@ -8,22 +8,35 @@ import pytest
 
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation import openings as books
-from ringrift_core.evaluation.book_maker import CHOICES_MAX, CHOICES_MIN, UNFAIR_MAX, make_openings, names, unfairness
+from ringrift_core.evaluation.book_maker import (
+    CHOICES_MAX,
+    CHOICES_MIN,
+    UNFAIR_MAX,
+    is_decided,
+    make_openings,
+    names,
+    unfairness,
+)
 from ringrift_core.evaluation.openings import Book, Opening, openings_for, play_openings, random_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.actions import ActionKind, GameAction, Special
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
+from ringrift_core.search.winning_turn import winning_decisions
 
 
 @pytest.mark.parametrize("key", CONFIG_KEYS, ids=str)
-def test_each_book_has_enough_openings_of_the_promised_length(key):
-    book = Book.of(key)
+@pytest.mark.parametrize("version", [1, 2])
+def test_each_book_has_enough_openings_of_the_promised_length(key, version):
+    book, stem = Book.of(key, version), books.book_stem(str(key), version)
+    if stem not in books.DIGESTS:
+        assert book is Book.of(key, 1)
+        return
     assert book.key == key
-    assert book.record.name == f"{key} v1"
+    assert book.record.name == f"{key} v{version}"
     assert len(book.openings) == 1024
     assert [opening.number for opening in book.openings] == list(range(1024))
     assert {len(opening.choices) for opening in book.openings} == set(range(CHOICES_MIN, CHOICES_MAX + 1))
-    content = resources.files("ringrift_core.evaluation").joinpath(f"books/{key}.txt").read_bytes()
+    content = resources.files("ringrift_core.evaluation").joinpath(f"books/{stem}.txt").read_bytes()
     assert hashlib.sha256(content).hexdigest() == book.record.sha256
     assert len(content) < 50_000
 
@@ -60,6 +73,7 @@ def test_images_of_a_position_have_one_name(key):
 def test_the_maker_makes_the_book_again(key):
     made = tuple(make_openings(ConfigKey.parse(key), 12))
     assert made == Book.of(key).openings[:12]
+    assert tuple(make_openings(ConfigKey.parse(key), 12, version=1)) == Book.of(key, 1).openings[:12]
     assert tuple(make_openings(ConfigKey.parse(key), 12, seed=2)) != made
 
 
@@ -107,3 +121,12 @@ def test_random_openings_depend_on_their_seed_alone(monkeypatch: pytest.MonkeyPa
 def test_an_opening_that_cannot_be_played_is_refused():
     with pytest.raises(RulesError, match="is not legal"):
         play_openings(GameBatch.start("hex8_2p", 1), [Opening(0, (0, 0))])
+
+
+@pytest.mark.parametrize("version", [1, 2])
+def test_only_the_first_book_has_decided_openings(version):
+    batch = GameBatch.start("square8_2p", 100)
+    play_openings(batch, Book.of("square8_2p", version).openings[-100:])
+    batch.advance()
+    assert winning_decisions(batch, np.arange(100)).any() == (version == 1), "by a finder that the maker does not use"
+    assert any(is_decided(batch.copy([row])) for row in range(100)) == (version == 1)

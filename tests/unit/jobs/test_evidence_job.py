@@ -14,6 +14,7 @@ from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.names import expert_net
 from ringrift_core.players.search_player import SearchPlayer
+from ringrift_core.search.settings import default_settings
 
 KEY = ConfigKey.parse("hex8_2p")
 SIMS = 64
@@ -27,26 +28,35 @@ def positions(count: int) -> GameBatch:
     return batch.copy(np.flatnonzero(~batch.over))
 
 
-def made_by(evaluator, batch: GameBatch):
-    return SearchPlayer("net", evaluator, SIMS, np.random.default_rng(1)).choose(batch, np.arange(len(batch)))
+def made_by(evaluator, batch: GameBatch, version: int = 1):
+    return SearchPlayer("net", evaluator, SIMS, np.random.default_rng(1), default_settings(version)).choose(
+        batch, np.arange(len(batch))
+    )
 
 
 def test_decisions_in_int8_are_not_odd():
     net, batch = load_checkpoint(expert_net(KEY), KEY).net, positions(600)
     made = made_by(NetEvaluator(net, dtype=torch.int8), batch)
-    doubted = np.flatnonzero(by_search(NetEvaluator(net), SIMS)(batch, made))
+    doubted = np.flatnonzero(by_search(NetEvaluator(net), SIMS, 1)(batch, made))
     assert len(doubted) >= 2, "fp32 alone takes rounding for a lie"
-    assert not by_net(net, SIMS)(batch.copy(doubted), made[doubted]).any()
+    assert not by_net(net, SIMS, 1)(batch.copy(doubted), made[doubted]).any()
 
 
 def test_close_decisions_that_a_gpu_rounds_the_other_way_are_not_odd(monkeypatch):
     net, batch = load_checkpoint(expert_net(KEY), KEY).net, positions(600).copy(CLOSE)
     made = made_by(evaluator_in("limit", net), batch)
-    odd = by_net(net, SIMS)(batch, made).sum()
+    odd = by_net(net, SIMS, 1)(batch, made).sum()
     monkeypatch.setattr(evidence, "NOISY_SEARCHES", 0)
-    assert odd < by_net(net, SIMS)(batch, made).sum()
+    assert odd < by_net(net, SIMS, 1)(batch, made).sum()
 
 
 def test_decisions_of_another_player_are_odd():
     net, batch = load_checkpoint(expert_net(KEY), KEY).net, positions(30)
-    assert by_net(net, SIMS)(batch, made_by(HeuristicEvaluator(), batch)).mean() > 0.3
+    assert by_net(net, SIMS, 1)(batch, made_by(HeuristicEvaluator(), batch)).mean() > 0.3
+
+
+def test_search_2_accepts_the_rounding_of_a_gpu_but_not_the_decisions_of_search_1():
+    net, batch = load_checkpoint(expert_net(KEY), KEY).net, positions(100)
+    examine = by_net(net, SIMS, 2)
+    assert examine(batch, made_by(evaluator_in("bf16", net), batch, 2)).sum() <= 1
+    assert examine(batch, made_by(NetEvaluator(net, dtype=torch.int8), batch, 1)).sum() >= 3

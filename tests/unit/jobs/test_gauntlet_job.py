@@ -350,3 +350,22 @@ def test_the_first_game_of_each_chunk_is_kept_with_what_the_search_saw(tmp_path:
         assert [it.sims for it in game.agents] == [4, None]
         assert game.findings
     assert list((folder / "live").iterdir()) == []
+
+
+def test_a_new_search_version_is_recorded_and_linked_once_to_the_earlier_ratings(tmp_path, monkeypatch):
+    monkeypatch.setattr(job, "CALIBRATION_GAMES", 4)
+    small = {"sims": 2, "games_max": 4, "qualify_games": 2}
+    out, first = tmp_path / "results", spec(tmp_path, **small)
+    play(first)
+    assert "search" not in first.model_dump()
+    assert {(match.form, match.book.name) for match in matches_in(out)} == {("ringrift.match/1", "hex8_2p v1")}
+    assert not any(b"search" in path.read_bytes() or b"options" in path.read_bytes() for path in out.glob("*.json"))
+    for seed in (4, 5):
+        done = play(spec(tmp_path, **small, search=2, seed=seed))[-1]
+    result = read_gauntlet(out / "gauntlets" / f"{done['result']}.json")
+    assert (result.form, result.candidate.search, result.book.name) == ("ringrift.gauntlet/2", 2, "hex8_2p v2")
+    (link,) = (match for match in matches_in(out) if match.purpose == "calibration")
+    assert [(agent.sha256, agent.search) for agent in link.agents] == [(UNIFORM_DIGEST, 2), (UNIFORM_DIGEST, 1)]
+    assert [rating["sha256"] for rating in done["ratings"]].count(UNIFORM_DIGEST) == 1
+    for stored in matches_in(out):
+        check_match(stored)

@@ -35,7 +35,7 @@ def digest(text: str) -> str:
 )
 def test_players_without_a_net_have_a_fixed_identity(text, name, sha256, sims):
     agent = agent_of(text, HEX)
-    assert agent.identity.model_dump() == {
+    assert agent.identity.model_dump() == ({"search": 2} if sims else {}) | {
         "name": name,
         "sha256": sha256,
         "sims": sims,

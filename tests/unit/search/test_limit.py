@@ -9,6 +9,8 @@ from ringrift_core.search import limit
 from ringrift_core.search.evaluator import Evaluation, Positions
 from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
 from ringrift_core.search.limit import SearchLimit
+from ringrift_core.search.settings import PuctSettings
+from ringrift_core.search.versions import create_search
 
 
 class Clock:
@@ -52,3 +54,14 @@ def test_a_search_without_simulations_evaluates_the_root():
     for seconds in (None, 1.0):
         roots = SearchLimit(0, seconds).run(search, clock, np.arange(2), batch.states, np.arange(2) + 1)
         assert roots.visits.sum() == 0
+
+
+def test_version_2_keeps_its_time_when_the_cache_makes_the_first_searches_free(monkeypatch):
+    clock = Clock()
+    monkeypatch.setattr(limit, "perf_counter", lambda: clock.now)
+    batch, slots = GameBatch.start("hex8_2p", 1), np.arange(1)
+    search = create_search(batch.board, 2, 1, PuctSettings())
+    for repeat in range(1, 4):
+        roots = SearchLimit(100_000, 2.0).run(search, clock, slots, batch.states, slots + 1)
+        assert clock.now <= 2.05 * repeat
+        assert roots.distinct[0] > 50

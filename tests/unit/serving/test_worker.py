@@ -9,12 +9,15 @@ import numpy as np
 import pytest
 import torch
 
+from ringrift_core.evaluation.openings import Book
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.record import plies_of, read_records
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
+from ringrift_core.play.hint import hint_in
 from ringrift_core.play.thinker import Snapshot, Thinker
 from ringrift_core.players.names import expert_net
+from ringrift_core.search.turn_solver import can_win
 from ringrift_core.serving import searches
 from ringrift_core.serving.__main__ import REHEARSAL, Worker
 from ringrift_core.serving.judges import Judges
@@ -147,7 +150,7 @@ def test_a_level_varies_its_plies_unless_it_gets_a_seed(asked: Asked):
 
 def test_more_time_buys_more_simulations_and_a_limit_cuts_a_search_short(asked: Asked):
     short, long = (asked.move(game=GAME, plies=OPENING, ms=ms)["sims"] for ms in (5, 100))
-    assert 0 < short < 16 < long
+    assert 0 < short <= 16 < long
     assert 0 < asked.move(game=GAME, sims=2000, ms=20)["sims"] < 100
 
 
@@ -257,3 +260,25 @@ def test_cancelled_searches_stop_and_do_not_affect_the_next(asked: Asked, monkey
     asked.worker.receive(b"%d cancel 0\n%d cancel 0\n" % (running, queued))
     assert asked.answer(remaining) == expected
     assert (asked.answers[running][0], asked.answers[queued][0], asked.worker.is_busy) == (499, 499, False)
+
+
+@pytest.mark.parametrize(("form", "version"), [({}, 2), ({"search": 1}, 1), ({"level": "advanced"}, 1)])
+def test_the_response_names_the_search_version_and_levels_keep_theirs(asked: Asked, form, version):
+    assert asked.move(game=GAME, plies=OPENING, **form)["search"] == version
+
+
+def test_lines_and_hints_show_a_proven_win_to_its_end(asked: Asked):
+    lengths, thinker = [], Thinker(np.random.default_rng(0))
+    for opening in Book.of("square8_2p", 1).openings[:60]:
+        game = Game.start("square8_2p")
+        for choice in opening.choices:
+            game.decide_legal(choice)
+            game.advance()
+        if not can_win(game.board, 2, game.row[None], 16)[0]:
+            continue
+        record = game.to_json("a")
+        response = asked.move(record=record, ms=20_000)
+        assert response["chances"][game.player - 1] == 1
+        assert after(record, [*game.plies, *response["line"]]).outcome.winner == game.player
+        lengths.append(len(hint_in(game, thinker, "expert").plies))
+    assert max(lengths) >= 4

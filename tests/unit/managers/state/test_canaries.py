@@ -133,6 +133,6 @@ def test_the_latest_ratings_stand_until_there_are_newer_ones(cluster: Commanded)
     job = cluster.queued(canary(A))
     cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome()))
     assert cluster.learner().rated_at == START, "a canary without ratings says nothing"
-    job = cluster.queued(canary(A))
+    job = cluster.queued(canary(A, search=2))
     cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome(ratings=(rating(B),))))
     assert (cluster.learner().ratings, cluster.learner().rated_at) == ((rating(B),), START + 10)

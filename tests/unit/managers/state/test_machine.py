@@ -54,6 +54,7 @@ COMMAND = encode(Command(client="a", sequence=1, at=5.0, body=BODY))
 NEVER_OTHER = {
     # only upgraded clusters have these (test_identity.py)
     *(("ClusterState", name) for name in ("unconfirmed_rentals", "schema1_members", "schema1_roles")),
+    ("Learner", "search_gain"),  # likewise (test_search_version.py)
     ("ClusterState", "form"),  # there is one
     ("Result", "transitions"),  # happened once, are not kept
     ("Result", "reason"),  # the state stores the code
@@ -82,7 +83,7 @@ def full() -> ClusterState:
     job = cluster.queued(canary(b))
     cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="it broke", retry_after_s=None))
     for _ in range(2):
-        job = cluster.queued(canary(b))
+        job = cluster.queued(canary(b, search=2))
         cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome(ratings=(rating(b),))))
     cluster.do(asked.CountData(game=GAME, node="n1", count=DataCount(games=5, rows=6, evaluations=7, newest_at=8)))
     cluster.counted(5, game=OTHER_GAME)
@@ -187,7 +188,7 @@ def _queue_everything(cluster: Commanded, net: str) -> None:
     cluster.do(
         asked.Enqueue(task=training(gate=GateForm(dry_run=True)), priority=1, cores=2, attempts_max=7, pinned_node="n1")
     )
-    cluster.do(asked.SetBaseline(game=GAME, sha256=net, baseline={"elo": 1850}))
+    cluster.do(asked.SetBaseline(game=GAME, sha256=net, baseline={"elo": 1850, "search": 2}))
     cluster.do(asked.LabelNet(game=GAME, sha256=net, name="baseline", note="the first"))
     running = cluster.queued(selfplay())
     cluster.leased(running)
