@@ -144,7 +144,7 @@ def _train_everything(cluster: Commanded, net: str) -> None:
         asked=True,
     )
     task = TrainingTask(
-        sized_for="gpu",
+        sized_for="gpu", net_version=2,
         game=GAME, parent=digest(77), size="nano", seed=9, steps=10, rows_made=11, games_made=12, batch=64,
         learning_rate=1e-3, weight_decay=1e-5, ema=0.99, root_share=0.1, ownership_weight=0.2, score_weight=0.25,
         passes=3.5, max_age_hours=1.5, save_every=10, precision="fp32", gate=form, rival_size="micro",
@@ -178,7 +178,7 @@ def _run_experiment(cluster: Commanded, net: str) -> None:
 def _queue_everything(cluster: Commanded, net: str) -> None:
     task = SelfplayTask(
         game=GAME, model=net, games=50, sims=8, cheap_sims=4, full_share=0.25, opening_max=2, drawn_decisions=3,
-        opponents=(SelfplayOpponent(model="random", share=0.125),),
+        opponents=(SelfplayOpponent(model="random", share=0.125),), search_version=2, target_weight=20,
     )  # fmt: skip
     done = cluster.queued(task)
     cluster.do(asked.Complete(job=done, fence=cluster.leased(done), outcome=selfplay_outcome()))
