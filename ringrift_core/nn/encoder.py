@@ -40,7 +40,8 @@ class Encoder:
         values = np.empty((len(rows), len(GLOBAL_FIELDS)), np.int16)
         encode.observe_rows(self._g, *(jit.for_kernel(array) for array in (positions.states, rows, cells, values)))
         if self._fields > len(CELL_FIELDS):
-            observe_tactics(self._g, *map(jit.for_kernel, (positions.states, rows, *self._tactics_scratch, cells)))
+            arrays: list[npt.NDArray[Any]] = [positions.states, rows, *self._tactics_scratch, cells]
+            observe_tactics(self._g, *map(jit.for_kernel, arrays))
         first = self._board.actions.first
         member_of, member_cell = self._members(positions)
         return {

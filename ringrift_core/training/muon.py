@@ -28,7 +28,7 @@ class Muon(torch.optim.AdamW):
         groups = self.param_groups
         self.param_groups = [group for group in groups if not group.get("muon")]
         try:
-            super().step(closure)  # type: ignore[no-untyped-call]
+            super().step(closure)
         finally:
             self.param_groups = groups
         for group in groups:
