@@ -40,7 +40,7 @@ def make_openings(key: ConfigKey, count: int, seed: int = SEED, version: int = N
     while len(known) < count:
         batch, choices = random_starts(key, rng)
         rows = np.flatnonzero(fit(batch))
-        for row, name in zip(rows, names(batch, rows), strict=True):
+        for row, name in zip(rows.tolist(), names(batch, rows), strict=True):
             if name not in known and len(known) < count and (version == 1 or not is_decided(batch.copy([row]))):
                 yield Opening(len(known), choices[row])
                 known.add(name)

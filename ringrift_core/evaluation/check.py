@@ -152,6 +152,7 @@ def _book_of(match: StoredMatch) -> Book | None:
     for version in range(1, NEWEST_BOOK + 1):
         if (book := Book.of(match.config_key, version)).record == match.book:
             return book
+    book = Book.of(match.config_key)
     raise StorageError(
         f"cannot check the match: the openings are from the book {match.book.name} "
         f"({match.book.sha256[:16]}), but this version of RingRift has {book.record.name} "

@@ -43,7 +43,7 @@ def _find_winning_step(game: GameBatch) -> tuple[int, GameBatch] | None:
         return int(decisions[won[0]]), children.copy(won[:1])
     in_turn = np.flatnonzero(keeps_seats & ~children.over & (children.states[:, at.TURN] == game.states[0, at.TURN]))
     for divisor in EFFORT_DIVISORS:
-        for child in in_turn:
+        for child in in_turn.tolist():
             if can_win(board, players, children.states[child, None], max(1, effort_max // divisor))[0]:
                 return int(decisions[child]), children.copy([child])
     return None
