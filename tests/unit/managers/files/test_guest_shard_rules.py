@@ -1,14 +1,19 @@
 """Which shards of guests are recent, and which were asked for."""
 
 from datetime import UTC, datetime
+from pathlib import Path
 from types import SimpleNamespace
 
 from managers.files.guest_shard_rules import COUNT_LAG_S, JOB_LAG_S, RequestedSelfplay, window_start
+from managers.jobs.job_spec import spec_of
+from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Cancel
+from ringrift_core.jobs.selfplay import settings_of
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay.manifest import ShardPlayer
 from ringrift_core.training.window_size import window_rows
 from tests.commanded import GAME, Commanded, digest
+from tests.unit.managers.deciders.test_selfplay_scheduler import scheduler_of
 
 
 def test_the_window_starts_before_its_oldest_row_and_waits_for_a_running_training():
@@ -37,3 +42,22 @@ def test_an_ended_job_covers_later_games_only_for_the_node_that_may_be_continuin
 
     assert mismatch("other", JOB_LAG_S) == mismatch("cut-off", 10 * JOB_LAG_S) == ""
     assert "no job has asked" in mismatch("other", JOB_LAG_S + 1)
+
+
+def test_a_shard_must_have_the_search_that_the_settings_give_its_job():
+    cluster, scheduler = Commanded("guest"), scheduler_of(selfplay={"search_version": 2, "target_weight": 25})
+    cluster.trained(digest(1))
+    unfinalized = cluster.state.model_copy(update={"form": "ringrift.state/1"})
+    assert "search_version" not in scheduler.selfplay_task(unfinalized, GAME).model_dump_json()
+    job = cluster.queued(scheduler.selfplay_task(cluster.state, GAME))
+    spec = spec_of(cluster.state.jobs.active[job], NodeFolder(Path("data")), cores=1, seed=1)
+    record = settings_of(spec, by_net=True).to_record()
+
+    def mismatch(**changes):
+        head = SimpleNamespace(config_key=GAME, players=[ShardPlayer("", digest(1))], search=record | changes,
+                               created_at=datetime.fromtimestamp(cluster.now, UTC))  # fmt: skip
+        return RequestedSelfplay(cluster.state).mismatch("guest", SimpleNamespace(head=head))
+
+    assert (record["search"]["target_weight"], mismatch()) == (25, "")
+    assert mismatch(search_version=1)
+    assert mismatch(search=record["search"] | {"early_stop": 1000.0})
