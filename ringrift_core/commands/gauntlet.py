@@ -1,7 +1,7 @@
 """`ringrift gauntlet`: tests a candidate against each opponent in turn."""
 
 import signal
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -10,6 +10,7 @@ from ringrift_core.commands.progress import progress
 from ringrift_core.commands.workers import SIGNALLED
 from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, RowProgress, opponents_of
 from ringrift_core.evaluation.gauntlet_result import GauntletResult
+from ringrift_core.evaluation.openings import BOOK_BY_SEARCH
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.thresholds import Thresholds
 from ringrift_core.game.config_key import ConfigKey
@@ -41,12 +42,13 @@ class GauntletArguments:
 def gauntlet(arguments: GauntletArguments, *, as_json: bool) -> int:
     """Run the command; returns its exit code: 0 passed, 1 not passed."""
     key = ConfigKey.parse(arguments.game)
-    runner = GameGauntlet(key, settings_of(arguments), arguments.out)
+    settings = settings_of(arguments)
 
     def agent(text: str) -> Agent:
         return agent_of(text, key, net_sims=arguments.sims, deterministic=arguments.deterministic)
 
     candidate = agent(arguments.candidate)
+    runner = GameGauntlet(key, replace(settings, book=BOOK_BY_SEARCH[candidate.identity.search]), arguments.out)
     champion = agent(arguments.champion) if arguments.champion else None
     opponents = opponents_of(key, champion, [agent(text) for text in arguments.anchors])
     with progress() as line:

@@ -21,7 +21,7 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 
 NEWEST_BOOK = 2
-BOOK_BY_SEARCH = {1: 1, 2: 2}  # in jobs: releases that lack a search version also lack its book
+BOOK_BY_SEARCH = {1: 1, 2: 2}  # of gauntlets and canaries, so that version 1 plays the games of earlier releases
 FOLDER = "books"
 # SHA-256 by file stem. A changed book needs a new version, because stored matches refer to openings by number.
 # A game has no file for a version that leaves its openings unchanged.

@@ -45,7 +45,7 @@ def test_the_exit_code_is_the_verdict(tmp_path: Path, monkeypatch: pytest.Monkey
     asked = replace(wish(tmp_path), games_max=120)
     assert gauntlet(asked, as_json=False) == 1
     said = capsys.readouterr().out.splitlines()
-    assert said[0] == "heuristic-v1 on hex8_2p, seed 1, hex8_2p v2"
+    assert said[0] == "heuristic-v1 on hex8_2p, seed 1, hex8_2p v1"
     assert [line.split()[0] for line in said[2:4]] == ["random", "heuristic"]
     kept = read_gauntlet(Path(said[-1]))
     assert said[-2] == f"{kept.verdict}: {kept.reason}"
