@@ -50,7 +50,7 @@ from ringrift_core.registry.model_files import ModelFiles, digest_of
 RINGRIFT = str(Path(sys.executable).with_name("ringrift"))
 SIMS = 64
 LOOK_S = 5.0
-HEURISTIC = f"heuristic:{SIMS}"
+HEURISTIC = f"heuristic:{SIMS}:search=1"
 FIRST = "first champion"
 WRITING = Lock()  # of a file with matches, since several are played at once
 REIGNS = 3  # so much younger champions are compared with older ones

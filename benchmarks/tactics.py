@@ -33,7 +33,7 @@ def has_win(batch: GameBatch) -> npt.NDArray[np.bool_]:
 
 def is_safe(after: GameBatch, seats: npt.ArrayLike) -> npt.NDArray[np.bool_]:
     """Where the seat that has just moved has not lost, and faces no win within the next turn."""
-    return np.where(after.over, after.winner == seats, (after.mover == seats) | ~has_win(after))
+    return np.asarray(np.where(after.over, after.winner == seats, (after.mover == seats) | ~has_win(after)))
 
 
 def finish_turns(start: GameBatch, player: Player) -> GameBatch:
@@ -47,7 +47,8 @@ def finish_turns(start: GameBatch, player: Player) -> GameBatch:
 
 def needs_defence(game: GameBatch) -> bool:
     """Whether some ways to finish the turn of one game are safe, but only a few."""
-    seat, turn, endings = game.mover[0], game.states[0, at.TURN], []
+    seat, turn = game.mover[0], game.states[0, at.TURN]
+    endings: list[npt.NDArray[np.int16]] = []
     while len(endings) + len((legal := game.legal()).ids) <= ENDINGS_MAX:
         game = game.copy(np.repeat(np.arange(len(game)), np.diff(legal.offsets)))
         game.apply(legal.ids)
@@ -74,7 +75,7 @@ def main() -> None:
     is_won = has_win(batch)
     wins = batch.copy(np.flatnonzero(is_won & (batch.states[:, at.ACTED] == 0))[:count])
     at_risk = np.flatnonzero(~is_won & ~is_safe(finish_turns(batch, player_of("random", key, rng)), batch.mover))
-    defences = batch.copy(list(islice((row for row in at_risk if needs_defence(batch.copy([row]))), count)))
+    defences = batch.copy(list(islice((row for row in at_risk.tolist() if needs_defence(batch.copy([row]))), count)))
     for name in options.players:
         player = player_of(name, key, rng)
         taken = (finish_turns(wins, player).winner == wins.mover).sum()
