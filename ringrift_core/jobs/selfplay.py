@@ -78,7 +78,9 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
             writer.add(games)
             if monotonic() - reported >= REPORT_EVERY_S:
                 reported = monotonic()
-                emit(report("progress", selfplay, writer) | {"paused": pause.is_active})
+                if in_play is not None:
+                    selfplay.playing_max = in_play.update(pause.running_time(), selfplay.search.counters.evaluated)
+                emit(report("progress", selfplay, writer) | {"paused": pause.is_active, "slots": selfplay.playing_max})
                 writer.pack()
                 if (judge := next_net.take(judges[0])) is not None:
                     writer.flush()  # under the names of those who have played
@@ -87,8 +89,6 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
                     judges[0], seats[0] = judge, seat_of(judge, spec)
                     selfplay.change([it.evaluator for it in judges])
                     emit({"event": "net", "model": judge.sha256})
-                if in_play is not None:
-                    selfplay.playing_max = in_play.update(pause.running_time(), selfplay.search.counters.evaluated)
             if stopped() if pause.is_active else ends():  # `ends` may compile and time the net
                 break
     writer.flush()

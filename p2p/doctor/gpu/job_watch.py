@@ -55,6 +55,12 @@ class JobWatch:
         """Whether its net has computed and its speed can be measured."""
         return bool(self.device and self.reports)
 
+    def has_grown(self, since: float) -> bool:
+        """Whether its batches may have reached a new size since then; they do so after the report that announces it."""
+        slots = [number(report, "slots") for _, report in self.reports]
+        earlier = slots[: sum(at < since for at, _ in self.reports)][:-1]
+        return not earlier or max(slots) > max(earlier)
+
     def has_rates(self, since: float) -> bool:
         """Whether it has reported twice since then."""
         return len(self.reports) >= 2 and self.reports[-2][0] >= since

@@ -230,6 +230,7 @@ class Trial:
             full_share=chosen.full_share,
             opening_max=chosen.opening_max,
             drawn_decisions=chosen.drawn_decisions,
+            search_version=chosen.search_version,
         )
 
     def _training(self, sha256: str) -> TrainingTask:

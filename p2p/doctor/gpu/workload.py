@@ -58,15 +58,20 @@ class Workload:
         return work
 
     async def memory_growth(self, nets: Sequence[Path], changes: int) -> dict[str, int | None]:
-        """Change selfplay's net several times; returns the bytes that each change takes."""
+        """Change selfplay's net several times; returns the bytes that each change takes.
+
+        Larger batches take memory too, so the readings start over while a job is still adding games.
+        """
         deadline = time.monotonic() + self.limit_s
+        since, done = time.monotonic(), 0
         free_bytes = {gpu.uuid: [gpu.memory_free_bytes] for gpu in self.jobs.gpus()}
-        for _ in range(changes):
-            if not self.jobs.on_gpu("selfplay") or not await self.jobs.change_net(nets, deadline):
-                break
-            self.net_changes += 1
+        while done < changes and self.jobs.on_gpu("selfplay") and await self.jobs.change_net(nets, deadline):
+            done += 1
+            if any(watch.has_grown(since) for watch in self.jobs.on_gpu("selfplay")):
+                since, done, free_bytes = time.monotonic(), 0, {uuid: [] for uuid in free_bytes}
             for gpu in self.jobs.gpus():
                 free_bytes[gpu.uuid].append(gpu.memory_free_bytes)
+        self.net_changes += done
         return {uuid: growth_per_net(readings) for uuid, readings in free_bytes.items()}
 
 

@@ -6,6 +6,7 @@ import pytest
 
 from managers.runtime.condition import Severity
 from p2p.doctor.gpu.checks import has_usable_gpu, judged
+from p2p.doctor.gpu.job_watch import JobWatch
 from p2p.doctor.gpu.measured import Measured
 from p2p.doctor.gpu.workload import growth_per_net
 
@@ -203,3 +204,12 @@ def test_the_limit_on_selfplay_jobs_is_named(limit, words):
 )
 def test_only_memory_that_most_nets_take_counts_as_growth(free_bytes, growth):
     assert growth_per_net(free_bytes) == growth
+
+
+@pytest.mark.parametrize(
+    ("slots", "has_grown"),
+    [([64, 64, 64], False), ([128, 64, 128], False), ([64, 64, 128], True), ([64, 128, 128], True)],
+)
+def test_a_job_that_adds_games_is_told_from_one_that_leaks(slots, has_grown):
+    watch = JobWatch("selfplay", None, reports=[(at, {"slots": count}) for at, count in enumerate(slots)])
+    assert watch.has_grown(since=1.5) == has_grown
