@@ -3,7 +3,7 @@ import { useState } from './vendor/hooks.mjs';
 import { Board, SeatSign } from './board.js';
 import { GateBar } from './charts.js';
 import { Act } from './dialog.js';
-import { LearningCurves } from './learning_curves.js';
+import { LearningCurves } from './run_curves.js';
 import { GauntletGames, JobOf } from './links.js';
 import { DownloadButton, LabelButton, UploadButton } from './net_actions.js';
 import { now, useAnswer } from './node.js';

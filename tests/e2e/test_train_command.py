@@ -272,7 +272,7 @@ def test_what_rank_0_refuses_ends_all_ranks_with_its_one_line(tmp_path: Path, da
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ([], "Missing argument 'FOLDER...'"),
+        ([], "specify either the folders to read"),
         (["nowhere", "--size", "nano"], "error: nowhere: cannot be listed: No such file or directory"),
         (["data"], "error: choose either a parent to continue from or a size for a new net"),
         (["data", "--size", "nano", "--batch", "1"], "Invalid value for '--batch'"),
