@@ -17,6 +17,7 @@ STEPS = 3  # after which everything new has had a gradient
 
 
 def noisy_net(key: str, arch: str = "nano") -> Net:
+    torch.manual_seed(1)  # some random nets give nearly equal values for all positions
     net = Net(ConfigKey.parse(key), arch)
     for weight in net.parameters():
         nn.init.normal_(weight, std=0.05)
