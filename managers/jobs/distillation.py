@@ -79,7 +79,7 @@ class Distillation:
             return None
         state, now, path = self._source.state, self._clock(), self._folder.distilled(game)
         learner, champion = state.learner(game), self._registry.production(ConfigKey.parse(game))
-        if champion is None or not learner.reigns or cost_of(game, champion.arch) <= cost_of(game, size):
+        if champion is None or not learner.reigns or not _is_larger(game, champion.arch, size):
             return None
         made_at = path.stat().st_mtime if path.exists() else 0.0
         if now - made_at < DAY_S or learner.reigns[-1].at < made_at or now - self._failed_at.get(game, 0.0) < FAILED_S:
@@ -109,3 +109,10 @@ class Distillation:
         if not await asyncio.to_thread(copy_whole, self._folder.net(outcome.candidate), result):
             raise StorageError(f"the net {outcome.candidate[:16]} is not in the registry")
         logger.info("%s: %s is new", job.id, result)
+
+
+def _is_larger(game: str, arch: str, size: str) -> bool:
+    try:
+        return cost_of(game, arch) > cost_of(game, size)
+    except RulesError:  # a size of a later release
+        return False

@@ -351,7 +351,7 @@ def test_a_plan_is_the_gauntlet_that_would_be_queued():
     (job,) = desk.consensus.state.jobs.finished.values()
     world = Gated()
     world.sealed(A, B)
-    plan = gate_plan(world.learner(), desk.settings, 60, world.state.search_version)
+    plan = gate_plan(world.learner(), desk.settings, 60, desk.consensus.state.search_version)
     assert plan.job(C, 1).task.model_copy(update={"seed": 0}) == job.task.model_copy(update={"seed": 0})
 
 
