@@ -19,6 +19,7 @@ from time import perf_counter
 
 import psutil
 
+from config.net_sizes import NET_VERSION
 from managers.runtime.node_folder import NodeFolder
 from managers.state.jobs import Job
 from managers.state.ports import Report
@@ -116,7 +117,7 @@ def register_random_net(folder: NodeFolder, game: str) -> str:
 
     torch.manual_seed(1)
     path, now = folder.root / "net.pth", datetime.now(UTC)
-    save_checkpoint(path, Net(ConfigKey.parse(game), "nano"), CheckpointHead(1, now.isoformat()))
+    save_checkpoint(path, Net(ConfigKey.parse(game), "nano", NET_VERSION), CheckpointHead(1, now.isoformat()))
     return ModelRegistry(folder.models).register(path, now).sha256
 
 

@@ -18,6 +18,7 @@ import numba
 import numpy as np
 import torch
 
+from config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.helper import WARMUP_STEPS
 from ringrift_core.nn.net import Net
@@ -102,7 +103,7 @@ def main() -> None:
     builder, kept = BatchBuilder(key, CPU), stream.validation()
     held = builder.assemble(kept, np.zeros(len(kept), np.int64))
     with feed(stream, builder, Rank(), 0, loaders=0) as batches:
-        parent = trained(Net(key, asked.size), batches, asked.before, 2 * RATE)
+        parent = trained(Net(key, asked.size, NET_VERSION), batches, asked.before, 2 * RATE)
 
     def show(name: str, run: Callable[[Net, Iterator[Batch]], Net]) -> None:
         with feed(replace(stream), builder, Rank(), 0, loaders=0) as same:

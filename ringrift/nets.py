@@ -7,6 +7,7 @@ from pathlib import Path
 import numpy as np
 import torch
 
+from config.net_sizes import NET_VERSION
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
@@ -31,7 +32,7 @@ class Prediction:
 
 def new_net(game: str, size: str = "nano") -> Net:
     """A net with random weights; `size` is a name or BLOCKSxCHANNELS."""
-    return Net(ConfigKey.parse_typed(game), keyword(size))
+    return Net(ConfigKey.parse_typed(game), keyword(size), NET_VERSION)
 
 
 def load_net(path: str | Path, game: str | None = None) -> Net:

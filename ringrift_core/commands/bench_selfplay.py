@@ -15,6 +15,7 @@ from typing import TypeVar
 import numba
 import torch
 
+from config.net_sizes import NET_VERSION
 from ringrift_core.commands.bench_engine import cpu_name, share_of_bare
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Inputs, Net
@@ -83,7 +84,7 @@ def bench_selfplay(game: str, archs: list[str], sims: int, seconds: float, runs:
 
 def measure(key: ConfigKey, arch: str, sims: int, seconds: float, runs: int, seed: int) -> SelfplayFigures:
     """Measure one net: bare forward, selfplay, bare forward, selfplay, ..."""
-    net = Net(key, arch)
+    net = Net(key, arch, NET_VERSION)
     evaluator = make_evaluator(net, choose_device("auto"))
     recorder = Recorder(evaluator, [])
     selfplay = Selfplay(

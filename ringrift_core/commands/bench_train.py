@@ -20,6 +20,7 @@ import numba
 import numpy as np
 import torch
 
+from config.net_sizes import NET_VERSION
 from ringrift_core.capacity import usable_cores
 from ringrift_core.commands.bench_engine import cpu_name, share_of_bare
 from ringrift_core.commands.bench_ways import choice_report, compare
@@ -84,7 +85,8 @@ def bench_train(
         stream, device = SampleStream(store, window, batch, seed=1, root_share=0.2), choose_device("auto")
         feed = Feed(stream, BatchBuilder(key, device))
         results = [
-            asdict(measure(Net(key, arch), device, feed, steps, runs)) | fastest_way(Net(key, arch), device, feed, runs)
+            asdict(measure(Net(key, arch, NET_VERSION), device, feed, steps, runs))
+            | fastest_way(Net(key, arch, NET_VERSION), device, feed, runs)
             for arch in map(keyword, archs)
         ]
     machine = {"cpu": cpu_name(), "instructions": instruction_sets()}

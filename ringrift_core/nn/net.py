@@ -15,7 +15,6 @@ import torch
 import torch.nn.functional as F  # noqa: N812 - its usual name
 from torch import Tensor, nn
 
-from config.net_sizes import NET_VERSION
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
@@ -265,7 +264,7 @@ class PolicyHead(nn.Module):
 class Net(nn.Module):
     """The net of one configuration (board type and number of players)."""
 
-    def __init__(self, key: ConfigKey, arch: str, version: int = NET_VERSION) -> None:
+    def __init__(self, key: ConfigKey, arch: str, version: int = 1) -> None:
         super().__init__()
         self.key = key
         self.arch = Arch.parse(arch, version)

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
+from config.net_sizes import NET_VERSION
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn import cards
@@ -33,7 +34,9 @@ class Judges:
             cards.set_current(self._device)
         self._retired: list[NetEvaluator] = []  # of earlier champions, until their searches end
         self._loaded: dict[tuple[ConfigKey, str], NamedEvaluator] = {}  # by game and name in orders
-        self._create_evaluator(Net(ConfigKey("hex8", 2), "nano"))  # loads the kernels of nets before the first request
+        self._create_evaluator(
+            Net(ConfigKey("hex8", 2), "nano", NET_VERSION)
+        )  # loads the kernels of nets before the first request
 
     def of(self, order: MoveOrder) -> NamedEvaluator:
         """The evaluator for an order; StorageError if its champion is not the one that was loaded last."""

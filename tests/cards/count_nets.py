@@ -43,9 +43,9 @@ class Counter(TorchDispatchMode):
 def count_net(board: str, size: str) -> NetCost:
     """The costs of a net for two players in bf16."""
     key = ConfigKey.parse(f"{board}_2p")
-    nano = Net(key, "nano")
+    nano = Net(key, "nano", version=2)
     inputs = Inputs.of(NetEvaluator(nano).encode(random_positions(nano, POSITIONS)), torch.device("meta"))
-    net = Net(key, size).to("meta", torch.bfloat16)
+    net = Net(key, size, version=2).to("meta", torch.bfloat16)
     net.grid.folded = True  # masked weights do not grow with the batch
     with Counter() as training:
         net(inputs, auxiliary=True)

@@ -143,7 +143,7 @@ def differences(one: dict[str, Any], other: dict[str, Any]) -> torch.Tensor:
     Adam makes whole steps of gradients that are rounding errors, so weights on which no loss depends differ freely.
     """
     mine, yours = one["net"], other["net"]
-    net = Net(ConfigKey.parse(KEY), "nano" if len(mine["stem.globals.bias"]) == 32 else "micro")
+    net = Net(ConfigKey.parse(KEY), "nano" if len(mine["stem.globals.bias"]) == 32 else "micro", version=2)
     names = {weight: name for name, weight in net.named_parameters()}
     order = [names[weight] for group in parameter_groups(net, 0) for weight in group["params"]]
     states = [one["optimiser"]["state"][number] for number in range(len(order))]

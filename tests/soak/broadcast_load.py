@@ -100,7 +100,7 @@ def main() -> int:
         return 1
     wish.folder.mkdir(parents=True)
     turns: dict[str, list[Turn]] = {"quiet": [], "broadcast": []}
-    sent, net = 0, Net(ConfigKey.parse(OTHER), "base")
+    sent, net = 0, Net(ConfigKey.parse(OTHER), "base", version=2)
     with servers(wish.folder.absolute(), dict.fromkeys(NAMES, f"public/{wish.mbit}mbit")) as cluster:
         for name in NAMES:
             cluster.start(

@@ -53,7 +53,9 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
         search_player.runs_on_gpu = lambda _: False
     book, now, agents = Book.of(options.game), datetime.now(UTC), []
     for version in (1, 2):
-        save_checkpoint(folder / "net.pth", Net(book.key, options.size), CheckpointHead(version, now.isoformat()))
+        save_checkpoint(
+            folder / "net.pth", Net(book.key, options.size, version=2), CheckpointHead(version, now.isoformat())
+        )
         agents.append(agent_of(str(folder / "net.pth"), book.key, search=options.search, device="cuda"))
 
     def match(games):

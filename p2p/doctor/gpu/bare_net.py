@@ -18,6 +18,7 @@ import numpy as np
 import torch
 from torch import nn
 
+from config.net_sizes import NET_VERSION
 from p2p.doctor.gpu.measured import BareNet, NetSpec
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
@@ -58,7 +59,7 @@ def main() -> int:
 def make_net(spec: NetSpec) -> str:
     """Write a net with random weights; returns the digest of its file."""
     torch.manual_seed(1)
-    net = Net(ConfigKey.parse(spec.game), spec.size)
+    net = Net(ConfigKey.parse(spec.game), spec.size, NET_VERSION)
     for parameter in net.parameters():
         if not parameter.any():
             nn.init.normal_(parameter, std=WEIGHT)

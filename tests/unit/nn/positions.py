@@ -91,7 +91,7 @@ def hex_line_game() -> Game:
 def random_net(key: str, arch: str = "nano", seed: int = 1) -> Net:
     """A net none of whose weights is zero."""
     torch.manual_seed(seed)
-    net = Net(ConfigKey.parse(key), arch)
+    net = Net(ConfigKey.parse(key), arch, version=2)
     with torch.no_grad():
         for parameter in net.parameters():
             fan = parameter[0].numel() if parameter.dim() > 1 else 4

@@ -14,7 +14,7 @@ from tests.unit.nn.positions import encoded, random_positions
 
 
 def noisy_net(key: str) -> Net:
-    net = Net(ConfigKey.parse(key), "nano")
+    net = Net(ConfigKey.parse(key), "nano", version=2)
     for weight in net.parameters():
         nn.init.normal_(weight, std=0.05)
     return net

@@ -18,7 +18,7 @@ STEPS = 3  # after which everything new has had a gradient
 
 def noisy_net(key: str, arch: str = "nano") -> Net:
     torch.manual_seed(1)  # some random nets give nearly equal values for all positions
-    net = Net(ConfigKey.parse(key), arch)
+    net = Net(ConfigKey.parse(key), arch, version=2)
     for weight in net.parameters():
         nn.init.normal_(weight, std=0.05)
     return net
@@ -99,3 +99,8 @@ def test_a_net_does_not_shrink():
         grown(noisy_net("hex8_2p"), "giant")
     net = noisy_net("hex8_2p")
     assert grown(net, "nano") is net
+
+
+def test_a_net_without_a_version_takes_the_weights_of_earlier_releases():
+    key = ConfigKey.parse("hex8_2p")
+    assert not Net(key, "nano").load_state_dict(Net(key, "nano", version=1).state_dict()).missing_keys

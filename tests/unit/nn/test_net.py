@@ -240,7 +240,7 @@ def test_every_weight_gets_its_gradient(key, monkeypatch):
 def test_a_new_net_learns_everywhere_after_a_step():
     """Some weights begin at zero; none of them is stuck there."""
     torch.manual_seed(1)
-    net = Net(ConfigKey.parse("hex8_2p"), "nano")
+    net = Net(ConfigKey.parse("hex8_2p"), "nano", version=2)
     inputs = encoded(random_positions("hex8_2p", 8, 40))
     optimiser = torch.optim.SGD(net.parameters(), 0.1)
     for _ in range(3):
@@ -260,4 +260,4 @@ def test_shapes_and_sizes():
     assert outputs.score.shape == (len(positions), 3, 2)
     assert outputs.ownership.shape == (len(positions), 4, 61)
     with pytest.raises(RulesError, match="unknown net size"):
-        Net(ConfigKey.parse("hex8_3p"), "giant")
+        Net(ConfigKey.parse("hex8_3p"), "giant", version=2)

@@ -68,13 +68,13 @@ def test_new_weights_keep_the_stream_and_the_compiled_trunk_until_it_is_released
 
 
 def test_a_change_of_size_releases_the_old_net_first(gpu):
-    old = NamedEvaluator("old", "", make_evaluator(Net(KEY, "micro"), GPU), 32)
+    old = NamedEvaluator("old", "", make_evaluator(Net(KEY, "micro", version=2), GPU), 32)
     new = successor(old, "expert", KEY, "cuda")
     assert (gpu.nets_at_release, [net.arch for net in gpu.nets]) == ([0], [new.evaluator.net.arch])
 
 
 def test_the_old_net_keeps_playing_if_the_next_one_does_not_fit(monkeypatch):
-    net = Net(KEY, "micro")
+    net = Net(KEY, "micro", version=2)
     old = NamedEvaluator("old", "", make_evaluator(net, GPU), 32)
     with monkeypatch.context() as full:
         full.setattr(card_net, "CardNet", Mock(side_effect=torch.OutOfMemoryError))
@@ -120,7 +120,7 @@ def test_an_overflow_that_the_check_has_missed_is_recomputed_in_fp32(monkeypatch
 
 
 def test_pooling_does_not_overflow_in_fp16():
-    grid = Net(ConfigKey.parse("square19_2p"), "nano").grid
+    grid = Net(ConfigKey.parse("square19_2p"), "nano", version=2).grid
     assert grid.pool(torch.full((1, 1, 19, 19), 1000.0).half()).tolist() == [[1000, 1000]]
 
 

@@ -24,7 +24,7 @@ def test_the_weights_are_those_of_the_net(game):
     """Nets without memory: their weights have shapes only."""
     for size in ARCHS:
         with torch.device("meta"):
-            net = Net(ConfigKey.parse(game), size)
+            net = Net(ConfigKey.parse(game), size, version=2)
         assert weights_of(game, size) == sum(it.numel() for it in net.parameters()), size
     assert {version: len(inputs.names) for version, inputs in features.CELL_INPUTS.items()} == PLANES
     assert features.GLOBALS == GLOBALS

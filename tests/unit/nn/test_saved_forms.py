@@ -78,7 +78,7 @@ FILES = {
     "safetensors file lacks": lambda: safetensors.torch.save({"weight": torch.zeros(1)}),
     "bare weights": lambda: serialize(WEIGHTS),
     "a state_dict": lambda: serialize({"epoch": 3, "model": WEIGHTS}),
-    "whole model": lambda: serialize(Net(KEY, "nano")),
+    "whole model": lambda: serialize(Net(KEY, "nano", version=2)),
     "state of a training run": lambda: serialize({"format": "ringrift.train-state/1"}),
     f"missing: {next(iter(WEIGHTS))}$": lambda: serialize({**FIELDS, "state_dict": dict(list(WEIGHTS.items())[1:])}),
     "unexpected: 'extra'": lambda: serialize({**FIELDS, "state_dict": {**WEIGHTS, "extra": torch.zeros(1)}}),

@@ -50,7 +50,7 @@ def test_players_without_a_net_have_a_fixed_identity(text, name, sha256, sims):
 def test_the_identity_of_a_net_is_its_file(made_of, expected, tmp_path: Path):
     path = tmp_path / f"{'n' * 200}.pth"
     head = CheckpointHead(version=7, trained_at="2026-01-31T00:00:00+00:00", data={"evaluations": made_of})
-    sha256 = save_checkpoint(path, Net(HEX, "nano"), head)
+    sha256 = save_checkpoint(path, Net(HEX, "nano", version=2), head)
     identity = agent_of(str(path), HEX).identity
     assert (identity.sha256, identity.sims, identity.version) == (sha256, 64, 7)
     assert identity.evaluations == expected

@@ -51,7 +51,9 @@ def trained_on(rows: SampleRows, judged: SampleRows) -> Losses:
     """The losses on rows that are judged, of a net trained on others."""
     key = ConfigKey.parse(KEY)
     torch.manual_seed(1)
-    trainer = Trainer(Net(key, "nano"), TrainerSettings(steps=STEPS, learning_rate=1e-2, ema=0.9), torch.device("cpu"))
+    trainer = Trainer(
+        Net(key, "nano", version=2), TrainerSettings(steps=STEPS, learning_rate=1e-2, ema=0.9), torch.device("cpu")
+    )
     assembler = BatchBuilder(key, torch.device("cpu"))
     for which, symmetries in drawn(assembler, len(rows)):
         trainer.step(*assembler.assemble(rows.take(which), symmetries))

@@ -132,7 +132,7 @@ def test_a_net_that_knows_nothing_has_the_losses_of_chance(batch):
 def test_losses_of_a_net_are_finite_in_both_precisions(batch, dtype):
     inputs, targets = batch
     torch.manual_seed(1)
-    net = Net(ConfigKey.parse(KEY), "nano")
+    net = Net(ConfigKey.parse(KEY), "nano", version=2)
     with torch.autocast("cpu", torch.bfloat16, enabled=dtype == torch.bfloat16):
         outputs = net(inputs, auxiliary=True)
     losses = losses_of(outputs, inputs, targets, ownership_weight=0.3, score_weight=0.3)

@@ -26,7 +26,7 @@ def batch(tmp_path_factory):
 def make_trainer(scale=None, **options):
     """A trainer of a net with one block, because most CPUs are slow in fp16."""
     torch.manual_seed(1)
-    net = Net(ConfigKey.parse(KEY), "nano")
+    net = Net(ConfigKey.parse(KEY), "nano", version=2)
     net.blocks = net.blocks[1:2]
     trainer = Trainer(net, TrainerSettings(steps=10), CPU, **options)
     if scale is not None:

@@ -38,7 +38,7 @@ def batches(tmp_path_factory: pytest.TempPathFactory) -> list[Batch]:
 
 def new_net(seed: int = 1) -> Net:
     torch.manual_seed(seed)
-    return Net(ConfigKey.parse(KEY), "nano")
+    return Net(ConfigKey.parse(KEY), "nano", version=2)
 
 
 def trainer_of(**settings) -> Trainer:

@@ -21,7 +21,7 @@ FOUR_CORES = {1: 1.0, 2: 1.8, 4: 2.9, 6: 2.8}  # speed by threads
 def steps() -> StepTimer:
     """Steps whose rows nobody needs."""
     return StepTimer(
-        Net(ConfigKey.parse(KEY), "nano"), CPU, 256, lambda _count: pytest.fail("these steps are not made")
+        Net(ConfigKey.parse(KEY), "nano", version=2), CPU, 256, lambda _count: pytest.fail("these steps are not made")
     )
 
 
@@ -86,7 +86,7 @@ def test_real_steps_are_timed_and_leave_the_net_as_it_is(tmp_path):
         which = torch.arange(count).numpy()
         return assembler.assemble(rows.take(which), 0 * which)
 
-    net = Net(ConfigKey.parse(KEY), "nano")
+    net = Net(ConfigKey.parse(KEY), "nano", version=2)
     before = [weight.clone() for weight in net.parameters()]
     choice = measure(StepTimer(net, CPU, 8, sample), TuningChoices("auto", 1))
     assert choice.precision in PRECISIONS
