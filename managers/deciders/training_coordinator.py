@@ -155,7 +155,14 @@ class TrainingCoordinator:
         return RunSize(steps, BATCH_LEAST if batch == "auto" else batch)
 
     def build_task(
-        self, learner: Learner, parent: NetRecord | None, size: str | None, run: RunSize, seed: int
+        self,
+        learner: Learner,
+        parent: NetRecord | None,
+        size: str | None,
+        run: RunSize,
+        seed: int,
+        *,
+        warmup: bool = True,
     ) -> TrainingTask:
         """A training run from a parent, which may grow to a size, or of a new net."""
         training, total = self._settings.training, learner.total
@@ -168,7 +175,9 @@ class TrainingCoordinator:
             passes=training.passes,
             wanted=run.steps,
         )
-        rate = training.learning_rate * (1.0 if parent is None else LATER_RATE * import_warmup(learner, parent))
+        rate = training.learning_rate * (1.0 if parent is None else LATER_RATE)
+        if warmup and parent is not None:
+            rate *= import_warmup(learner, parent)
         return TrainingTask(
             game=learner.game,
             parent=None if parent is None else parent.sha256,

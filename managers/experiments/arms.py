@@ -182,7 +182,10 @@ def _build_run(
                 f"`{NO_PARENT}` to train all nets from random weights"
             )
     try:
-        return TrainingCoordinator(changed).build_task(learner, parent, size, RunSize(steps, batch), seed=0)
+        # The warm-up of an imported parent would shrink the learning rates that the experiment compares.
+        return TrainingCoordinator(changed).build_task(
+            learner, parent, size, RunSize(steps, batch), seed=0, warmup=False
+        )
     except RulesError:
         raise RulesError(
             f"{learner.total.games:,} games are too few for {steps:,} steps; choose fewer steps, or wait for more games"
