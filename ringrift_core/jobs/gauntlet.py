@@ -24,6 +24,7 @@ from ringrift_core.evaluation.gauntlet_result import GauntletRow
 from ringrift_core.evaluation.odds import elo_of_share
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Book
 from ringrift_core.evaluation.parts import OfferFileParts
+from ringrift_core.evaluation.rating import Connection, rate
 from ringrift_core.evaluation.row_player import NO_HELPERS, ChunkStarted, HelperLink
 from ringrift_core.evaluation.series import Series, SeriesHooks
 from ringrift_core.evaluation.stored_match import write_match
@@ -33,7 +34,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.device_report import DeviceReport
 from ringrift_core.jobs.game_sample import game_sample
 from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
-from ringrift_core.jobs.latest_ratings import latest_tally, report_ratings
+from ringrift_core.jobs.latest_ratings import LINK_SIMS, latest_tally, report_ratings
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.players.roster import Agent, agent_of
 from ringrift_core.storage import prepare_folder
@@ -41,9 +42,10 @@ from ringrift_core.storage import prepare_folder
 CHUNKS = "chunks.jsonl"
 QUALIFICATION = "qualification"  # purpose of the match against the champion before the gate
 QUALIFICATION_SEED = 1 << 32  # in place of a row number, so that the match has other openings than the rows
-CALIBRATION = "calibration"  # purpose of the champion's match against itself with the previous search version
+CALIBRATION = "calibration"  # purpose of matches that only link ratings
 CALIBRATION_SEED = QUALIFICATION_SEED + 1
 CALIBRATION_GAMES = 128  # a standard error of about 35 Elo
+LINK_GAMES = 64
 PLACES = {
     "candidate",
     "champion",
@@ -81,6 +83,8 @@ def run_gauntlet(spec: GauntletSpec, emit: Emit, stopped: Callable[[], bool]) ->
             tally = latest_tally(spec.out, key)
             if champion is not None and tally is not None and calibrate(spec, champion, tally, watch, chunks.begun_at):
                 tally = latest_tally(spec.out, key)
+            if tally is not None and spec.search > 1 and spec.games_max is None:  # else the games are as specified
+                tally = link_to_heuristic(spec, candidate, tally, watch, chunks.begun_at)
         except Stopped:
             emit({"event": "stopped"})
             return
@@ -201,12 +205,37 @@ def calibrate(spec: GauntletSpec, champion: Agent, tally: Tally, watch: SeriesHo
     is_linked = any(tally.block_counts(champion.identity.id, previous.id))
     if spec.champion is None or previous.id not in tally.agents or is_linked:
         return False
-    book, seed = Book.of(spec.game, BOOK_BY_SEARCH[spec.search]), [spec.seed, CALIBRATION_SEED]
-    openings = book.draw(CALIBRATION_GAMES // book.key.players, seed)
     opponent = _load_agent(spec, spec.champion, previous.search)
-    series = Series(CALIBRATION, champion, opponent, book, openings, seed, watch)
-    write_match(spec.out, series.match(series.play_all(CHUNK_GAMES), seed=spec.seed, purpose=CALIBRATION, now=now))
+    _play_calibration(spec, (champion, opponent), CALIBRATION_GAMES, watch, now)
     return True
+
+
+def link_to_heuristic(spec: GauntletSpec, candidate: Agent, tally: Tally, watch: SeriesHooks, now: datetime) -> Tally:
+    """Give a rating to a candidate that is too strong for the heuristic; returns the tally with any new games.
+
+    Without a single loss its Elo has no upper limit, nor has that of any later net. So it plays against itself with a
+    shorter search, and that player against the heuristic.
+    """
+    stronger, heuristic = candidate, agent_of("heuristic", tally.key)
+    for sims in (sims for sims in LINK_SIMS if sims < spec.sims):
+        ratings = (rating for rating in rate(tally).ratings() if rating.agent == candidate.identity.id)
+        has_won = any(tally.block_counts(candidate.identity.id, heuristic.identity.id)[1:])
+        if not has_won or all(rating.link is Connection.MEASURED for rating in ratings):
+            break
+        weaker = _load_agent(spec.model_copy(update={"sims": sims}), spec.candidate, spec.search)
+        for pair in (stronger, weaker), (weaker, heuristic):
+            _play_calibration(spec, pair, LINK_GAMES, watch, now)
+        stronger, tally = weaker, latest_tally(spec.out, tally.key) or tally
+    return tally
+
+
+def _play_calibration(
+    spec: GauntletSpec, pair: tuple[Agent, Agent], games: int, watch: SeriesHooks, now: datetime
+) -> None:
+    book, seed = Book.of(spec.game, BOOK_BY_SEARCH[spec.search]), [spec.seed, CALIBRATION_SEED]
+    name = " ".join([CALIBRATION, *(agent.identity.id for agent in pair)])
+    series = Series(name, *pair, book, book.draw(games // book.key.players, seed), seed, watch)
+    write_match(spec.out, series.match(series.play_all(CHUNK_GAMES), seed=spec.seed, purpose=CALIBRATION, now=now))
 
 
 def progress(row: RowProgress) -> dict[str, object]:

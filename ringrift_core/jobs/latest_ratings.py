@@ -6,11 +6,12 @@ from pathlib import Path
 
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.evaluation.rating import rate
-from ringrift_core.evaluation.stored_match import StoredMatch, rated_files, read_match
+from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch, rated_files, read_match
 from ringrift_core.evaluation.tally import Tally, tally_of
 from ringrift_core.game.config_key import ConfigKey
 
 BYTES_MAX = 32 << 20  # of match files read: about 30,000 games on a small board, seconds of work
+LINK_SIMS = (8, 0)  # the steps by which a net is weakened until it loses games to the heuristic
 
 logger = logging.getLogger(__name__)
 
@@ -58,8 +59,14 @@ def report_ratings(tally: Tally | None, search: int) -> list[dict[str, object]]:
             "link": row.link.value,
         }
         for row in ratings
-        if tally.agents[row.agent].conforms_to(search)
+        if tally.agents[row.agent].conforms_to(search) and not _is_link(tally.agents[row.agent], tally)
     ]
+
+
+def _is_link(agent: MatchAgent, tally: Tally) -> bool:
+    """Whether an agent is a weakened net, which only links that net's rating to the heuristic."""
+    deeper = (other for other in tally.agents.values() if other.search > 1 and (other.sims or 0) > (agent.sims or 0))
+    return agent.sims in LINK_SIMS and any(other.sha256 == agent.sha256 for other in deeper)
 
 
 def _matches(folder: Path, bytes_max: int) -> Iterator[StoredMatch]:

@@ -369,3 +369,17 @@ def test_a_new_search_version_is_recorded_and_linked_once_to_the_earlier_ratings
     assert [rating["sha256"] for rating in done["ratings"]].count(UNIFORM_DIGEST) == 1
     for stored in matches_in(out):
         check_match(stored)
+
+
+def test_a_candidate_that_never_loses_to_the_heuristic_still_gets_a_rating(tmp_path, monkeypatch):
+    monkeypatch.setattr(job, "LINK_GAMES", 32)
+    monkeypatch.setattr(job, "CHUNK_GAMES", 32)
+    strong = {"game": "square8_2p", "candidate": "expert", "champion": None, "sims": 24, "search": 2}
+
+    def link(games_max):
+        done = play(spec(tmp_path / str(games_max), **strong, games_max=games_max))[-1]
+        assert all(row["wins"] == row["games"] for row in done["rows"])
+        (rating,) = (rating for rating in done["ratings"] if rating["sha256"] == done["candidate"])
+        return rating["link"]
+
+    assert (link(games_max=24), link(games_max=None)) == ("one-sided", "measured")
