@@ -121,9 +121,11 @@ class Catalogue:
 
     def path(self, sha256: str) -> Path | None:
         """Return the path of a file that other nodes may fetch; None when it is not here."""
-        if (path := self.shards.path(sha256) or self.latest.paths.get(sha256)) is not None:
+        if (path := self.shards.path(sha256) or self.latest.paths.get(sha256) or self.unlisted.get(sha256)) is not None:
             return path
-        return self.read_contents().paths.get(sha256) or self.shards.path(sha256) or self.unlisted.get(sha256)
+        with self._lock:  # the state may name a file that is newer than the last scan
+            self._scanned_at = -SCAN_S
+        return self.read_contents().paths.get(sha256) or self.shards.path(sha256)
 
     def chunks(self, sha256: str, chunk_bytes: int = CHUNK_BYTES) -> tuple[int, tuple[str, ...]] | None:
         """Return the size of a file and the digests of its chunks; None when it is missing or damaged."""

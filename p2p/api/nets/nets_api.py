@@ -154,4 +154,4 @@ class NetsApi:
             return await self._files.fetch_net(net.game, net.sha256)
         except FetchError as error:
             advice = "old nets are deleted unless they have a name or were champion"
-            raise RequestError(f"no online node has sent the net {net.sha256[:16]}; {advice}", 404) from error
+            raise RequestError(f"no online node has sent the net ({error}); {advice}", 404) from error

@@ -113,6 +113,15 @@ def test_a_look_is_at_most_one_a_second(tmp_path: Path):
     assert len(catalogue.read_contents().refs) == 1
 
 
+def test_a_file_is_served_by_its_digest_right_after_a_scan(tmp_path: Path):
+    """Other nodes learn of a new net or match from the state, and may request it at once."""
+    folder = Holder(tmp_path).folder
+    catalogue = catalogue_of(folder, lambda: 0.0)
+    assert catalogue.read_contents().refs == ()
+    sha256 = put_record(folder.results(GAME), b"{}")
+    assert catalogue.chunks(sha256) == (2, (sha256,))
+
+
 def test_a_damaged_file_has_no_chunks(holder: Holder):
     manifest = put_shard(holder.folder.shards(GAME), b"games")
     assert holder.catalogue.chunks(manifest.blob.sha256) == (5, (manifest.blob.sha256,))
