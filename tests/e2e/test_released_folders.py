@@ -16,6 +16,7 @@ from p2p.membership.recovery import recoverable
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.registry.model_files import digest_of
 from ringrift_core.training.train_state import read_state
+from tests.e2e.tutorial import run_tutorial
 from tests.ports import free_port
 from tests.training_shards import train
 from tests.typed import typed
@@ -66,24 +67,39 @@ def state_of(node: Path) -> ClusterState:
         return found.state
 
 
-def test_three_nodes_go_on_with_their_champion(folders: Path):
-    cluster = folders / "cluster"
-    known = state_of(cluster / "node-1")
-    assert (known.epoch, known.voters, known.learners[GAME].champion) == (15, NODES, CHAMPION)
-    assert {node: count.games for node, count in known.learners[GAME].data.items()} == GAMES
-    results = sorted(path.relative_to(cluster) for path in cluster.glob("*/data/results/**/*.json"))
-
+@pytest.fixture(scope="module")
+def resumed(unpacked: Path, tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, dict[str, Any]]:
+    """A folder whose `out/demo` is the released demo after `up` has resumed it, and the last line that `up` printed."""
+    root = tmp_path_factory.mktemp("resumed")
+    cluster = copytree(unpacked / "cluster", root / "out/demo", symlinks=True)
     command = [str(BIN / "ringrift-p2p"), "up", "--nodes", "3", "--profile", "demo", "--until-champion", "--json"]
     command += ["--data-dir", str(cluster), "--port", str(free_port()), *SETTINGS]
     command += ["--set", "node.disable_local_tasks=true"]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=WAIT_S)
     assert done.returncode == 0, done.stderr
-    ended: dict[str, Any] = json.loads(done.stdout.splitlines()[-1])
+    return root, json.loads(done.stdout.splitlines()[-1])
+
+
+def test_three_nodes_go_on_with_their_champion(folders: Path, resumed: tuple[Path, dict[str, Any]]):
+    before = folders / "cluster"
+    known = state_of(before / "node-1")
+    assert (known.epoch, known.voters, known.learners[GAME].champion) == (15, NODES, CHAMPION)
+    assert {node: count.games for node, count in known.learners[GAME].data.items()} == GAMES
+    results = sorted(path.relative_to(before) for path in before.glob("*/data/results/**/*.json"))
+
+    root, ended = resumed
+    cluster = root / "out/demo"
     assert [digest_of(Path(path)) for path in ended["files"][GAME]] == [CHAMPION] * len(NODES)
     now = state_of(cluster / "node-1")
     assert now.learners[GAME] == known.learners[GAME]
     assert known.jobs.finished.keys() <= now.jobs.finished.keys()
     assert all((cluster / path).exists() for path in results)
+
+
+def test_the_tutorial_leads_to_a_served_champion(resumed: tuple[Path, dict[str, Any]], monkeypatch: pytest.MonkeyPatch):
+    """The resumed demo substitutes for `make demo`, whose training takes minutes."""
+    monkeypatch.chdir(resumed[0])
+    run_tutorial(CHAMPION)
 
 
 @pytest.mark.parametrize("name", ["cluster", "cluster/node-2"])
