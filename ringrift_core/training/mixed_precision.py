@@ -7,12 +7,13 @@ gradients, and therefore keep the same scale.
 import logging
 from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager, nullcontext
-from typing import Any
+from typing import Any, cast
 
 import torch
 from torch import Tensor, nn
 
 from ringrift_core.fallback import Fallback
+from ringrift_core.training.muon import Muon
 
 SCALE_MIN = 1.0  # if unscaled gradients overflow too, the net itself is beyond the range of fp16
 SCALE_MAX = 2.0**64  # of a saved state
@@ -36,16 +37,17 @@ class MixedPrecision:
         """Add the gradients of a loss."""
         (loss if self._scaler is None else self._scaler.scale(loss)).backward()  # type: ignore[no-untyped-call]
 
-    def try_step(self, optimiser: torch.optim.Optimizer, parameters: Iterable[Tensor], norm_max: float) -> bool:
+    def try_step(self, optimiser: Muon, parameters: Iterable[Tensor], norm_max: float) -> bool:
         """Clip the gradients and update the weights; False if the gradients overflowed and must be computed again."""
         if self._scaler is None:
             nn.utils.clip_grad_norm_(parameters, norm_max)
             optimiser.step()
             return True
-        self._scaler.unscale_(optimiser)
+        scaled = cast("torch.optim.Optimizer", optimiser)  # the scaler uses only `param_groups` and `step`
+        self._scaler.unscale_(scaled)
         nn.utils.clip_grad_norm_(parameters, norm_max)
         scale = self._scaler.get_scale()
-        self._scaler.step(optimiser)
+        self._scaler.step(scaled)
         self._scaler.update()
         next_scale = self._scaler.get_scale()  # lower only after a skipped step
         if next_scale < SCALE_MIN:

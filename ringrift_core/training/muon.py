@@ -6,10 +6,12 @@ which is very slow on many CPUs.
 """
 
 from collections import defaultdict
+from collections.abc import Iterable
 from typing import Any
 
 import torch
 from torch import Tensor
+from torch.optim.adamw import adamw
 
 MOMENTUM = 0.95
 NEWTON_SCHULZ = (3.4445, -4.7750, 2.0315)  # factors of x, x^3 and x^5, which take singular values to 0.7 .. 1.2
@@ -17,35 +19,84 @@ ITERATIONS = 5
 NORM_MIN = 1e-12
 UPDATE_RMS = 0.2  # about that of AdamW, so that one learning rate serves both (Liu et al. 2025)
 STACK_MAX = 16  # matrices that are orthogonalised at once; bounds the extra memory
+ADAMW = {
+    "betas": (0.9, 0.999), "eps": 1e-8, "amsgrad": False, "maximize": False, "foreach": None, "capturable": False,
+    "differentiable": False, "fused": None, "decoupled_weight_decay": True,
+}  # fmt: skip
+"""The defaults of torch.optim.AdamW, with which earlier releases load a saved state."""
+
+Group = dict[str, Any]
 
 
-class Muon(torch.optim.AdamW):
-    """AdamW, except for parameter groups with `muon=True`."""
+class Muon:
+    """AdamW, except for parameter groups with `muon=True`; its state has the format of torch.optim.AdamW.
+
+    It is not a torch.optim.Optimizer: those import torch._dynamo, which takes as long as importing torch itself.
+    """
+
+    def __init__(self, groups: Iterable[Group], **defaults: object) -> None:
+        """Each group needs `params`, `lr` and `weight_decay`; `defaults` apply to groups without their own value."""
+        self.param_groups: list[Group] = [{**ADAMW, **defaults, **group} for group in groups]
+        self.state: dict[Tensor, dict[str, Tensor]] = {}
+        self._weights: list[Tensor] = [weight for group in self.param_groups for weight in group["params"]]
+
+    def zero_grad(self) -> None:
+        """Drop all gradients."""
+        for weight in self._weights:
+            weight.grad = None
 
     @torch.no_grad()
-    def step(self, closure: None = None) -> None:  # type: ignore[override]
+    def step(self) -> None:
         """Update all weights that have a gradient."""
-        groups = self.param_groups
-        self.param_groups = [group for group in groups if not group.get("muon")]
-        try:
-            super().step(closure)
-        finally:
-            self.param_groups = groups
-        for group in groups:
+        for group in self.param_groups:
+            weights = [weight for weight in group["params"] if weight.grad is not None]
+            if not group.get("muon"):
+                self._update_adamw(weights, group)
+                continue
             by_shape = defaultdict(list)
-            for weight in group["params"]:
-                if group.get("muon") and weight.grad is not None:
-                    by_shape[weight.shape].append(weight)
-            for weights in by_shape.values():
-                for first in range(0, len(weights), STACK_MAX):
-                    self._update(weights[first : first + STACK_MAX], group["lr"], group["weight_decay"])
+            for weight in weights:
+                by_shape[weight.shape].append(weight)
+            for alike in by_shape.values():
+                for first in range(0, len(alike), STACK_MAX):
+                    self._update(alike[first : first + STACK_MAX], group["lr"], group["weight_decay"])
+
+    def state_dict(self) -> dict[str, Any]:
+        """The moments and the groups, with numbers in place of the weights."""
+        numbers = {weight: number for number, weight in enumerate(self._weights)}
+        groups = [{**group, "params": [numbers[weight] for weight in group["params"]]} for group in self.param_groups]
+        return {"state": {numbers[weight]: moments for weight, moments in self.state.items()}, "param_groups": groups}
+
+    def load_state_dict(self, saved: dict[str, Any]) -> None:
+        """Continue from a `state_dict()`; LookupError or ValueError if it belongs to other groups."""
+        groups = saved["param_groups"]
+        if [len(group["params"]) for group in groups] != [len(group["params"]) for group in self.param_groups]:
+            raise ValueError("its optimiser has different parameter groups")
+        weights = dict(zip((number for group in groups for number in group["params"]), self._weights, strict=True))
+        self.state = {}
+        for number, moments in saved["state"].items():
+            weight = weights[number]
+            self.state[weight] = {name: moment.to(weight) for name, moment in moments.items() if name != "step"}
+            self.state[weight]["step"] = torch.tensor(float(moments["step"]))  # on the CPU: reading it waits for no GPU
+        for own, group in zip(self.param_groups, groups, strict=True):
+            own.update(group, params=own["params"])
+
+    def _moments(self, weights: list[Any], *names: str) -> list[list[Tensor]]:
+        """The steps of some weights and each named moment of them; all start at zero."""
+        for weight in weights:
+            if weight not in self.state:  # AdamW loads only states that have a step
+                self.state[weight] = {"step": torch.zeros(()), **{name: torch.zeros_like(weight) for name in names}}
+        return [[self.state[weight][name] for weight in weights] for name in ("step", *names)]
+
+    def _update_adamw(self, weights: list[Any], group: Group) -> None:
+        steps, means, squares = self._moments(weights, "exp_avg", "exp_avg_sq")
+        gradients, (beta1, beta2) = [weight.grad for weight in weights], group["betas"]
+        options = {name: group[name] for name in ("lr", "weight_decay", "eps", "amsgrad", "maximize")}
+        adamw(weights, gradients, means, squares, [], steps, beta1=beta1, beta2=beta2, **options)
 
     def _update(self, weights: list[Any], rate: float, decay: float) -> None:
         """Update weights of one shape; a convolution counts as a matrix [output, input and tap]."""
-        for weight in weights:
-            if not self.state[weight]:  # AdamW loads only states that have a step
-                self.state[weight] = {"step": torch.zeros(()), "exp_avg": torch.zeros_like(weight)}
-        momenta, gradients = [self.state[weight]["exp_avg"] for weight in weights], [weight.grad for weight in weights]
+        _, momenta = self._moments(weights, "exp_avg")
+        gradients = [weight.grad for weight in weights]
         torch._foreach_lerp_(momenta, gradients, 1 - MOMENTUM)
         nesterov = torch.stack(gradients).lerp_(torch.stack(momenta), MOMENTUM)
         updates = orthogonalise(nesterov.flatten(2))

@@ -139,7 +139,7 @@ class Trainer:
     def _split(self, forward: nn.Module, inputs: Inputs, targets: Targets, starts: IntArray | None) -> Losses:
         """Compute the gradients; out of memory, this and all later batches are split into twice as many parts."""
         while True:
-            self._optimiser.zero_grad(set_to_none=True)
+            self._optimiser.zero_grad()
             try:
                 parts = parts_of(inputs, targets, self._parts, starts)
                 return summed([self._add_gradients(forward, *it) for it in parts])

@@ -1,9 +1,15 @@
 """Our optimiser against PyTorch's Muon and AdamW."""
 
+import subprocess
+import sys
+from copy import deepcopy
+
 import pytest
 import torch
 
 from ringrift_core.training.muon import Muon
+from tests.tidy import ROOT
+from tests.training_shards import shard
 
 
 @pytest.mark.parametrize("shape", [(16, 8, 3, 3), (40, 12)])
@@ -23,3 +29,32 @@ def test_matrices_move_as_with_the_muon_of_torch_and_biases_as_with_adamw(shape)
             optimiser.step()
     assert (weight.flatten(1) - matrix).norm() < 0.03 * matrix.norm()  # torch computes in bf16
     assert torch.equal(bias, other_bias)
+
+
+def test_adamw_of_torch_and_muon_continue_from_each_others_state():
+    """Earlier releases train with torch.optim.AdamW."""
+    torch.manual_seed(1)
+    weights = [torch.zeros(4, 3), torch.zeros(4, 3)]
+    ours = Muon([{"params": weights[:1]}], lr=0.1, weight_decay=1)
+    theirs = torch.optim.AdamW(weights[1:], lr=0.1, weight_decay=1)
+    for _ in range(3):
+        weights[0].grad = weights[1].grad = torch.randn(4, 3)
+        ours.step()
+        theirs.step()
+        states = deepcopy((ours.state_dict(), theirs.state_dict()))
+        torch.testing.assert_close(states[0]["state"], states[1]["state"], rtol=0, atol=0)
+        ours.load_state_dict(states[1])
+        theirs.load_state_dict(states[0])
+    assert torch.equal(*weights)
+
+
+def test_training_does_not_import_the_compiler(tmp_path):
+    shard(tmp_path)
+    code = f"""
+import sys
+from tests.training_shards import Path, spec, train
+for stop_at in (1, None):
+    train(spec(Path({str(tmp_path)!r}), Path({str(tmp_path / "run")!r}), steps=2), stop_at)
+assert "torch._dynamo" not in sys.modules
+"""
+    subprocess.run([sys.executable, "-c", code], cwd=ROOT, check=True)
