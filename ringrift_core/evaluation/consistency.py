@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import numpy as np
 import numpy.typing as npt
-from scipy.stats import chi2
+from scipy.special import chdtrc
 
 from ringrift_core.evaluation.intervals import Z
 from ringrift_core.evaluation.plackett_luce import FloatArray, IndexArray
@@ -63,7 +63,7 @@ def check(ratings: Ratings) -> Consistency:
     )
     triads, sure = _triads(games, len(number))
     statistic, freedom, worst = _residual(_tables(games, ratings), ratings)
-    p_value = float(chi2.sf(statistic, freedom)) if freedom else None
+    p_value = float(chdtrc(freedom, max(0.0, statistic))) if freedom else None
     return Consistency(statistic, freedom, p_value, worst, triads, sure)
 
 
@@ -113,7 +113,8 @@ def _residual(tables: _Tables, ratings: Ratings) -> tuple[float, float, tuple[st
     if mean < FREEDOM_MIN:
         return 0.0, 0.0, ()
     squares = cells - 2 * float(np.trace(taken)) + float(np.sum(taken * taken.T))
-    worst = tables.members[used][chi2.logsf(statistics, seated[used] - 1).argmin()]
+    p_values = chdtrc(seated[used] - 1, statistics.clip(min=0))  # of the chi-square distribution
+    worst = tables.members[used][p_values.argmin()]
     names = tuple(ratings.agents[agent] for agent in sorted(worst) if agent != NOBODY)
     return float(statistics.sum()) * mean / squares, mean * mean / squares, names
 

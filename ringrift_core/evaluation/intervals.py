@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from math import sqrt
 
 import numpy as np
-from scipy.stats import beta, t
+from scipy.special import betaincinv, stdtrit
 
 from ringrift_core.errors import RulesError
 
@@ -22,8 +22,8 @@ def clopper_pearson(won: int, games: int, confidence: float = CONFIDENCE) -> tup
     if not 0 < confidence < 1:
         raise RulesError(f"the confidence level must be between 0 and 1, not {confidence}")
     tail = (1 - confidence) / 2
-    low = float(beta.ppf(tail, won, games - won + 1)) if won else 0.0
-    high = float(beta.ppf(1 - tail, won + 1, games - won)) if won < games else 1.0
+    low = float(betaincinv(won, games - won + 1, tail)) if won else 0.0
+    high = float(betaincinv(won + 1, games - won, 1 - tail)) if won < games else 1.0
     return low, high
 
 
@@ -41,10 +41,15 @@ def block_interval(counts: Sequence[int], confidence: float = CONFIDENCE) -> tup
 
 def wilson_interval(mean: float, games: float, freedom: float, confidence: float) -> tuple[float, float]:
     """Wilson's interval for an effective number of games, with Student's quantile for some degrees of freedom."""
-    square = float(t.ppf((1 + confidence) / 2, freedom)) ** 2
+    square = student_quantile((1 + confidence) / 2, freedom) ** 2
     middle = (mean + square / (2 * games)) / (1 + square / games)
     half = sqrt(square * (mean * (1 - mean) / games + square / (4 * games * games))) / (1 + square / games)
     return max(0.0, middle - half), min(1.0, middle + half)
+
+
+def student_quantile(probability: float, freedom: float) -> float:
+    """The quantile of Student's t distribution; scipy.stats has it too, but takes half a second to import."""
+    return float(stdtrit(freedom, probability))
 
 
 def design_effect(counts: Sequence[int]) -> float:

@@ -10,9 +10,7 @@ from math import sqrt
 from statistics import fmean, variance
 from typing import Literal
 
-from scipy.stats import t
-
-from ringrift_core.evaluation.intervals import CONFIDENCE, block_interval, wilson_interval
+from ringrift_core.evaluation.intervals import CONFIDENCE, block_interval, student_quantile, wilson_interval
 from ringrift_core.evaluation.odds import ELO_PER_UNIT, elo_of_share
 
 POWER = 0.8  # the chance of detecting the smallest detectable difference
@@ -76,7 +74,8 @@ def detectable_elo(games: int, players: int, variants: int = 1, seeds: int | Non
     """The smallest true difference that gets a verdict with probability POWER; `games` is the total of one variant."""
     squared_error = ELO_PER_UNIT**2 * players**2 / (players - 1) / games + (SEED_ELO**2 / seeds if seeds else 0.0)
     freedom = max(1, (seeds or games // players) - 1)
-    return float(t.ppf((1 + _confidence(variants)) / 2, freedom) + t.ppf(POWER, freedom)) * sqrt(squared_error)
+    quantiles = student_quantile((1 + _confidence(variants)) / 2, freedom) + student_quantile(POWER, freedom)
+    return quantiles * sqrt(squared_error)
 
 
 def count_games(counts: BlockCounts) -> int:

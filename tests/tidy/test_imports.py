@@ -28,6 +28,11 @@ def test_commands_ask_a_node_without_the_library_of_its_server():
     assert loaded("p2p.client.node_http", ("aiohttp",)) == set()
 
 
+def test_a_gauntlet_does_not_load_all_of_scipys_statistics():
+    modules = "ringrift_core.jobs.gauntlet, ringrift_core.evaluation.consistency, ringrift_core.evaluation.verdict"
+    assert loaded(modules, ("scipy.stats",)) == set()
+
+
 def test_the_check_can_fail():
     assert loaded("ringrift_core.game.rules.jit", HEAVY) >= {"numba"}
 
