@@ -3,6 +3,10 @@
 import subprocess
 import sys
 
+import pytest
+
+from ringrift_core.game.rules.jit import is_linked
+
 HEAVY = ("torch", "numba", "scipy")
 
 
@@ -31,6 +35,16 @@ def test_commands_ask_a_node_without_the_library_of_its_server():
 def test_a_gauntlet_does_not_load_all_of_scipys_statistics():
     modules = "ringrift_core.jobs.gauntlet, ringrift_core.evaluation.consistency, ringrift_core.evaluation.verdict"
     assert loaded(modules, ("scipy.stats",)) == set()
+
+
+@pytest.mark.skipif(not is_linked(), reason="other versions of numba load kernels the usual way")
+def test_cached_kernels_run_without_the_registries_of_the_compiler():
+    code = (
+        "import sys; from ringrift_core.game import GameBatch; from ringrift_core.game.config_key import CONFIG_KEYS\n"
+        "GameBatch.start(CONFIG_KEYS[0], 2).legal(); sys.exit('numba.np.arraymath' in sys.modules)"
+    )
+    exit_codes = (subprocess.run([sys.executable, "-c", code], check=False).returncode for _ in range(2))
+    assert 0 in exit_codes  # the first process may have to compile
 
 
 def test_the_check_can_fail():

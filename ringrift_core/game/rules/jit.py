@@ -90,6 +90,7 @@ def entry(signature: str, *, parallel: bool = False) -> Callable[[F], F]:
         files = files_of(function, folder) if COMPILED and can_cache(folder) else None
         if files is not None:
             compiled._cache = files  # noqa: SLF001 - enable_caching() would fail the job when the disk is full
+            files.loads_directly = is_linked()
         ENTRIES[name] = KernelEntry(compiled, tuple(ARGUMENTS[it] for it in signature.split()), folder, files)
         return cast("F", compiled)
 

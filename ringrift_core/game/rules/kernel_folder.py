@@ -24,6 +24,7 @@ import numba
 from numba import config as numba_config
 from numba.core.caching import FunctionCache, UserProvidedCacheLocator
 from numba.core.codegen import get_host_cpu_features
+from numba.core.runtime import rtsys
 
 from config.environment import cache_dir, spare_cache_dir
 
@@ -51,11 +52,15 @@ class EntryFiles(FunctionCache):  # type: ignore[misc]
     """The files of one entry. What cannot be read is compiled, what cannot be written is not kept."""
 
     trouble = ""  # why the entry is not kept
+    loads_directly = False  # without numba's registries, which only compiling needs and which take 0.5 s to import
 
     def load_overload(self, sig: Any, target_context: Any) -> Any:  # noqa: ANN401
         """The compiled form for these types; None where there is none that can be read."""
         try:
-            return super().load_overload(sig, target_context)
+            if not self.loads_directly:
+                return super().load_overload(sig, target_context)
+            rtsys.initialize(target_context)  # compiled code calls this runtime
+            return self._load_overload(sig, target_context)
         except UNREADABLE:  # such as a file that was cut off when the power failed
             self._replace_index()
             return None
