@@ -36,6 +36,7 @@ from config.yaml_file import Entry, Plain, parse_yaml, read_yaml
 PROFILES = Path(__file__).parent / "profiles"
 COMMAND_LINE = "command line"
 DEFAULT = "default"
+FIND_WINS_IGNORED = "selfplay.find_wins is ignored: selfplay.search_version=2 finds the wins within a turn"
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +96,7 @@ def load(
         *machine.migration.warnings,
         *machine.remarks_beside(variables),
         *environment_remarks({name: text for name, text in variables.items() if name not in reported}),
+        *([FIND_WINS_IGNORED] if settings.selfplay.find_wins else []),
     )
     return Loaded(settings, MappingProxyType(sources), remarks)
 

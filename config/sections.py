@@ -77,9 +77,7 @@ class SelfplaySettings(Section):
         description="weight of values in the policy targets of search version 2; less is softer; null: the default",
     )
     find_wins: bool = Field(
-        default=False,
-        description="on square8 and hex8, this node's selfplay checks at each decision whether the player can win in "
-        "this turn",
+        default=False, description="accepted and ignored: `search_version: 2` finds the wins within a turn"
     )
     minutes_per_job: float = Field(default=10, gt=0, le=1440, description="length of a job")
     previous_share: float = Field(default=0, ge=0, le=1, description="share of games against the previous champion")

@@ -153,7 +153,7 @@ class JobHost:
             memory_share, job.process_kind, cores, settings, max(1, devices), on_gpu=devices > 0
         )
         if isinstance(spec, SelfplaySpec):
-            own = {"memory_bytes_max": memory.planned_bytes, "find_wins": settings.selfplay.find_wins}
+            own = {"memory_bytes_max": memory.planned_bytes}
             spec = spec.model_copy(update=own | shard_options(self.live_settings, kept, job, is_guest=self.is_guest))
         if job.process_kind == "training" and not job.id.startswith(OWN):
             is_auto = settings.training.machines == "auto"

@@ -77,8 +77,8 @@ def play(
                 "Players in seat order: human, random, greedy, beginner, casual, heuristic, expert (a net that "
                 "comes with RingRift) or the path of a net; heuristic:64 and PATH:64 search with 64 simulations, "
                 "PATH:2s for two seconds, PATH:0 uses the policy without search. level:beginner, level:novice, "
-                "level:intermediate and level:advanced are easier versions of the expert. Unspecified seats play "
-                "as random. Search options go last: expert:64:search=1, PATH:64:c_puct=0.8."
+                "level:intermediate and level:advanced are easier versions of expert-v1, the expert of 0.3.0. "
+                "Unspecified seats play as random. Search options go last: expert:64:search=1, PATH:64:c_puct=0.8."
             ),
             show_default="you against beginner",
         ),
@@ -176,9 +176,10 @@ def warmup(
         kernel_cache.warmup(typer.echo)
 
 
-FindWinsOption = Annotated[
-    bool, typer.Option(help="Check at each decision whether the player can win in this turn; square8 and hex8 only.")
+SelfplaySearchOption = Annotated[
+    int, typer.Option(min=1, max=2, help="Search version of nets; 2 is slower, and sees wins within a turn.")
 ]
+FindWinsOption = Annotated[bool, typer.Option(help="Accepted and ignored; use --search 2.")]
 
 
 @app.command()
@@ -203,6 +204,7 @@ def selfplay(
         int | None, typer.Option(min=0, help="Simulations per fast search (default: a quarter of --sims).")
     ] = None,
     opening_max: Annotated[int, typer.Option(min=0, help="Each game starts with 0 to this many random decisions.")] = 6,
+    search: SelfplaySearchOption = 1,
     find_wins: FindWinsOption = False,
     opponent: Annotated[
         list[str] | None, typer.Option(help="MODEL=SHARE: play this share of the games against MODEL (repeatable).")
@@ -225,6 +227,8 @@ def selfplay(
     """Play selfplay games and write them to shards."""
     from ringrift_core.commands.selfplay import selfplay as run
 
+    if find_wins:
+        typer.echo("warning: --find-wins is ignored; --search 2 finds the wins within a turn", err=True)
     prepare()
     asked = {
         "game": config_key(game, board_type, num_players),
@@ -235,7 +239,7 @@ def selfplay(
         "full_share": full_share,
         "cheap_sims": cheap_sims,
         "opening_max": opening_max,
-        "find_wins": find_wins,
+        "search_version": search,
         "slots": slots,
         "device": device,
         "deterministic": deterministic,

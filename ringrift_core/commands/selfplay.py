@@ -20,7 +20,6 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import OpponentSpec, SelfplaySpec, reasons
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from ringrift_core.players.roster import judge_of
-from ringrift_core.search.winning_turn import can_find_wins
 from ringrift_core.storage import prepare_folder
 
 SEED_BITS = 48
@@ -84,8 +83,6 @@ def selfplay(
     except ValidationError as error:
         raise RulesError(reasons(error)) from None
     device, key = device if NUMBERED.fullmatch(device) else spec.device, ConfigKey.parse(spec.game)
-    if spec.find_wins and not can_find_wins(key):
-        raise RulesError(f"--find-wins would take too long on {key.board_type}; use it only on square8 and hex8")
     # refuse bad names before anything starts, and tune nets before the workers compete for the cores
     judges = [
         judge_of(name, key, device=device, deterministic=spec.deterministic)

@@ -30,7 +30,6 @@ from ringrift_core.play.records import SeatRow
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from ringrift_core.players.roster import NamedEvaluator, judge_of
 from ringrift_core.search.gumbel import SearchSettings
-from ringrift_core.search.winning_turn import can_find_wins
 from ringrift_core.selfplay.games_in_play import GamesInPlay, positions_per_game
 from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
@@ -130,7 +129,6 @@ def settings_of(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
         drawn_decisions=spec.drawn_decisions,
         opponent_shares=tuple(opponent.share for opponent in spec.opponents),
         search=search,
-        find_wins=spec.find_wins and isinstance(search, SearchSettings) and can_find_wins(ConfigKey.parse(spec.game)),
     )
 
 

@@ -76,10 +76,8 @@ def visible_gpus() -> int:
 
 
 def is_rank() -> bool:
-    """Whether torchrun started this process."""
-    import torch.distributed as dist  # noqa: PLC0415
-
-    return dist.is_torchelastic_launched()
+    """Whether torchrun started this process; a job that only supervises ranks need not import torch to know."""
+    return "TORCHELASTIC_RUN_ID" in process_environment()
 
 
 def arguments_of(spec: Path, processes: int, rendezvous: Rendezvous = ONE_MACHINE) -> Sequence[str]:

@@ -38,7 +38,7 @@ class SelfplaySettings:
     drawn_decisions: int = 20  # after the opening this many decisions are sampled from the policy target
     opponent_shares: tuple[float, ...] = ()  # shares of the games against players 1, 2, ... of the table
     search: AnySettings = field(default_factory=SearchSettings)
-    find_wins: bool = False  # try all ways to finish a turn, and play one that wins
+    find_wins: bool = False  # play wins within a turn; no job sets it, but audits meet it in shards of 0.3.0
 
     def __post_init__(self) -> None:
         """RulesError when a value is out of range."""

@@ -189,7 +189,7 @@ NOTES = {
         "reported on standard error."
     ),
     "ringrift-p2p doctor": (
-        "Meaning of each line: [the doctor](../guide/doctor.md). Exit code 1 if a check fails; warnings do not "
+        "How to run it: [the doctor](../guide/doctor.md). Exit code 1 if a check fails; warnings do not "
         "count. With `--json`: `form` (`ringrift.doctor/1`), `ok`, `findings` (`check`, `level`: ok, warn or "
         "fail, `text`, `advice`)."
     ),

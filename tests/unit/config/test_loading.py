@@ -326,3 +326,9 @@ def test_a_setting_is_explained_with_its_source(said, tmp_path: Path):
 def test_the_process_environment_is_read_where_none_is_given(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setenv("RINGRIFT_NODE_ID", "node-7")
     assert load().settings.node.node_id == "node-7"
+
+
+def test_looking_for_wins_is_accepted_with_a_warning(said):
+    (warning,) = said("selfplay: {find_wins: true}").remarks
+    assert warning.startswith("selfplay.find_wins is ignored")
+    assert said("selfplay: {find_wins: false}").remarks == ()

@@ -65,19 +65,8 @@ def test_nets_search_with_other_settings_than_the_heuristic_and_the_shard_has_th
     assert considered == [2, 8, 16]
 
 
-@pytest.mark.parametrize(
-    ("game", "asked", "expected"),
-    [
-        ("hex8_3p", {}, False),
-        ("hex8_2p", {}, False),
-        ("hex8_2p", {"find_wins": True}, True),
-        ("square8_4p", {"find_wins": True}, True),
-        ("square19_3p", {"find_wins": True}, False),
-    ],
-)
-@pytest.mark.parametrize("by_net", [False, True])
-def test_which_selfplay_looks_for_wins(tmp_path: Path, game, by_net, asked, expected):
-    assert settings_of(spec(tmp_path, game=game, **asked), by_net=by_net).find_wins is expected
+def test_a_released_spec_that_looks_for_wins_plays_like_any_other(tmp_path: Path):
+    assert settings_of(spec(tmp_path, find_wins=True), by_net=True) == settings_of(spec(tmp_path), by_net=True)
 
 
 def test_openings_are_random_and_everything_else_is_searched(tmp_path: Path):

@@ -1,7 +1,6 @@
 """The jobs of a node run, and no others; what they report becomes known, whatever it is."""
 
 import asyncio
-import json
 from collections.abc import AsyncIterator, Callable, Coroutine
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -189,19 +188,6 @@ def test_a_job_that_is_done_is_completed(tmp_path: Path, cluster: Commanded):
         await until(lambda: not node.manager.running)
         assert node.job(name).status == "succeeded"
         assert node.reports == [PLAYED]
-
-    run(main)
-
-
-def test_a_node_decides_whether_its_selfplay_looks_for_wins(tmp_path: Path, cluster: Commanded):
-    node = Node(tmp_path, cluster, selfplay={"find_wins": True})
-    assigned(cluster, cluster.queued(selfplay()))
-
-    async def main(group: asyncio.TaskGroup) -> None:
-        child = await node.started(group)
-        assert json.loads(child.order.spec)["find_wins"] is True
-        child.say(dict(PLAYED))
-        child.end()
 
     run(main)
 
