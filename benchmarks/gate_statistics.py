@@ -3,7 +3,7 @@
     python benchmarks/gate_statistics.py [--trials 20000] [--markdown FILE]
 
 Blocks of games are drawn from models of how the games of an opening depend on each other, with a mean at H0 or H1, and
-given to the sequential test of the gate (sprt.py). `--markdown` writes the tables of docs/measurements.md.
+given to the sequential test of the gate (sprt.py). `--markdown` writes tables.
 """
 
 import argparse
@@ -335,7 +335,7 @@ def grouped(rows: Iterable[Report], *names: str) -> dict[tuple[str, ...], list[R
 
 
 def markdown(report: Report) -> Iterator[str]:
-    """The tables of docs/measurements.md."""
+    """The report as Markdown tables."""
     columns = "opponent|games of a block|size|power|games by Wald's|size, gauntlet|power, gauntlet|games, gauntlet"
     yield "| " + columns.replace("|", " | ") + " |"
     yield "|" + "---|" * len(columns.split("|"))

@@ -3,8 +3,7 @@
     python benchmarks/rollback_statistics.py [--months N] [--markdown]
 
 Each simulated month has 720 hours with about 16 canary games each, and is tested every hour with the functions of the
-policy itself (tests/unit/registry/test_rollback_statistics.py compares simulation and policy). docs/measurements.md
-has the table.
+policy itself (tests/unit/registry/test_rollback_statistics.py compares simulation and policy).
 """
 
 import json
@@ -220,7 +219,7 @@ def detection(scenario: Scenario | Failures, months: int, seed: int) -> dict[str
 
 
 def markdown(report: dict[str, Any]) -> str:
-    """The tables of docs/measurements.md."""
+    """The report as Markdown tables."""
     lines = ["| a sound net, 720 looks | months | false triggers | share | 95 % bound |", "|---|---|---|---|---|"]
     lines += [
         f"| {row['scenario']} | {row['months']:,} | {row['triggers']} | {row['share']:.2%} | {row['bound']:.2%} |"

@@ -1,7 +1,7 @@
 """Guesses how long games, training runs and gauntlets take before the cluster has measured any; pure.
 
 The costs are those of one core of a server on square8, and grow with the number of cells as they do up to the largest
-board (docs/measurements.md).
+board.
 """
 
 from dataclasses import dataclass

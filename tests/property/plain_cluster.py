@@ -1,4 +1,4 @@
-"""The replicated state once more, as plain dicts and lists, written from docs/design/state.md: slow, dumb, obvious.
+"""The replicated state once more, as plain dicts and lists: slow, dumb, obvious.
 
 It shares the records of commands with the real one and nothing else. Tables are dicts in the order in which their
 entries came; texts for people are left out.

@@ -85,7 +85,7 @@ def test_before_any_measurement_the_cores_and_the_board_give_a_range():
     first = guessed(loop)
     assert len(first) == 3
     assert all(0 < it.low_s < it.likely_s < it.high_s for it in first)
-    assert first[-1].low_s < 19 * 60 / 2 < first[-1].high_s, "it took 19 core-minutes (docs/measurements.md)"
+    assert first[-1].low_s < 19 * 60 / 2 < first[-1].high_s, "it took 19 core-minutes"
     assert guessed(loop, "hexagonal_2p")[-1].likely_s > 5 * first[-1].likely_s
     loop.do(Join(node="large", session=1, cores=32))
     assert guessed(loop)[-1].likely_s < first[-1].likely_s / 2
