@@ -72,14 +72,14 @@ class Container:
                 env={**os.environ, **hosts},
             )  # fmt: skip
 
-    def stop(self) -> None:
+    def stop(self, grace_s: float = GRACE_S) -> None:
         """Ask its first process to end, then kill all of them."""
         assert self._process is not None
         with suppress(psutil.Error):
             for first in psutil.Process(self._process.pid).children():
                 first.send_signal(signal.SIGTERM)
         with suppress(subprocess.TimeoutExpired):
-            self._process.wait(GRACE_S if self.provider == "runpod" else 0.1)
+            self._process.wait(grace_s if self.provider == "runpod" else 0.1)
         self._process.kill()
         self._process.wait(WAIT_S)
 

@@ -110,7 +110,7 @@ def use(provider: str, folder: Path, order: MachineOrder, work: Callable[[Contai
             try:
                 await asyncio.to_thread(work, container, market)
             finally:
-                container.stop()
+                container.stop(grace_s=0.1)  # nothing looks at the machine after this
 
     asyncio.run(run())
 

@@ -216,9 +216,16 @@ def first_saved(run: "subprocess.Popen[str]", ranks: int) -> list[psutil.Process
     return started
 
 
+def is_alive(process: psutil.Process) -> bool:
+    """An orphan that has ended stays a zombie where the first process of the machine reaps none."""
+    try:
+        return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return False
+
+
 def assert_ended(processes: list[psutil.Process]) -> None:
-    _, alive = psutil.wait_procs(processes, timeout=60)
-    assert [it for it in alive if it.status() != psutil.STATUS_ZOMBIE] == []
+    wait_until(lambda: not any(map(is_alive, processes)), lambda: [*filter(is_alive, processes)], limit_s=60)
 
 
 def test_a_job_trains_on_all_its_gpus_and_goes_on_with_another_number(tmp_path: Path, data: Path):
