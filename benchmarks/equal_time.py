@@ -1,6 +1,6 @@
 """Plays a match between two players, and reports the CPU time that each has used.
 
-    python -m benchmarks.equal_time hex8_2p expert:80 expert:64:search=1 --games 1000 --seed 1
+    python -m benchmarks.equal_time hex8_2p expert:80 expert-v1:64:search=1 --games 1000 --seed 1
     python -m benchmarks.equal_time hex8_2p expert:64:c_puct=0.8 expert:64 --sprt 0 30
 
 The first player meets copies of the second. Choose its simulations so that `cpu_ratio`, the CPU time per decision, is

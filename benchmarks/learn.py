@@ -4,7 +4,7 @@
     python -m benchmarks.learn FOLDER --against OTHER_FOLDER
 
 The first form runs `ringrift loop` in FOLDER until it has used so much CPU time, and then lets the nets that were
-current on the way play against fixed opponents: heuristic:64, the run's first champion, the expert, and nets given
+current on the way play against fixed opponents: heuristic:64, the run's first champion, expert-v1, and nets given
 with `--anchor`. Every player has 64 simulations. The second form lets the nets of two runs
 play against each other, each against the one that is as old in core-minutes; two settings are compared over several
 pairs of runs with equal seeds.
@@ -14,7 +14,7 @@ In long runs each champion also plays against the one that reigned REIGNS before
 `@benchmarks/alphazero.txt` among the arguments stands for the usual settings of AlphaZero, to compare ours with: no
 games by the heuristic, 300 simulations for each decision as in OpenSpiel, 30 sampled decisions, no random openings,
 the winner as the only value target, and no other targets than policy and value. The learning rate suits its short
-trainings (docs/measurements.md). The search stays a Gumbel search, which is as strong with so many simulations.
+trainings. The search stays a Gumbel search, which is as strong with so many simulations.
 
 A run that is interrupted goes on with the same command. Matches are not counted, and are played once. `curve.json` in
 FOLDER holds the result.
@@ -44,7 +44,7 @@ from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import comment_of
-from ringrift_core.players.names import EXPERT, expert_net
+from ringrift_core.players.names import EXPERT_V1, expert_net
 from ringrift_core.registry.model_files import ModelFiles, digest_of
 
 RINGRIFT = str(Path(sys.executable).with_name("ringrift"))
@@ -214,8 +214,8 @@ def opponents(run: Run, anchors: Sequence[Path], core_minutes: float) -> Iterato
     if first is not None and first.core_minutes <= core_minutes and first.champion != net:
         yield FIRST, f"{run.net(first.champion or '')}:{SIMS}"
     game = str(run.start["game"])
-    if digest_of(expert_net(ConfigKey.parse(game))) != net:
-        yield EXPERT, f"{EXPERT}:{SIMS}"
+    if digest_of(expert_net(ConfigKey.parse(game), EXPERT_V1)) != net:
+        yield EXPERT_V1, f"{EXPERT_V1}:{SIMS}"
     for path in anchors:
         yield path.name, f"{path.absolute()}:{SIMS}"
 

@@ -3,7 +3,7 @@
     python -m benchmarks.levels [--games 400,400,400,400] [GAME ...]
 
 Two levels share the seats equally, so that equal players win half of the games with any number of seats; of three seats
-each has two in half of the games. The expert's net plays the level `champion`. Elo comes from games of `novice`
+each has two in half of the games. `expert-v1` plays the level `champion`. Elo comes from games of `novice`
 against heuristic-v1 (1200) and from the steps. Prints JSON, and exits with 1 if a step is outside 65 to 85 %.
 """
 
@@ -21,7 +21,7 @@ from ringrift_core.evaluation.odds import ELO_SCALE
 from ringrift_core.evaluation.openings import openings_for
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.levels import LEVELS, NAMES, PREFIX
-from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT
+from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_V1
 from ringrift_core.players.roster import agent_of
 
 TABLES = {2: ((0, 1),), 3: ((0, 1, 1), (0, 0, 1)), 4: ((0, 1, 0, 1),)}  # by seats: which of two players sits there
@@ -62,7 +62,7 @@ def measure(key: ConfigKey, games: list[int], seed: int) -> bool:
         print(json.dumps(line | {"cpu_s": round(process_time() - begun)}), flush=True)
         return won, total
 
-    for (lower, upper), count in zip(pairwise([*levels, EXPERT]), games, strict=True):
+    for (lower, upper), count in zip(pairwise([*levels, EXPERT_V1]), games, strict=True):
         if count:
             won, total = played((upper, lower), count)
             elos.append(elos[-1] + elo_of_duel(key.players, won, total))

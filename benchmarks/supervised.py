@@ -1,6 +1,6 @@
 """Compares nets by supervised training on one fixed set of games, each for the same CPU time on one thread.
 
-    ringrift selfplay --game hex8_2p --model benchmarks/anchors/hex8_2p-720.pth --games 3000 --sims 16 --out SHARDS
+    ringrift selfplay --game hex8_2p --model expert --games 3000 --sims 16 --out SHARDS
     python -m benchmarks.supervised SHARDS OUT version=1 version=2 size=2x32,learning_rate=0.01
 
 A variant sets fields of `Variant`. Each prints a line of JSON with its losses on held-out games, and leaves a

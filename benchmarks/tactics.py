@@ -2,7 +2,7 @@
 
     python -m benchmarks.tactics hex8_2p expert:64 expert:64:search=1 [--positions 200] [--seed 1]
 
-The positions come from games of the expert's policy. The turn solver labels them, with far more effort than a search
+The positions come from games of expert-v1's policy. The turn solver labels them, with far more effort than a search
 gives it. In a defence, at most a fifth of the ways to finish the turn leave the opponent without a win.
 """
 
@@ -71,7 +71,7 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
     key, count, rng = options.game, options.positions, np.random.default_rng(options.seed)
-    batch = sample_positions(key, judge_of("expert", key).evaluator, 2 * count, rng)
+    batch = sample_positions(key, judge_of("expert-v1", key).evaluator, 2 * count, rng)
     is_won = has_win(batch)
     wins = batch.copy(np.flatnonzero(is_won & (batch.states[:, at.ACTED] == 0))[:count])
     at_risk = np.flatnonzero(~is_won & ~is_safe(finish_turns(batch, player_of("random", key, rng)), batch.mover))

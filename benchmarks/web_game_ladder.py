@@ -3,7 +3,7 @@
     python -m benchmarks.web_game_ladder [--games 200] [--caller server] [--results FILE] [GAME ...]
 
 The served players play from the empty board with alternating seats, under the caller's restrictions: online, the game
-takes the first line, region and payment itself. The expert's net is the champion. One process plays the games in
+takes the first line, region and payment itself. `expert-v1` is the champion. One process plays the games in
 batches, and `--results` keeps each finished batch for the next run; delete that file when the code changes.
 Prints JSON, and exits with 1 below 65 %.
 """
@@ -23,7 +23,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import layout as at
-from ringrift_core.players.names import EXPERT
+from ringrift_core.players.names import EXPERT_V1
 from ringrift_core.serving.judges import Judges
 from ringrift_core.serving.searches import Question, Searches, SearchResult
 from ringrift_core.serving.web_game.candidates import is_long_line, list_accepted
@@ -90,7 +90,7 @@ def measure_pair(
     judges: Judges, key: ConfigKey, difficulty: int, caller: Caller, games: int, results: Path | None = None
 ) -> dict[str, Any]:
     """The score of a difficulty; batches in `results` are reused if they had the same players."""
-    start_s, net, outcomes = process_time(), judges.get(key, EXPERT), []
+    start_s, net, outcomes = process_time(), judges.get(key, EXPERT_V1), []
     upper, lower = (TierPlayer(LADDER[level], net, inf) for level in (difficulty, difficulty - STEP))
     stored = json.loads(results.read_text("utf-8")) if results and results.exists() else {}
     for first in range(0, games, BATCH_GAMES):

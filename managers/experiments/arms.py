@@ -23,7 +23,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.arch import Arch
 from ringrift_core.players.levels import PREFIX, level_of
-from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, NET_SIMS, parse_player, player_name
+from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERTS, NET_SIMS, parse_player, player_name
 from ringrift_core.typed_text import keyword
 
 # These limits pace the loop. A trial's nets have no descendants, and may learn from the games of a stopped cluster.
@@ -96,7 +96,7 @@ def _plan_player(typed: str, learner: Learner, default_search: str) -> PlannedAr
             raise RulesError(f"{name} has a fixed strength; remove {search}")
         return PlannedArm(Arm(label=text), TrialPlayer(built_in=name, search=search), None)
     search = search if effort is not None else default_search + search
-    if name == EXPERT:
+    if name in EXPERTS:
         return PlannedArm(Arm(label=name + search), TrialPlayer(built_in=name, search=search), FIRST_SIZE)
     net = find_net(learner, name)
     return PlannedArm(

@@ -172,7 +172,7 @@ class TrialPlayer(StateRecord):
     """A player in an experiment; with neither `net` nor `built_in`, it has the net that its run trains."""
 
     net: Digest | None = None
-    built_in: Annotated[str, Field(pattern="^(level:)?[a-z]{0,40}$")] = ""
+    built_in: Annotated[str, Field(pattern="^(level:)?[a-z0-9-]{0,40}$")] = ""
     search: Annotated[str, Field(pattern="^(:[a-z0-9_.=:+-]{1,200})?$")] = ""  # what follows the name, such as ":64"
 
 

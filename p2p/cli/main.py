@@ -176,6 +176,10 @@ def warmup(
         kernel_cache.warmup(typer.echo)
 
 
+EvaluatorOption = Annotated[str, typer.Option(help="Position evaluator: heuristic, random, expert, or a net (.pth).")]
+SelfplaySimsOption = Annotated[
+    int, typer.Option(min=0, help="Simulations per full search; 0 uses the policy without search.")
+]
 SelfplaySearchOption = Annotated[
     int, typer.Option(min=1, max=2, help="Search version of nets; 2 is slower, and sees wins within a turn.")
 ]
@@ -188,12 +192,8 @@ def selfplay(
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
     games: Annotated[int, typer.Option(min=0, help="Games to play; 0 plays until you stop it with Ctrl-C.")] = 1000,
-    model: Annotated[
-        str, typer.Option(help="Position evaluator: heuristic, random, expert, or a net (.pth).")
-    ] = "heuristic",
-    sims: Annotated[
-        int, typer.Option(min=0, help="Simulations per full search; 0 uses the policy without search.")
-    ] = 16,
+    model: EvaluatorOption = "heuristic",
+    sims: SelfplaySimsOption = 16,
     out: Annotated[Path, typer.Option(help="Folder of the shards.")] = Path("data/shards"),
     seed: Annotated[int | None, typer.Option(min=0, help="Seed of the run (default: a new one).")] = None,
     full_share: Annotated[

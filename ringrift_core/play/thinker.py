@@ -20,7 +20,7 @@ from ringrift_core.play.game_file import Findings
 from ringrift_core.play.winning_line import complete_line
 from ringrift_core.players.level_player import level_player
 from ringrift_core.players.levels import PREFIX, level_of
-from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT
+from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_V1
 from ringrift_core.players.player import Player
 from ringrift_core.players.roster import NamedEvaluator, judge_of, player_of
 from ringrift_core.search.batched import BatchedSearch, Roots
@@ -135,7 +135,7 @@ class Thinker:
     def _player(self, who: str, key: ConfigKey, rng: np.random.Generator) -> Player:
         if who in BUILT_IN_PLAYERS:
             return player_of(who, key, rng)
-        return level_player(level_of(key, who.removeprefix(PREFIX)), self._judge(EXPERT, key).evaluator, rng)
+        return level_player(level_of(key, who.removeprefix(PREFIX)), self._judge(EXPERT_V1, key).evaluator, rng)
 
     def _judge(self, who: str, key: ConfigKey) -> NamedEvaluator:
         with self._loading:

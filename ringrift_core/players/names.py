@@ -45,14 +45,16 @@ BUILT_IN_PLAYERS = {  # the weakest first
     "heuristic": BuiltInPlayer("heuristic-v1", HEURISTIC_V1_DIGEST, 1200),
 }
 EXPERT = "expert"  # a trained net that comes with RingRift, for every game
-EXPERT_ELOS = {  # docs/measurements.md
-    "square8_2p": 1950,
+EXPERT_V1 = "expert-v1"  # the expert of 0.3.0; it never changes, because the levels are calibrated with it
+EXPERTS = (EXPERT, EXPERT_V1)
+EXPERT_ELOS = {  # docs/model-card.md
+    "square8_2p": 2090,
     "square8_3p": 1560,
     "square8_4p": 1510,
     "square19_2p": 1950,
     "square19_3p": 1480,
     "square19_4p": 1540,
-    "hex8_2p": 2090,
+    "hex8_2p": 2270,
     "hex8_3p": 1610,
     "hex8_4p": 1610,
     "hexagonal_2p": 1950,
@@ -61,7 +63,7 @@ EXPERT_ELOS = {  # docs/measurements.md
 }
 NETS = Path(__file__).with_name("nets")
 NAMED = re.compile(
-    f"({'|'.join(['human', *BUILT_IN_PLAYERS, EXPERT])})(:[0-9]+([.][0-9]+)?s?)?|{PREFIX}[a-z]+"
+    f"({'|'.join(['human', *BUILT_IN_PLAYERS, *EXPERTS])})(:[0-9]+([.][0-9]+)?s?)?|{PREFIX}[a-z]+"
 )  # a player that is not a file, and how long it searches
 OPTION = re.compile(r"[\w-]+=[^/\\]*")
 
@@ -98,9 +100,10 @@ def existing_net(path: Path) -> Path:
     return path
 
 
-def expert_net(key: ConfigKey) -> Path:
-    """The file of the expert's net."""
-    return NETS / f"{key}.pth"
+def expert_net(key: ConfigKey, name: str = EXPERT) -> Path:
+    """The file of one of the EXPERTS; they share it in games whose net has not been replaced."""
+    replaced = NETS / f"{key}-v1.pth"
+    return replaced if name == EXPERT_V1 and replaced.exists() else NETS / f"{key}.pth"
 
 
 def parse_player(text: str) -> PlayerSpec:

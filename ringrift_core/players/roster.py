@@ -1,9 +1,9 @@
 """Creates players and evaluators from the names in commands and job specs.
 
-The name of an evaluator is `random`, `heuristic`, `expert` or the path of a checkpoint. The name of a player is one of
-these, `greedy`, `beginner`, `casual`, a level such as `level:advanced`, or an evaluator followed by `:N` for a search
-with N simulations, `:0` for its policy alone, or `:Ns` for a search of N seconds. Search options may follow
-(search_options.py). These searches have no noise. torch is imported only to load a checkpoint.
+The name of an evaluator is `random`, `heuristic`, `expert`, `expert-v1` or the path of a checkpoint. The name of a
+player is one of these, `greedy`, `beginner`, `casual`, a level such as `level:advanced`, or an evaluator followed by
+`:N` for a search with N simulations, `:0` for its policy alone, or `:Ns` for a search of N seconds. Search options may
+follow (search_options.py). These searches have no noise. torch is imported only to load a checkpoint.
 """
 
 import hashlib
@@ -22,7 +22,8 @@ from ringrift_core.players.level_player import level_player
 from ringrift_core.players.levels import PREFIX, level_of
 from ringrift_core.players.names import (
     BUILT_IN_PLAYERS,
-    EXPERT,
+    EXPERT_V1,
+    EXPERTS,
     HEURISTIC_V1_DIGEST,
     NET_SIMS,
     UNIFORM_DIGEST,
@@ -96,13 +97,13 @@ def judge_of(name: str, key: ConfigKey, *, device: str = "auto", deterministic: 
         return NamedEvaluator("uniform", UNIFORM_DIGEST, UniformEvaluator(), BATCH)
     if name == "heuristic":
         return NamedEvaluator("heuristic-v1", HEURISTIC_V1_DIGEST, HeuristicEvaluator(), BATCH)
-    path = expert_net(key) if name == EXPERT else Path(name)
+    path = expert_net(key, name) if name in EXPERTS else Path(name)
     if not path.suffix and not path.exists():
         raise RulesError(
             f"unknown player {name!r}; choose random, heuristic, expert or the path of a net (.pth); "
             "greedy, beginner, casual and human cannot be used here"
         )
-    if name != EXPERT:
+    if name not in EXPERTS:
         existing_net(path)
     from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
     from ringrift_core.nn.tuning import choose_device, make_evaluator  # noqa: PLC0415
@@ -112,7 +113,7 @@ def judge_of(name: str, key: ConfigKey, *, device: str = "auto", deterministic: 
     head = checkpoint.head
     made_of = head.data.get("evaluations")
     return NamedEvaluator(
-        EXPERT if name == EXPERT else f"{path.stem} v{head.version}",
+        name if name in EXPERTS else f"{path.stem} v{head.version}",
         checkpoint.sha256,
         evaluator,
         evaluator.batch,
@@ -159,7 +160,7 @@ def agent_of(
             f"{text!r}: with a time per move, a player's strength depends on the machine; use :SIMS instead"
         )
     if sims is None and name.startswith(PREFIX):
-        return _level_agent(name, key, judge_of(EXPERT, key, device=device, deterministic=deterministic))
+        return _level_agent(name, key, judge_of(EXPERT_V1, key, device=device, deterministic=deterministic))
     if sims is None and name in BUILT_IN_PLAYERS:
         known = BUILT_IN_PLAYERS[name]
         return Agent(MatchAgent(name=known.label, sha256=known.sha256, sims=None), MAKERS[name])
@@ -194,7 +195,7 @@ def _level_agent(name: str, key: ConfigKey, expert: NamedEvaluator) -> Agent:
 
 def _searching(name: str, key: ConfigKey, *, device: str = "auto", deterministic: bool = False) -> NamedEvaluator:
     if name.startswith(PREFIX):
-        raise RulesError(f"{name} has a fixed strength; expert:16 is the same net with 16 simulations")
+        raise RulesError(f"{name} has a fixed strength; {EXPERT_V1}:16 is the same net with 16 simulations")
     if name in BUILT_IN_PLAYERS.keys() - {"random", "heuristic"}:
         raise RulesError(
             f"{name} has no search, so it takes no number of simulations; use a player that does, such as heuristic:64"

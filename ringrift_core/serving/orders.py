@@ -6,7 +6,7 @@ from pydantic import BaseModel
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.levels import CHAMPION, LEVEL_SEARCH, LEVELS, level_of
-from ringrift_core.players.names import EXPERT, EXPERT_ELOS, NET_SIMS
+from ringrift_core.players.names import EXPERT, EXPERT_ELOS, EXPERT_V1, NET_SIMS
 from ringrift_core.search.settings import NEWEST_SEARCH
 from ringrift_core.serving.records import MS_MAX, GamePlayers, MoveForm, ServedPlayer, UnplayableError
 
@@ -42,7 +42,7 @@ def order_of(form: MoveForm, task: Task, champion: ServedPlayer | None, now: flo
         player = ServedPlayer(name=level.name, elo=level.elo)
         temperature = None if level.sims else level.temperature
         return MoveOrder(
-            form=form, player=player, evaluator=EXPERT, sims=level.sims, temperature=temperature, until=until
+            form=form, player=player, evaluator=EXPERT_V1, sims=level.sims, temperature=temperature, until=until
         )
     player = _strongest(key, champion) if form.player is None else _named(form.player, key, champion)
     usual = ANALYSIS_SIMS if task == "analysis" else NET_SIMS

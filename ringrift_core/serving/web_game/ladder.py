@@ -12,7 +12,7 @@ class Tier:
     think_time_ms: int  # the game's figure for this difficulty; a busy server stops the search then
     considered: int = 1  # decisions at the root; with too many, a short search sees only one ply ahead
     finds_wins: bool = False  # tries all ways to finish the turn, on small boards with two players
-    uses_champion: bool = False  # otherwise the expert's net, so that the strength does not change with a promotion
+    uses_champion: bool = False  # otherwise `expert-v1`, so that the strength does not change with a promotion
 
     @property
     def ai_type(self) -> str:

@@ -7,7 +7,7 @@ import numpy as np
 
 from ringrift_core.errors import RulesError
 from ringrift_core.players.levels import CHAMPION
-from ringrift_core.players.names import EXPERT
+from ringrift_core.players.names import EXPERT_V1
 from ringrift_core.serving.judges import Judges
 from ringrift_core.serving.searches import Question, SearchResult
 from ringrift_core.serving.web_game.candidates import list_accepted
@@ -61,5 +61,5 @@ def _evaluate_position(
 
 
 def _build_player(tier: Tier, order: SearchOrder, state: GameState, judges: Judges) -> TierPlayer:
-    name = EXPERT if order.champion_sha256 is None else CHAMPION
+    name = EXPERT_V1 if order.champion_sha256 is None else CHAMPION
     return TierPlayer(tier, judges.get(state.key, name, order.champion_sha256), order.deadline)

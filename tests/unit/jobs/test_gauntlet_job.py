@@ -374,7 +374,7 @@ def test_a_new_search_version_is_recorded_and_linked_once_to_the_earlier_ratings
 def test_a_candidate_that_never_loses_to_the_heuristic_still_gets_a_rating(tmp_path, monkeypatch):
     monkeypatch.setattr(job, "LINK_GAMES", 32)
     monkeypatch.setattr(job, "CHUNK_GAMES", 32)
-    strong = {"game": "square8_2p", "candidate": "expert", "champion": None, "sims": 24, "search": 2}
+    strong = {"game": "square8_2p", "candidate": "expert-v1", "champion": None, "sims": 24, "search": 2}
 
     def link(games_max):
         done = play(spec(tmp_path / str(games_max), **strong, games_max=games_max))[-1]

@@ -16,7 +16,7 @@ from ringrift_core.nn.conversion import convert_net
 from ringrift_core.nn.fastest import RunSettings
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.tuning import make_evaluator, random_positions, replace_net
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import EXPERT_V1, expert_net
 from ringrift_core.players.roster import NamedEvaluator
 from tests.unit.nn.cpu_as_gpu import CpuAsGpu
 from tests.unit.nn.positions import random_net
@@ -40,7 +40,7 @@ def set_fastest(monkeypatch, precision):
 
 def expert(logit_offset=0.0):
     """An offset on all logits leaves the policy as it is, but uses up the precision of a type."""
-    net = load_checkpoint(expert_net(KEY)).net
+    net = load_checkpoint(expert_net(KEY, EXPERT_V1)).net
     for bias in (net.policy.out.bias.data[: net.policy.planes], net.policy.special.bias.data, net.policy.reach.data):
         bias.add_(logit_offset)
     return net
@@ -69,7 +69,7 @@ def test_new_weights_keep_the_stream_and_the_compiled_trunk_until_it_is_released
 
 def test_a_change_of_size_releases_the_old_net_first(gpu):
     old = NamedEvaluator("old", "", make_evaluator(Net(KEY, "micro", version=2), GPU), 32)
-    new = successor(old, "expert", KEY, "cuda")
+    new = successor(old, EXPERT_V1, KEY, "cuda")
     assert (gpu.nets_at_release, [net.arch for net in gpu.nets]) == ([0], [new.evaluator.net.arch])
 
 
@@ -79,7 +79,7 @@ def test_the_old_net_keeps_playing_if_the_next_one_does_not_fit(monkeypatch):
     with monkeypatch.context() as full:
         full.setattr(card_net, "CardNet", Mock(side_effect=torch.OutOfMemoryError))
         with pytest.raises(StorageError, match="too little free memory"):
-            successor(old, "expert", KEY, "cuda")
+            successor(old, EXPERT_V1, KEY, "cuda")
     assert_same(old.evaluator, make_evaluator(net, GPU))
 
 

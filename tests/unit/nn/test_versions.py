@@ -12,14 +12,15 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.schema import NotFinalizedError
 from ringrift_core.commands.net import export, new_net
 from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.conversion import convert_net
 from ringrift_core.nn.file_kind import read_net_version
 from ringrift_core.nn.growth import grown
 from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.players.names import EXPERT_V1, expert_net
 from ringrift_core.registry.admission import admit
 from tests.commanded import Commanded
-from tests.tidy import ROOT
 from tests.unit.nn.positions import encoded, random_net, random_positions
 
 GAME = "hex8_2p"
@@ -37,7 +38,7 @@ def assert_same_outputs(net, other):
 
 @pytest.mark.parametrize("size", ["nano", "4x72"])
 def test_conversion_keeps_all_outputs(size):
-    old = grown(load_checkpoint(ROOT / "benchmarks/anchors/hex8_2p-720.pth").net, size)
+    old = grown(load_checkpoint(expert_net(ConfigKey("hex8", 2), EXPERT_V1)).net, size)
     new = convert_net(old, 2)
     assert (old.arch.version, new.arch.version) == (1, 2)
     assert_same_outputs(old, new)

@@ -59,6 +59,15 @@ def test_the_expert_is_found_by_its_name_as_people_type_it():
     assert agent_of("Expert : 0", KEY, device="cpu", deterministic=True).identity.name == "expert:0"
 
 
+@pytest.mark.parametrize(("game", "digest"), [("hex8_2p", "a7a94dbf2f8d2989"), ("square8_2p", "868615af8ba7e16c")])
+def test_levels_keep_the_released_net_when_the_expert_gets_a_stronger_one(game, digest):
+    key = ConfigKey.parse(game)
+    level, released, expert = (
+        agent_of(name, key, device="cpu", deterministic=True).judge for name in ("level:novice", "Expert-V1", "expert")
+    )
+    assert level.sha256[:16] == released.sha256[:16] == digest != expert.sha256[:16]
+
+
 def test_every_game_has_an_expert():
     assert {str(key) for key in CONFIG_KEYS if expert_net(key).exists()} == set(map(str, CONFIG_KEYS)) == {*EXPERT_ELOS}
 

@@ -151,7 +151,7 @@ def test_a_level_varies_its_plies_unless_it_gets_a_seed(asked: Asked):
 def test_more_time_buys_more_simulations_and_a_limit_cuts_a_search_short(asked: Asked):
     short, long = (asked.move(game=GAME, plies=OPENING, ms=ms)["sims"] for ms in (5, 100))
     assert 0 < short <= 16 < long
-    assert 0 < asked.move(game=GAME, sims=2000, ms=20)["sims"] < 100
+    assert 0 < asked.move(game=GAME, sims=2000, ms=20)["sims"] < long
 
 
 def test_long_searches_hold_up_no_others(asked: Asked, monkeypatch: pytest.MonkeyPatch):
@@ -282,3 +282,11 @@ def test_lines_and_hints_show_a_proven_win_to_its_end(asked: Asked):
         assert after(record, [*game.plies, *response["line"]]).outcome.winner == game.player
         lengths.append(len(hint_in(game, thinker, "expert").plies))
     assert max(lengths) >= 4
+
+
+def test_a_served_level_plays_like_the_level_in_matches(asked: Asked):
+    games = [Game.from_json(record, plies=20) for record in RECORDS[:6]]
+    for game in games:
+        game.advance()
+        served = asked.move(record=game.to_json("a"), level="advanced")["ply"]["ids"][0]
+        assert served == Thinker(np.random.default_rng(0)).choose(Snapshot.of(game), "level:advanced", None).decision

@@ -235,8 +235,15 @@ def test_variants_train_as_the_loop_would_after_adopting_them():
 def test_players_are_fixed_at_the_start():
     lab = Lab()
     lab.do(added(digest(2), version=7))
-    plan = lab.plan(players=[" V7 : 0.5S", "heuristic", "expert", "level:novice", "Champion"], sims=8)
-    assert [arm.label for arm in plan.arms] == ["v1:8", "v7:0.5s", "heuristic", "expert:8", "level:novice"]
+    plan = lab.plan(players=[" V7 : 0.5S", "heuristic", "expert", "Expert-V1", "level:novice", "Champion"], sims=8)
+    assert [arm.label for arm in plan.arms] == [
+        "v1:8",
+        "v7:0.5s",
+        "heuristic",
+        "expert:8",
+        "expert-v1:8",
+        "level:novice",
+    ]
     assert plan.design.nets == (digest(1), digest(2))
 
 
