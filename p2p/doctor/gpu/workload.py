@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from itertools import pairwise
+from itertools import accumulate, pairwise
 from pathlib import Path
 from statistics import median_low
 
@@ -60,25 +60,30 @@ class Workload:
     async def memory_growth(self, nets: Sequence[Path], changes: int) -> dict[str, int | None]:
         """Change selfplay's net several times; returns the bytes that each change takes.
 
-        Larger batches take memory too, so the readings start over while a job is still adding games.
+        Larger batches take memory too, so the count starts over while a job is still adding games.
         """
         deadline = time.monotonic() + self.limit_s
-        since, done = time.monotonic(), 0
+        since, done, skipped = time.monotonic(), 0, 0
         free_bytes = {gpu.uuid: [gpu.memory_free_bytes] for gpu in self.jobs.gpus()}
         while done < changes and self.jobs.on_gpu("selfplay") and await self.jobs.change_net(nets, deadline):
             done += 1
             if any(watch.has_grown(since) for watch in self.jobs.on_gpu("selfplay")):
-                since, done, free_bytes = time.monotonic(), 0, {uuid: [] for uuid in free_bytes}
+                since, done, skipped = time.monotonic(), 0, skipped + done
             for gpu in self.jobs.gpus():
                 free_bytes[gpu.uuid].append(gpu.memory_free_bytes)
         self.net_changes += done
-        return {uuid: growth_per_net(readings) for uuid, readings in free_bytes.items()}
+        return {uuid: growth_per_net(readings, skipped) for uuid, readings in free_bytes.items()}
 
 
-def growth_per_net(free_bytes: Sequence[int | None]) -> int | None:
-    """The median drop between readings, so that a single allocation is not a leak; None with too few readings."""
-    drops = [before - after for before, after in pairwise(free_bytes) if before is not None and after is not None]
-    return max(0, median_low(drops)) if len(drops) >= 2 else None
+def growth_per_net(free_bytes: Sequence[int | None], skipped: int = 0) -> int | None:
+    """The median rise of the peak usage after the first `skipped` changes; None with too few readings.
+
+    The median ignores single allocations. The peak ignores paused jobs, which return their cached memory with each net
+    and take it again when they resume.
+    """
+    lowest = accumulate((reading for reading in free_bytes if reading is not None), min)
+    drops = [before - after for before, after in pairwise(lowest)][skipped:]
+    return median_low(drops) if len(drops) >= 2 else None
 
 
 def trouble_of(gpu: Gpu, watches: Iterable[JobWatch], start_s: float) -> str:

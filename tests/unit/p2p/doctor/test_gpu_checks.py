@@ -200,10 +200,16 @@ def test_the_limit_on_selfplay_jobs_is_named(limit, words):
 
 @pytest.mark.parametrize(
     ("free_bytes", "growth"),
-    [([90, 80, 70, 60], 10), ([90, 20, 20, 20], 0), ([90, 80, 95, 85], 10), ([90, 80], None), ([None] * 4, None)],
+    [([90, 80, 70, 60], 10), ([90, 20, 20, 20], 0), ([90, 80, 95, 70], 10), ([90, 80], None), ([None] * 4, None)],
 )
 def test_only_memory_that_most_nets_take_counts_as_growth(free_bytes, growth):
     assert growth_per_net(free_bytes) == growth
+
+
+def test_memory_that_paused_jobs_return_and_take_again_is_not_growth():
+    assert growth_per_net([100, 340, 280, 220]) == 0
+    assert growth_per_net([200, 100, 340, 280, 220], skipped=2) == 0
+    assert growth_per_net([100, 90, 80, 70, 70, 70], skipped=3) == 0
 
 
 @pytest.mark.parametrize(
