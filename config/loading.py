@@ -36,7 +36,7 @@ from config.yaml_file import Entry, Plain, parse_yaml, read_yaml
 PROFILES = Path(__file__).parent / "profiles"
 COMMAND_LINE = "command line"
 DEFAULT = "default"
-FIND_WINS_IGNORED = "selfplay.find_wins is ignored: selfplay.search_version=2 finds the wins within a turn"
+FIND_WINS_IGNORED = "selfplay.find_wins is ignored, because it slowed learning; remove it from your settings"
 
 
 @dataclass(frozen=True, slots=True)

@@ -76,9 +76,7 @@ class SelfplaySettings(Section):
         le=1000,
         description="weight of values in the policy targets of search version 2; less is softer; null: the default",
     )
-    find_wins: bool = Field(
-        default=False, description="accepted and ignored: `search_version: 2` finds the wins within a turn"
-    )
+    find_wins: bool = Field(default=False, description="accepted and ignored, because it slowed learning")
     minutes_per_job: float = Field(default=10, gt=0, le=1440, description="length of a job")
     previous_share: float = Field(default=0, ge=0, le=1, description="share of games against the previous champion")
     heuristic_share: float = Field(default=0, ge=0, le=1, description="share of selfplay against the heuristic")

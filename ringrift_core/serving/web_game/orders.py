@@ -8,7 +8,7 @@ from ringrift_core.serving.web_game.messages import GameState, Move, MoveRequest
 class SearchOrder(Struct, frozen=True, tag=True):
     """An order that needs a net."""
 
-    champion_sha256: str | None  # None: the expert's net
+    champion_sha256: str | None  # None: expert-v1
     deadline: float  # by time.monotonic(), which all processes of a machine share
 
 

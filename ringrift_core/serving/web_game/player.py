@@ -98,7 +98,7 @@ def _find_wins(game: Game) -> set[int]:
 def _list_openings(position: Position, accepted: list[int]) -> list[int]:
     """The tallest central placements on the empty board of square8_2p; none in any other position.
 
-    There the expert's own choice starts a forced race of eliminations at a corner, which it loses in turn 36, beyond
+    There the choice of expert-v1 starts a forced race of eliminations at a corner, which it loses in turn 36, beyond
     the reach of any search.
     """
     board = position.board
