@@ -6,6 +6,7 @@ in its manifest, any other file under its computed digest, if that agrees with i
 """
 
 import asyncio
+import os
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -25,7 +26,7 @@ from ringrift_core.blob import CHUNK_BYTES, BlobRef, chunk_digests
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.selfplay.manifest import STEM
+from ringrift_core.selfplay.manifest import STEM, STEM_DIGITS
 from ringrift_core.storage import UnreadableError
 
 RECORD = ".json"  # suffix of matches, gauntlets and parts of them
@@ -123,8 +124,9 @@ class Catalogue:
         """Return the path of a file that other nodes may fetch; None when it is not here."""
         if (path := self.shards.path(sha256) or self.latest.paths.get(sha256) or self.unlisted.get(sha256)) is not None:
             return path
-        with self._lock:  # the state may name a file that is newer than the last scan
-            self._scanned_at = -SCAN_S
+        if self._is_on_disk(sha256):  # the state may name a file that is newer than the last scan
+            with self._lock:
+                self._scanned_at = -SCAN_S
         return self.read_contents().paths.get(sha256) or self.shards.path(sha256)
 
     def chunks(self, sha256: str, chunk_bytes: int = CHUNK_BYTES) -> tuple[int, tuple[str, ...]] | None:
@@ -147,6 +149,11 @@ class Catalogue:
                 self._remember(path, chunk_bytes, stamp, chunks)
             return stamp[0], chunks
         return stamp[0], known[1]
+
+    def _is_on_disk(self, sha256: str) -> bool:
+        """Whether a net or record has the name for this digest; far cheaper than a scan."""
+        records = (scanned.folder / f"{sha256[:STEM_DIGITS]}{RECORD}" for scanned in self._folders)
+        return any(map(os.path.exists, (self.folder.net(sha256), *records)))
 
     def _remember(self, path: Path, chunk_bytes: int, stamp: Stamp, chunks: tuple[str, ...]) -> None:
         """Remember the digests of a file's chunks. The caller holds the lock."""

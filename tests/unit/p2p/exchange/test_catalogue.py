@@ -122,6 +122,16 @@ def test_a_file_is_served_by_its_digest_right_after_a_scan(tmp_path: Path):
     assert catalogue.chunks(sha256) == (2, (sha256,))
 
 
+def test_a_request_for_a_missing_file_starts_no_scan(tmp_path: Path):
+    """Many nodes may ask the leader for a net that it has not fetched yet."""
+    folder = Holder(tmp_path).folder
+    catalogue = catalogue_of(folder, lambda: 0.0)
+    catalogue.read_contents()
+    put_record(folder.results(GAME), b"{}")
+    assert catalogue.path("0" * 64) is None
+    assert catalogue.latest.refs == ()
+
+
 def test_a_damaged_file_has_no_chunks(holder: Holder):
     manifest = put_shard(holder.folder.shards(GAME), b"games")
     assert holder.catalogue.chunks(manifest.blob.sha256) == (5, (manifest.blob.sha256,))
