@@ -1,5 +1,5 @@
 // Buttons that upload, download and label nets.
-import { useEffect, useState } from './vendor/hooks.mjs';
+import { useLayoutEffect, useState } from './vendor/hooks.mjs';
 import { Act } from './dialog.js';
 import { Refused, ask } from './node.js';
 import { Bar, html } from './parts.js';
@@ -93,7 +93,7 @@ const LabelFields = ({ net, placeholder }) => html`
 /** Closing the dialog removes these fields, which cancels the transfer. */
 function UploadFields({ handle }) {
   const [progress, report] = useState(null);
-  useEffect(() => {
+  useLayoutEffect(() => { // before the form can be submitted, or it would get the aborted signal of the last dialog
     const controller = new AbortController();
     handle.transfer = { signal: controller.signal, report };
     return () => controller.abort();

@@ -150,6 +150,23 @@ async def check_refused_files(page, cluster, good):
         await page.until("!document.querySelector('dialog form')")
 
 
+async def check_submit_before_first_paint(page):
+    """On a busy machine a second dialog can be submitted before the browser has painted it."""
+    await page.js("""(async () => {
+        const shown = new Promise(done => new MutationObserver(done).observe(
+            document.querySelector('dialog'), { childList: true, subtree: true }));
+        document.querySelector('[aria-label="Upload net"]').click();
+        await shown;
+        const chosen = new DataTransfer();
+        chosen.items.add(new File(['no net'], 'notes.pth'));
+        document.querySelector('dialog [type=file]').files = chosen.files;
+        document.querySelector('dialog form').requestSubmit();
+    })()""")
+    assert (await page.until("document.querySelector('dialog .error').innerText")).startswith("notes.pth")
+    await page.press("Escape")
+    await page.until("!document.querySelector('dialog form')")
+
+
 async def check_rights(page, url, sha256):
     """A viewer gets no buttons, and the node refuses both the viewer and the token of a guest."""
     guest, viewer = [(await post(page, "admin/tokens", body))["tokens"][0]["token"] for body in ("{}", "{look: true}")]
@@ -170,6 +187,7 @@ def test_an_admin_uploads_names_and_downloads_a_net_and_others_change_nothing(cl
     async def use(page, _prepared):
         await sign_in(page, url, ADMIN_TOKEN, "models")
         await check_refused_files(page, cluster, path)
+        await check_submit_before_first_paint(page)
         await fill_upload(page, path, "candidate")
         assert "already named candidate" in await submit_refused(page)
         await check_layout(page)
