@@ -17,6 +17,7 @@ from typer.testing import CliRunner
 
 from managers.runtime.gpu_probe import GpuProbe
 from p2p.cli.node import app
+from p2p.doctor.gpu.checks import SELFPLAY_BUSY
 from p2p.doctor.gpu.trial import Plan, TrialError, running_jobs
 from tests.cards.driver import FOLDER
 from tests.cards.nvml import SimulatedNvml
@@ -69,7 +70,7 @@ def failed(found: dict[str, Any]) -> dict[str, str]:
     return {it["check"]: it["text"] for it in found["findings"] if it["level"] == "fail"}
 
 
-def test_a_gpu_that_every_core_feeds_passes(machine: Machine):
+def test_a_healthy_gpu_is_measured_with_a_job_on_every_core(machine: Machine):
     code, found = machine.examine()
     (gpu,) = found["measured"]["gpus"]
     assert (gpu["selfplay"]["jobs"], gpu["selfplay"]["trouble"], gpu["training"]["trouble"]) == (4, "", "")
@@ -80,12 +81,9 @@ def test_a_gpu_that_every_core_feeds_passes(machine: Machine):
     assert gpu["sharing"]["growth_per_net_bytes"] == 0
     lines = failed(found)
     assert (code, found["ok"]) == ((1, False) if lines else (0, True))
-    lines.pop("GPU 0 training", None)
-    if lines.get("GPU 0 cause", "").startswith(
-        "other programs are using the cores"
-    ):  # which is true beside other tests
-        del lines["GPU 0 cause"], lines["GPU 0 selfplay"]
-    assert lines == {}
+    assert gpu["selfplay"]["busy_share"] > 0
+    assert ("GPU 0 selfplay" in lines) == ("GPU 0 cause" in lines) == (gpu["selfplay"]["busy_share"] < SELFPLAY_BUSY)
+    assert lines.keys() <= {"GPU 0 selfplay", "GPU 0 cause", "GPU 0 training"}, "only speeds depend on the host"
 
 
 def test_each_planted_fault_is_named(machine: Machine, monkeypatch: pytest.MonkeyPatch):
