@@ -5,7 +5,7 @@ selfplay:
   minutes_per_job: 2
 training:
   trigger_threshold_games: 1000
-  bootstrap_steps: 1500
+  bootstrap_steps: 400
   steps: 800
 evaluation:
   shadow_interval_seconds: 120
