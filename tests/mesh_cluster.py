@@ -18,6 +18,7 @@ import psutil
 
 from p2p.local_cluster.certificate import make_certificate
 from tests.ports import free_ports
+from tests.waiting import poll_interval
 
 WAIT_S = 180.0
 ASK_S = 5.0
@@ -124,13 +125,14 @@ class Cluster:
 
     def until(self, what: Callable[[Sequence[Answer]], bool]) -> Sequence[Answer]:
         """Wait until the statuses of all nodes that live are as they should be."""
-        deadline = monotonic() + self.wait_s
+        start = monotonic()
         while True:
             found = [self.ask(name) for name in self.processes]
             if all(found) and what(found):
                 return found
-            assert monotonic() < deadline, [self.short(it) for it in found]
-            sleep(0.1)
+            waited_s = monotonic() - start
+            assert waited_s < self.wait_s, [self.short(it) for it in found]
+            sleep(poll_interval(waited_s))
 
     def short(self, status: Answer) -> Answer:
         """The part of a status that says where a node stands."""

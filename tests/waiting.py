@@ -7,6 +7,13 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 T = TypeVar("T")
+POLL_S = 0.1
+POLL_S_MAX = 0.4
+
+
+def poll_interval(waited_s: float) -> float:
+    """Long waits poll less often: asking three nodes for their status every POLL_S takes a seventh of a core."""
+    return min(POLL_S_MAX, max(POLL_S, waited_s / 10))
 
 
 def wait_until(
@@ -14,15 +21,16 @@ def wait_until(
     what: str | Callable[[], object] = "the condition",
     *,
     limit_s: float = 120.0,
-    poll_s: float = 0.1,
+    poll_s: float | None = None,
     process: "subprocess.Popen[Any] | None" = None,
 ) -> T:
     """The first true result of `holds`. Fails with `what` at the deadline, or as soon as `process` has ended."""
-    deadline = time.monotonic() + limit_s
+    start = time.monotonic()
     while not (found := holds()):
         assert process is None or process.poll() is None, f"the process has ended: {what() if callable(what) else what}"
-        assert time.monotonic() < deadline, f"timed out after {limit_s:g} s: {what() if callable(what) else what}"
-        time.sleep(poll_s)
+        waited_s = time.monotonic() - start
+        assert waited_s < limit_s, f"timed out after {limit_s:g} s: {what() if callable(what) else what}"
+        time.sleep(poll_interval(waited_s) if poll_s is None else poll_s)
     return found
 
 

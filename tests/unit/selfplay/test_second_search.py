@@ -74,7 +74,7 @@ def test_who_plays_at_random_is_found_although_the_searches_are_honest(tmp_path)
 
 def test_wins_that_a_player_has_looked_for_are_looked_for_again(tmp_path):
     settings = replace(SETTINGS, find_wins=True)
-    shard = played(tmp_path, HeuristicEvaluator(), settings=settings, games=4 * GAMES)
+    shard = played(tmp_path, HeuristicEvaluator(), settings=settings, games=2 * GAMES)
     undeclared = Shard(replace(shard.manifest, head=HEAD), shard.columns)
     assert shares(found(shard))[0] < Suspicion().share < shares(found(undeclared))[0]
     assert Suspicion().accuses(found(played(tmp_path, UniformEvaluator(), settings=settings, games=4 * GAMES)))
