@@ -54,7 +54,7 @@ EXPERT_ELOS = {  # docs/model-card.md
     "square19_2p": 1950,
     "square19_3p": 1480,
     "square19_4p": 1540,
-    "hex8_2p": 2270,
+    "hex8_2p": 2290,
     "hex8_3p": 1610,
     "hex8_4p": 1610,
     "hexagonal_2p": 1950,
