@@ -1,12 +1,16 @@
 """Compiles the numba kernels once per machine and version and keeps them on disk.
 
 `python -m ringrift_core.kernel_cache` compiles all of them: first those that the first games need, then those that
-replay a game, each in two processes, then the rest at the lowest priority. A process that needs missing kernels calls
-`ensure_compiled`, which compiles them or waits while another process does. A file lock lets only one process compile
-at a time, and `progress` tells every process how far it is. An entry is a kernel that Python calls.
+replay a game, then the rest at the lowest priority. A process that needs missing kernels calls `ensure_compiled`,
+which compiles them or waits while another process does. A file lock lets only one process compile at a time, and
+`progress` tells every process how far it is. An entry is a kernel that Python calls.
+
+Entries share most of their kernels, and a process compiles each kernel once. So the same two processes compile all
+parts, one part after the other.
 """
 
 import fcntl
+import gc
 import os
 import re
 import shutil
@@ -18,6 +22,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from enum import StrEnum
 from functools import partial
 from pathlib import Path
+
+import psutil
 
 from config.environment import SPARE_CACHE, cache_dir, spare_cache_dir
 from ringrift_core.errors import InvariantError, StorageError
@@ -31,11 +37,6 @@ from ringrift_core.players.kernels import heuristic  # noqa: F401
 from ringrift_core.search.kernels import graph_batches, graph_results, simulate, turn_solver, winning_turn  # noqa: F401
 from ringrift_core.selfplay.kernels import replay  # noqa: F401
 
-SECOND_PROCESS = (
-    "legal_decisions", "legal_many", "map_actions", "map_states", "observe_many",
-    "observe_rows", "observe_tactics", "list_members", "least_choice", "replay_games", "judge_decisions",
-)  # fmt: skip
-"""Entries that the second process compiles, about half of the work: mostly those that list decisions."""
 FIRST_GAMES = (
     ("judge_decisions", "apply_many", "replay_games", "rank_many", "hash_many"),
     ("advance_many", "begin_game", "gather_many", "collect", "feed", "gather_ids", "least_choice", "read_roots"),
@@ -46,6 +47,9 @@ REPLAY = (
     ("apply_decision", "begin_game", "claim_cells", "hash_state", "ranking"),
 )
 """Entries that replay a game for people to watch. One group per process."""
+SEARCH = ("mark_wins", "solve_turns", "collect_leaves", "feed_leaves", "read_results")
+"""About half of the remaining work; the second process compiles these entries, and the first one all others."""
+GC_THRESHOLD = 100_000  # allocations between garbage collections; at Python's 700 they slow the compiler down
 LOWEST = 19  # niceness: the lowest priority
 CHECK_S = 0.5  # between two checks of a waiting process
 FOLDERS_KEPT = 4  # compiled versions that stay on disk, the newest first
@@ -103,11 +107,15 @@ def is_compiled(part: KernelSet) -> bool:
 
 
 def groups_of(part: KernelSet) -> Sequence[Sequence[str]]:
-    """The entries of a part, one group for each process; only two, because entries share most of their kernels."""
+    """The entries of a part, one group for each process, in the order in which they are needed."""
     if part is not KernelSet.ALL:
         return FIRST_GAMES if part is KernelSet.FIRST else REPLAY
-    second = [name for name in SECOND_PROCESS if name in jit.ENTRIES]
-    return [name for name in jit.ENTRIES if name not in second], second
+    owners: dict[str, int] = {}
+    for groups in (FIRST_GAMES, REPLAY, ((), SEARCH), (tuple(jit.ENTRIES), ())):
+        for process, names in enumerate(groups):
+            for name in names:
+                owners.setdefault(name, process)
+    return [[name for name, owner in owners.items() if owner == process] for process in range(len(FIRST_GAMES))]
 
 
 def progress(part: KernelSet) -> tuple[int, int]:
@@ -144,16 +152,15 @@ def warmup(write: Write) -> None:
 
 def compile_everything(write: Write) -> None:
     """Compile what the first games need, then what replays them, then the rest at the lowest priority."""
-    ensure_compiled(KernelSet.FIRST, write)
-    ensure_compiled(KernelSet.REPLAY, write)
-    os.nice(LOWEST)
 
-    def rest() -> None:
-        write("kernels: compiling the rest in the background")
-        if compile_entries(list(jit.ENTRIES)):
-            mark_compiled(KernelSet.ALL)
+    def yield_to_jobs() -> bool:
+        if is_compiled(KernelSet.FIRST) and is_compiled(KernelSet.REPLAY):
+            for worker in psutil.Process().children():
+                with suppress(psutil.Error):
+                    worker.nice(LOWEST)
+        return False
 
-    compile_under_lock(KernelSet.ALL, rest, never_stop)
+    ensure_compiled(KernelSet.ALL, write, yield_to_jobs)
 
 
 def compile_under_lock(part: KernelSet, work: Callable[[], None], beat: ShouldStop) -> None:
@@ -212,11 +219,20 @@ def in_processes(groups: Sequence[Sequence[str]], write: Write, beat: ShouldStop
         for done, line in enumerate(lines, start=1):
             if not line.endswith(f"{KEPT}\n"):
                 write(f"kernels: {done} of {count}, {line.rstrip()}")
+            mark_early_parts()
             beat()
     for worker in workers:
         if worker.returncode not in {0, NOT_KEPT}:
             raise InvariantError(f"a compiling process ended with exit code {worker.returncode}; see above")
     return all(worker.returncode == 0 for worker in workers)
+
+
+def mark_early_parts() -> None:
+    """Release the processes that wait only for a part whose entries are all ready."""
+    for part in (KernelSet.FIRST, KernelSet.REPLAY):
+        ready, count = progress(part)
+        if ready == count and not is_compiled(part):
+            mark_compiled(part)
 
 
 def mark_compiled(part: KernelSet) -> None:
@@ -251,10 +267,12 @@ def compile_entries(names: Sequence[str]) -> bool:
         started = time.perf_counter()
         entry = jit.ENTRIES[name]
         entry.compiled.compile(entry.arguments)
-        mark_ready(name)
+        trouble = entry.files.trouble if entry.files is not None else "no writable folder"
+        if not trouble:
+            mark_ready(name)
         kept = bool(entry.compiled.stats.cache_hits)
         say(f"{name} {KEPT if kept else f'in {time.perf_counter() - started:.1f} s'}")
-        troubles.add(entry.files.trouble if entry.files is not None else "no writable folder")
+        troubles.add(trouble)
     for trouble in troubles - {""}:
         text = f"kernels: not cached, so every process has to recompile them: {trouble}"
         print(text, file=sys.stderr, flush=True)  # noqa: T201 - standard output has a line for each entry
@@ -269,6 +287,7 @@ def say(line: str) -> None:
 if __name__ == "__main__":
     if names := sys.argv[1:]:
         end_with_parent(partial(os._exit, 1))
+        gc.set_threshold(GC_THRESHOLD)
         sys.exit(0 if compile_entries(names) else NOT_KEPT)
     else:
         compile_everything(say)

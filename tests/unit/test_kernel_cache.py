@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import IO
 
+import psutil
 import pytest
 
 from ringrift_core import kernel_cache
@@ -193,11 +194,35 @@ def test_a_user_is_told_where_kernels_are_kept_instead(
     assert len(compiled) == 1
 
 
-def test_what_replays_games_is_compiled_before_the_rest(compiled: list[object], monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(os, "nice", lambda _by: compiled.append("at the lowest priority"))
-    monkeypatch.setattr(kernel_cache, "compile_entries", lambda _names: compiled.append("the rest"))
-    kernel_cache.compile_everything(print)
-    assert compiled == [FIRST_GAMES, kernel_cache.REPLAY, "at the lowest priority", "the rest"]
+def test_every_entry_is_compiled_once_and_the_early_parts_first():
+    groups = kernel_cache.groups_of(KernelSet.ALL)
+    assert sorted(name for group in groups for name in group) == sorted(jit.ENTRIES)
+    replay = {name for group in kernel_cache.REPLAY for name in group}
+    for group, first in zip(groups, FIRST_GAMES, strict=True):
+        assert tuple(group[: len(first)]) == first
+        is_replay = [name in replay for name in group[len(first) :]]
+        assert is_replay == sorted(is_replay, reverse=True)
+
+
+def test_early_parts_are_released_while_the_rest_is_compiled_at_the_lowest_priority(tmp_path: Path, monkeypatch):
+    """The workers are real, and load what the usual cache has; the markers are in an empty folder."""
+    warmup(print)
+    folder, seen = tmp_path / "kernels" / "rules" / "0", []
+    folder.mkdir(parents=True)
+    monkeypatch.setattr(kernel_cache, "folders", lambda: [folder])
+    monkeypatch.setattr(kernel_cache, "cache_warning", lambda: "")
+    monkeypatch.setattr(kernel_cache, "KEPT", "no line ends like this")
+    monkeypatch.setattr(psutil.Process, "nice", lambda _worker, niceness: seen.append(niceness))
+
+    def note(line: str) -> None:
+        if line.endswith("was there"):
+            seen.append([part for part in KernelSet if kernel_cache.is_compiled(part)])
+            kernel_cache.mark_ready(line.split()[4])
+
+    kernel_cache.compile_everything(note)
+    assert seen[0] == []
+    assert seen.index(kernel_cache.LOWEST) < seen.index([KernelSet.FIRST, KernelSet.REPLAY])
+    assert kernel_cache.is_compiled(KernelSet.ALL)
 
 
 @pytest.mark.usefixtures("compiled")
