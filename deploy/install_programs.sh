@@ -157,10 +157,10 @@ install_torch() {
         grep -q "\"version\": \"[^\"]*+$build\"" || return 0 # pip has a local wheel
     echo "downloading PyTorch's $build build"
     if [ "$build" = cpu ]; then
-        pip install --retries 0 --timeout 10 --extra-index-url "$torch_index/cpu" "torch==$pinned+cpu" ||
+        pip install --no-compile --retries 0 --timeout 10 --extra-index-url "$torch_index/cpu" "torch==$pinned+cpu" ||
             warn "cannot install PyTorch from $torch_index/cpu; using PyPI's build, with 3 GB of CUDA libraries"
     else
-        pip install --extra-index-url "$torch_index/$build" "torch==$pinned+$build" ||
+        pip install --no-compile --extra-index-url "$torch_index/$build" "torch==$pinned+$build" ||
             fail "cannot install PyTorch from $torch_index/$build; try again, or set TORCH_BUILD=cpu"
     fi
 }
@@ -184,5 +184,7 @@ ensure_venv
 info=$source/ringrift.egg-info
 ! [ -e "$info" ] || info=
 rm -rf "$source/build" # of an earlier version, whose modules pip would install too
-pip install "$@"
+pip install --no-compile "$@"
 rm -rf "$source/build" "$info"
+# pip would compile on one core, which is a third of its time. Some packages have files for newer Pythons, which fail.
+"$python" -m compileall -qq -j 4 "$("$python" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')" || :

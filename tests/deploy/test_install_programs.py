@@ -40,7 +40,7 @@ def installed(folder: Path, build: str, version: str = "2.13.0", there: int = 1)
 def test_without_a_gpu_pytorch_comes_without_cuda(tmp_path: Path):
     first, second = installed(tmp_path, "cpu")
     assert CPU_INDEX in first
-    assert second == f"install --quiet . --constraint {ROOT}/constraints.txt"
+    assert second == f"install --no-compile --quiet . --constraint {ROOT}/constraints.txt"
 
 
 @pytest.mark.parametrize(
