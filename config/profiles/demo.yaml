@@ -1,7 +1,7 @@
 # A champion within minutes on two cores.
 games: [square8_2p]
 selfplay:
-  bootstrap_games: 4000
+  bootstrap_games: 2500
   minutes_per_job: 2
 training:
   trigger_threshold_games: 1000
