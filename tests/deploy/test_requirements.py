@@ -70,7 +70,7 @@ def machine(tmp_path: Path) -> Machine:
 
 
 def installed_build(result: subprocess.CompletedProcess[str]) -> str:
-    assert "pip install . " in result.stdout, result.stderr
+    assert "pip install --no-compile . " in result.stdout, result.stderr
     match = re.search(rf"whl/(\w+) torch=={TORCH}\+\1 ", result.stdout)
     return match[1] if match else "PyPI"
 
