@@ -22,10 +22,10 @@ test: $(VENV)/dev.stamp  ## static checks and all tests
 	$(MAKE) --no-print-directory --jobs=3 check kernels tools
 	$(BIN)/python -m pytest --numprocesses=$(WORKERS) --dist=loadfile --no-loadscope-reorder
 
-test-fast: $(VENV)/dev.stamp kernels  ## lint, and the unit tests of settings, rules, managers and the node; about a minute
+test-fast: $(VENV)/dev.stamp kernels  ## lint, and the quick unit tests of settings, rules, managers and the node; about a minute
 	$(BIN)/ruff check .
 	$(BIN)/python -m pytest --numprocesses=$(WORKERS) --dist=loadfile $(addprefix tests/unit/,config game managers p2p) \
-	    --ignore=tests/unit/p2p/api/test_games_api.py
+	    $(addprefix --ignore=tests/unit/,managers/promotion p2p/api p2p/membership p2p/net)
 
 check: $(VENV)/dev.stamp javascript-tools  ## formatting, lint, types, import layers
 	$(BIN)/ruff format --check .
