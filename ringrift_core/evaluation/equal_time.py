@@ -105,7 +105,7 @@ def growth_margin(size: str) -> float:
     """The non-inferiority margin of a net of this size in a contest, as a fraction of an even share.
 
     One contest trains too briefly for the first size to pull ahead of a smaller net, although its limit is far higher.
-    Runs start with that size by default, so growing to it risks little. Larger sizes must be stronger.
+    Growing early slows a run down at first (docs/measurements.md#scaling). Larger sizes must be stronger.
     """
     return FIRST_SIZE_MARGIN if size == FIRST_SIZE else 0.0
 
