@@ -12,7 +12,6 @@ NAMED_SIZES = {  # blocks and channels, the smallest first
     "large": (20, 256),
     "huge": (40, 256),
 }
-FIRST_SIZE = "nano"  # of a run from scratch, by default
 BLOCKS_MAX = 60
 CHANNELS_MIN, CHANNELS_MAX = 8, 384  # the largest checkpoint stays below 1 GiB
 CUSTOM_SIZE = re.compile(r"([0-9]{1,6}) ?[x*\u00d7] ?([0-9]{1,6})")

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from math import ceil
 from typing import NamedTuple
 
-from config.net_sizes import FIRST_SIZE, NAMED_SIZES, can_grow, list_larger_sizes, normalize_size
+from config.net_sizes import NAMED_SIZES, can_grow, list_larger_sizes, normalize_size
 from config.schema import Settings
 from managers.deciders.training_machines import concurrent_runs, trainers_max
 from managers.state.cluster_state import ClusterState
@@ -23,6 +23,7 @@ from managers.state.tasks import RivalTask, is_contest
 from ringrift_core.errors import RulesError
 from ringrift_core.nn.net_size import cost_of, weights_of
 
+FIRST_SIZE = "nano"
 STALLED_SAMPLES = 1 << 23  # without a gain before a contest; two cores need about two hours for this many
 SAMPLE_OVERHEAD = 0.5  # encoding, losses and optimiser, in costs of the first size; measured on a CPU
 REST = 2.0  # after a contest, ordinary runs get this many times its duration, or too many rows would stay unused

@@ -7,12 +7,12 @@ net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the las
 
 from collections.abc import Collection
 
-from config.net_sizes import FIRST_SIZE
 from config.schema import Settings
 from managers.deciders.decision import Decision, failure_streak, pause_after_failures, waiting
 from managers.deciders.gauntlet_pace import ALWAYS
 from managers.deciders.learning_pace import BATCH_LEAST, LearningPace, RunSize
 from managers.deciders.net_growth import (
+    FIRST_SIZE,
     NetSizes,
     larger_size,
     next_size,

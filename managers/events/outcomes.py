@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Literal
 
-from config.net_sizes import FIRST_SIZE
 from managers.state.cluster_state import ClusterState, Result, StateTransition, TransitionKind
 from managers.state.jobs import Job, JobCause, JobStatus
 from managers.state.learners import Learner
@@ -120,8 +119,7 @@ def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | Non
 
 def _contest_text(smaller: str, larger: str, winner: str) -> str:
     if winner == larger:
-        how = "well enough" if larger == FIRST_SIZE else "better"
-        return f"the net grows from {smaller} to {larger}, which played {how} in the same time"
+        return f"the net grows from {smaller} to {larger}, which played better in the same time"
     return f"the net stays {smaller}: a {larger} net was not clearly stronger in the same time"
 
 

@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from config.catalog import yaml_text
 from config.changes import Values, cluster_values, explicit_values, parse_patch, validate_patch
 from config.hyperparameters import Hyperparameters
-from config.net_sizes import FIRST_SIZE
 from config.schema import Settings
 from config.scope import validate_cluster_values
 from managers.deciders.learning_pace import BATCH_LEAST, RunSize
+from managers.deciders.net_growth import FIRST_SIZE
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.experiments.records import ExperimentRequest
 from managers.report.first_guess import USUAL_STEPS

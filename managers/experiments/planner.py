@@ -3,10 +3,10 @@
 from collections.abc import Collection, Sequence
 from math import ceil
 
-from config.net_sizes import FIRST_SIZE
 from config.schema import Settings
 from managers.deciders.experiments import count_slots
 from managers.deciders.learning_pace import LearningPace
+from managers.deciders.net_growth import FIRST_SIZE
 from managers.experiments.arms import PlannedArm, plan_players, plan_runs
 from managers.experiments.cost import CostModel, format_cost
 from managers.experiments.records import GAMES_MAX, SEEDS_MIN, ExperimentRequest

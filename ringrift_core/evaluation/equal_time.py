@@ -15,7 +15,6 @@ from time import perf_counter
 
 import numpy as np
 
-from config.net_sizes import FIRST_SIZE
 from ringrift_core.evaluation.intervals import Z, design_effect
 from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.openings import openings_for, play_openings
@@ -36,7 +35,6 @@ TIMED_BATCHES = 12  # of each size on a GPU; the fastest counts, because other w
 COST_RATIO_MAX = 16  # bounds time and memory after a disturbed measurement; neighbouring sizes differ by less
 STAGES = (0.25, 0.5, 1.0)  # shares of the games after which a contest may end
 EARLY_WIN_Z = 3.0  # Haybittle-Peto boundary: so strict that the final test keeps its level
-FIRST_SIZE_MARGIN = 0.2  # of an even share: 70 Elo with two players
 SHORT_GAMES, SHORT_SIMS = 200, 16  # of a match at equal simulations
 
 logger = logging.getLogger(__name__)
@@ -75,11 +73,10 @@ def equal_time_match(
     seed: int,
     beat: Callable[[], None],
     stages: Sequence[float] = (1.0,),
-    margin: float = 0.0,
 ) -> EqualTimeResult:
     """Play `one` against copies of `other`; `beat` is called after each decision, and may end the match.
 
-    The match ends after any of the `stages`, which are shares of the games, if it `is_decided` with this `margin`.
+    The match ends after any of the `stages`, which are shares of the games, if it `is_decided`.
     """
     sims = min((equal_sims(key, one, it, seed, beat) for it in _ways(other, one)), key=lambda it: it[0] / it[1])
     players, (openings, _) = (
@@ -89,7 +86,7 @@ def equal_time_match(
     blocks = np.zeros(key.players + 1, np.int64)
     for end in sorted({ceil(stage * len(openings)) for stage in stages}):
         blocks += play_match(key, players, openings[blocks.sum() : end], beat).blocks()
-        if is_decided(blocks.tolist(), margin):
+        if is_decided(blocks.tolist()):
             break
     share, played = count_share(blocks.tolist())
     return EqualTimeResult(share, sims, played, design_effect(blocks.tolist()))
@@ -101,26 +98,16 @@ def count_share(blocks: Sequence[int]) -> tuple[float, int]:
     return sum(won * count for won, count in enumerate(blocks)) / games, games
 
 
-def growth_margin(size: str) -> float:
-    """The non-inferiority margin of a net of this size in a contest, as a fraction of an even share.
-
-    One contest trains too briefly for the first size to pull ahead of a smaller net, although its limit is far higher.
-    Growing early slows a run down at first (docs/measurements.md#scaling). Larger sizes must be stronger.
-    """
-    return FIRST_SIZE_MARGIN if size == FIRST_SIZE else 0.0
-
-
-def is_decided(blocks: Sequence[int], margin: float = 0.0) -> bool:
-    """Whether more games are unlikely to change the verdict: the first net is below the null share, or far above."""
+def is_decided(blocks: Sequence[int]) -> bool:
+    """Whether more games are unlikely to change the verdict: the first net is behind, or far ahead."""
     players, (share, games) = len(blocks) - 1, count_share(blocks)
-    early_win = required_share(players, games, design_effect(blocks), EARLY_WIN_Z, margin)
-    return not (1 - margin) / players <= share < early_win
+    return not 1 / players <= share < required_share(players, games, design_effect(blocks), EARLY_WIN_Z)
 
 
-def required_share(players: int, games: int, effect: float = 1.0, z: float = Z, margin: float = 0.0) -> float:
-    """The wins that show a net to exceed an even share less the margin: a one-sided score test, by default at 2.5 %."""
-    null = (1 - margin) / players
-    return null + z * sqrt(effect * null * (1 - null) / games)
+def required_share(players: int, games: int, effect: float = 1.0, z: float = Z) -> float:
+    """The share of wins that shows a net to be stronger: a one-sided score test, by default at 2.5 %."""
+    even = 1 / players
+    return even + z * sqrt(effect * even * (1 - even) / games)
 
 
 def _ways(judge: NamedEvaluator, rival: NamedEvaluator) -> Iterator[NamedEvaluator]:

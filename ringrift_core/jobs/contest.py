@@ -1,9 +1,8 @@
 """A training run in which two sizes of net compete (docs/design/training.md).
 
 The parent and a larger net are trained on the same batches. The larger one becomes the candidate if it wins
-significantly more than its share, less its `growth_margin`, of a match in which both have equal time for a decision;
-else the smaller one does, so no step is lost. The larger one begins as the parent, and is kept on this machine until it
-wins or falls behind.
+significantly more than its share of a match in which both have equal time for a decision; else the smaller one does, so
+no step is lost. The larger one begins as the parent, and is kept on this machine until it wins or falls behind.
 """
 
 from collections.abc import Callable, Sequence
@@ -12,7 +11,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.equal_time import STAGES, equal_time_match, growth_margin, is_weaker, required_share
+from ringrift_core.evaluation.equal_time import STAGES, equal_time_match, is_weaker, required_share
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.gpu_priority import GpuLease
 from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
@@ -45,7 +44,7 @@ def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: Emit, stopped: Calla
     if reports[1].stopped or not rank.writes:
         return
     try:
-        is_better = _wins(spec, reports, growth_margin(rival.size), emit, _priority_beat(stopped))
+        is_better = _wins(spec, reports, emit, _priority_beat(stopped))
     except Stopped:
         emit({"event": "stopped"})
         return
@@ -127,11 +126,11 @@ class Relay:
         self._emit(report)
 
 
-def _wins(spec: TrainingSpec, reports: Sequence[Relay], margin: float, emit: Emit, beat: Callable[[], None]) -> bool:
-    """Whether the larger net passes the test of the match: nets never shrink, so luck must not make one grow."""
+def _wins(spec: TrainingSpec, reports: Sequence[Relay], emit: Emit, beat: Callable[[], None]) -> bool:
+    """Whether the larger net wins the match by a margin: nets never shrink, so luck must not make one grow."""
     key = ConfigKey.parse(spec.game)
     smaller, larger = (judge_of(str(it.done["candidate"]), key, device=spec.device) for it in reports)
-    result = equal_time_match(key, larger, smaller, GAMES, spec.seed, beat, STAGES, margin)
+    result = equal_time_match(key, larger, smaller, GAMES, spec.seed, beat, STAGES)
     sims = dict(zip(("larger_sims", "smaller_sims"), result.sims, strict=True))
     emit({"event": "contest", "games": result.games, "share": round(result.share, 4), **sims})
-    return result.share >= required_share(key.players, result.games, result.design_effect, margin=margin)
+    return result.share >= required_share(key.players, result.games, result.design_effect)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from benchmarks.scaling_law import GAME, ScalingLaw
 from managers.state.tasks import TrainingTask
-from ringrift_core.evaluation.equal_time import growth_margin, required_share
+from ringrift_core.evaluation.equal_time import required_share
 from ringrift_core.evaluation.odds import share_of_elo
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.contest import GAMES
@@ -46,7 +46,7 @@ class SizedStrengths(Strengths):
         (smaller, larger), players = elo, ConfigKey.parse(task.game).players
         handicap = DOUBLED_ELO * log2(self._position_s(larger) / self._position_s(smaller))
         wins = self._rng(task.seed, 3).binomial(GAMES, share_of_elo(elo[larger] - elo[smaller] - handicap, players))
-        return wins / GAMES >= required_share(players, GAMES, margin=growth_margin(larger))
+        return wins / GAMES >= required_share(players, GAMES)
 
     def train_rival(self, task: TrainingTask, node: str) -> None:
         """A run beside the loop has ended."""

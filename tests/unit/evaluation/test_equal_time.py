@@ -159,9 +159,3 @@ def test_a_clear_contest_ends_early(monkeypatch, names):
     result = equal_time_match(KEY, *(judge_of(name, KEY) for name in names), 160, 1, lambda: None, equal_time.STAGES)
     assert result.games in {40, 80}
     assert (result.share >= equal_time.required_share(2, result.games)) is (names[0] == "heuristic")
-
-
-def test_with_a_margin_a_contest_continues_slightly_below_an_even_share():
-    level, far_behind = [14, 24, 12], [20, 22, 8]  # 48 and 38 of 100 games
-    assert [equal_time.is_decided(level, margin) for margin in (0, 0.2)] == [True, False]
-    assert equal_time.is_decided(far_behind, 0.2)

@@ -30,10 +30,10 @@ def parent(tmp_path_factory: pytest.TempPathFactory) -> TrainingSpec:
 def compete(parent: TrainingSpec, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[Any]]:
     """Run a contest that ends as foretold; the reports. `behind`: the net that was kept is weaker than the parent."""
 
-    def run(number, share, stopped=lambda: False, behind=lambda: False, larger="micro", **changes):
+    def run(number: int, share: float, stopped=lambda: False, behind=lambda: False, **changes: Any) -> list[Any]:
         monkeypatch.setattr(contest, "is_weaker", lambda *_: behind())
         monkeypatch.setattr(contest, "equal_time_match", lambda *_: EqualTimeResult(share, (12, 64), 400))
-        rival = RivalSpec(size=larger, kept=tmp_path / "rivals" / "hex8_2p.pth")
+        rival = RivalSpec(size="micro", kept=tmp_path / "rivals" / "hex8_2p.pth")
         asked = parent.model_copy(
             update={
                 "parent": parent.out / "candidate.pth", "size": None, "out": tmp_path / str(number),
@@ -58,14 +58,6 @@ def test_the_larger_net_is_kept_until_it_wins_by_a_margin(compete, parent, tmp_p
     assert (made.net.arch.name, kept.exists()) == ("micro", False)
     assert made.head.train["samples_total"] > before.train["samples_total"]
     assert (tmp_path / "models" / "versions" / f"{made.sha256}.pth").exists()
-
-
-@pytest.mark.parametrize(("share", "size"), [(0.44, "1x8"), (0.45, "nano")])
-def test_the_first_size_replaces_a_smaller_net_unless_it_may_be_much_weaker(compete, parent, tmp_path, share, size):
-    tiny = parent.model_copy(update={"size": "1x8", "out": tmp_path / "tiny"})
-    train(tiny)
-    done = compete(1, share, larger="nano", parent=tiny.out / "candidate.pth")[-1]
-    assert load_checkpoint(Path(done["candidate"])).net.arch.name == size
 
 
 def test_a_kept_net_that_has_fallen_behind_gives_way_to_the_enlarged_parent(compete, parent, tmp_path):

@@ -97,21 +97,20 @@ def test_a_training_that_is_taken_up_after_a_restart_does_not_claim_to_begin_ane
 
 
 @pytest.mark.parametrize(
-    ("size", "rival", "winner", "wanted"),
+    ("winner", "wanted"),
     [
-        ("nano", "micro", "nano", "the net stays nano: a micro net was not clearly stronger in the same time"),
-        ("nano", "micro", "micro", "the net grows from nano to micro, which played better in the same time"),
-        ("1x8", "nano", "nano", "the net grows from 1x8 to nano, which played well enough in the same time"),
+        ("nano", "the net stays nano: a micro net was not clearly stronger in the same time"),
+        ("micro", "the net grows from nano to micro, which played better in the same time"),
     ],
 )
-def test_the_output_says_that_two_sizes_compete_and_which_one_won(size, rival, winner, wanted):
+def test_the_output_says_that_two_sizes_compete_and_which_one_won(winner, wanted):
     loop = alone()
-    job = loop.queued(training().model_copy(update={"size": size, "rival_size": rival}))
+    job = loop.queued(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
     fence = loop.running(job)
     (began,) = outcomes_of(loop.state, loop.results[-1])
     made = training_outcome(digest(1)).model_copy(update={"arch": winner})
     ended = loop.do(Complete(job=job, fence=fence, outcome=made))
-    assert began.text.endswith(f"; a {rival} net competes, so this takes longer")
+    assert began.text.endswith("; a micro net competes, so this takes longer")
     assert ("outcome", wanted) in [(it.weight, it.text) for it in outcomes_of(loop.state, ended)]
 
 
