@@ -1,4 +1,4 @@
-"""Chooses the shards that a training run reads: all of its replay window, or a random part of it. Pure.
+"""Chooses the shards that a training run reads: all of its replay window, or a part of it. Pure.
 
 The node that trains fetches what this chooses among the shards of the cluster. Then the run chooses among those in its
 folders, and gets the same ones: the place of a shard in the order depends on nothing but this shard, the seed and the
@@ -12,7 +12,7 @@ from functools import cached_property
 from typing import Protocol, TypeVar
 
 from ringrift_core.selfplay.manifest import STEM_DIGITS
-from ringrift_core.training.window_size import WINDOW_MIN, window_rows
+from ringrift_core.training.window_size import WINDOW_MIN, recent_rows, window_rows
 
 # A run reads at least so many rows, if its window has them. They come from eight merged shards or more, so the games of
 # no single net make up most of them.
@@ -70,11 +70,12 @@ class ShardChoice:
     rows_made: int  # ever, in the whole cluster
     samples: int = 0
     seed: int = 0
+    follows_selfplay: bool = False  # the next run will have newer rows
 
     @staticmethod
     def of(run: TrainingRun) -> "ShardChoice":
-        """The choice of a run."""
-        return ShardChoice(run.rows_made, run.steps * run.batch, run.seed)
+        """The choice of a run. One on a fixed set of games keeps the whole window, or its successors would overfit."""
+        return ShardChoice(run.rows_made, run.steps * run.batch, run.seed, follows_selfplay=run.rows_made > 0)
 
     @cached_property
     def rows(self) -> int:
@@ -84,7 +85,10 @@ class ShardChoice:
     @cached_property
     def window(self) -> int:
         """The rows of the window. A small one has all rows, also those that were not counted yet."""
-        return window_rows(max(self.rows_made, WINDOW_MIN))
+        whole = window_rows(max(self.rows_made, WINDOW_MIN))
+        if self.follows_selfplay and self.samples:
+            return min(whole, recent_rows(self.rows_made, self.samples))
+        return whole
 
     @cached_property
     def _key(self) -> int:

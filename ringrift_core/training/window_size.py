@@ -5,6 +5,9 @@ WINDOW_MIN = 250_000
 WINDOW_EXPONENT = 0.65
 WINDOW_SCALE = 0.4
 
+RECENT_MIN = 100_000
+RECENT_SHARE = 0.1  # of all rows; the window is smaller than this from 48 million rows on
+
 
 def window_rows(total: int) -> int:
     """The number of rows, the newest of `total`, that a window holds."""
@@ -14,3 +17,12 @@ def window_rows(total: int) -> int:
         WINDOW_EXPONENT * WINDOW_MIN ** (WINDOW_EXPONENT - 1)
     )
     return int(WINDOW_MIN + WINDOW_SCALE * grown)
+
+
+def recent_rows(total: int, samples: int) -> int:
+    """The most rows, the newest of `total`, from which a run of the loop draws its `samples`.
+
+    A young net improves so quickly that most of the window comes from much weaker nets. Each row is drawn as often as
+    with the whole window, but sooner.
+    """
+    return max(RECENT_MIN, samples, int(RECENT_SHARE * total))

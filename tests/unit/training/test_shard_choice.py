@@ -5,6 +5,7 @@ import os
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -55,6 +56,23 @@ def test_a_run_reads_all_of_a_small_window():
 @pytest.mark.parametrize(("samples", "rows"), [(300 * 256, ROWS_LEAST), (1_000_000, 1_000_000), (10**9, 10**9)])
 def test_a_run_reads_a_row_for_each_sample_and_some_at_least(samples, rows):
     assert ShardChoice(300_000_000, samples).rows == min(rows, window_rows(300_000_000))
+
+
+def choice_of(rows_made, steps):
+    return ShardChoice.of(SimpleNamespace(rows_made=rows_made, steps=steps, batch=250, seed=1))
+
+
+@pytest.mark.parametrize(("count", "steps", "newest"), [(5, 300, 5), (60, 300, 10), (60, 800, 20), (300, 300, 30)])
+def test_a_run_of_a_young_loop_reads_only_the_newest_rows(count, steps, newest):
+    shards = offered(count)
+    assert chosen(choice_of(count * ROWS, steps), shards) == shards[::-1][:newest]
+
+
+@pytest.mark.parametrize(
+    ("rows_made", "steps"), [(600_000, 2500), (600_000, 0), (50_000_000, 300)], ids=["long", "unlimited", "late"]
+)
+def test_other_runs_of_the_loop_have_the_whole_window(rows_made, steps):
+    assert choice_of(rows_made, steps).window == window_rows(rows_made)
 
 
 def test_a_run_reads_a_random_part_of_a_large_window():

@@ -4,6 +4,7 @@ import json
 import shutil
 from datetime import timedelta
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -57,6 +58,18 @@ def test_only_the_newest_rows_count(tmp_path, monkeypatch):
     assert window.oldest_at == NOON - timedelta(hours=2)
     assert (window.rows, window.games) == (rows_in(*paths[:2]), 16)
     assert (window.rows_total, window.games_total) == (rows_in(*paths), 40)
+
+
+def test_a_short_run_on_a_fixed_set_of_games_reads_all_of_them(tmp_path, monkeypatch):
+    paths = [shard(tmp_path, games(count=8, seed=seed), hour=-seed) for seed in range(1, 4)]
+    monkeypatch.setattr(window_size, "RECENT_MIN", 1)
+
+    def read(rows_made):
+        choice = ShardChoice.of(SimpleNamespace(rows_made=rows_made, steps=1, batch=8, seed=1))
+        return files(commit_window(ShardStore((tmp_path,)), ConfigKey.parse(KEY), NOON, None, choice))
+
+    assert read(rows_made=0) == [it.name for it in paths]
+    assert read(rows_made=rows_in(*paths)) == [paths[0].name]
 
 
 def test_rows_of_the_heuristic_count_while_nets_have_made_few(tmp_path, monkeypatch):
