@@ -275,13 +275,14 @@ def test_a_job_waits_for_its_net_and_a_net_that_nobody_has_hinders_it(tmp_path: 
     run(tmp_path, test)
 
 
-def test_a_training_gets_the_newest_shards_of_its_window(tmp_path: Path):
+@pytest.mark.parametrize(("steps", "newest"), [(100, 1), (2000, 3)])
+def test_a_training_gets_the_newest_shards_of_its_window(tmp_path: Path, steps, newest):
     async def test(world: World) -> None:
         stems = [world["n1"].make(number, rows=200_000) for number in range(4)]
         cluster = world.mesh.cluster
-        job = cluster.job(cluster.queued(training(rows_made=800_000)))
+        job = cluster.job(cluster.queued(training(rows_made=800_000).model_copy(update={"steps": steps})))
         await world["n2"].exchange.inputs.fetch(job)
-        assert world["n2"].shards() == set(stems[1:])
+        assert world["n2"].shards() == set(stems[-newest:])
 
     run(tmp_path, test, ("n1", "n2"))
 
