@@ -142,6 +142,7 @@ def _training(task: TrainingTask, folder: NodeFolder, name: str, cores: int) -> 
     return TrainingSpec(
         **same,
         net_version=task.net_version,
+        recent_window=task.recent_window,
         rival=RivalSpec(size=task.rival_size, kept=folder.rival(task.game)) if task.rival_size else None,
         data=(folder.shards(task.game), folder.fetched_shards(task.game)),
         out=folder.run(name),

@@ -92,6 +92,11 @@ class TrainingTask(Hyperparameters, TrainingRun):
     sized_for: Literal["gpu", "cpu"] | None = since(2, None)  # None: its steps do not depend on the device
     net_version: NetVersion = since(2, 1)  # of a new net, or to which an older parent is converted
 
+    @property
+    def recent_window(self) -> bool:
+        """Whether the run draws only from the newest rows: always, since a cluster's selfplay keeps adding games."""
+        return True
+
 
 class ChildTask(StateRecord):
     """Optional training on another machine that belongs to a training job (child_jobs.py)."""

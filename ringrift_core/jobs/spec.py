@@ -158,6 +158,7 @@ class TrainingSpec(Hyperparameters, Spec):
     batch: Annotated[int, Field(ge=2, le=1 << 16)] = 256
     ema: Annotated[float, Field(ge=0, lt=1)] = 0.999
     rows_made: Annotated[int, Field(ge=0, le=1 << 53)] = 0  # ever, deleted shards included; 0: count those in `data`
+    recent_window: bool = False  # draw only from the newest rows; for runs between which selfplay adds games
     save_every: Annotated[int, Field(ge=1)] = 500  # steps between two saved states
     precision: Annotated[Literal["auto", "fp32", "bf16"], InAnyCase] = "auto"  # auto: the faster one on this machine
     device: Device = "auto"

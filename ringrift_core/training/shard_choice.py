@@ -59,6 +59,10 @@ class TrainingRun(Protocol):
     def rows_made(self) -> int:
         """Rows ever made in the whole cluster; 0: those in the run's folders."""
 
+    @property
+    def recent_window(self) -> bool:
+        """Whether it draws only from the `recent_rows`; successive runs on a fixed set of games would overfit them."""
+
 
 Shard = TypeVar("Shard", bound=OfferedShard)
 
@@ -70,12 +74,12 @@ class ShardChoice:
     rows_made: int  # ever, in the whole cluster
     samples: int = 0
     seed: int = 0
-    follows_selfplay: bool = False  # the next run will have newer rows
+    recent_window: bool = False
 
     @staticmethod
     def of(run: TrainingRun) -> "ShardChoice":
-        """The choice of a run. One on a fixed set of games keeps the whole window, or its successors would overfit."""
-        return ShardChoice(run.rows_made, run.steps * run.batch, run.seed, follows_selfplay=run.rows_made > 0)
+        """The choice of a run."""
+        return ShardChoice(run.rows_made, run.steps * run.batch, run.seed, run.recent_window)
 
     @cached_property
     def rows(self) -> int:
@@ -86,7 +90,7 @@ class ShardChoice:
     def window(self) -> int:
         """The rows of the window. A small one has all rows, also those that were not counted yet."""
         whole = window_rows(max(self.rows_made, WINDOW_MIN))
-        if self.follows_selfplay and self.samples:
+        if self.recent_window and self.samples:
             return min(whole, recent_rows(self.rows_made, self.samples))
         return whole
 

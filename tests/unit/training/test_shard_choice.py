@@ -59,7 +59,7 @@ def test_a_run_reads_a_row_for_each_sample_and_some_at_least(samples, rows):
 
 
 def choice_of(rows_made, steps):
-    return ShardChoice.of(SimpleNamespace(rows_made=rows_made, steps=steps, batch=250, seed=1))
+    return ShardChoice.of(SimpleNamespace(rows_made=rows_made, steps=steps, batch=250, seed=1, recent_window=True))
 
 
 @pytest.mark.parametrize(("count", "steps", "newest"), [(5, 300, 5), (60, 300, 10), (60, 800, 20), (300, 300, 30)])

@@ -4,7 +4,6 @@ import json
 import shutil
 from datetime import timedelta
 from pathlib import Path
-from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -12,6 +11,7 @@ import pytest
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 from ringrift_core.selfplay.manifest import ShardPlayer
 from ringrift_core.selfplay.shard import read_shard
@@ -60,16 +60,17 @@ def test_only_the_newest_rows_count(tmp_path, monkeypatch):
     assert (window.rows_total, window.games_total) == (rows_in(*paths), 40)
 
 
-def test_a_short_run_on_a_fixed_set_of_games_reads_all_of_them(tmp_path, monkeypatch):
+def test_a_short_run_reads_the_whole_window_unless_its_spec_asks_for_the_recent_one(tmp_path, monkeypatch):
     paths = [shard(tmp_path, games(count=8, seed=seed), hour=-seed) for seed in range(1, 4)]
     monkeypatch.setattr(window_size, "RECENT_MIN", 1)
 
-    def read(rows_made):
-        choice = ShardChoice.of(SimpleNamespace(rows_made=rows_made, steps=1, batch=8, seed=1))
+    def read(**fields):
+        run = TrainingSpec(game=KEY, data=(tmp_path,), out=tmp_path, size="nano", seed=1, steps=1, batch=8, **fields)
+        choice = ShardChoice.of(run)
         return files(commit_window(ShardStore((tmp_path,)), ConfigKey.parse(KEY), NOON, None, choice))
 
-    assert read(rows_made=0) == [it.name for it in paths]
-    assert read(rows_made=rows_in(*paths)) == [paths[0].name]
+    assert read() == read(rows_made=rows_in(*paths)) == [it.name for it in paths]
+    assert read(recent_window=True) == [paths[0].name]
 
 
 def test_rows_of_the_heuristic_count_while_nets_have_made_few(tmp_path, monkeypatch):

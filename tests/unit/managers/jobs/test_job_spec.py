@@ -100,6 +100,7 @@ def test_a_training_reads_the_shards_and_registers_its_candidate():
     )  # fmt: skip
     assert (made.parent, made.size, made.threads) == (FOLDER.net(A), None, 3)
     assert (made.seed, made.steps, made.batch, made.passes, made.rows_made) == (5, 10, 128, 2.0, 1000)
+    assert made.recent_window
 
 
 def test_a_first_training_has_a_size_and_no_parent():
