@@ -18,6 +18,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Release
 from managers.state.jobs import Job, JobStatus
 from managers.state.tasks import is_contest
+from ringrift_core.backoff import backoff_s
 
 HANG_PERIODS = 4  # of `jobs.hang_seconds`, without activity or without a training step
 STALL_MIN_S = 1200.0  # however short that setting is here: other nodes have their own
@@ -89,7 +90,7 @@ class StalledJobs:
             attempt.text, attempt.advanced_at = progress.progress, at
             attempt.pause_max_s = max(attempt.pause_max_s, paused_s)
             return ""
-        limit_s = self._stall_s * (GAMES_FACTOR if plays_games(job, progress) else 1) * 2 ** self._stalls[job.id]
+        limit_s = backoff_s(self._stall_s * (GAMES_FACTOR if plays_games(job, progress) else 1), self._stalls[job.id])
         if paused_s <= max(limit_s, PAUSE_FACTOR * attempt.pause_max_s) or not is_guest:
             return ""
         self._stalls[job.id] += 1

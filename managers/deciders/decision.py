@@ -13,6 +13,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body
 from managers.state.jobs import Job, JobCause, JobStatus
 from managers.state.wording import job_reason
+from ringrift_core.backoff import backoff_s
 
 PAUSE_S = 60.0  # after a failed job, before another one of its kind is queued; doubles with each further failure
 PAUSE_MAX_S = 3600.0
@@ -63,7 +64,7 @@ class FailureStreak:
 
     def pause_left_s(self, now: float, failures_max: int) -> float:
         """Seconds until another job of the kind may be queued; `failures_max` failures make the pause PAUSE_MAX_S."""
-        pause_s = min(PAUSE_S * 2 ** min(self.count - 1, 30), PAUSE_MAX_S) if self.count else 0.0
+        pause_s = backoff_s(PAUSE_S, self.count - 1, PAUSE_MAX_S) if self.count else 0.0
         if self.count >= failures_max:
             pause_s = PAUSE_MAX_S
         return max(0.0, self.ended_at + pause_s - now)

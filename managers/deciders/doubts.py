@@ -8,8 +8,10 @@ import logging
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from ringrift_core.backoff import backoff_s
+
 DOUBTED_S = 6 * 3600.0  # after the latest fault; each further one in this time doubles it
-DOUBLINGS_MAX = 5
+DOUBTED_MAX_S = 32 * DOUBTED_S
 
 logger = logging.getLogger(__name__)
 
@@ -33,7 +35,7 @@ class Doubts:
         """Remember a fault of a member."""
         known = self.present(now).get(node)
         count = 1 if known is None else known.count + 1
-        self._known = {**self._known, node: Doubt(why, count, now + DOUBTED_S * 2 ** min(count - 1, DOUBLINGS_MAX))}
+        self._known = {**self._known, node: Doubt(why, count, now + backoff_s(DOUBTED_S, count - 1, DOUBTED_MAX_S))}
         logger.error("%s is not trusted with training and gauntlets for now: %s", node, why)
 
     def present(self, now: float) -> Mapping[str, Doubt]:

@@ -5,6 +5,7 @@ from math import ceil, inf
 
 from managers.jobs.gpu_memory import GIB, PROCESS_BYTES, TRAINING_BYTES_MIN, needed_bytes
 from managers.runtime.gpu_probe import Gpu
+from ringrift_core.backoff import backoff_s
 
 REST_S = 300.0  # after a failure on a GPU; it doubles while training keeps failing there
 REST_MAX_S = 3600.0
@@ -150,4 +151,4 @@ class GpuLedger:
         self.rests_until = now + REST_S
         if kind == "training" and now >= self.training_rests_until:  # each rank reports the same failure
             self.training_rests_until = now + self.training_rest_s
-            self.training_rest_s = min(REST_MAX_S, 2 * self.training_rest_s)
+            self.training_rest_s = backoff_s(self.training_rest_s, 1, REST_MAX_S)

@@ -54,6 +54,7 @@ from managers.state.ports import (
 )
 from managers.state.proposer import PROPOSE_S, Proposer
 from managers.state.tasks import CanaryTask, TrainingTask, is_child, process_task
+from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvariantError, RingriftError, StorageError
 from ringrift_core.jobs.spec import GauntletSpec, RecordSpec, SelfplaySpec
 from ringrift_core.storage import make_folder
@@ -579,8 +580,8 @@ class JobManager:
     ) -> None:  # fmt: skip
         logger.warning("job %s failed: %s", job.id, reason)
         await self._announce_failure(job, reason)
-        doubled_s = self.host.settings.jobs.backoff_seconds * 2 ** min(job.attempts, BACKOFF_DOUBLINGS_MAX)
-        wait_s = min(doubled_s, BACKOFF_MAX_S) if retry else None
+        doublings = min(job.attempts, BACKOFF_DOUBLINGS_MAX)
+        wait_s = backoff_s(self.host.settings.jobs.backoff_seconds, doublings, BACKOFF_MAX_S) if retry else None
         await proposer.propose(
             Fail(job=job.id, fence=job.fence, reason=reason, cause=cause, retry_after_s=wait_s, available=available)
         )

@@ -20,6 +20,7 @@ from managers.rental.life_cycle import FORGIVEN_S, host_key, kind_of
 from managers.rental.limits import MINUTE_S, ending_reserve_s, exceeds, money_lasts_s
 from managers.rental.provider import MachineOffer
 from managers.rental.traffic import TrafficMeter
+from ringrift_core.backoff import backoff_s
 
 USEFUL_STARTS = 2  # times the longest start for which there must be money when a machine is rented
 LISTED_S = 180.0  # age of a list at most, where more is rented, plus the time for two listings
@@ -217,7 +218,7 @@ def _rented_since_failure(ledger: Ledger) -> list[Rental]:
 def _pause(ledger: Ledger, now: float) -> str:
     """Why the next machine has to wait after failures in a row; "" if it need not."""
     failures = max(ledger.failed_starts, ledger.useless)
-    pause_s = min(PAUSE_S * 2.0 ** min(failures - FAILURES, 30), PAUSE_MAX_S) if failures >= FAILURES else 0.0
+    pause_s = backoff_s(PAUSE_S, failures - FAILURES, PAUSE_MAX_S) if failures >= FAILURES else 0.0
     left_s = ledger.failed_at + pause_s - now
     if not pause_s or left_s <= 0:
         return ""

@@ -6,6 +6,7 @@ from enum import StrEnum
 from graphlib import CycleError, TopologicalSorter
 from typing import Any
 
+from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RulesError
 
 STALLED_AFTER = 3  # intervals without a beat
@@ -43,8 +44,7 @@ class RestartBudget:
 
     def delay_s(self, restarts: int, chance: float) -> float:
         """The wait before a restart when `restarts` others are in the window; `chance` is a random number in [0, 1)."""
-        doubled: float = self.first_s * 2.0 ** min(restarts, 64)
-        return min(doubled, self.delay_max_s) * (1 - self.jitter * chance)
+        return backoff_s(self.first_s, restarts, self.delay_max_s) * (1 - self.jitter * chance)
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,7 @@ from managers.state.codec import encode_command
 from managers.state.commands import Body, Command
 from managers.state.leadership import Leadership
 from managers.state.ports import BusyError, Consensus
+from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import StorageError
 
 PROPOSE_S = 30.0  # for one try; a disk that takes longer is considered broken
@@ -63,7 +64,7 @@ class Proposer:
                             error_text(error),
                         )
                 await asyncio.sleep(pause_s)
-                pause_s = min(2 * pause_s, PAUSE_MAX_S)
+                pause_s = backoff_s(pause_s, 1, PAUSE_MAX_S)
                 command = command.model_copy(update={"at": self._clock()})
 
     async def propose_once(self, body: Body) -> Result:

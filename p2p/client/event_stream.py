@@ -20,6 +20,7 @@ from managers.events.event import Event
 from managers.events.event_router import EventRouter
 from managers.events.events import make_event
 from p2p.client.node_http import NodeAnswer, NodeHttp
+from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RingriftError, RulesError
 
 STREAM = "/events"
@@ -161,7 +162,7 @@ class EventFollower:
                     logger.warning("the event stream was interrupted; reconnecting: %s", error)
                 is_logged = True
             self._pause(wait_s)
-            wait_s = min(2 * wait_s, WAIT_MAX_S)
+            wait_s = backoff_s(wait_s, 1, WAIT_MAX_S)
 
     def _take(self, message: Message) -> None:
         if message.kind == "gap":

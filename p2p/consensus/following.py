@@ -34,6 +34,7 @@ from p2p.consensus.outdated import OutdatedNodes
 from p2p.consensus.state_copy import write_copy
 from p2p.consensus.watch_form import DUMP_BYTES_MAX, WHOLE_BYTES_MAX, DumpPiece, Records, decode
 from p2p.net.node_calls import CallError, CallRefused
+from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RulesError, StorageError
 
 COMMAND_BYTES_MAX = 1 << 20
@@ -282,7 +283,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             voters = self.voters
             if failed >= max(1, len(voters)):
                 await asyncio.sleep(pause_s * (0.5 + self._chance()))
-                pause_s, failed = min(2 * pause_s, timing.pause_max_s), 0
+                pause_s, failed = backoff_s(pause_s, 1, timing.pause_max_s), 0
                 continue
             if not voters:
                 failed = 1

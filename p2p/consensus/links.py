@@ -17,6 +17,7 @@ from p2p.consensus.pipe import RaftPeer
 from p2p.consensus.round_trip import read_round_trip_s
 from p2p.net.refusal_log import Bucket
 from p2p.net.segments import safe_connection
+from ringrift_core.backoff import backoff_s
 
 HANDSHAKES_MAX = 32  # simultaneous handshakes of incoming connections
 CHECK_S = 0.25  # between two checks for silent connections
@@ -321,7 +322,7 @@ class Links:
                 await asyncio.wait([link.closed])
                 pause_s = timing.pause_min_s
             await asyncio.sleep(pause_s * (0.5 + self._random_bytes(1)[0] / 256))
-            pause_s = min(2 * pause_s, timing.pause_max_s)
+            pause_s = backoff_s(pause_s, 1, timing.pause_max_s)
 
     async def _dialled(self, node: str) -> Link | None:
         """Dial a peer once at each address; return the link if a handshake succeeded, even if it has closed since."""

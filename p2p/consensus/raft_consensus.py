@@ -52,6 +52,7 @@ from p2p.consensus.pipe import (
 )
 from p2p.consensus.raft_child import RaftChild
 from p2p.consensus.requests import LIFE_BYTES, Requests
+from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RulesError, StorageError
 
 S = TypeVar("S")
@@ -273,7 +274,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
                     await self._closing.wait()
-            pause_s = min(2 * pause_s, RESTART_MAX_S)
+            pause_s = backoff_s(pause_s, 1, RESTART_MAX_S)
 
     async def _live(self) -> tuple[str, bool]:
         """Run one raft process; return how it ended and whether another process was in its way."""

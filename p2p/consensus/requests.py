@@ -15,6 +15,7 @@ from managers.state.ports import BusyError
 from p2p.consensus.codec import TAG_BYTES
 from p2p.consensus.effects import ProposalFailed
 from p2p.consensus.pipe import Answered, GroupAction, GroupChangeRequest, Propose, ToRaft
+from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RulesError, StorageError
 
 R = TypeVar("R")
@@ -144,7 +145,7 @@ class Requests(Generic[R]):
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
                     await self._retry.wait()
-            pause_s = min(2 * pause_s, AGAIN_MAX_S)
+            pause_s = backoff_s(pause_s, 1, AGAIN_MAX_S)
 
     def _next(self) -> int:
         self._count += 1

@@ -20,6 +20,7 @@ from managers.state.jobs import Job
 from managers.state.members import LEADER
 from p2p.consensus.following import Calls
 from p2p.net.node_calls import CallError, CallRefused
+from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import StorageError
 
 COPIES = 3
@@ -147,7 +148,7 @@ class LogShipper:
             self._failures = [other for other in self._failures if other is not failure]
         elif holders:
             failure.retry_at = self._monotonic() + failure.backoff_s
-            failure.backoff_s = min(RETRY_MAX_S, 2 * failure.backoff_s)
+            failure.backoff_s = backoff_s(failure.backoff_s, 1, RETRY_MAX_S)
 
     async def _send(self, holder: str, job: str, upload: LogTailUpload) -> bool:
         """Give a tail to a holder; False if another try may succeed."""

@@ -59,6 +59,7 @@ from p2p.gossip.profile import LAN, Profile
 from p2p.gossip.suspicion import Suspicion
 from p2p.gossip.timetable import Timetable
 from p2p.gossip.view import KEEP_S, MEMBERS_MAX, Member, View
+from ringrift_core.backoff import backoff_s
 
 ACCUSED = {Status.SUSPECT, Status.DEAD}
 
@@ -300,7 +301,7 @@ class Gossip:
         if self._view.suspicions.get(node) is suspicion:
             for peer in self._links.neighbours:
                 self._links.spread_to(peer, node, with_record=False)
-            self._table.after(pause_s, self._remind, suspicion, node, 2 * pause_s)
+            self._table.after(pause_s, self._remind, suspicion, node, backoff_s(pause_s, 1))
 
     def _judge(self, suspicion: Suspicion, ends_at: float, node: str) -> None:
         """The time for a refutation has run out."""

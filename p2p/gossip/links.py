@@ -15,6 +15,7 @@ from p2p.gossip.member import Reach
 from p2p.gossip.profile import Profile, choose_profile
 from p2p.gossip.timetable import Timetable
 from p2p.gossip.view import View
+from ringrift_core.backoff import backoff_s
 
 NEWS_MAX = 100  # members that one batch tells a peer of; the rest follows in the next
 SECOND_S = 1.0  # of two nodes that can dial each other, one waits this long for the other
@@ -128,7 +129,7 @@ class Links:
         self._dialling.discard(node)
         if neighbour := self.neighbours.get(node):
             neighbour.failures += 1
-            pause_s = min(RETRY_MAX_S, 2.0**neighbour.failures)
+            pause_s = backoff_s(1.0, neighbour.failures, RETRY_MAX_S)
             neighbour.dial_at = self.table.now + pause_s * self.rng.uniform(0.5, 1)
 
     def connected(self, peer: str) -> None:

@@ -19,6 +19,7 @@ from time import monotonic
 
 from p2p.local_cluster.child import TETHER, exit_text, kill_all
 from p2p.node.stop import MessageScreen, Stop, signals
+from ringrift_core.backoff import backoff_s
 
 REPORT_BYTES = 4096
 PAUSE_MAX_S = 60.0  # before a start; the first pause is a second, each further one twice as long
@@ -47,7 +48,7 @@ async def guard(
             if stop.requested.is_set() or code == 0:
                 return code
             failures = 1 if monotonic() - began >= SETTLED_S else failures + 1
-            pause_s = min(PAUSE_MAX_S, 2.0 ** (failures - 1))
+            pause_s = backoff_s(1.0, failures - 1, PAUSE_MAX_S)
             screen.show_message(f"the node exited with {exit_text(code)}; restarting it in {pause_s:g} s")
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):

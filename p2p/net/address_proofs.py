@@ -19,6 +19,7 @@ from random import Random  # noqa: TID251 - as a type
 
 from managers.state.members import Member
 from managers.state.ports import StateSource
+from ringrift_core.backoff import backoff_s
 
 TRIES_MAX = 8  # of a member that fail in a row: as many as it can name addresses
 PAUSE_S = 1.0  # before an address is tried again; doubles with each failure
@@ -101,9 +102,7 @@ class AddressProofs:
             place.session, place.failures = member.session, 0
         else:
             place.failures += 1
-            pause_s = min(
-                PAUSE_S * 2.0 ** min(place.failures - 1, 20), PEER_PAUSE_S if is_peer else self._pause_max_s()
-            )
+            pause_s = backoff_s(PAUSE_S, place.failures - 1, PEER_PAUSE_S if is_peer else self._pause_max_s())
             place.again_at = self._monotonic() + pause_s * self._rng.uniform(0.5, 1.5)
         return is_there
 

@@ -36,6 +36,7 @@ from p2p.api.settings_records import ClusterConfig
 from p2p.consensus.following import Calls
 from p2p.net.node_calls import CallError
 from p2p.node.settings_sync import SettingsSync
+from ringrift_core.backoff import backoff_s
 
 POLL_S = 5.0
 BACKOFF_MAX_S = 300.0
@@ -108,7 +109,8 @@ class SettingsConflicts:
         return [leader.node] if leader.node != local.name and leader.node in state.members else []
 
     async def _fetch(self, node: str, fetch: _Fetch, *, is_seeded: bool) -> None:
-        fetch.due_at, fetch.backoff_s = self._monotonic() + fetch.backoff_s, min(2 * fetch.backoff_s, BACKOFF_MAX_S)
+        fetch.due_at = self._monotonic() + fetch.backoff_s
+        fetch.backoff_s = backoff_s(fetch.backoff_s, 1, BACKOFF_MAX_S)
         path, parse = ("/config/cluster", _parse_ignored) if is_seeded else ("/config", parse_config)
         try:
             content = await self._calls.ask(node, "GET", path, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)

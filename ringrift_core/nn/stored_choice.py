@@ -23,6 +23,7 @@ from typing import TextIO
 import torch
 
 from config.environment import cache_dir
+from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import StorageError
 from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
@@ -53,7 +54,7 @@ class StoredChoice:
 
     def followed_by(self, choice: RunSettings, now: float) -> "StoredChoice":
         """The result of the next measurement: valid for twice as long if it is the same."""
-        valid_s = min(2 * self.valid_s, VALID_S_MAX) if choice.same_way(self.choice) else 0.0
+        valid_s = backoff_s(self.valid_s, 1, VALID_S_MAX) if choice.same_way(self.choice) else 0.0
         return StoredChoice(choice, now, max(VALID_S, valid_s))
 
 

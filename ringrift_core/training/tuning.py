@@ -15,6 +15,7 @@ from time import monotonic
 import numpy as np
 import torch
 
+from ringrift_core.backoff import backoff_s
 from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
 from ringrift_core.nn.fastest import GAIN, PRECISIONS, RunSettings, fp16_if_faster, measure_speed, speed_factors
@@ -134,7 +135,7 @@ class ThreadTuner:
         if gained:
             self._count = self._now
         self._more = self._more == gained  # after a gain the next try goes in the same direction, else in the other one
-        self._pause_s = TRY_S if gained else min(2 * self._pause_s, PAUSE_MAX_S)
+        self._pause_s = TRY_S if gained else backoff_s(self._pause_s, 1, PAUSE_MAX_S)
         self._use(self._count)
 
     def _other(self) -> int:

@@ -1,0 +1,10 @@
+"""Exponential backoff, for all retries and penalties that grow. Callers add their own jitter."""
+
+from math import inf
+
+DOUBLINGS_MAX = 64  # reaches any limit; far more would overflow a float
+
+
+def backoff_s(first_s: float, doublings: int, max_s: float = inf) -> float:
+    """`first_s` doubled so many times, up to `max_s`."""
+    return min(first_s * 2.0 ** min(doublings, DOUBLINGS_MAX), max_s)
