@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 
 from managers.files.game_folders import choose_game, is_data_dir, list_shard_folders
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.batch import Ragged
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.fault import ShardError
@@ -38,10 +38,10 @@ def iter_samples(
     there are no games.
     """
     if batch_games < 1 or (max_games is not None and max_games < 1):
-        raise RulesError("max_games and batch_games must be at least 1")
+        raise InvalidArgumentError("max_games and batch_games must be at least 1")
     root = Path(folder).expanduser()
     if game is None and any(root.glob("*.npz")):
-        raise RulesError('a folder of shards may hold several games; specify one, such as game="hex8_2p"')
+        raise InvalidArgumentError('a folder of shards may hold several games; specify one, such as game="hex8_2p"')
     key = ConfigKey.parse_typed(game or choose_game(root))
     seen, count = set[str](), 0
     for shard in _read_shards(list_shard_folders(root, str(key)) if is_data_dir(root) else [root], key):

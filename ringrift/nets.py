@@ -8,7 +8,7 @@ import numpy as np
 import torch
 
 from config.net_sizes import NET_VERSION
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.state import row_words
@@ -40,7 +40,7 @@ def load_net(path: str | Path, game: str | None = None) -> Net:
     key = None if game is None else ConfigKey.parse_typed(game)
     if path == EXPERT:
         if key is None:
-            raise RulesError('each game has its own expert; name one, as in load_net("expert", "hex8_2p")')
+            raise InvalidArgumentError('each game has its own expert; name one, as in load_net("expert", "hex8_2p")')
         path = expert_net(key)
     return load_checkpoint(Path(path).expanduser(), key).net
 
@@ -55,7 +55,7 @@ def encode(net: Net, positions: Samples | GameBatch) -> Inputs:
     """The argument for `net(...)`, on the net's device; RulesError for positions of another game."""
     board, states = Board.of(net.key.board_type), positions.states.copy()  # kernels take writable arrays only
     if states.shape[1] != row_words(board, net.key.players):
-        raise RulesError(f"this net plays {net.key}, but the positions are from another game")
+        raise InvalidArgumentError(f"this net plays {net.key}, but the positions are from another game")
     legal = positions.legal if isinstance(positions, Samples) else positions.legal()
     arrays = Encoder(board, net.arch.version).encode(
         Positions(board, net.key.players, states, np.arange(len(states)), legal)

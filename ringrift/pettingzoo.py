@@ -6,7 +6,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.batch import Ragged
 from ringrift_core.game.config_key import ConfigKey
@@ -44,7 +44,7 @@ class RingRiftEnv(AECEnv[str, Observation, int | None], EzPickle):
     def __init__(self, game: str = "hex8_2p", render_mode: str | None = None) -> None:
         EzPickle.__init__(self, game, render_mode)
         if render_mode not in {None, *self.metadata["render_modes"]}:
-            raise RulesError(f"unknown render mode {render_mode!r}; choose ansi or human")
+            raise InvalidArgumentError(f"unknown render mode {render_mode!r}; choose ansi or human")
         self.render_mode = render_mode
         self.game = Game.start(ConfigKey.parse_typed(game))
         board = self.game.board
@@ -83,12 +83,12 @@ class RingRiftEnv(AECEnv[str, Observation, int | None], EzPickle):
         self._advance()
 
     def step(self, action: int | None) -> None:
-        """Play an action. An illegal one raises RulesError and changes nothing."""
+        """Play an action. An illegal one raises InvalidArgumentError and changes nothing."""
         if self.terminations[self.agent_selection] or self.truncations[self.agent_selection]:
             self._was_dead_step(action)
             return
         if action is None:
-            raise RulesError(f"{self.agent_selection} must act; None is valid only after the game has ended")
+            raise InvalidArgumentError(f"{self.agent_selection} must act; None is valid only after the game has ended")
         self.game.decide(operator.index(action))
         self._advance()
         if outcome := self.game.outcome:

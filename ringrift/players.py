@@ -5,7 +5,7 @@ from pathlib import Path
 
 import numpy as np
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.evaluation import match
 from ringrift_core.evaluation.openings import openings_for
 from ringrift_core.game import Game, GameBatch
@@ -38,9 +38,9 @@ def play_match(
     """
     key = ConfigKey.parse_typed(game)
     if isinstance(players, str) or len(players) < 2:
-        raise RulesError('a match needs a list of at least two players, such as ["heuristic", "random"]')
+        raise InvalidArgumentError('a match needs a list of at least two players, such as ["heuristic", "random"]')
     if games < 1:
-        raise RulesError("a match needs at least one game")
+        raise InvalidArgumentError("a match needs at least one game")
     seats = [
         player_of(str(player), key, rng) if isinstance(player, str | Path) else player
         for player, rng in zip(players, np.random.default_rng(seed).spawn(len(players)), strict=True)

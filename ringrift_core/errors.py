@@ -1,7 +1,11 @@
-"""The exception tree, by cause.
+"""The exception tree, by who is at fault.
 
 RingriftError
-    RulesError        the caller asked for what the rules or the action table do not allow
+    RulesError        the caller broke a rule of the game; programs of all releases catch the next four as this
+        InvalidArgumentError   the caller passed a value that is invalid
+        PreconditionError      the request is valid, but the present state does not allow it
+        InvalidPeerDataError   another node sent something invalid
+        MissingProgramError    this machine lacks a program
     StorageError      a file is missing, damaged or of another format
         UnreadableError   a read has failed, though the file may be intact (storage.py)
     TrainingError     a training run cannot continue, though its files are sound
@@ -15,7 +19,23 @@ class RingriftError(Exception):
 
 
 class RulesError(RingriftError):
-    """The caller asked for something that the rules or the action table do not allow."""
+    """The rules or the action table do not allow a request; also the base class of other refusals."""
+
+
+class InvalidArgumentError(RulesError):
+    """The caller passed a value that is malformed, out of range or unknown."""
+
+
+class PreconditionError(RulesError):
+    """The request is valid, but the present state does not allow it."""
+
+
+class InvalidPeerDataError(RulesError):
+    """Another node sent something invalid."""
+
+
+class MissingProgramError(RulesError):
+    """A program that the request needs is not installed on this machine."""
 
 
 class StorageError(RingriftError):

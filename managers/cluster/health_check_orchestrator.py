@@ -18,7 +18,7 @@ from managers.runtime.health import Health
 from managers.runtime.resource_watch import Resources
 from managers.state.line import Line
 from managers.state.record import StateRecord
-from ringrift_core.errors import RingriftError, RulesError
+from ringrift_core.errors import InvalidArgumentError, RingriftError, RulesError
 
 PROBE_S = 5.0  # for the answer of another node
 PROBES_MAX = 16  # at the same time
@@ -96,7 +96,7 @@ class HealthCheckOrchestrator:
         if node_id == self._node:
             return self._combine(node_id, own_checks(self._own()))
         if node_id not in self._members():
-            raise RulesError(f"unknown node {node_id[:100]!r}; `/status` lists the members")
+            raise InvalidArgumentError(f"unknown node {node_id[:100]!r}; `/status` lists the members")
         async with self._turns:
             return self._combine(node_id, (await self._probe_node(node_id),))
 

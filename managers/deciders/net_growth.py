@@ -20,7 +20,7 @@ from managers.state.jobs import Job
 from managers.state.learners import Learner, NetRecord
 from managers.state.schema import require_schema
 from managers.state.tasks import RivalTask, is_contest
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.nn.net_size import cost_of, weights_of
 
 FIRST_SIZE = "nano"
@@ -122,13 +122,13 @@ def _latest_contest(state: ClusterState, game: str) -> Job | None:
 
 
 def larger_size(game: str, net: NetRecord, wanted: str) -> str:
-    """The size that a person wants for a net; RulesError when it is not a larger one."""
+    """The size that a person wants for a net; InvalidArgumentError when it is not a larger one."""
     with suppress(ValueError):
         if can_grow(net.arch, wanted):
             return normalize_size(wanted)
     larger = list_larger_sizes(net.arch)
     into = f"can grow to {', '.join(larger)}" if larger else "has the largest size of those with a name"
-    raise RulesError(f"cannot grow to that size; the net of {game} is {net.arch}: it {into}")
+    raise InvalidArgumentError(f"cannot grow to that size; the net of {game} is {net.arch}: it {into}")
 
 
 def require_known_size(state: ClusterState, size: str | None) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from managers.events.event import ENTRIES_MAX, CustomEventType, Event
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 
 PAYLOAD_BYTES_MAX = 4096  # every node keeps thousands of events, and shows the latest in its status
 DEPTH_MAX = 8
@@ -29,15 +29,17 @@ class CustomEvent(Event):
 
 
 def encode_payload(name: str, payload: Mapping[str, object]) -> str:
-    """The payload of a custom event as JSON; RulesError unless every node and dashboard can show it."""
+    """The payload of a custom event as JSON; InvalidArgumentError unless every node and dashboard can show it."""
     try:
         _validate(dict(payload), DEPTH_MAX)
         text = json.dumps(dict(payload), allow_nan=False, ensure_ascii=False)
         size_bytes = len(text.encode())
     except (TypeError, ValueError) as error:
-        raise RulesError(f"{name}: invalid payload: {error}") from None
+        raise InvalidArgumentError(f"{name}: invalid payload: {error}") from None
     if size_bytes > PAYLOAD_BYTES_MAX or len(payload) > ENTRIES_MAX:
-        raise RulesError(f"{name}: a payload may have at most {ENTRIES_MAX} fields and {PAYLOAD_BYTES_MAX} bytes")
+        raise InvalidArgumentError(
+            f"{name}: a payload may have at most {ENTRIES_MAX} fields and {PAYLOAD_BYTES_MAX} bytes"
+        )
     return text
 
 

@@ -18,7 +18,7 @@ from pydantic import (
 )
 
 from managers.state.record import Time
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.evaluation.record import GameName, Label
 from ringrift_core.game.config_key import ConfigKey
 
@@ -128,7 +128,7 @@ class DataEventType(StrEnum, metaclass=_OpenEnumType):
             return cls.__members__[word]
         near = get_close_matches(word, cls.__members__, n=3)
         hint = f"did you mean {' or '.join(near)}?" if near else "docs/reference/events.md lists them"
-        raise RulesError(f"unknown event {name[:100]!r}; {hint} (your own events begin with '{CUSTOM}')")
+        raise InvalidArgumentError(f"unknown event {name[:100]!r}; {hint} (your own events begin with '{CUSTOM}')")
 
 
 EventType = DataEventType | CustomEventType
@@ -140,7 +140,7 @@ def parse_event_type(name: str) -> EventType:
         return DataEventType.of(name)
     own_name = name[len(CUSTOM) :].replace(".", "_").upper()
     if not CUSTOM_NAME.fullmatch(own_name):
-        raise RulesError(
+        raise InvalidArgumentError(
             f"invalid event name {name[:100]!r}; use a letter, then up to 63 letters, digits or underscores"
         )
     return CustomEventType(CUSTOM + own_name)
@@ -243,4 +243,6 @@ def refusal(name: str, error: ValidationError) -> RulesError:
     """Make a RulesError that names the first invalid field of an event."""
     found = error.errors(include_url=False, include_input=False)[0]
     place = ".".join(map(str, found["loc"]))
-    return RulesError(f"{name}: {f'{place}: ' if place else ''}{found['msg'].removeprefix('Value error, ')}"[:500])
+    return InvalidArgumentError(
+        f"{name}: {f'{place}: ' if place else ''}{found['msg'].removeprefix('Value error, ')}"[:500]
+    )

@@ -31,7 +31,7 @@ from managers.events.outcomes import Weight
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.line import Line
 from managers.state.record import StateRecord
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, RulesError
 
 KEPT_MAX = 4000  # events
 RETAINED_MAX = 3000  # incidents; room for 1,000 nodes that go down and come back
@@ -252,7 +252,7 @@ def cursor_of(text: str) -> Cursor:
     """Parse a cursor; RulesError when the text is none."""
     found = CURSOR.fullmatch(text)
     if found is None:
-        raise RulesError(
+        raise InvalidArgumentError(
             f"{text[:40]!r} is not a cursor for events; use a sequence number such as 120, or `next` from an "
             "earlier response"
         )

@@ -20,7 +20,7 @@ from managers.events.event import CUSTOM, Event, parse_event_type
 from managers.events.event_journal import KEPT_MAX, LAST, EventJournal
 from managers.events.events import make_event
 from managers.events.subscriber import DeadLetter, Handler, Subscriber, SubscriberStatus, handling
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError
 
 EVERYTHING = "*"
 SUBSCRIBERS_MAX = 200
@@ -91,7 +91,7 @@ class BaseRouter:
             name = event if isinstance(event, str) else event.type
             return make_event(name, payload or {}, source or self._source, self._wall())
         if payload is not None or source is not None:
-            raise RulesError("do not pass a payload or source with an event object; it already contains both")
+            raise InvalidArgumentError("do not pass a payload or source with an event object; it already contains both")
         return event
 
     @overload
@@ -233,7 +233,7 @@ class EventRouter(BaseRouter):
         """
         page = self.journal.after((seq, LAST), KEPT_MAX)
         if page.gap:
-            raise RulesError(
+            raise PreconditionError(
                 f"events after {seq} are no longer available; read the current state, then resume from there"
             )
         events = [entry.event for entry in page.entries if (entry.event.seq or 0) > seq]
@@ -301,13 +301,13 @@ class EventRouter(BaseRouter):
     def _add_subscriber(self, handler: Handler, name: str | None) -> Subscriber:
         """Add a subscriber; RulesError on another thread or when there are too many."""
         if threading.get_ident() != self._thread:
-            raise RulesError("subscribe must be called on the thread that runs the router")
+            raise PreconditionError("subscribe must be called on the thread that runs the router")
         if len(self._subscribers) >= SUBSCRIBERS_MAX:
-            raise RulesError(f"a router can have at most {SUBSCRIBERS_MAX} subscribers")
+            raise PreconditionError(f"a router can have at most {SUBSCRIBERS_MAX} subscribers")
         module, function = getattr(handler, "__module__", ""), getattr(handler, "__qualname__", type(handler).__name__)
         subscriber = Subscriber(name or f"{module}.{function}", handler, self._handled, trace=self._trace)
         if subscriber.in_thread and sum(it.in_thread for it in self._subscribers.values()) >= THREADS_MAX:
-            raise RulesError(
+            raise PreconditionError(
                 f"a router can have at most {THREADS_MAX} non-async subscribers; make {subscriber.name} a coroutine"
             )
         self._subscribers[handler] = subscriber

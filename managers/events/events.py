@@ -26,7 +26,7 @@ from managers.events.event import (
     refusal,
 )
 from managers.runtime.condition import Condition
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.record import Digest, GameName, Label
 
 
@@ -473,7 +473,7 @@ EVENTS: Mapping[DataEventType, type[Event]] = MappingProxyType(
 
 
 def make_event(name: str, payload: Mapping[str, object], source: str, at: float) -> Event:
-    """Make an event from a public name, alias or dotted topic; RulesError names the field that is wrong."""
+    """Make an event from a public name, alias or dotted topic; InvalidArgumentError names the field that is wrong."""
     event_type = parse_event_type(name)
     if isinstance(event_type, CustomEventType):
         kind: type[Event] = CustomEvent
@@ -481,7 +481,7 @@ def make_event(name: str, payload: Mapping[str, object], source: str, at: float)
     else:
         kind = EVENTS[event_type]
     if own := set(payload) & set(Event.model_fields):
-        raise RulesError(
+        raise InvalidArgumentError(
             f"{kind.type}: {min(own)}: this name is reserved for a field of the event itself; remove it from the "
             "payload"
         )

@@ -16,7 +16,7 @@ from queue import SimpleQueue
 from typing import Any
 
 from managers.events.event import Event
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import PreconditionError
 
 QUEUE_MAX = 1000  # events; when the queue is full its oldest is dropped
 HANDLER_TIMEOUT_S = 30.0
@@ -124,11 +124,11 @@ class Subscriber:
         )
 
     def charge(self, now: float) -> None:
-        """Count an event that the handler publishes; RulesError when it publishes too many."""
+        """Count an event that the handler publishes; PreconditionError when it publishes too many."""
         if now - self._window_began >= PUBLISHES_WINDOW_S:
             self._window_began, self._published = now, 0
         if self._published >= PUBLISHES_MAX:
-            raise RulesError(
+            raise PreconditionError(
                 f"{self.name} published more than {PUBLISHES_MAX} events in {PUBLISHES_WINDOW_S:g} s; check for a "
                 "handler that publishes the event it subscribes to, which loops forever"
             )

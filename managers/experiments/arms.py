@@ -19,7 +19,7 @@ from managers.state.jobs import JobStatus
 from managers.state.learners import Learner, NetRecord
 from managers.state.net_labels import find_named_net
 from managers.state.tasks import NET_FREE_EVALUATORS, TrainingTask, TrialPlayer
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.arch import Arch
 from ringrift_core.players.levels import PREFIX, level_of
@@ -51,7 +51,7 @@ def find_net(learner: Learner, typed: str) -> NetRecord:
     roles = {"champion": learner.champion, "current": learner.player}
     if name in roles:
         if (net := learner.nets.get(roles[name] or "")) is None:
-            raise RulesError(f"{learner.game} has no {name} net yet; wait for one, or name another net")
+            raise PreconditionError(f"{learner.game} has no {name} net yet; wait for one, or name another net")
         return net
     if typed and (exact := find_named_net([learner], typed)):
         return exact
@@ -60,12 +60,14 @@ def find_net(learner: Learner, typed: str) -> NetRecord:
         net for net in nets if name == f"v{net.version}" or (is_digest and net.sha256.startswith(name))
     ]
     if not matches:
-        raise RulesError(
+        raise InvalidArgumentError(
             f"unknown {learner.game} net {typed!r}; use champion, current, a net's name, a version such as v12, "
             "or the start of a digest"
         )
     if len(matches) > 1:
-        raise RulesError(f"{typed} matches {len(matches)} nets; use a digest, such as {matches[-1].sha256[:12]}")
+        raise InvalidArgumentError(
+            f"{typed} matches {len(matches)} nets; use a digest, such as {matches[-1].sha256[:12]}"
+        )
     return matches[0]
 
 
@@ -78,9 +80,9 @@ def describe_net(learner: Learner, net: NetRecord) -> str:
 def plan_players(request: ExperimentRequest, learner: Learner) -> list[PlannedArm]:
     """The arms of a match, the base first."""
     if len(request.players) < 2:
-        raise RulesError("a match needs at least two players; the last one is the base")
+        raise InvalidArgumentError("a match needs at least two players; the last one is the base")
     if unused := [name for name in ("parent", "steps", "seeds") if getattr(request, name) is not None]:
-        raise RulesError(f"{unused[0]} applies only to training experiments")
+        raise InvalidArgumentError(f"{unused[0]} applies only to training experiments")
     *variants, base = request.players
     return [_plan_player(text, learner, _default_search(request)) for text in (base, *variants)]
 
@@ -93,7 +95,7 @@ def _plan_player(typed: str, learner: Learner, default_search: str) -> PlannedAr
         level_of(ConfigKey.parse(learner.game), name.removeprefix(PREFIX))
     if name in BUILT_IN_PLAYERS or name.startswith(PREFIX):
         if search and name not in NET_FREE_EVALUATORS:
-            raise RulesError(f"{name} has a fixed strength; remove {search}")
+            raise InvalidArgumentError(f"{name} has a fixed strength; remove {search}")
         return PlannedArm(Arm(label=text), TrialPlayer(built_in=name, search=search), None)
     search = search if effort is not None else default_search + search
     if name in EXPERTS:
@@ -108,7 +110,7 @@ def _default_search(request: ExperimentRequest) -> str:
     if request.seconds is None:
         return f":{NET_SIMS if request.sims is None else request.sims}"
     if request.sims is not None:
-        raise RulesError("choose either simulations or seconds per decision, not both")
+        raise InvalidArgumentError("choose either simulations or seconds per decision, not both")
     return f":{request.seconds:g}s"
 
 
@@ -116,7 +118,9 @@ def plan_runs(request: ExperimentRequest, state: ClusterState, settings: Setting
     """The arms of a training experiment; the first has the cluster's settings."""
     learner = state.learner(game)
     if not learner.total.rows:
-        raise RulesError(f"there are no {game} games to train on yet; let `ringrift loop` or the cluster play some")
+        raise PreconditionError(
+            f"there are no {game} games to train on yet; let `ringrift loop` or the cluster play some"
+        )
     named = request.parent or (learner.player or NO_PARENT)
     parent = None if keyword(named) == NO_PARENT else find_net(learner, named)
     base = _base_size(request, state, settings, game, parent)
@@ -126,7 +130,7 @@ def plan_runs(request: ExperimentRequest, state: ClusterState, settings: Setting
         label = ", ".join(f"{key}={yaml_text(value)}" for key, value in values.items()) or "the base"
         run = _build_run(values, settings, learner, parent, base)
         if twin := next((other for other in arms if other.run == run), None):
-            raise RulesError(f"{label} would train exactly like {twin.arm.label}; choose another value")
+            raise InvalidArgumentError(f"{label} would train exactly like {twin.arm.label}; choose another value")
         size = run.size or (parent.arch if parent else FIRST_SIZE)
         arms.append(PlannedArm(Arm(label=label, settings=dict(values)), player, size, run))
     return arms
@@ -137,11 +141,15 @@ def _parse_variant(typed: Values, settings: Settings) -> Values:
     keyed = {key if "." in key or key in cluster_values(settings) else f"training.{key}": typed[key] for key in typed}
     patch = parse_patch(current, keyed, ())
     if untestable := [key for key in patch.values if key not in TESTABLE]:
-        raise RulesError(f"{untestable[0]} cannot be tested in a single training run; use {', '.join(TESTABLE)}")
+        raise InvalidArgumentError(
+            f"{untestable[0]} cannot be tested in a single training run; use {', '.join(TESTABLE)}"
+        )
     values = validate_patch(current, patch).values
     for key, value in values.items():
         if value == "auto" or (key, value) == ("training.steps", 0):
-            raise RulesError(f"{key}={value} leaves the choice to the loop; an experiment needs a fixed value")
+            raise InvalidArgumentError(
+                f"{key}={value} leaves the choice to the loop; an experiment needs a fixed value"
+            )
     return values
 
 
@@ -177,7 +185,7 @@ def _build_run(
     elif "training.size" in values and training.size != parent.arch:
         size, old, new = training.size, Arch.parse(parent.arch), Arch.parse(training.size)
         if new.blocks < old.blocks or new.channels < old.channels:
-            raise RulesError(
+            raise InvalidArgumentError(
                 f"a {parent.arch} parent cannot shrink to {size}; choose a smaller parent, or the parent "
                 f"`{NO_PARENT}` to train all nets from random weights"
             )
@@ -187,6 +195,6 @@ def _build_run(
             learner, parent, size, RunSize(steps, batch), seed=0, warmup=False
         )
     except RulesError:
-        raise RulesError(
+        raise PreconditionError(
             f"{learner.total.games:,} games are too few for {steps:,} steps; choose fewer steps, or wait for more games"
         ) from None

@@ -14,7 +14,7 @@ from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.experiments import ExperimentPlan
 from managers.state.tasks import TRIALS_MAX, TrialDesign
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import EXPERT, parse_player
 
@@ -31,9 +31,9 @@ ESTIMATE_MAX_S = 1e10
 def plan_experiment(
     request: ExperimentRequest, state: ClusterState, settings: Settings, unfit: Collection[str] = ()
 ) -> ExperimentPlan:
-    """The plan for a request; RulesError or ConfigError says what is wrong with it."""
+    """The plan for a request; InvalidArgumentError or ConfigError says what is wrong with it."""
     if bool(request.variants) == bool(request.players):
-        raise RulesError("give either the settings of variants to train, or the players of a match")
+        raise InvalidArgumentError("give either the settings of variants to train, or the players of a match")
     key = ConfigKey.parse_typed(request.game or (settings.active_games or settings.games)[0])
     game, learner = str(key), state.learner(str(key))
     arms = plan_runs(request, state, settings, game) if request.variants else plan_players(request, learner)
@@ -45,7 +45,7 @@ def plan_experiment(
     trial_s = fixed_s + blocks * block_s
     if trials * trial_s > (limit_s := request.budget_s or ESTIMATE_MAX_S):
         needed, limit = (format_cost(seconds, "GPU" if on_gpu else "core") for seconds in (trials * trial_s, limit_s))
-        raise RulesError(
+        raise InvalidArgumentError(
             f"this experiment needs about {needed}, but its budget is {limit}; raise the budget, or choose fewer "
             "seeds, steps, games or simulations"
         )

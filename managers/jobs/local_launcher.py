@@ -40,7 +40,7 @@ from managers.jobs.process_ending import too_large, too_silent
 from managers.jobs.process_group import Load, ProcessGroup, sample
 from managers.runtime.hardware import boot_id
 from managers.state.ports import EndCause, LaunchError, Leftover, Order
-from ringrift_core.errors import InvariantError, RulesError, StorageError
+from ringrift_core.errors import InvariantError, PreconditionError, StorageError
 from ringrift_core.storage import make_folder, write_whole
 
 JOB_COMMAND = (sys.executable, "-P", "-m", "ringrift_core.jobs")  # before the path of the spec
@@ -133,9 +133,9 @@ class LocalLauncher:
         if order.folder.parent != self._jobs_folder:
             raise InvariantError(f"job {order.name}: {order.folder} is not in {self._jobs_folder}")
         if order.name in self._starting or order.name in self._children:
-            raise RulesError(f"job {order.name} is already running here: stop it first")
+            raise PreconditionError(f"job {order.name} is already running here: stop it first")
         if any(order.folder == child.order.folder for child in self._children.values()):
-            raise RulesError(f"job {order.name}: another job is running in {order.folder}")
+            raise PreconditionError(f"job {order.name}: another job is running in {order.folder}")
         self._starting.add(order.name)
         try:
             job_log = JobLog(self._log_folder / f"{order.name}.log", self._settings.log_bytes_max)
@@ -145,9 +145,9 @@ class LocalLauncher:
             self._starting.discard(order.name)
 
     async def sweep(self) -> list[Leftover]:
-        """End leftover processes of this node's earlier sessions; RulesError when jobs of this session run."""
+        """End leftover processes of this node's earlier sessions; PreconditionError when jobs of this session run."""
         if self._children or self._starting:
-            raise RulesError(
+            raise PreconditionError(
                 "cannot clean up leftover processes while jobs are running: call sweep before starting the first job"
             )
         return await self._in_writer(self._sweep_now)

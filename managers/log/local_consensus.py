@@ -20,7 +20,7 @@ from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
 from managers.log.replica import Listener, Machine, Replica
 from managers.state.ports import BusyError, Consensus
 from managers.state.schema_marks import read_finalized_schema
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, RulesError, StorageError
 
 S = TypeVar("S")
 R = TypeVar("R")
@@ -97,7 +97,9 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
         if not self._serving:
             raise StorageError("the log is closed")
         if len(body) > RECORD_BYTES_MAX:
-            raise RulesError(f"a command of {len(body)} bytes is too large; the maximum is {RECORD_BYTES_MAX}")
+            raise InvalidArgumentError(
+                f"a command of {len(body)} bytes is too large; the maximum is {RECORD_BYTES_MAX}"
+            )
         if len(self._waiting) >= self._settings.waiting_max:
             raise BusyError(
                 f"the disk is falling behind: {len(self._waiting)} changes are waiting to be written; try again"

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from hashlib import blake2b
 
 from managers.state.schema_marks import SCHEMA_NEWEST
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 
 VERSION = 1  # of snapshots; that of a log file is the state schema that a reader of the log must support
 LOG_MAGIC, SNAPSHOT_MAGIC = b"RINGLOG\n", b"RINGSNP\n"
@@ -78,10 +78,12 @@ def encode_frame(salt: bytes, at: int, first: int, bodies: Sequence[bytes]) -> b
     """Encode records as one frame for offset `at`; RulesError when one of them, or all together, are too large."""
     assert bodies
     if (longest := max(map(len, bodies))) > RECORD_BYTES_MAX:
-        raise RulesError(f"a record of {longest} bytes is too large; the log accepts at most {RECORD_BYTES_MAX}")
+        raise InvalidArgumentError(
+            f"a record of {longest} bytes is too large; the log accepts at most {RECORD_BYTES_MAX}"
+        )
     payload = b"".join(part for body in bodies for part in (LENGTH.pack(len(body)), body))
     if len(payload) > FRAME_BYTES_MAX:
-        raise RulesError(
+        raise InvalidArgumentError(
             f"{len(bodies)} log records totaling {len(payload)} bytes are too large; at most {FRAME_BYTES_MAX} "
             "bytes can be appended at once"
         )
@@ -92,7 +94,7 @@ def encode_frame(salt: bytes, at: int, first: int, bodies: Sequence[bytes]) -> b
 def encode_snapshot(salt: bytes, number: int, state: bytes) -> bytes:
     """Encode a snapshot of the state after record `number`; RulesError when it is too large."""
     if len(state) > SNAPSHOT_BYTES_MAX:
-        raise RulesError(
+        raise PreconditionError(
             f"the state is too large to save ({len(state)} bytes); a snapshot can hold at most "
             f"{SNAPSHOT_BYTES_MAX} bytes"
         )

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Generic, Protocol, TypeVar
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import PreconditionError
 
 S = TypeVar("S")
 R = TypeVar("R")
@@ -65,7 +65,7 @@ class Replica(Generic[S, R]):
         start are passed to `read_back` only.
         """
         if len(self._listeners) >= LISTENERS_MAX:
-            raise RulesError(f"at most {LISTENERS_MAX} listeners are allowed")
+            raise PreconditionError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._listeners.append(listener)
 
     def on_record(self, listener: RecordListener) -> None:
@@ -74,7 +74,7 @@ class Replica(Generic[S, R]):
         An installed snapshot leaves a gap in the versions without a call. The listener must not raise.
         """
         if len(self._record_listeners) >= LISTENERS_MAX:
-            raise RulesError(f"at most {LISTENERS_MAX} listeners are allowed")
+            raise PreconditionError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._record_listeners.append(listener)
 
     def on_snapshot(self, listener: SnapshotListener[S]) -> None:
@@ -83,7 +83,7 @@ class Replica(Generic[S, R]):
         No listener is called for the records in between. The listener must not raise.
         """
         if len(self._snapshot_listeners) >= LISTENERS_MAX:
-            raise RulesError(f"at most {LISTENERS_MAX} listeners are allowed")
+            raise PreconditionError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._snapshot_listeners.append(listener)
 
     async def changed(self, version: int, timeout_s: float) -> int:

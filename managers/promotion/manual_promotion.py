@@ -25,7 +25,7 @@ from managers.state.ports import BusyError, Consensus
 from managers.state.proposer import Proposer
 from managers.state.record import shortened
 from managers.state.tasks import GauntletTask, is_dry_run
-from ringrift_core.errors import RingriftError, RulesError
+from ringrift_core.errors import InvalidArgumentError, RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import PromotionPolicy
 from ringrift_core.registry.admission import AdmittedNet
@@ -77,7 +77,7 @@ class ManualPromotion:
         A net that has passed against the current champion plays no other gauntlet, unless `gauntlet_games` is given.
         """
         if gauntlet_games is not None and gauntlet_games < 1:
-            raise RulesError("a gauntlet must play at least one game against each opponent")
+            raise InvalidArgumentError("a gauntlet must play at least one game against each opponent")
         key = ConfigKey(board_type, num_players)
         return await self.promote(Request.of(key, model_path, gauntlet_games=gauntlet_games))
 
@@ -101,7 +101,7 @@ class ManualPromotion:
         RulesError for an invalid request, StorageError if the file is missing, BusyError when REQUESTS_MAX are open.
         """
         if request.force and not request.reason.strip():
-            raise RulesError("a forced promotion needs a reason")
+            raise InvalidArgumentError("a forced promotion needs a reason")
         _, sha256 = await self._intake.find(request.model_path, request.key)
         ticket = Ticket(number=number_of(sha256), request=request)
         self._controller.requested.add(sha256)

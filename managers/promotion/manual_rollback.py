@@ -23,7 +23,7 @@ from managers.state.ports import LedConsensus
 from managers.state.proposer import Proposer
 from managers.state.record import ELO_MAX, Count, Digest, Game, StateRecord, Text
 from managers.state.schema import FINALIZE_COMMAND
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import RollbackEvent, RollbackThresholds, Trigger
 
@@ -114,7 +114,7 @@ class ManualRollback:
         written it, which the history shows.
         """
         if not reason.strip():
-            raise RulesError("a manual rollback needs a reason")
+            raise InvalidArgumentError("a manual rollback needs a reason")
         learner = self._learner(model_id)
         numbers = await asyncio.to_thread(VersionNumbers, learner, self._installer.registry)
         to = numbers.select(to_version, to_sha256)
@@ -154,7 +154,7 @@ class ManualRollback:
         registry = self._installer.registry
         present = await asyncio.to_thread(registry.production, key)
         if present is None:
-            raise RulesError(f"{model_id} has no production net")
+            raise PreconditionError(f"{model_id} has no production net")
         now = datetime.fromtimestamp(self._clock(), UTC)
         await asyncio.to_thread(partial(registry.set_metrics, key, present.version, {BASELINE: dict(metrics)}, now))
         if self._consensus.state.schema_version < SetBaseline.SINCE:
@@ -167,7 +167,7 @@ class ManualRollback:
         baseline = UserBaseline(elo=_read_elo(metrics), search=search)
         result = await self._written(SetBaseline(game=str(key), sha256=present.sha256, baseline=baseline))
         if not result.accepted:
-            raise RulesError(f"the baseline of {key} was stored only on this node: {result.reason}")
+            raise PreconditionError(f"the baseline of {key} was stored only on this node: {result.reason}")
 
     async def _written(self, body: RollBack | SetBaseline) -> Result:
         try:

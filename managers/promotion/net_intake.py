@@ -19,7 +19,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import NO_INPUTS, JobInputs
 from managers.state.schema import require_schema
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.file_kind import needs_conversion, read_net_version
 from ringrift_core.players.names import EXPERT, expert_net
@@ -73,14 +73,14 @@ class NetIntake:
         """The file that a request means, and its digest; a net that is named by its digest need not be here yet.
 
         A net in another form is converted first, because tickets and other nodes know it by its final digest.
-        RulesError if that fails or the path is not inside `models/`, StorageError if the file is missing.
+        InvalidArgumentError if that fails or the path is not inside `models/`, StorageError if the file is missing.
         """
         path, sha256 = await self.locate(model_path, key)
         if await asyncio.to_thread(lambda: path.exists() and needs_conversion(path)):
             try:
                 sha256 = await self._in_turn(self._convert, path, key)
             except StorageError as error:
-                raise RulesError(str(error)) from error
+                raise InvalidArgumentError(str(error)) from error
             path = self._folder.net(sha256)
         return path, sha256
 
@@ -206,7 +206,7 @@ def resolved(folder: NodeFolder, model_path: str, key: ConfigKey | None = None) 
     if model_path == EXPERT and key is not None:
         return expert_net(key)
     if not model_path.strip() or "\0" in model_path:
-        raise RulesError("model_path is empty; use a file in models/")
+        raise InvalidArgumentError("model_path is empty; use a file in models/")
     models = folder.models.resolve()
     asked = Path(model_path)
     if not asked.is_absolute():
@@ -215,11 +215,11 @@ def resolved(folder: NodeFolder, model_path: str, key: ConfigKey | None = None) 
         path = asked.resolve()
         size_bytes = path.stat().st_size if path.is_file() else None
     except (OSError, RuntimeError, ValueError):  # too long, a circle of links, no name at all
-        raise RulesError(f"{model_path[:TEXT_CHARS_MAX]!r} is not a path") from None
+        raise InvalidArgumentError(f"{model_path[:TEXT_CHARS_MAX]!r} is not a path") from None
     if models not in path.parents:
-        raise RulesError(f"{model_path!r} is not inside {folder.models}; copy the net there")
+        raise InvalidArgumentError(f"{model_path!r} is not inside {folder.models}; copy the net there")
     if size_bytes is None:
         raise StorageError(f"{path}: this file does not exist")
     if size_bytes > SIZE_MAX:
-        raise RulesError(f"{path}: exceeds the limit of {SIZE_MAX} bytes for a net")
+        raise InvalidArgumentError(f"{path}: exceeds the limit of {SIZE_MAX} bytes for a net")
     return path

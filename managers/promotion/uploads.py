@@ -10,7 +10,7 @@ from pathlib import Path
 from managers.promotion.net_intake import NetIntake
 from managers.runtime.node_folder import NodeFolder
 from managers.state.ports import BusyError
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_files import digest_of
 from ringrift_core.storage import list_folder, make_folder
@@ -73,21 +73,23 @@ class UploadStore:
         """Append a chunk. Bytes that have arrived before are skipped, so a client may repeat a request."""
         async with upload.lock:
             if offset > upload.received_bytes:
-                raise RulesError(f"offset is {offset}, but only {upload.received_bytes} bytes have arrived")
+                raise InvalidArgumentError(f"offset is {offset}, but only {upload.received_bytes} bytes have arrived")
             if offset + len(chunk) > upload.size_bytes:
-                raise RulesError(f"{upload.filename} is longer than the announced {upload.size_bytes} bytes")
+                raise InvalidArgumentError(f"{upload.filename} is longer than the announced {upload.size_bytes} bytes")
             if new := chunk[upload.received_bytes - offset :]:
                 await asyncio.to_thread(_write_at, upload.path, upload.received_bytes, new)
                 upload.received_bytes += len(new)
 
     async def validate(self, upload: Upload) -> None:
-        """Register a complete upload and delete its file; RulesError if it is not a usable net."""
+        """Register a complete upload and delete its file; InvalidArgumentError if it is not a usable net."""
         try:
             if upload.checksum not in {None, await asyncio.to_thread(digest_of, upload.path)}:
-                raise RulesError(f"{upload.filename} changed or was damaged during the upload; upload it again")
+                raise InvalidArgumentError(
+                    f"{upload.filename} changed or was damaged during the upload; upload it again"
+                )
             upload.net = (await self._intake.admit_upload(upload.path, upload.key)).sha256
         except StorageError as error:
-            raise RulesError(str(error).replace(str(upload.path), upload.filename)) from error
+            raise InvalidArgumentError(str(error).replace(str(upload.path), upload.filename)) from error
         finally:
             await asyncio.to_thread(upload.path.unlink, missing_ok=True)
 

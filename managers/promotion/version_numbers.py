@@ -6,7 +6,7 @@ both kinds, so a number that may mean two nets selects neither (docs/formats/num
 
 from managers.runtime.node_folder import NodeFolder
 from managers.state.learners import Learner
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.registry import ModelRegistry, RollbackEvent, Stage
 from ringrift_core.registry.numbering import Numbering, read_numbering, write_numbering
@@ -33,7 +33,7 @@ class VersionNumbers:
         """The digest of the net with a version number, these first digits, or both.
 
         None if neither is given. An unknown prefix is returned as it is, because the leader may know more nets.
-        RulesError for an unknown number, or if a former champion is one of several possible nets.
+        InvalidArgumentError for an unknown number, or if a former champion is one of several possible nets.
         """
         if version is None and prefix is None:
             return None
@@ -49,7 +49,9 @@ class VersionNumbers:
         if not matches:
             if version is None:
                 return prefix
-            raise RulesError(f"{game} has no former champion with {target}; `ringrift-p2p models` lists the nets")
+            raise InvalidArgumentError(
+                f"{game} has no former champion with {target}; `ringrift-p2p models` lists the nets"
+            )
         if len(matches) > 1 and matches & former:
             raise self._ambiguous(f"{len(matches)} nets of {game} have {target}", matches)
         return min(matches)
@@ -84,7 +86,9 @@ class VersionNumbers:
             f"{net[:SHORT]} (generation {self.generations[net]}, registry number {self.registered.get(net, 'none')})"
             for net in sorted(digests)
         )
-        return RulesError(f"{problem}; choose one by its digest (--to-version DIGEST, or to_sha256): {choices}")
+        return InvalidArgumentError(
+            f"{problem}; choose one by its digest (--to-version DIGEST, or to_sha256): {choices}"
+        )
 
 
 def record_numbering(folder: NodeFolder, registry: ModelRegistry, history: tuple[RollbackEvent, ...]) -> None:

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from managers.state.line import one_line
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 
 FAILURE_THRESHOLD = 3
 RESET_TIMEOUT_S = 300.0
@@ -79,7 +79,7 @@ class CircuitBreaker:
         """Start with all circuits closed; `clock` gives seconds that never decrease. RulesError for invalid numbers."""
         sound = failure_threshold >= 1 and half_open_calls >= 1 and 0 < reset_timeout_seconds < math.inf
         if not sound:
-            raise RulesError(
+            raise InvalidArgumentError(
                 f"invalid circuit breaker: failure_threshold={failure_threshold}, "
                 f"reset_timeout_seconds={reset_timeout_seconds}, half_open_calls={half_open_calls}; use numbers "
                 "above 0"
@@ -114,9 +114,11 @@ class CircuitBreaker:
             del self._records[target]
 
     def record_failure(self, target: str, reason: str = "") -> None:
-        """Report that a call failed. RulesError for a target whose name is too long."""
+        """Report that a call failed. InvalidArgumentError for a target whose name is too long."""
         if len(target) > TARGET_LETTERS_MAX:
-            raise RulesError(f"a target name can have at most {TARGET_LETTERS_MAX} characters; got {target[:60]!r}...")
+            raise InvalidArgumentError(
+                f"a target name can have at most {TARGET_LETTERS_MAX} characters; got {target[:60]!r}..."
+            )
         now, record = self._clock(), self._records.get(target)
         if record is None:
             self._make_room()

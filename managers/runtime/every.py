@@ -14,7 +14,7 @@ from weakref import WeakKeyDictionary
 import numpy as np
 
 from managers.runtime.service import Beat, Service
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 
 _ORIGINS: WeakKeyDictionary[asyncio.AbstractEventLoop, float] = WeakKeyDictionary()  # where each grid begins
 
@@ -106,6 +106,10 @@ async def _wait(wake: asyncio.Event | None, due: float) -> None:
 
 def _check(interval_s: float, jitter: float, min_interval_s: float, *, has_rng: bool) -> None:
     if not (0 < interval_s < math.inf and 0 <= min_interval_s <= interval_s):
-        raise RulesError(f"a loop needs 0 <= min_interval_s <= interval_s, not {min_interval_s} and {interval_s}")
+        raise InvalidArgumentError(
+            f"a loop needs 0 <= min_interval_s <= interval_s, not {min_interval_s} and {interval_s}"
+        )
     if not 0 <= jitter < 1 or (jitter > 0 and not has_rng):
-        raise RulesError(f"jitter must be a fraction of the interval (less than 1) and requires an rng; got {jitter}")
+        raise InvalidArgumentError(
+            f"jitter must be a fraction of the interval (less than 1) and requires an rng; got {jitter}"
+        )

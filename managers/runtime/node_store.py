@@ -17,7 +17,7 @@ from typing import Any
 from managers.runtime.circuit_breaker import BreakerRow
 from managers.runtime.resource_watch import Resources
 from ringrift_core.database import connect, storage_errors
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 from ringrift_core.storage import make_folder
 
 APPLICATION_ID = 0x52524E31  # "RRN1"
@@ -135,7 +135,7 @@ class NodeStore:
                 if connection.in_transaction:  # when the disk is full SQLite has rolled back automatically
                     connection.execute("ROLLBACK")
                 if isinstance(error, OverflowError | ValueError | sqlite3.InterfaceError):
-                    raise RulesError(f"{self.path}: cannot be saved: {error}") from error
+                    raise InvalidArgumentError(f"{self.path}: cannot be saved: {error}") from error
                 raise
 
     def facts(self) -> dict[str, Json]:
@@ -244,7 +244,7 @@ def put_facts(facts: Mapping[str, Json]) -> StoreAction:
             )
         (count,) = connection.execute("SELECT count(*) FROM node_meta").fetchone()
         if count > FACTS_MAX:
-            raise RulesError(f"a node's local database can hold at most {FACTS_MAX} entries; delete some")
+            raise PreconditionError(f"a node's local database can hold at most {FACTS_MAX} entries; delete some")
 
     return act
 
@@ -252,7 +252,7 @@ def put_facts(facts: Mapping[str, Json]) -> StoreAction:
 def put_sample(sample: ResourceSample) -> StoreAction:
     """Return a database action that stores the machine's load and free memory; the last sample of a minute is kept."""
     if not 0 <= sample.at < TIME_MAX:
-        raise RulesError(f"a sample's time must be in unix seconds, not {sample.at}")
+        raise InvalidArgumentError(f"a sample's time must be in unix seconds, not {sample.at}")
     minute = int(sample.at // MINUTE_S)
 
     def act(connection: sqlite3.Connection) -> None:
@@ -270,7 +270,7 @@ def add_refusals(code: str, count: int, at: float) -> StoreAction:
     """Return a database action that adds `count` to the requests refused with this error code in the hour of `at`."""
     hour, name = int(at // HOUR_S), code[:NAME_LETTERS_MAX]
     if not 0 < count <= COUNT_MAX:
-        raise RulesError(f"the number of refused requests must be from 1 to {COUNT_MAX}, not {count}")
+        raise InvalidArgumentError(f"the number of refused requests must be from 1 to {COUNT_MAX}, not {count}")
 
     def act(connection: sqlite3.Connection) -> None:
         others = {row[0] for row in connection.execute("SELECT code FROM refusals WHERE hour = ?", (hour,))} - {OTHER}
@@ -312,17 +312,19 @@ def put_records(kind: str, records: Mapping[str, str | None]) -> StoreAction:
 
 def _json(name: str, value: Json) -> str | None:
     if not 0 < len(name) <= NAME_LETTERS_MAX:
-        raise RulesError(
+        raise InvalidArgumentError(
             f"a node database entry's name must be 1 to {NAME_LETTERS_MAX} characters long; got {name[:60]!r}"
         )
     if name == EPOCH and (isinstance(value, bool) or not isinstance(value, int) or not 0 <= value < 1 << 62):
-        raise RulesError(f"{EPOCH} must be a whole number of at least 0, not {value!r}"[:200])
+        raise InvalidArgumentError(f"{EPOCH} must be a whole number of at least 0, not {value!r}"[:200])
     if value is None:
         return None
     try:
         text = json.dumps(value, allow_nan=False, sort_keys=True)
     except (TypeError, ValueError, RecursionError) as error:
-        raise RulesError(f"the node database entry {name} cannot be stored as JSON: {error}") from None
+        raise InvalidArgumentError(f"the node database entry {name} cannot be stored as JSON: {error}") from None
     if len(text) > VALUE_BYTES_MAX:
-        raise RulesError(f"the node database entry {name} is {len(text)} bytes; the maximum is {VALUE_BYTES_MAX}")
+        raise InvalidArgumentError(
+            f"the node database entry {name} is {len(text)} bytes; the maximum is {VALUE_BYTES_MAX}"
+        )
     return text

@@ -7,7 +7,7 @@ from graphlib import CycleError, TopologicalSorter
 from typing import Any
 
 from ringrift_core.backoff import backoff_s
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 
 STALLED_AFTER = 3  # intervals without a beat
 
@@ -83,17 +83,17 @@ def layers(services: Sequence[Service]) -> list[list[str]]:
     """
     known = {service.name for service in services}
     if len(known) < len(services):
-        raise RulesError("two services have the same name")
+        raise InvalidArgumentError("two services have the same name")
     for service in services:
         if missing := set(service.depends_on) - known:
-            raise RulesError(
+            raise InvalidArgumentError(
                 f"service {service.name} depends on {', '.join(sorted(missing))}, which is not a service of this node"
             )
     sorter = TopologicalSorter({service.name: service.depends_on for service in services})
     try:
         sorter.prepare()
     except CycleError as error:
-        raise RulesError(f"services have a circular dependency: {' -> '.join(error.args[1])}") from None
+        raise InvalidArgumentError(f"services have a circular dependency: {' -> '.join(error.args[1])}") from None
     found = []
     while sorter.is_active():
         ready = sorter.get_ready()

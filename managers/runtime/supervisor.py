@@ -17,7 +17,7 @@ import numpy as np
 from managers.runtime.every import every
 from managers.runtime.service import STALLED_AFTER, Service, ServiceStatus, State, layers
 from managers.runtime.task_group import leave_group
-from ringrift_core.errors import RingriftError, RulesError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError
 
 ERROR_LETTERS_MAX = 500  # of an error's text in a status
 READY = {State.RUNNING, State.DONE}
@@ -113,13 +113,13 @@ class Supervisor:
         """Start a service that is down, done or failed, with a fresh budget; dependencies that are down start first."""
         unit = self._unit(name)
         if self._ending.is_set():
-            raise RulesError(f"cannot start {name}: shutdown is in progress")
+            raise PreconditionError(f"cannot start {name}: shutdown is in progress")
         for dependency in unit.service.depends_on:
             if self._units[dependency].state in DOWN:
                 self.start(dependency)
         if unit.keeper is None or unit.keeper.done():
             if unit.task is not None and not unit.task.done():
-                raise RulesError(f"{name} is still running although it was stopped; restart the node")
+                raise PreconditionError(f"{name} is still running although it was stopped; restart the node")
             self._launch(unit)
         elif unit.state is State.FAILED:
             unit.retry.set()
@@ -281,7 +281,7 @@ class Supervisor:
 
     def _unit(self, name: str) -> "_Unit":
         if name not in self._units:
-            raise RulesError(f"unknown service {name!r}; choose one of {', '.join(self._units)}")
+            raise InvalidArgumentError(f"unknown service {name!r}; choose one of {', '.join(self._units)}")
         return self._units[name]
 
     def _raise_fatal(self) -> None:

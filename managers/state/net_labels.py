@@ -10,7 +10,7 @@ from pydantic import Field
 
 from managers.state.learners import Learner, NetRecord, known_net, with_net
 from managers.state.refusal import CommandRefused, RefusalCode
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 
 NAME_CHARS_MAX = 60
 NOTE_CHARS_MAX = 1000
@@ -47,11 +47,13 @@ def normalize_name(text: str) -> str:
     """A typed name as it is stored; RulesError if it is invalid. Not for reducers: Unicode versions differ."""
     name = " ".join(unicodedata.normalize("NFC", text).split())
     if len(name) > NAME_CHARS_MAX:
-        raise RulesError(f"a name can have at most {NAME_CHARS_MAX} characters; use a note for more")
+        raise InvalidArgumentError(f"a name can have at most {NAME_CHARS_MAX} characters; use a note for more")
     if any(unicodedata.category(character) in {"Cc", "Cs"} for character in name):
-        raise RulesError("a name cannot contain control characters")
+        raise InvalidArgumentError("a name cannot contain control characters")
     if RESERVED_NAME.fullmatch(name):
-        raise RulesError(f"{name!r} could be mistaken for a version, a digest or a built-in player; use another name")
+        raise InvalidArgumentError(
+            f"{name!r} could be mistaken for a version, a digest or a built-in player; use another name"
+        )
     return name
 
 

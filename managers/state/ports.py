@@ -10,7 +10,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
-from ringrift_core.errors import RingriftError, RulesError
+from ringrift_core.errors import InvalidArgumentError, RingriftError
 
 if TYPE_CHECKING:
     from managers.state.cluster_state import ClusterState
@@ -134,12 +134,14 @@ class Order:
 
     def __post_init__(self) -> None:
         if not JOB_NAME.fullmatch(self.name):
-            raise RulesError(f"{self.name[:120]!r} is not a valid job name: use letters, digits, '-', '_' and '.'")
+            raise InvalidArgumentError(
+                f"{self.name[:120]!r} is not a valid job name: use letters, digits, '-', '_' and '.'"
+            )
         if self.cores < 1 or self.fence < 0 or (self.memory_bytes_max or 1) < 1:
-            raise RulesError(f"job {self.name}: cores, fence or memory are out of range")
+            raise InvalidArgumentError(f"job {self.name}: cores, fence or memory are out of range")
         for gpu in () if self.gpu is None else self.gpu.split(","):
             if not GPU_NAME.fullmatch(gpu):
-                raise RulesError(f"job {self.name}: {gpu[:120]!r} is not the name of a GPU")
+                raise InvalidArgumentError(f"job {self.name}: {gpu[:120]!r} is not the name of a GPU")
 
 
 @dataclass(frozen=True, slots=True)

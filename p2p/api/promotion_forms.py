@@ -8,7 +8,7 @@ from pydantic import Field, model_validator
 from managers.promotion.promotion_ticket import ModelPath, Request
 from managers.state.record import StateRecord, Text
 from p2p.net.errors import RequestError
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 
 DIGITS_MIN = 8  # of a digest; shorter numbers are versions
@@ -46,7 +46,9 @@ class RollbackSection(StateRecord):
         if to.isdecimal() and len(to) < DIGITS_MIN:
             return RollbackSection(model_id=str(key), to_version=int(to), reason=reason)
         if not re.fullmatch(f"[0-9a-f]{{{DIGITS_MIN},64}}", to):
-            raise RulesError(f"{to[:80]!r} is neither a version number nor the first {DIGITS_MIN} digits of a digest")
+            raise InvalidArgumentError(
+                f"{to[:80]!r} is neither a version number nor the first {DIGITS_MIN} digits of a digest"
+            )
         return RollbackSection(model_id=str(key), to_sha256=to, reason=reason)
 
     @property

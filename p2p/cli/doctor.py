@@ -84,7 +84,7 @@ def measure_gpus(settings: "Settings", sources: "SettingsFacts", game: str, size
     from p2p.doctor.finding import render_result
     from p2p.doctor.gpu.checks import has_usable_gpu, judged
     from p2p.doctor.gpu.trial import Plan, Trial, running_jobs
-    from ringrift_core.errors import RulesError
+    from ringrift_core.errors import PreconditionError
     from ringrift_core.game.config_key import ConfigKey
 
     if sources.trouble:
@@ -94,7 +94,7 @@ def measure_gpus(settings: "Settings", sources: "SettingsFacts", game: str, size
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
     if count := running_jobs():
-        raise RulesError(
+        raise PreconditionError(
             f"RingRift is running {count} job{'' if count == 1 else 's'} on this machine, which would distort the "
             "measurement; pause the node: ringrift-p2p nodes pause NODE --for 15m"
         )

@@ -22,7 +22,7 @@ def old_names(
     from config.environment import VARIABLES
     from managers.events.event import DataEventType
     from p2p.client.documented import CLASSES, DEPRECATED, IMPORTS, MODULES, SCRIPTS, Documented
-    from ringrift_core.errors import RulesError
+    from ringrift_core.errors import InvalidArgumentError
 
     known = {row.documented_name for row in DEPRECATED}
     variables = (Documented(it, f"the same variable: {VARIABLES[it].meaning}") for it in VARIABLES if it not in known)
@@ -32,7 +32,9 @@ def old_names(
     if name is not None and not found:  # a method, listed with its class
         found = tuple(row for row in everything if matches_name(name, row.replacement))
     if not found:
-        raise RulesError(f"{str(name)[:100]!r} is not a documented name; see docs/guide/migration.md for the list")
+        raise InvalidArgumentError(
+            f"{str(name)[:100]!r} is not a documented name; see docs/guide/migration.md for the list"
+        )
 
     def words(row: Documented) -> str:
         where = f" ({row.target.partition(':')[0]})" if row.target else ""

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from p2p.net.blocking_http import RequestBody
 from p2p.net.node_errors import NodeRefusal, NodeUnreachable
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError
 
 if TYPE_CHECKING:
     from managers.pipeline import Pipeline
@@ -34,7 +34,7 @@ class Attached:
         RulesError on the node's own thread, which must not wait for itself; else errors as those of `NodeHttp.ask`.
         """
         if threading.get_ident() == self.thread:
-            raise RulesError(
+            raise PreconditionError(
                 "this call blocks, and would stall the node that runs on this thread; call it with asyncio.to_thread"
             )
         from p2p.net.errors import RequestError  # noqa: PLC0415 - only a process with a node needs them
@@ -46,7 +46,7 @@ class Attached:
             raise NodeUnreachable(str(error)) from None
         except RequestError as refusal:
             if refusal.status == 400:
-                raise RulesError(str(refusal)) from None
+                raise InvalidArgumentError(str(refusal)) from None
             raise NodeRefusal(str(refusal), refusal.status, refusal.code) from None
 
 

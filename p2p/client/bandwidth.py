@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from functools import cache
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, MissingProgramError
 
 TRANSFERS_MAX = 4  # at once
 PER_HOST_MAX = 2
@@ -152,9 +152,9 @@ class BandwidthCoordinatedRsync:
         RulesError if rsync is not installed or a path could be taken for an option.
         """
         if shutil.which(self._rsync) is None:
-            raise RulesError("rsync is not installed (apt-get install rsync)")
+            raise MissingProgramError("rsync is not installed (apt-get install rsync)")
         if any(not path or path.startswith("-") for path in (source, dest)):
-            raise RulesError(
+            raise InvalidArgumentError(
                 "source and dest must not be empty or begin with a dash; write a path such as -name as ./-name"
             )
         began, duration_s, outcome = None, 0.0, None

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from managers.cluster.net_reports import AwaitedNet
 from managers.report.status_records import Status
 from p2p.client.node_http import node_http
-from ringrift_core.errors import RingriftError, RulesError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError
 from ringrift_core.game.config_key import ConfigKey
 
 STATUS = "/status"
@@ -70,7 +70,7 @@ def game_of(model: str) -> ConfigKey:
     for head, tail in NAMES:
         if name.startswith(head) and name.endswith(tail):
             return ConfigKey.parse(name.removeprefix(head).removesuffix(tail))
-    raise RulesError(f"{model[:100]!r} is not a production net; use a name such as canonical_hex8_2p.pth")
+    raise InvalidArgumentError(f"{model[:100]!r} is not a production net; use a name such as canonical_hex8_2p.pth")
 
 
 def _availability(model: str) -> Availability:
@@ -78,7 +78,7 @@ def _availability(model: str) -> Availability:
     found = node_http().get(STATUS, Status)
     champion = found.champions.get(str(key))
     if champion is None:
-        raise RulesError(f"{key} has no champion")
+        raise PreconditionError(f"{key} has no champion")
     where = found.model_distribution.get(champion.sha256)
     if where is None:
         raise RingriftError(

@@ -11,7 +11,7 @@ from p2p.client.attached import node_on_this_thread
 from p2p.client.cluster_status import STATUS
 from p2p.client.node_http import node_http, segment
 from p2p.net.node_errors import NodeRefusal
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError
 
 UP = {State.WAITING.value, State.RUNNING.value, State.BACKOFF.value, State.STOPPING.value}
 
@@ -78,7 +78,7 @@ class DaemonManager:
         name, found = _known(daemon), self.get_all_daemon_status()
         if name not in found:
             _explain_absence(name)
-            raise RulesError(f"unknown daemon {name[:100]!r}; choose one of {', '.join(sorted(found))}")
+            raise InvalidArgumentError(f"unknown daemon {name[:100]!r}; choose one of {', '.join(sorted(found))}")
         return found[name]
 
     def get_all_daemon_status(self) -> Mapping[str, DaemonRow]:
@@ -98,7 +98,9 @@ class LoopManager:
         loops = self.get_all_loop_status()
         if loop not in loops:
             _explain_absence(loop)
-            raise RulesError(f"unknown loop {loop[:100]!r}; choose one of {', '.join(sorted(loops)) or 'none'}")
+            raise InvalidArgumentError(
+                f"unknown loop {loop[:100]!r}; choose one of {', '.join(sorted(loops)) or 'none'}"
+            )
         return loops[loop]
 
     def get_all_loop_status(self) -> Mapping[str, LoopRow]:
@@ -124,7 +126,7 @@ def _known(daemon: str) -> str:
 def _explain_absence(name: str) -> None:
     """Raise RulesError with the reason why a node lacks a daemon or loop, if the name is a known one."""
     if name in ABSENCE_REASONS:
-        raise RulesError(f"this node does not run {name}: {ABSENCE_REASONS[name]}")
+        raise PreconditionError(f"this node does not run {name}: {ABSENCE_REASONS[name]}")
 
 
 def _order(daemon: str, action: str) -> None:
@@ -134,5 +136,5 @@ def _order(daemon: str, action: str) -> None:
     except NodeRefusal as refusal:
         if refusal.status == 404:
             _explain_absence(daemon)
-            raise RulesError(str(refusal)) from refusal
+            raise InvalidArgumentError(str(refusal)) from refusal
         raise

@@ -25,7 +25,7 @@ from managers.state.ports import BusyError
 from p2p.client.attached import attached
 from p2p.client.event_stream import NAME, STREAM, EventFollower, EventPage, known_events, pages
 from p2p.client.node_http import NodeAnswer, NodeHttp, node_http
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import PreconditionError
 
 ROUTERS_MAX = 8  # one for each node that a process calls
 SENDING_MAX = 1000  # events that are waiting to be sent
@@ -99,7 +99,9 @@ class RemoteRouter(BaseRouter):
         """The first events of state transitions after `seq`, oldest first; RulesError if some are no longer kept."""
         page = self._http.get(STREAM, EventPage, {"since": seq, "limit": limit})
         if page.gap:
-            raise RulesError(f"events after {seq} are no longer kept; read the current state, then resume from there")
+            raise PreconditionError(
+                f"events after {seq} are no longer kept; read the current state, then resume from there"
+            )
         return [event for event in known_events(page.events) if event.seq is not None]
 
     def dead_letters(self) -> list[DeadLetter]:

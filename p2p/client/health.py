@@ -10,7 +10,7 @@ from managers.state.line import Line
 from managers.state.record import StateRecord
 from p2p.api.answers import HealthAnswer, NodesAnswer
 from p2p.client.node_http import node_http
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 
 HealthWord = Literal["healthy", "degraded", "unhealthy", "unknown"]
 WORDS: Mapping[str, HealthWord] = {"ok": "healthy", "failing": "unhealthy"}
@@ -48,7 +48,9 @@ def _checked(node_id: str) -> NodeHealth:
         return _in_process(node_id, own)
     rows = {row.node_id: row for row in http.get("/nodes", NodesAnswer).nodes}
     if node_id not in rows:
-        raise RulesError(f"{node_id[:100]!r} is not a node of this cluster; its nodes are {', '.join(sorted(rows))}")
+        raise InvalidArgumentError(
+            f"{node_id[:100]!r} is not a node of this cluster; its nodes are {', '.join(sorted(rows))}"
+        )
     return _seen(rows[node_id])
 
 

@@ -23,7 +23,7 @@ from p2p.net.blocking_http import RequestBody
 from p2p.net.errors import RequestError
 from p2p.net.node_client import NotRunning, fetch
 from p2p.net.node_errors import NO_PATH, NodeRefusal, NodeUnreachable
-from ringrift_core.errors import RingriftError, RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_files import SIZE_MAX
 from ringrift_core.storage import read_bounded, write_whole
@@ -105,10 +105,12 @@ class NetClient:
             model for model in models if text.lower() in {model.role, f"v{model.version}", str(model.version)}
         ]
         if not matches:
-            raise RulesError(f"unknown net {net!r}; `ringrift-p2p models` lists the names, versions and digests")
+            raise InvalidArgumentError(
+                f"unknown net {net!r}; `ringrift-p2p models` lists the names, versions and digests"
+            )
         if len(matches) > 1:
             choices = ", ".join(f"{model.sha256[:12]} ({model.game})" for model in matches[:5])
-            raise RulesError(f"{net!r} matches several nets; use a digest, such as {choices}")
+            raise InvalidArgumentError(f"{net!r} matches several nets; use a digest, such as {choices}")
         return matches[0]
 
     def label(self, sha256: str, name: str | None = None, note: str | None = None) -> ModelRow:
@@ -189,7 +191,7 @@ class NetClient:
 def _build_label(name: str | None, note: str | None) -> dict[str, object]:
     """Checked here too, so that a mistake is reported before a long upload."""
     if note is not None and len(note) > NOTE_CHARS_MAX:
-        raise RulesError(f"a note can have at most {NOTE_CHARS_MAX} characters, but this one has {len(note)}")
+        raise InvalidArgumentError(f"a note can have at most {NOTE_CHARS_MAX} characters, but this one has {len(note)}")
     return {"name": None if name is None else normalize_name(name), "note": note}
 
 

@@ -22,7 +22,7 @@ from p2p.client.attached import attached
 from p2p.net.blocking_http import RequestBody, answered, whole
 from p2p.net.node_errors import NodeRefusal, NodeUnreachable, fault_in, why_no_connection
 from p2p.net.tls import is_loopback
-from ringrift_core.errors import RingriftError, RulesError
+from ringrift_core.errors import InvalidArgumentError, RingriftError
 
 TIMEOUT_S = 15.0  # for a whole response
 SILENCE_S = 45.0  # longest pause in a stream of events: three heartbeats
@@ -156,7 +156,7 @@ class NodeHttp:
             return self._not_a_node(status)
         words = one_line(fault.text, WORDS_MAX)
         if status == 400:
-            return RulesError(f"{words}; {OLDER_NODE}" if UNKNOWN_FIELD in words else words)
+            return InvalidArgumentError(f"{words}; {OLDER_NODE}" if UNKNOWN_FIELD in words else words)
         if status == 401:
             words += f"; {f'set {TOKEN} to' if self.token is None else f'{TOKEN} is not'} the node's token"
         elif status == 403:

@@ -29,7 +29,7 @@ from p2p.client.promotion_client import GATE
 from p2p.client.sync_facade import SyncPlanner
 from p2p.membership.member_orders import MemberAnswer
 from p2p.net.node_errors import NodeRefusal
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import write_whole
 
@@ -94,12 +94,14 @@ class TrainingCoordinator:
         """
         job_id = job if isinstance(job, str) else job.id if isinstance(job, JobAnswer) else job.job_id
         if job_id is None:
-            raise RulesError("the event has no job_id; for a net that was trained elsewhere, use trigger_promotion")
+            raise InvalidArgumentError(
+                "the event has no job_id; for a net that was trained elsewhere, use trigger_promotion"
+            )
         if fetch_job(job_id).kind != "training":
-            raise RulesError(f"{job_id} is not a training job")
+            raise InvalidArgumentError(f"{job_id} is not a training job")
         run = JobManager().wait_for_job(job_id)
         if run.outcome is None:
-            raise RulesError(f"{job_id} ended without a net: {run.why}")
+            raise PreconditionError(f"{job_id} ended without a net: {run.why}")
         candidate = str(run.outcome["candidate"])
         return _fetch_verdict(candidate) or _evaluate_and_promote(candidate, ConfigKey.parse(run.game))
 
@@ -167,7 +169,7 @@ def fetch_job(job: str) -> JobAnswer:
 def _parse_node(node: object) -> str:
     node_id = node.get("node_id") if isinstance(node, Mapping) else getattr(node, "node_id", node)
     if not isinstance(node_id, str) or not node_id:
-        raise RulesError(f"{node!r:.100} is not a node; pass a node id, or an object with `node_id`")
+        raise InvalidArgumentError(f"{node!r:.100} is not a node; pass a node id, or an object with `node_id`")
     return node_id
 
 
@@ -186,7 +188,7 @@ def _fetch_schedule(node: object) -> NodeSchedule:
     for schedule in RemoteNodeSelector().rank_nodes():
         if node_id in {None, schedule.node_id}:
             return schedule
-    raise RulesError(f"unknown node {node_id}; `ringrift-p2p nodes` lists them")
+    raise InvalidArgumentError(f"unknown node {node_id}; `ringrift-p2p nodes` lists them")
 
 
 def _fetch_verdict(candidate: str) -> PromotionResult | None:

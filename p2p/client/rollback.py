@@ -15,7 +15,7 @@ from p2p.api.answers import BaselineAnswer, ConfigAnswer, RollbacksAnswer, Shoul
 from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
 from p2p.net.node_errors import NodeRefusal
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, RollbackEvent, RollbackThresholds
 
@@ -76,12 +76,12 @@ class RollbackManager:
 
 
 def _require_same_thresholds(thresholds: Mapping[str, float]) -> None:
-    """Nodes of earlier releases apply their own thresholds; RulesError if those differ."""
+    """Nodes of earlier releases apply their own thresholds; InvalidArgumentError if those differ."""
     section = node_http().get("/config", ConfigAnswer).settings["rollback"]
     settings = RollbackSettings.model_validate(section, extra="ignore")
     for name, value in thresholds.items():
         if (configured := getattr(settings, name)) != value:
-            raise RulesError(
+            raise InvalidArgumentError(
                 f"the threshold {name} is {value:g}, but the node uses {configured:g}; set "
                 f"rollback.{name} on the node, or upgrade it"
             )

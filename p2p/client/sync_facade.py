@@ -8,7 +8,7 @@ from p2p.api.answers import DistributionAnswer, SyncAnswer, SyncPlanAnswer
 from p2p.api.settings_records import ClusterConfig, ConfigResult
 from p2p.client.cluster_status import game_of
 from p2p.client.node_http import node_http
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 
 SYNC = "/admin/sync"
@@ -43,7 +43,9 @@ class SyncFacade:
             game_of(model_path)
         if strategy is not None:
             if model_path is None:
-                raise RulesError("a strategy needs a model_path; for all nets use AutoSyncDaemon.set_strategy")
+                raise InvalidArgumentError(
+                    "a strategy needs a model_path; for all nets use AutoSyncDaemon.set_strategy"
+                )
             body = {"model_path": model_path, "strategy": strategy}
             await asyncio.to_thread(node_http().post, "/admin/distribute-model", DistributionAnswer, body)
         return await sync("models")
@@ -93,5 +95,5 @@ class SyncPlanner:
 async def sync(what: str = "all") -> SyncAnswer:
     """Fetch `games`, `models` or `all`; errors as those of `NodeHttp.post`."""
     if what not in WHATS:
-        raise RulesError(f"cannot sync {what[:20]!r}; choose games, models or all")
+        raise InvalidArgumentError(f"cannot sync {what[:20]!r}; choose games, models or all")
     return await asyncio.to_thread(node_http().post, SYNC, SyncAnswer, {"what": what})

@@ -15,7 +15,7 @@ from typing import Generic, Protocol, Self, TypeVar
 from managers.log.replica import LISTENERS_MAX, Listener, RecordListener, SnapshotListener
 from managers.runtime.task_group import leave_group
 from managers.state.ports import LedConsensus
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import PreconditionError, StorageError
 
 S = TypeVar("S")
 R = TypeVar("R")
@@ -94,13 +94,13 @@ class ConsensusSwitch(Generic[S, R]):
     def on_applied(self, listener: Listener[S, R]) -> None:
         """Call `listener` after each body that is applied from now on; it must not raise."""
         if len(self._listeners) >= LISTENERS_MAX:
-            raise RulesError(f"at most {LISTENERS_MAX} listeners are allowed")
+            raise PreconditionError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._listeners.append(listener)
 
     def on_record(self, listener: RecordListener) -> None:
         """Call `listener` with the version and body of each record; versions may be skipped, none comes twice."""
         if len(self._record_listeners) >= LISTENERS_MAX:
-            raise RulesError(f"at most {LISTENERS_MAX} listeners are allowed")
+            raise PreconditionError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._record_listeners.append(listener)
 
     def on_snapshot(self, listener: SnapshotListener[S]) -> None:
@@ -109,7 +109,7 @@ class ConsensusSwitch(Generic[S, R]):
         It gets the version and state before and the state after; the records in between are not reported.
         """
         if len(self._snapshot_listeners) >= LISTENERS_MAX:
-            raise RulesError(f"at most {LISTENERS_MAX} listeners are allowed")
+            raise PreconditionError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._snapshot_listeners.append(listener)
 
     # ---- requests ----

@@ -35,7 +35,7 @@ from p2p.consensus.state_copy import write_copy
 from p2p.consensus.watch_form import DUMP_BYTES_MAX, WHOLE_BYTES_MAX, DumpPiece, Records, decode
 from p2p.net.node_calls import CallError, CallRefused
 from ringrift_core.backoff import backoff_s
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, StorageError
 
 COMMAND_BYTES_MAX = 1 << 20
 RESULT_BYTES_MAX = 1 << 20
@@ -182,7 +182,9 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         if not self._serving:
             raise StorageError("this node has stopped receiving the cluster's state from the voters")
         if len(body) > COMMAND_BYTES_MAX:
-            raise RulesError(f"a command of {len(body)} bytes is too large; the maximum is {COMMAND_BYTES_MAX}")
+            raise InvalidArgumentError(
+                f"a command of {len(body)} bytes is too large; the maximum is {COMMAND_BYTES_MAX}"
+            )
         if self._waiting >= WAITING_MAX:
             raise BusyError(f"{self._waiting} commands are waiting for the voters to respond; try again")
         self._waiting += 1

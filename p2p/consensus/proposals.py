@@ -7,7 +7,7 @@ from pysyncobj.config import FAIL_REASON
 
 from p2p.consensus.codec import BODY_BYTES_MAX, ENTRY_BYTES_MAX, bodies_command
 from p2p.consensus.effects import ProposalFailed
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 
 WAITING_MAX = 4096  # proposals without an answer
 WAITING_BYTES_MAX = 8 << 20
@@ -46,7 +46,7 @@ class Proposals:
     def add(self, number: int, body: bytes) -> None:
         """Queue a body for the next entry; RulesError when it is too large, `ProposalFailed` when too many wait."""
         if len(body) > BODY_BYTES_MAX:
-            raise RulesError(f"a command of {len(body)} bytes is too large; the maximum is {BODY_BYTES_MAX}")
+            raise InvalidArgumentError(f"a command of {len(body)} bytes is too large; the maximum is {BODY_BYTES_MAX}")
         if self._count >= WAITING_MAX or self._bytes + len(body) > WAITING_BYTES_MAX:
             self._refused(
                 ProposalFailed(number, f"{self._count} commands are waiting for a response; try again", maybe=False)

@@ -51,7 +51,7 @@ from p2p.consensus.wire import (
     decode,
     encode,
 )
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import PreconditionError, RulesError
 
 ROUNDS = 1 << 48  # the first pre-vote round of a process is random below this
 FORWARDED_BYTES_MAX = 8 << 20  # of commands forwarded by other voters, per tick
@@ -169,18 +169,18 @@ class Raft:
         """Make a connected node a voter; RulesError if that is impossible now: not the leader, a change is pending."""
         self._check_changeable()
         if node in self._core.voters:
-            raise RulesError(f"{node} is already a voter")
+            raise PreconditionError(f"{node} is already a voter")
         if not self._core.linked(node):
-            raise RulesError(f"{node} is not connected, so it cannot become a voter")
+            raise PreconditionError(f"{node} is not connected, so it cannot become a voter")
         self._change("add", node)
 
     def remove_voter(self, node: str) -> None:
         """Remove a node from the voters; RulesError as in `add_voter`."""
         self._check_changeable()
         if node not in self._core.voters:
-            raise RulesError(f"{node} is not a voter")
+            raise PreconditionError(f"{node} is not a voter")
         if node == self._node:
-            raise RulesError("the leader cannot remove itself; transfer the leadership first")
+            raise PreconditionError("the leader cannot remove itself; transfer the leadership first")
         self._change("rem", node)
 
     def transfer(self, node: str | None) -> None:
@@ -189,12 +189,12 @@ class Raft:
         A voter that should not lead ignores it.
         """
         if self._core.role is not RaftRole.LEADER:
-            raise RulesError("only the leader can transfer leadership")
+            raise PreconditionError("only the leader can transfer leadership")
         others = [it for it in self._core.voters if it != self._node]
         first = self._offers % max(1, len(others))
         asked = [*others[first:], *others[:first]] if node is None else [node]
         if not any(self._core.transfer_to(it) for it in asked):
-            raise RulesError("no eligible voter is connected and up to date; try again")
+            raise PreconditionError("no eligible voter is connected and up to date; try again")
         self._offers += 1
 
     def renew(self) -> None:
@@ -437,9 +437,9 @@ class Raft:
         PySyncObj would accept any number of changes at once, each of which may still be undone.
         """
         if self._core.role is not RaftRole.LEADER:
-            raise RulesError("only the leader can change the voters")
+            raise PreconditionError("only the leader can change the voters")
         if self._changing or not self._core.settled or self._store.change_after(self._core.applied_index):
-            raise RulesError("an earlier voter change has not been committed yet; try again")
+            raise PreconditionError("an earlier voter change has not been committed yet; try again")
 
     def _change(self, kind: str, node: str) -> None:
         self._changing = True

@@ -53,7 +53,7 @@ from p2p.consensus.pipe import (
 from p2p.consensus.raft_child import RaftChild
 from p2p.consensus.requests import LIFE_BYTES, Requests
 from ringrift_core.backoff import backoff_s
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import PreconditionError, RulesError, StorageError
 
 S = TypeVar("S")
 R = TypeVar("R")
@@ -181,7 +181,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
     def on_voter_status(self, listener: StatusListener) -> None:
         """Call `listener` with each new status, and with None when the raft process has ended. It must not raise."""
         if len(self._status_listeners) >= STATUS_LISTENERS_MAX:
-            raise RulesError(f"at most {STATUS_LISTENERS_MAX} listeners are allowed")
+            raise PreconditionError(f"at most {STATUS_LISTENERS_MAX} listeners are allowed")
         self._status_listeners.append(listener)
 
     # ---- requests ----

@@ -16,7 +16,7 @@ from p2p.consensus.codec import TAG_BYTES
 from p2p.consensus.effects import ProposalFailed
 from p2p.consensus.pipe import Answered, GroupAction, GroupChangeRequest, Propose, ToRaft
 from ringrift_core.backoff import backoff_s
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 
 R = TypeVar("R")
 LIFE_BYTES = 8  # the random part of a tag
@@ -60,7 +60,9 @@ class Requests(Generic[R]):
     async def propose(self, body: bytes, timeout_s: float) -> R:
         """Propose a body, again while it is in no log; return its result. Errors as in managers/state/ports.py."""
         if len(body) > RECORD_BYTES_MAX:
-            raise RulesError(f"a command of {len(body)} bytes is too large; the maximum is {RECORD_BYTES_MAX}")
+            raise InvalidArgumentError(
+                f"a command of {len(body)} bytes is too large; the maximum is {RECORD_BYTES_MAX}"
+            )
         if len(self._waiting) >= WAITING_MAX or self._waiting_bytes + len(body) > WAITING_BYTES_MAX:
             raise BusyError(
                 f"{len(self._waiting)} commands are waiting for the voters, so no more are accepted; try again later"
@@ -93,7 +95,7 @@ class Requests(Generic[R]):
         finally:
             del self._group_changes[number]
         if reason:
-            raise RulesError(reason)
+            raise PreconditionError(reason)
 
     def applied(self, body: bytes, result: R) -> None:
         """Pass the result of an applied body, given with its tag, to its proposer."""

@@ -13,7 +13,7 @@ from pysyncobj.node import Node
 from p2p.consensus.base import DUMP_BYTES_MAX, Base, decode_base
 from p2p.consensus.codec import LogEntry
 from p2p.consensus.store import RaftStore
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import PreconditionError
 
 PART_BYTES = 512 << 10
 RECEIVED_BYTES_MAX = DUMP_BYTES_MAX + (16 << 20)  # a base: the dump and two entries
@@ -63,10 +63,10 @@ class Snapshots:
     def provide(self, version: int, content: bytes | None) -> None:
         """Take the requested snapshot, None when it cannot be made; any other version is ignored.
 
-        RulesError when it is too large.
+        PreconditionError when it is too large.
         """
         if content is not None and len(content) > DUMP_BYTES_MAX:
-            raise RulesError(f"a snapshot of {len(content)} bytes is too large; the maximum is {DUMP_BYTES_MAX}")
+            raise PreconditionError(f"a snapshot of {len(content)} bytes is too large; the maximum is {DUMP_BYTES_MAX}")
         if version == self.awaited_version:
             self._content, self._failed = content, content is None
 

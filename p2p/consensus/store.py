@@ -34,7 +34,7 @@ from p2p.consensus.codec import (
     pack,
     unpack,
 )
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import PreconditionError, StorageError
 
 FORMAT = 1
 FIRST, LAST = 1, 2  # flags in the first byte of a record: it begins a change, it ends one
@@ -153,9 +153,9 @@ class RaftStore:
     def found(self, version: int, dump: bytes, voters: Collection[str]) -> None:
         """Start a group from a snapshot, durably; RulesError when the store has one already, StorageError as `sync`."""
         if not self.blank:
-            raise RulesError(f"{self._where} already holds the state of a Raft group; use an empty folder")
+            raise PreconditionError(f"{self._where} already holds the state of a Raft group; use an empty folder")
         if len(self._entries) > 1:
-            raise RulesError(f"{self._where} already holds log entries of a Raft group; use an empty folder")
+            raise PreconditionError(f"{self._where} already holds log entries of a Raft group; use an empty folder")
         base = Base.founding(version, dump, tuple(sorted(voters)))
         self.clear()
         self.add(*base.before)

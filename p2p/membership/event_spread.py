@@ -29,7 +29,7 @@ from p2p.membership.budget import Rate, SiteBudget
 from p2p.membership.event_seal import EventSeal, SharedEvent
 from p2p.membership.gossip_service import GossipService
 from p2p.net.node_calls import CallError
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidPeerDataError, PreconditionError
 
 ROUTE = "/cluster/event"
 WAITING_MAX = 1000  # events that are not passed on yet; further ones stay on this node
@@ -93,11 +93,13 @@ class EventSpread:
         if not shared.signature and shared.node != sender:
             shared = await self._found(sender, shared)
         elif shared.signature and not self._seal.is_signed(shared):
-            raise RulesError(f"invalid signature: {shared.node} did not publish the event {shared.plain_id[:100]}")
+            raise InvalidPeerDataError(
+                f"invalid signature: {shared.node} did not publish the event {shared.plain_id[:100]}"
+            )
         if shared.source == SOURCE or (shared.source != shared.node and shared.source in self._source.state.members):
-            raise RulesError(f"{shared.node} published an event that claims to be from {shared.source}")
+            raise InvalidPeerDataError(f"{shared.node} published an event that claims to be from {shared.source}")
         if abs(shared.at - self._wall()) > NEAR_S:
-            raise RulesError(
+            raise InvalidPeerDataError(
                 f"the event {shared.plain_id} from {shared.node} is too old or dated in the future; check that "
                 "node's clock"
             )
@@ -133,7 +135,7 @@ class EventSpread:
                 return shared.model_copy(
                     update={"payload": dict(row.payload), "source": row.source, "at": row.timestamp}
                 )
-        raise RulesError(f"{shared.node[:100]} has no record of the event {shared.event_id}")
+        raise PreconditionError(f"{shared.node[:100]} has no record of the event {shared.event_id}")
 
     def _put(self, shared: SharedEvent, sender: str) -> None:
         try:

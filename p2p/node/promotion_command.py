@@ -29,7 +29,7 @@ from p2p.node.promotion import (
     watch,
 )
 from ringrift_core.commands.progress import progress
-from ringrift_core.errors import RingriftError, RulesError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import comment_of, describe
 from ringrift_core.players.names import EXPERT, player_name
@@ -104,7 +104,9 @@ def provide_net(http: NodeHttp, path: Path, key: ConfigKey, *, any_game: bool) -
         try:
             net = client.find(str(path), game)
         except RulesError as error:
-            raise RulesError(f"{path}: this file does not exist, here or in models/ on the node; {error}") from None
+            raise InvalidArgumentError(
+                f"{path}: this file does not exist, here or in models/ on the node; {error}"
+            ) from None
         return Path(version_path(net.sha256)), ConfigKey.parse(game or net.game)
 
 
@@ -121,11 +123,11 @@ def champion_game(
         return default
     if fits:
         names = [str(it) for it in fits]
-        raise RulesError(
+        raise InvalidArgumentError(
             f"{', '.join(names)} have champions; choose which one to roll back, for example --game {names[0]}"
         )
     text = f"only {', '.join(champions)} have one" if champions else "no game has one"
-    raise RulesError(f"no champion to roll back: {text}")
+    raise PreconditionError(f"no champion to roll back: {text}")
 
 
 def game_of_net(path: Path, default: ConfigKey) -> ConfigKey:

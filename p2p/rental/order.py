@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 
 from managers.rental.provider import MachineOrder
 from p2p.rental import own_machine
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 
 IMAGE = "docker.io/library/python:3.12-slim"
 PORT = 8770
@@ -69,10 +69,10 @@ def machine_order(
     `token`: of `ringrift-p2p tokens create`. `source`: URL of a tar archive of this repository; if it ends in
     `#sha256=DIGEST`, the machine checks that. `lost_minutes`: after this long without its cluster, the machine shuts
     itself down. `options`: additional ones for ringrift-p2p. `url`: another address of the provider's API, for tests.
-    RulesError if an option has blanks, which would make two of it.
+    InvalidArgumentError if an option has blanks, which would make two of it.
     """
     if any(len(option.split()) != 1 for option in options):
-        raise RulesError(f"options for a rented node cannot contain spaces: {' '.join(options)!r}")
+        raise InvalidArgumentError(f"options for a rented node cannot contain spaces: {' '.join(options)!r}")
     source, _, sha256 = source.partition("#sha256=")
     environment: Mapping[str, str] = {
         "RENTAL_TOKEN": token,

@@ -20,7 +20,7 @@ from p2p.net.json_answer import Handlers, serialized_answer
 from p2p.net.json_body import read_body
 from p2p.net.refusal_log import Bucket
 from p2p.serve.metrics import ServeMetrics
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.serving.web_game import messages, responses
 from ringrift_core.serving.web_game.ladder import EVALUATION, LADDER, Tier
 from ringrift_core.serving.web_game.messages import BODY_BYTES_MAX, GameState
@@ -123,7 +123,7 @@ class WebGameApi:
         async with cancel_on_disconnect(request):
             response = await self._workers.ask("web_game", content, champion and champion.file, hash(state.id))
         if response.status == 400:
-            raise RulesError(msgspec.json.decode(response.content)["message"])
+            raise InvalidArgumentError(msgspec.json.decode(response.content)["message"])
         return msgspec.json.decode(content_of(response), type=OrderResult)
 
     async def _read(self, request: web.Request, schema: type[Body], bytes_max: int = BODY_BYTES_MAX) -> Body:

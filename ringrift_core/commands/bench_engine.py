@@ -12,7 +12,7 @@ import numba
 import numpy as np
 
 from ringrift_core.capacity import usable_cores
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
@@ -44,7 +44,7 @@ def bench_engine(key: ConfigKey, *, games: int | None = None, seed: int = 1, run
     """
     count = GAMES[key.board_type] if games is None else games
     if count < 1 or runs < 1:
-        raise RulesError("games and runs must be at least 1")
+        raise InvalidArgumentError("games and runs must be at least 1")
     allowed = numba.get_num_threads()
     cores = min(int(numba.config.NUMBA_NUM_THREADS), usable_cores())
     _play(key, min(count, 2 * cores), seed)  # compile or load, and start the threads

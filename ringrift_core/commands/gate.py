@@ -4,7 +4,7 @@ from pathlib import Path
 
 from config.environment import promotion_rates
 from ringrift_core.commands.progress import progress
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.strength_gate import (
     CI_GAMES,
     NIGHTLY_GAMES,
@@ -25,7 +25,7 @@ def gate(mode: str, game: str | None, model: Path | None, seed: int, output: Pat
     """Run the command; returns its exit code: 0 passed, 1 not passed. The report is written either way."""
     mode = keyword(mode)
     if mode not in list(Mode):
-        raise RulesError(f"unknown mode {mode!r}; choose from {', '.join(Mode)}")
+        raise InvalidArgumentError(f"unknown mode {mode!r}; choose from {', '.join(Mode)}")
     how = Mode(mode)
     if output is not None:
         prepare_folder(output.parent)

@@ -6,7 +6,7 @@ from dataclasses import asdict
 import numpy as np
 
 from ringrift_core.commands.play import agent_names
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.match import MatchResult, play_match
 from ringrift_core.evaluation.openings import openings_for
 from ringrift_core.evaluation.verdict import Comparison, compare_players
@@ -22,7 +22,7 @@ def match(game: str, agents: str, games: int, seed: int, *, as_json: bool) -> st
     names = agent_names(agents)
     if not 1 < len(names) <= key.players:
         seats = f"2 to {key.players}" if key.players > 2 else "two"
-        raise RulesError(f"a match of {key} needs {seats} agents, not {len(names)}")
+        raise InvalidArgumentError(f"a match of {key} needs {seats} agents, not {len(names)}")
     names += names[-1:] * (key.players - len(names))
     rngs = map(np.random.default_rng, np.random.SeedSequence([seed, PLAYERS]).spawn(len(names)))
     players = [player_of(name, key, rng) for name, rng in zip(names, rngs, strict=True)]

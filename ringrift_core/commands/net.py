@@ -7,7 +7,7 @@ from pathlib import Path
 
 import torch
 
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.adaptation import adapted
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
@@ -38,7 +38,9 @@ def new_net(
     if known is None:
         net = Net(key, keyword(size or "nano"), version or 1)
     elif version is not None and version < known.net.arch.version:
-        raise RulesError(f"{start} has net version {known.net.arch.version} and cannot be converted to an older one")
+        raise InvalidArgumentError(
+            f"{start} has net version {known.net.arch.version} and cannot be converted to an older one"
+        )
     else:
         net = convert_net(adapted(known.net, key), version or 1)
         net = grown(net, keyword(size)) if size else net
@@ -75,7 +77,7 @@ def export(path: Path, source: Path | None, game: str | None) -> str:
     key = None if game is None else ConfigKey.parse_typed(game)
     if source is None:
         if key is None:
-            raise RulesError("choose a net with --from NET.pth, or the expert of a game with --game")
+            raise InvalidArgumentError("choose a net with --from NET.pth, or the expert of a game with --game")
         source = expert_net(key)
     checkpoint = load_checkpoint(source, key)
     require_finite_outputs(source, checkpoint.net)

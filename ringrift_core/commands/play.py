@@ -10,7 +10,7 @@ import numpy as np
 from rich.console import Console
 
 from ringrift_core.commands.human import RESIGN, UNDO, Human, say, show_board, write_file
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.words import PASSES, ending
@@ -129,7 +129,7 @@ def make_agents(
 ) -> list[MoveChooser]:
     """Make the named agents: people and players of the roster; random players fill the remaining seats."""
     if len(names) > key.players:
-        raise RulesError(f"too many agents ({len(names)}) for a game with {key.players} seats")
+        raise InvalidArgumentError(f"too many agents ({len(names)}) for a game with {key.players} seats")
     chosen = names + ["random"] * (key.players - len(names))
     rngs = map(np.random.default_rng, np.random.SeedSequence(seed).spawn(key.players))
     return [

@@ -15,7 +15,7 @@ from ringrift_core.capacity import usable_cores
 from ringrift_core.commands.progress import progress
 from ringrift_core.commands.worker_gpus import NUMBERED, worker_gpus
 from ringrift_core.commands.workers import SIGNALLED, Workers
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import OpponentSpec, SelfplaySpec, reasons
 from ringrift_core.players.names import NET_FREE_DIGESTS
@@ -81,7 +81,7 @@ def selfplay(
             opponents=tuple(opponent_of(text) for text in opponents),
         )
     except ValidationError as error:
-        raise RulesError(reasons(error)) from None
+        raise InvalidArgumentError(reasons(error)) from None
     device, key = device if NUMBERED.fullmatch(device) else spec.device, ConfigKey.parse(spec.game)
     # refuse bad names before anything starts, and tune nets before the workers compete for the cores
     judges = [
@@ -121,7 +121,7 @@ def opponent_of(text: str) -> OpponentSpec:
             return OpponentSpec(model=model, share=float(share))
     except ValueError:
         pass
-    raise RulesError(
+    raise InvalidArgumentError(
         f"{text!r}: use MODEL=SHARE for an opponent, with a share above 0 and up to 1, such as heuristic=0.1"
     )
 

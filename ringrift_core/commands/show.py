@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, RulesError, StorageError
 from ringrift_core.evaluation.stored_match import read_match
 from ringrift_core.game import Game
 from ringrift_core.game.record import GameRecord, read_records
@@ -48,7 +48,7 @@ def split_target(target: str) -> tuple[Path, str | None, int | None]:
 
 def _number(text: str) -> int:
     if not text.isdecimal():
-        raise RulesError(f"{text!r} is not a ply number; 0 is the start")
+        raise InvalidArgumentError(f"{text!r} is not a ply number; 0 is the start")
     return int(text)
 
 

@@ -13,7 +13,7 @@ from config.loading import parse_override
 from ringrift_core.capacity import usable_cores
 from ringrift_core.commands.progress import progress
 from ringrift_core.commands.workers import JOBS, SIGNALLED, Workers
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.jobs.spec import TrainingSpec, reasons
 from ringrift_core.training.run_folder import RUN, begun_settings
 
@@ -41,9 +41,9 @@ def train(options: dict[str, Any], *, seed: int | None, processes: int, as_json:
     try:
         spec = TrainingSpec(**options, **kept, seed=seed)
     except ValidationError as error:
-        raise RulesError(reasons(error)) from None
+        raise InvalidArgumentError(reasons(error)) from None
     if processes > 1 and spec.batch % processes:
-        raise RulesError(f"a batch of {spec.batch} cannot be divided among {processes} processes")
+        raise InvalidArgumentError(f"a batch of {spec.batch} cannot be divided among {processes} processes")
     workers = Workers([spec], JOBS if processes == 1 else [*JOBS, f"--processes={processes}"])
     reports: dict[str, dict[str, Any]] = {}
     with progress() as line:
@@ -69,9 +69,9 @@ def parse_settings(assignments: Sequence[str]) -> dict[str, Any]:
         section, _, name = path.partition(".")
         if section != "training" or name not in SPEC_FIELDS:
             choices = ", ".join(f"training.{name}" for name in sorted(SPEC_FIELDS))
-            raise RulesError(f"{path} is not a setting of a single training run; choose from {choices}")
+            raise InvalidArgumentError(f"{path} is not a setting of a single training run; choose from {choices}")
         if value == "auto" and name != "precision":
-            raise RulesError(f"{path}=auto works only in a node; choose a value, or leave the setting out")
+            raise InvalidArgumentError(f"{path}=auto works only in a node; choose a value, or leave the setting out")
         options[SPEC_FIELDS[name]] = value
     return options
 

@@ -11,7 +11,7 @@ from enum import Enum
 
 import numpy as np
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import PreconditionError
 from ringrift_core.evaluation.intervals import block_interval
 from ringrift_core.evaluation.rating import ANCHOR, Connection, Ratings, rate
 from ringrift_core.evaluation.stored_match import MatchAgent
@@ -103,11 +103,11 @@ class Curve:
 
 
 def learning_curve(tally: Tally) -> Curve:
-    """The curve of all nets of a tally; RulesError if no net has played."""
+    """The curve of all nets of a tally; PreconditionError if no net has played."""
     ratings = rate(tally)
     nets = _nets(tally)
     if not nets:
-        raise RulesError(f"no net has played {tally.key}: a learning curve needs matches played by nets")
+        raise PreconditionError(f"no net has played {tally.key}: a learning curve needs matches played by nets")
     axis, places = _places(nets)
     rows = {row.agent: row for row in ratings.ratings()}
     points = [

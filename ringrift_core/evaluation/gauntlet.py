@@ -11,7 +11,7 @@ from datetime import datetime
 from itertools import chain, islice
 from pathlib import Path
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.gauntlet_result import (
     GauntletResult,
     GauntletRow,
@@ -66,13 +66,15 @@ class GauntletSettings:
     book: int = NEWEST_BOOK  # version of the opening book
 
     def __post_init__(self) -> None:
-        """RulesError if a number is out of range or `games` exceeds `games_max`."""
+        """InvalidArgumentError if a number is out of range or `games` exceeds `games_max`."""
         if self.games is not None and self.games < 1:
-            raise RulesError("a gauntlet must play at least one game against each opponent")
+            raise InvalidArgumentError("a gauntlet must play at least one game against each opponent")
         if self.games_max is not None and self.games_max < (self.games or 1):
-            raise RulesError(f"the maximum of {self.games_max} games is below the minimum of {self.games or 1}")
+            raise InvalidArgumentError(
+                f"the maximum of {self.games_max} games is below the minimum of {self.games or 1}"
+            )
         if not 0 <= self.seed < 1 << 63:
-            raise RulesError("a seed must be in 0..2^63-1")
+            raise InvalidArgumentError("a seed must be in 0..2^63-1")
 
     @property
     def games_min(self) -> int:
@@ -89,7 +91,7 @@ class GauntletSettings:
         elif self.games is None:
             least = min(least, most)
         if not 0 < least <= most:
-            raise RulesError(
+            raise InvalidArgumentError(
                 f"the number of games must be a multiple of {players}, so that the seats rotate; none fits "
                 f"{self.games or 1} to {self.games_max} games; raise the maximum"
             )
@@ -264,13 +266,13 @@ def in_playing_order(opponents: Sequence[GauntletOpponent]) -> list[GauntletOppo
 
 
 def check_opponents(candidate: Agent, opponents: Sequence[GauntletOpponent]) -> None:
-    """RulesError if there are no opponents, or if the champion or an anchor is the candidate itself."""
+    """InvalidArgumentError if there are no opponents, or if the champion or an anchor is the candidate itself."""
     if not opponents:
-        raise RulesError("a gauntlet needs at least one opponent")
+        raise InvalidArgumentError("a gauntlet needs at least one opponent")
     for opponent in opponents:
         same = opponent.agent.identity.id == candidate.identity.id
         if same and opponent.role in {OpponentRole.CHAMPION, OpponentRole.ANCHOR}:
-            raise RulesError(f"the candidate cannot also be the {opponent.role}: {candidate.identity.name}")
+            raise InvalidArgumentError(f"the candidate cannot also be the {opponent.role}: {candidate.identity.name}")
 
 
 def row_of(rule: GateRow, agent: MatchAgent, test: Sprt, blocks: Sequence[int], match: str) -> GauntletRow:

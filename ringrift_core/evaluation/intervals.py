@@ -9,7 +9,7 @@ from math import sqrt
 import numpy as np
 from scipy.special import betaincinv, stdtrit
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 
 CONFIDENCE = 0.95
 Z = 1.959964  # two-sided quantile of the normal distribution for CONFIDENCE
@@ -18,9 +18,9 @@ Z = 1.959964  # two-sided quantile of the normal distribution for CONFIDENCE
 def clopper_pearson(won: int, games: int, confidence: float = CONFIDENCE) -> tuple[float, float]:
     """Exact two-sided interval of a share, `won` of `games` independent games; RulesError without any game."""
     if not 0 <= won <= games or games < 1:
-        raise RulesError(f"cannot compute a win rate from {won} of {games} games")
+        raise InvalidArgumentError(f"cannot compute a win rate from {won} of {games} games")
     if not 0 < confidence < 1:
-        raise RulesError(f"the confidence level must be between 0 and 1, not {confidence}")
+        raise InvalidArgumentError(f"the confidence level must be between 0 and 1, not {confidence}")
     tail = (1 - confidence) / 2
     low = float(betaincinv(won, games - won + 1, tail)) if won else 0.0
     high = float(betaincinv(won + 1, games - won, 1 - tail)) if won < games else 1.0
@@ -61,7 +61,7 @@ def design_effect(counts: Sequence[int]) -> float:
     blocks = np.array(counts, np.float64)
     games, number = len(blocks) - 1, float(blocks.sum())
     if games < 1 or number < 1 or blocks.min() < 0:
-        raise RulesError(f"cannot compute a win rate from the block counts {list(counts)}")
+        raise InvalidArgumentError(f"cannot compute a win rate from the block counts {list(counts)}")
     shares = np.arange(games + 1) / games
     mean = float(blocks @ shares) / number
     if number <= 1 or not 0 < mean < 1:

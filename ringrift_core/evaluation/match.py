@@ -11,7 +11,7 @@ from datetime import datetime
 
 import numpy as np
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.evaluation.intervals import block_interval
 from ringrift_core.evaluation.openings import Book, Opening, play_openings
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredGame, StoredMatch, block_counts, fit_first_format
@@ -92,9 +92,9 @@ def play_match(
     """
     seats = ConfigKey.parse(str(key)).players
     if len(players) != seats:
-        raise RulesError(f"{key} needs {seats} players, not {len(players)}")
+        raise InvalidArgumentError(f"{key} needs {seats} players, not {len(players)}")
     if not openings:
-        raise RulesError("a match needs at least one game")
+        raise InvalidArgumentError("a match needs at least one game")
     games: list[MatchGame] = []
     for first in range(0, len(openings), GAMES_AT_ONCE // seats):
         table = MatchInProgress(str(key), players, openings[first : first + GAMES_AT_ONCE // seats], watch)

@@ -10,7 +10,7 @@ import math
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 
 ELO_SCALE = 400.0  # Elo points for odds of ten
 ELO_PER_UNIT = ELO_SCALE / math.log(10)  # Elo points per natural unit of strength
@@ -29,11 +29,11 @@ def elo_of_share(share: float, players: int = 2) -> float:
 
 
 def share_at(share_of_two: float, players: int) -> float:
-    """Convert a two-player share to the share among `players` at the same odds; RulesError outside (0, 1)."""
+    """Convert a two-player share to the share among `players` at the same odds; InvalidArgumentError outside (0, 1)."""
     if players not in PLAYERS:
-        raise RulesError(f"a game must have 2 to 4 players, not {players}")
+        raise InvalidArgumentError(f"a game must have 2 to 4 players, not {players}")
     if not 0 < share_of_two < 1:
-        raise RulesError(f"a threshold must be a share between 0 and 1, not {share_of_two}")
+        raise InvalidArgumentError(f"a threshold must be a share between 0 and 1, not {share_of_two}")
     return share_of_two / (share_of_two + (players - 1) * (1 - share_of_two))
 
 

@@ -14,7 +14,7 @@ from importlib import resources
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.evaluation import stored_match
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
@@ -72,13 +72,13 @@ class Book:
         """Read a configuration's latest book up to a version; StorageError if its file is missing or damaged."""
         game = str(ConfigKey.parse(str(key)))
         if not 1 <= version <= NEWEST_BOOK:
-            raise RulesError(f"unknown opening book version {version}; choose 1 to {NEWEST_BOOK}")
+            raise InvalidArgumentError(f"unknown opening book version {version}; choose 1 to {NEWEST_BOOK}")
         return _read(game, max(number for number in range(1, version + 1) if book_stem(game, number) in DIGESTS))
 
     def draw(self, count: int, seed: int | Sequence[int]) -> tuple[Opening, ...]:
-        """Draw `count` different openings at random; RulesError if the book has fewer."""
+        """Draw `count` different openings at random; InvalidArgumentError if the book has fewer."""
         if not 0 < count <= len(self.openings):
-            raise RulesError(
+            raise InvalidArgumentError(
                 f"the book of {self.key} has {len(self.openings)} openings and none is used twice in a match, so "
                 f"a match can have 1 to {len(self.openings) * self.key.players} games, not "
                 f"{count * self.key.players}"
@@ -99,7 +99,7 @@ def openings_for(key: str | ConfigKey, games: int, seed: int) -> tuple[tuple[Ope
 def random_openings(key: str | ConfigKey, count: int, seed: int, choices: int = RANDOM_CHOICES) -> tuple[Opening, ...]:
     """Make `count` openings of random choices, each from its own seed; they may repeat and may favour a seat."""
     if count < 1:
-        raise RulesError("a match needs at least one game")
+        raise InvalidArgumentError("a match needs at least one game")
     made: list[Opening] = []
     seeds = np.random.default_rng(seed).integers(1, 1 << 31, count)
     for first in range(0, count, GAMES_AT_ONCE):

@@ -15,7 +15,7 @@ import numpy as np
 from scipy.sparse import csr_array
 from scipy.sparse.csgraph import connected_components
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError
 from ringrift_core.evaluation.intervals import Z
 from ringrift_core.evaluation.odds import ELO_PER_UNIT
 from ringrift_core.evaluation.plackett_luce import FloatArray, IndexArray, Rankings, Strengths, fit
@@ -81,7 +81,7 @@ class Ratings:
         """Elo of `one` minus Elo of `other`, and the standard error of that; RulesError for an agent without rating."""
         for agent in (one, other):
             if agent not in self.agents:
-                raise RulesError(f"agent {agent} has no rating in {self.tally.key}")
+                raise InvalidArgumentError(f"agent {agent} has no rating in {self.tally.key}")
         weights = np.zeros(len(self.agents))
         weights[self.agents.index(other)] = 1
         return self._against(self.agents.index(one), weights)
@@ -116,7 +116,7 @@ class Ratings:
 def rate(tally: Tally, virtual_draws: float = VIRTUAL_DRAWS) -> Ratings:
     """Fit all games of a tally; RulesError when there are none. `virtual_draws` > 0 is the weight of the prior."""
     if not tally.finishes:
-        raise RulesError(f"no games of {tally.key} to rate")
+        raise PreconditionError(f"no games of {tally.key} to rate")
     agents = tuple(sorted({agent for finish in tally.finishes for agent in finish.agents}))
     orders = orders_of(tally, agents)
     strengths = fit(orders, len(agents), virtual_draws * PRECISION_OF_A_DRAW)

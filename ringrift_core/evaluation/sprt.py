@@ -29,7 +29,7 @@ from math import comb, log
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 
 FloatArray = NDArray[np.float64]
 WEIGHTS = np.array([0.6, 0.2, 0.1, 0.1])  # wealth per alternative: independent, some alike, all alike, better again
@@ -62,9 +62,9 @@ class Sprt:
 
     def __post_init__(self) -> None:
         if not (0 < self.h0 < self.h1 < 1 and 1 - self.h1 < 1 - self.h0 < 1):  # the second part: also after rounding
-            raise RulesError(f"a test needs 0 < h0 < h1 < 1, not h0 = {self.h0} and h1 = {self.h1}")
+            raise InvalidArgumentError(f"a test needs 0 < h0 < h1 < 1, not h0 = {self.h0} and h1 = {self.h1}")
         if not (0 < self.alpha < 0.5 and 0 < self.beta < 0.5):
-            raise RulesError(f"a test needs error rates between 0 and 0.5, not {self.alpha} and {self.beta}")
+            raise InvalidArgumentError(f"a test needs error rates between 0 and 0.5, not {self.alpha} and {self.beta}")
 
     @property
     def bounds(self) -> tuple[float, float]:
@@ -100,15 +100,15 @@ class Sprt:
 
 def _checked(counts: Sequence[int]) -> Sequence[int]:
     if not 2 <= len(counts) <= GAMES_MAX + 1:
-        raise RulesError(
+        raise InvalidArgumentError(
             f"expected 2 to {GAMES_MAX + 1} block counts (for blocks of 1 to {GAMES_MAX} games), not {len(counts)}"
         )
     try:
         blocks = [operator.index(count) for count in counts]
     except TypeError:
-        raise RulesError(f"block counts must be integers, not {counts}") from None
+        raise InvalidArgumentError(f"block counts must be integers, not {counts}") from None
     if min(blocks) < 0:
-        raise RulesError(f"block counts must not be negative: {blocks}")
+        raise InvalidArgumentError(f"block counts must not be negative: {blocks}")
     return blocks
 
 

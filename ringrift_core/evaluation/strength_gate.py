@@ -13,7 +13,7 @@ from typing import Literal
 import numpy as np
 from pydantic import BaseModel, ConfigDict
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.intervals import block_interval
 from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.odds import share_at
@@ -138,9 +138,9 @@ def model_matches(key: ConfigKey, model: str, mode: Mode, thresholds: Thresholds
 def run_gate(
     matches: Sequence[FixedMatch], mode: Mode, seed: int, model: Agent | None, show: Callable[[str], None]
 ) -> GateReport:
-    """Play the matches; `model`, if given, plays as the first agent of each. RulesError without a match."""
+    """Play the matches; `model`, if given, plays as the first agent of each. InvalidArgumentError without a match."""
     if not matches:
-        raise RulesError("a gate needs at least one match")
+        raise InvalidArgumentError("a gate needs at least one match")
     reports = []
     for number, match in enumerate(matches):
         show(f"{match.name}: {match.games} games, match {number + 1} of {len(matches)}")

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import PreconditionError
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredGame, StoredMatch
 from ringrift_core.game.config_key import ConfigKey
 
@@ -95,10 +95,10 @@ def tallies(matches: Iterable[StoredMatch]) -> dict[str, Tally]:
 
 
 def tally_of(matches: Iterable[StoredMatch], key: ConfigKey) -> Tally:
-    """The tally of one configuration; RulesError if it has no matches."""
+    """The tally of one configuration; PreconditionError if it has no matches."""
     found = tallies(matches).get(str(key))
     if found is None:
-        raise RulesError(f"no stored games of {key} to count")
+        raise PreconditionError(f"no stored games of {key} to count")
     return found
 
 

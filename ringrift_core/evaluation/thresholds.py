@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from math import pi
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.odds import share_at, share_of_elo
 
 ALPHA = 0.05  # chance that any candidate no better than the champion is promoted while that champion stands
@@ -44,7 +44,7 @@ class Thresholds:
     def __post_init__(self) -> None:
         for share in (self.random, self.heuristic, self.champion):
             if not 0 < share < 1:
-                raise RulesError(f"a threshold must be a share between 0 and 1, not {share}")
+                raise InvalidArgumentError(f"a threshold must be a share between 0 and 1, not {share}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +81,7 @@ def gate_rows(players: int, thresholds: Thresholds = DOCUMENTED) -> dict[Opponen
 def alpha_of(candidate: int, alpha: float = ALPHA) -> float:
     """Error rate for the k-th candidate (from 1) against the same champion; over all k the rates sum to `alpha`."""
     if candidate < 1:
-        raise RulesError(f"candidate numbers start at 1, not {candidate}")
+        raise InvalidArgumentError(f"candidate numbers start at 1, not {candidate}")
     return alpha * 6 / (pi * candidate) ** 2
 
 
@@ -90,5 +90,7 @@ def _row(row: GateRow, h0: float, players: int) -> GateRow:
     odds = h0 / (1 - h0) * (row.h1 / (1 - row.h1)) / (row.h0 / (1 - row.h0))
     high = share_at(odds / (1 + odds), players)
     if not low < high < 1:
-        raise RulesError(f"{row.opponent}: the threshold {h0} leaves no higher win rate to test against; lower it")
+        raise InvalidArgumentError(
+            f"{row.opponent}: the threshold {h0} leaves no higher win rate to test against; lower it"
+        )
     return GateRow(row.opponent, low, high, row.cap, row.needs)

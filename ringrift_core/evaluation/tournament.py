@@ -13,7 +13,7 @@ from pathlib import Path
 
 import numpy as np
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.match import play_match, stored
 from ringrift_core.evaluation.openings import Book, Opening, openings_for
 from ringrift_core.evaluation.stored_match import StoredMatch, matches_in, write_match
@@ -36,12 +36,12 @@ class Tournament:
 
     def __post_init__(self) -> None:
         if self.games < 1:
-            raise RulesError("a tournament needs at least one game per pairing")
+            raise InvalidArgumentError("a tournament needs at least one game per pairing")
         ids = [agent.identity.id for agent in self.agents]
         if len(set(ids)) < len(ids):
-            raise RulesError("the same player was given twice")
+            raise InvalidArgumentError("the same player was given twice")
         if len(ids) < 2:
-            raise RulesError(f"a tournament needs at least two different agents, not {len(ids)}")
+            raise InvalidArgumentError(f"a tournament needs at least two different agents, not {len(ids)}")
 
     @property
     def pairings(self) -> list[tuple[Agent, ...]]:

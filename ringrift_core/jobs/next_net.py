@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from time import monotonic
 
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.players.roster import NamedEvaluator, judge_of
@@ -69,7 +69,7 @@ def successor(judge: NamedEvaluator, model: str, key: ConfigKey, device: str) ->
     loaded = judge_of(model, key, device="cpu", deterministic=True)  # so nothing is measured
     before, after = judge.evaluator, loaded.evaluator
     if not isinstance(before, NetEvaluator) or not isinstance(after, NetEvaluator):
-        raise RulesError(f"cannot switch nets: {model} or the current player {judge.name} is not a net")
+        raise InvalidArgumentError(f"cannot switch nets: {model} or the current player {judge.name} is not a net")
     try:
         if before.net.arch != after.net.arch:
             before.release_memory()

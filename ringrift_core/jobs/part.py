@@ -9,7 +9,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 
 from ringrift_core.blob import chunk_digests
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.gauntlet import GameGauntlet, in_playing_order
 from ringrift_core.evaluation.parts import PURPOSE
 from ringrift_core.evaluation.series import SeriesHooks
@@ -23,7 +23,7 @@ from ringrift_core.storage import prepare_folder
 
 
 def run_part(spec: PartSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
-    """Play the chunks at once, or until `stopped()`; RulesError when the gauntlet has no such chunks.
+    """Play the chunks at once, or until `stopped()`; InvalidArgumentError when the gauntlet has no such chunks.
 
     `emit` gets a device report and then a done or a stopped one.
     """
@@ -36,7 +36,7 @@ def run_part(spec: PartSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
     rows = in_playing_order(opponents)
     ends = {0, *(last for _, last in gauntlet.chunks(rows[spec.row].role))} if spec.row < len(rows) else set()
     if spec.first >= spec.last or not ends >= {spec.first, spec.last}:
-        raise RulesError(
+        raise InvalidArgumentError(
             f"invalid job: match {spec.row} of the gauntlet has no chunk with blocks {spec.first} to {spec.last - 1}"
         )
     series = gauntlet.series(spec.row, candidate, rows[spec.row])

@@ -10,7 +10,7 @@ import torch
 import torch.distributed as dist
 
 from config.environment import process_environment
-from ringrift_core.errors import RulesError, TrainingError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError, TrainingError
 from ringrift_core.jobs.ddp.protocol import PEER_LOST
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.tuning import choose_device
@@ -35,7 +35,7 @@ def ranks(spec: TrainingSpec) -> Iterator[Rank]:
         dist.init_process_group("cpu:gloo,cuda:nccl" if on_gpu else "gloo")  # `StopVote` counts on CPUs
         rank = Rank(dist.get_rank(), dist.get_world_size(), local if spans_machines else None)
         if spec.batch % rank.of and spec.group is None:
-            raise RulesError(f"a batch of {spec.batch} cannot be divided among {rank.of} processes")
+            raise InvalidArgumentError(f"a batch of {spec.batch} cannot be divided among {rank.of} processes")
         yield rank
     except RuntimeError as error:
         if spans_machines and is_connection_error(error):
@@ -74,7 +74,7 @@ def broadcast_file(path: Path, rank: Rank) -> None:
 def take_own_gpu(local_rank: int, devices: int) -> None:
     """Make the GPU with this local rank the default of the process; RulesError when there are fewer GPUs than ranks."""
     if local_rank >= devices:
-        raise RulesError(
+        raise PreconditionError(
             f"process {local_rank + 1} of this machine has no GPU of its own: PyTorch sees {devices}; start one "
             "process per GPU (slices of a GPU cannot train together), or use --device cpu"
         )

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 import torch
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn import features
@@ -35,10 +35,10 @@ GLOBALS = (*features.GLOBAL_NAMES, *features.COUNT_FIELDS)
 def adapted(net: Net, key: ConfigKey) -> Net:
     """A net for another configuration, with the weights of this one.
 
-    RulesError if the boards differ in shape: a hexagonal one has other directions than a square one.
+    InvalidArgumentError if the boards differ in shape: a hexagonal one has other directions than a square one.
     """
     if Board.of(key.board_type).shape.hexagonal != net.grid.hexagonal:
-        raise RulesError(f"a net for {net.key} cannot be adapted to {key}: the board has a different shape")
+        raise InvalidArgumentError(f"a net for {net.key} cannot be adapted to {key}: the board has a different shape")
     new, known = Net(key, net.arch.name, net.arch.version), net.key.players
     weights = net.state_dict()
     seats = [min(seat, known - 1) for seat in range(key.players)]

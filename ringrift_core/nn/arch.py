@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Self
 
 from config.net_sizes import NAMED_SIZES, NET_VERSION, normalize_size, parse_size
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 
 POOL_EVERY = 3  # blocks 2, 5, 8, ... have a global pooling branch
 RAY_WIDTH = 16  # length of the source and destination vectors, whose product gives the logit of a RAY id
@@ -30,11 +30,11 @@ class Arch:
 
     @classmethod
     def parse(cls, size: str, version: int = NET_VERSION) -> Self:
-        """The architecture with a named size or BLOCKSxCHANNELS; RulesError for any other text."""
+        """The architecture with a named size or BLOCKSxCHANNELS; InvalidArgumentError for any other text."""
         try:
             return cls(normalize_size(size), *parse_size(size), version)
         except ValueError as error:
-            raise RulesError(str(error)) from None
+            raise InvalidArgumentError(str(error)) from None
 
 
 ARCHS = {name: Arch.parse(name) for name in NAMED_SIZES}

@@ -9,7 +9,7 @@ import torch
 from torch import Tensor
 
 from config.net_sizes import can_grow, list_larger_sizes
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.nn.arch import Arch
 from ringrift_core.nn.net import Net, ResidualBlock
 
@@ -24,7 +24,7 @@ def grown(net: Net, arch: str) -> Net:
     if size == old.name:
         return net
     if not can_grow(old.name, size):
-        raise RulesError(
+        raise InvalidArgumentError(
             f"cannot grow a {old.name} net into a {size} net, which is smaller; choose "
             f"{', '.join([old.name, *list_larger_sizes(old.name)])} or another size with at least {old.blocks} blocks "
             f"and {old.channels} channels"

@@ -15,7 +15,7 @@ import numpy as np
 import numpy.typing as npt
 import torch
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.fallback import Fallback
 from ringrift_core.game.batch import Ragged
 from ringrift_core.game.board import Board
@@ -100,10 +100,10 @@ class NetEvaluator:
         return self.dtype if self.dtype.is_floating_point else torch.float32
 
     def evaluate(self, positions: Positions) -> Evaluation:
-        """Evaluate the positions; RulesError when the net is for another board type or number of players."""
+        """Evaluate the positions; InvalidArgumentError when the net is for another board type or number of players."""
         key = self.net.key
         if (positions.board.board_type, positions.players) != (key.board_type, key.players):
-            raise RulesError(
+            raise InvalidArgumentError(
                 f"a net for {key} cannot evaluate {positions.board.board_type} with {positions.players} players"
             )
         parts = self._judged(positions)
@@ -119,12 +119,12 @@ class NetEvaluator:
         self.compiled, self._card_net = True, None
 
     def load_weights(self, net: Net, dtype: torch.dtype) -> None:
-        """Continue with another net; RulesError unless it has the same game, size and version.
+        """Continue with another net; InvalidArgumentError unless it has the same game, size and version.
 
         On a GPU the weights are copied into the existing tensors, unless the type changes.
         """
         if (net.key, net.arch) != (self.net.key, self.net.arch):
-            raise RulesError(
+            raise InvalidArgumentError(
                 f"cannot load a {net.arch.name} net for {net.key} into a {self.net.arch.name} net for {self.net.key}"
                 f" (net versions {net.arch.version} and {self.net.arch.version})"
             )

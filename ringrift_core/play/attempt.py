@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from fnmatch import fnmatchcase
 from typing import Any
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import PreconditionError
 from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.state import new_row
@@ -44,9 +44,9 @@ class Attempt:
         return [text for text in self.tape.game.legal_plies() if any(fnmatchcase(text, it) for it in right)]
 
     def play(self, text: str) -> None:
-        """Play a ply and the forced ones after it; RulesError if it is not legal, or the attempt has ended."""
+        """Play a ply and the forced ones after it; PreconditionError if it is not legal, or the attempt has ended."""
         if self.verdict != "open":
-            raise RulesError("this attempt has ended; start the lesson again")
+            raise PreconditionError("this attempt has ended; start the lesson again")
         solutions, number = self.solutions, len(self.tape.plies)
         self.tape.play(text)
         self.tape.advance()

@@ -7,7 +7,7 @@ board. The learner has seat 1 of GAME. tests/unit/play/test_lessons.py checks ea
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 
 GAME = "hex8_2p"
 FIRST_OPPONENT = "beginner"
@@ -301,11 +301,11 @@ LESSONS = (
 
 
 def lesson_named(name: str) -> Lesson:
-    """The lesson with an id, or with a number from 1; RulesError if there is none."""
+    """The lesson with an id, or with a number from 1; InvalidArgumentError if there is none."""
     for number, lesson in enumerate(LESSONS, 1):
         if name in {lesson.id, str(number)}:
             return lesson
-    raise RulesError(
+    raise InvalidArgumentError(
         f"unknown lesson {name[:40]!r}; choose 1 to {len(LESSONS)}, or {', '.join(it.id for it in LESSONS)}"
     )
 

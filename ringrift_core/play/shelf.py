@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch, read_match
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.state import REASONS
@@ -328,7 +328,7 @@ def parts_of(game_id: str) -> tuple[str, int | None, str]:
     """
     found = GAME_ID.fullmatch(game_id)
     if found is None:
-        raise RulesError(f"{game_id[:80]!r} is not a game id; GET /games lists them")
+        raise InvalidArgumentError(f"{game_id[:80]!r} is not a game id; GET /games lists them")
     stem, number, node = found.groups()
     return stem, None if number is None else int(number), node or ""
 

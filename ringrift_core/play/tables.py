@@ -11,7 +11,7 @@ from queue import SimpleQueue
 from threading import Lock
 from typing import NamedTuple
 
-from ringrift_core.errors import RingriftError, RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, RingriftError, StorageError
 from ringrift_core.game import Board
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state import Row
@@ -124,7 +124,7 @@ class Tables:
         """Begin a game, after the given plies if it continues a recorded one; `agents` by seat in the position then."""
         tape = Tape(game)
         if len(agents) != tape.game.variant.players:
-            raise RulesError(f"{game} has {tape.game.variant.players} seats, not {len(agents)}")
+            raise InvalidArgumentError(f"{game} has {tape.game.variant.players} seats, not {len(agents)}")
         for text in plies:
             tape.play(text)
         tape.advance()

@@ -7,7 +7,7 @@ run it again whenever a net or a number here changes.
 from dataclasses import dataclass
 from typing import Literal
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 
 LevelName = Literal["beginner", "novice", "intermediate", "advanced", "champion"]
@@ -48,7 +48,7 @@ LEVELS = {  # temperature, simulations and Elo, the weakest first
 
 
 def level_of(key: ConfigKey, name: str) -> Level:
-    """A level below the champion; RulesError for another name."""
+    """A level below the champion; InvalidArgumentError for another name."""
     if name not in NAMES:
-        raise RulesError(f"unknown level {name!r}; choose {', '.join(NAMES)}")
+        raise InvalidArgumentError(f"unknown level {name!r}; choose {', '.join(NAMES)}")
     return LEVELS[str(key)][NAMES.index(name)]

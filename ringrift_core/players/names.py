@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.levels import PREFIX
 from ringrift_core.players.search_options import parse_options
@@ -107,14 +107,16 @@ def expert_net(key: ConfigKey, name: str = EXPERT) -> Path:
 
 
 def parse_player(text: str) -> PlayerSpec:
-    """Split a player's text into its parts; RulesError if the effort or an option is invalid."""
+    """Split a player's text into its parts; InvalidArgumentError if the effort or an option is invalid."""
     player, options = _split_options(text)
     parse_options(options)
     name, effort = _split_effort(player)
     if _split_options(name)[1]:
-        raise RulesError(f"{text!r}: search options go last, as in {EXPERT}:64:search=1")
+        raise InvalidArgumentError(f"{text!r}: search options go last, as in {EXPERT}:64:search=1")
     if options and (effort == 0 or (effort is None and (name in BUILT_IN_PLAYERS or name.startswith(PREFIX)))):
-        raise RulesError(f"{player} takes no search options; use a player such as {EXPERT}:64 or heuristic:64")
+        raise InvalidArgumentError(
+            f"{player} takes no search options; use a player such as {EXPERT}:64 or heuristic:64"
+        )
     return PlayerSpec(name, effort, options)
 
 
@@ -132,7 +134,7 @@ def _split_options(text: str) -> tuple[str, tuple[str, ...]]:
 def _split_effort(text: str) -> tuple[str, int | float | None]:
     match = re.fullmatch(r"(.+?)(?::([0-9]{1,7})([.][0-9]+)?(s?))?", player_name(text))
     if match is None:
-        raise RulesError(
+        raise InvalidArgumentError(
             f"unknown player {text!r}; choose {', '.join(BUILT_IN_PLAYERS)}, {EXPERT}, or a net's path, "
             "optionally followed by :SIMS (the number of simulations)"
         )
@@ -142,8 +144,10 @@ def _split_effort(text: str) -> tuple[str, int | float | None]:
     if unit:
         seconds = float(whole + (part or ""))
         if not 0 < seconds <= SECONDS_MAX:
-            raise RulesError(f"{text!r}: the search time must be above 0 and at most {SECONDS_MAX:g} seconds")
+            raise InvalidArgumentError(f"{text!r}: the search time must be above 0 and at most {SECONDS_MAX:g} seconds")
         return name, seconds
     if part or int(whole) > SIMS_MAX:
-        raise RulesError(f"{text!r}: a search is limited to {SIMS_MAX} simulations; for a time in seconds, append s")
+        raise InvalidArgumentError(
+            f"{text!r}: a search is limited to {SIMS_MAX} simulations; for a time in seconds, append s"
+        )
     return name, int(whole)

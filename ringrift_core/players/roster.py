@@ -14,7 +14,7 @@ from pathlib import Path
 
 import numpy as np
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.stored_match import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.heuristic import HeuristicEvaluator
@@ -91,7 +91,7 @@ class Agent:
 
 
 def judge_of(name: str, key: ConfigKey, *, device: str = "auto", deterministic: bool = False) -> NamedEvaluator:
-    """Create the evaluator with a name; RulesError or StorageError says why this is not possible."""
+    """Create the evaluator with a name; InvalidArgumentError or StorageError says why this is not possible."""
     name = player_name(name)
     if name == "random":
         return NamedEvaluator("uniform", UNIFORM_DIGEST, UniformEvaluator(), BATCH)
@@ -99,7 +99,7 @@ def judge_of(name: str, key: ConfigKey, *, device: str = "auto", deterministic: 
         return NamedEvaluator("heuristic-v1", HEURISTIC_V1_DIGEST, HeuristicEvaluator(), BATCH)
     path = expert_net(key, name) if name in EXPERTS else Path(name)
     if not path.suffix and not path.exists():
-        raise RulesError(
+        raise InvalidArgumentError(
             f"unknown player {name!r}; choose random, heuristic, expert or the path of a net (.pth); "
             "greedy, beginner, casual and human cannot be used here"
         )
@@ -148,7 +148,7 @@ def agent_of(
     device: str = "auto",
     deterministic: bool = False,
 ) -> Agent:
-    """Create the agent `NAME[:SIMS]`; RulesError or StorageError says why this is not possible.
+    """Create the agent `NAME[:SIMS]`; InvalidArgumentError or StorageError says why this is not possible.
 
     `net_sims` and the version `search` apply where the text names none. In the first `drawn_turns` turns of a game,
     players with an evaluator sample their decisions instead of taking the best, for experiments that need different
@@ -156,7 +156,7 @@ def agent_of(
     """
     name, sims, options = parse_player(text)
     if isinstance(sims, float):
-        raise RulesError(
+        raise InvalidArgumentError(
             f"{text!r}: with a time per move, a player's strength depends on the machine; use :SIMS instead"
         )
     if sims is None and name.startswith(PREFIX):
@@ -195,9 +195,9 @@ def _level_agent(name: str, key: ConfigKey, expert: NamedEvaluator) -> Agent:
 
 def _searching(name: str, key: ConfigKey, *, device: str = "auto", deterministic: bool = False) -> NamedEvaluator:
     if name.startswith(PREFIX):
-        raise RulesError(f"{name} has a fixed strength; {EXPERT_V1}:16 is the same net with 16 simulations")
+        raise InvalidArgumentError(f"{name} has a fixed strength; {EXPERT_V1}:16 is the same net with 16 simulations")
     if name in BUILT_IN_PLAYERS.keys() - {"random", "heuristic"}:
-        raise RulesError(
+        raise InvalidArgumentError(
             f"{name} has no search, so it takes no number of simulations; use a player that does, such as heuristic:64"
         )
     return judge_of(name, key, device=device, deterministic=deterministic)

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, replace
 from typing import Any
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.search.settings import NEWEST_SEARCH, AnySettings, default_settings
 
 VERSION_OPTION = "search"
@@ -17,17 +17,17 @@ def parse_options(options: Sequence[str], default_version: int = NEWEST_SEARCH) 
     values: dict[str, str] = {}
     for name, _, value in (option.partition("=") for option in options):
         if name in values:
-            raise RulesError(f"the search option {name} is given twice")
+            raise InvalidArgumentError(f"the search option {name} is given twice")
         values[name] = value
     version = values.pop(VERSION_OPTION, str(default_version))
     if version not in (versions := [str(number) for number in range(1, NEWEST_SEARCH + 1)]):
-        raise RulesError(f"unknown search version {version!r}; choose {' or '.join(versions)}")
+        raise InvalidArgumentError(f"unknown search version {version!r}; choose {' or '.join(versions)}")
     defaults = default_settings(int(version))
     types = {name: kind for name, kind in type(defaults).__annotations__.items() if name in _option_values(defaults)}
     changes: dict[str, Any] = {}
     for name, value in values.items():
         if name not in types:
-            raise RulesError(
+            raise InvalidArgumentError(
                 f"search version {version} has no option {name!r}; choose from {', '.join([VERSION_OPTION, *types])}"
             )
         changes[name] = _parse_number(name, value, is_integer=types[name] is int)
@@ -49,7 +49,7 @@ def _parse_number(name: str, text: str, *, is_integer: bool) -> float:
     try:
         number = float(text)
     except ValueError:
-        raise RulesError(f"the search option {name} needs a number, not {text!r}") from None
+        raise InvalidArgumentError(f"the search option {name} needs a number, not {text!r}") from None
     if is_integer and not (number.is_integer() and number <= INTEGER_MAX):
-        raise RulesError(f"the search option {name} needs a whole number up to {INTEGER_MAX}, not {text!r}")
+        raise InvalidArgumentError(f"the search option {name} needs a whole number up to {INTEGER_MAX}, not {text!r}")
     return int(number) if is_integer else number

@@ -6,7 +6,7 @@ from datetime import datetime
 
 import numpy as np
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.odds import share_after_drop
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.wager import FloatArray, lowest_credible_mean
@@ -62,23 +62,25 @@ class Observations:
         seen = [block.at for block in self.blocks] + [job.at for job in self.jobs]
         times = (self.installed_at, *self.rollbacks, *seen)
         if any(at.tzinfo is None for at in times):
-            raise RulesError("the time must include a time zone")
+            raise InvalidArgumentError("the time must include a time zone")
         known = {self.previous, *(baseline.opponent for baseline in self.baselines)}
         for block in self.blocks:
             if not 0 <= block.won <= self.key.players:
-                raise RulesError(
+                raise InvalidArgumentError(
                     f"invalid canary result: a block of {self.key} games must have 0 to {self.key.players} won "
                     f"games, not {block.won}"
                 )
             if block.opponent not in known:
-                raise RulesError(f"no baseline is known for the opponent {block.opponent[:80]!r}")
+                raise InvalidArgumentError(f"no baseline is known for the opponent {block.opponent[:80]!r}")
         for baseline in self.baselines:
             if len(baseline.blocks) != self.key.players + 1 or min(baseline.blocks) < 0 or not any(baseline.blocks):
-                raise RulesError(
+                raise InvalidArgumentError(
                     f"the baseline for {baseline.opponent[:80]!r} has no valid block counts for {self.key}"
                 )
         if any(not 0 <= job.failed <= job.games or not job.games for job in self.jobs):
-            raise RulesError("a job must report at least one game, and no more failed games than games played")
+            raise InvalidArgumentError(
+                "a job must report at least one game, and no more failed games than games played"
+            )
 
 
 @dataclass(frozen=True, slots=True)

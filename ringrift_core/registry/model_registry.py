@@ -14,7 +14,7 @@ from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.nn.checkpoint_head import NetDescription, comment_of, describe
@@ -73,7 +73,7 @@ class ModelRegistry:
         StorageError when the file is not a checkpoint of this game, or not of the configuration `key`, if given.
         """
         if stage not in {Stage.DEVELOPMENT, Stage.STAGING}:
-            raise RulesError(f"a new version must be in development or staging, not {stage.value}")
+            raise InvalidArgumentError(f"a new version must be in development or staging, not {stage.value}")
         measured = None if metrics is None else plain_json(metrics)
         content, sha256, known = self._look_up(path)
         if known is not None and key not in {None, known.key}:
@@ -108,7 +108,7 @@ class ModelRegistry:
         content, sha256, known = self._look_up(path)
         if known is not None:
             if known.key != key:
-                raise RulesError(f"{path} contains a net for {known.key}, not {key}")
+                raise InvalidArgumentError(f"{path} contains a net for {known.key}, not {key}")
             self._store(sha256, content, path, moves=moves)
             return known
         form = comment_of(content) if is_read(sha256) else None
@@ -143,13 +143,13 @@ class ModelRegistry:
     def find(self, prefix: str) -> ModelVersion:
         """The version whose SHA-256 begins with `prefix`, 4 to 64 hex digits; RulesError for none or several."""
         if not PREFIX.fullmatch(prefix.lower()):
-            raise RulesError(f"a digest must have 4 to 64 hex digits, not {prefix[:80]!r}")
+            raise InvalidArgumentError(f"a digest must have 4 to 64 hex digits, not {prefix[:80]!r}")
         with self._index.read() as rows:
             found = rows.by_prefix(prefix.lower())
         if not found:
-            raise RulesError(f"no version has a digest that begins with {prefix}")
+            raise InvalidArgumentError(f"no version has a digest that begins with {prefix}")
         if len(found) > 1:
-            raise RulesError(f"several versions have a digest that begins with {prefix}: give more digits")
+            raise InvalidArgumentError(f"several versions have a digest that begins with {prefix}: give more digits")
         return found[0]
 
     def versions(self, key: ConfigKey) -> tuple[ModelVersion, ...]:
@@ -178,7 +178,7 @@ class ModelRegistry:
                 chain[following] = version
                 following = version.parent
         if not chain:
-            raise RulesError(f"no version has the digest {sha256[:80]}")
+            raise InvalidArgumentError(f"no version has the digest {sha256[:80]}")
         cycle = following in chain
         return Lineage(tuple(chain.values()), None if cycle else following, cycle)
 
@@ -192,7 +192,9 @@ class ModelRegistry:
             if version is None:
                 return False
             if version.stage is Stage.PRODUCTION or any(it.sha256 == sha256 for it in rows.pending(version.key)):
-                raise RulesError(f"{version.key} version {version.version} is in production: install another one first")
+                raise PreconditionError(
+                    f"{version.key} version {version.version} is in production: install another one first"
+                )
             rows.remove(sha256)
             self._files.remove(self._files.blob(sha256))  # under the lock, so that nobody registers it meanwhile
         return True
@@ -216,12 +218,14 @@ class ModelRegistry:
         with self._index.write() as rows:
             chosen = _known(rows, key, version)
             if any(install.sha256 == chosen.sha256 for install in rows.pending(key)):
-                raise RulesError(f"{key} version {version} is being installed; call repair() or install it again")
+                raise PreconditionError(
+                    f"{key} version {version} is being installed; call repair() or install it again"
+                )
             if stage not in LEGAL[chosen.stage]:
                 ways = ", ".join(sorted(way.value for way in LEGAL[chosen.stage])) or (
                     "no other stage, unless another version is installed"
                 )
-                raise RulesError(
+                raise PreconditionError(
                     f"{key} version {version} is in {chosen.stage.value}: from there it can move to {ways}, not "
                     f"to {stage.value}"
                 )
@@ -237,7 +241,7 @@ class ModelRegistry:
         """Refuse to install this digest without force; it need not be registered. The first reason is kept."""
         _refuse_reason(reason)
         if len(sha256) != 64 or not PREFIX.fullmatch(sha256):
-            raise RulesError(f"a digest must have 64 hex digits, not {sha256[:80]!r}")
+            raise InvalidArgumentError(f"a digest must have 64 hex digits, not {sha256[:80]!r}")
         make_folder(self._files.root)
         with self._index.write() as rows:
             rows.block(sha256, now, reason)
@@ -270,10 +274,10 @@ class ModelRegistry:
             return self.find(finished[0].sha256)
         path = self._files.backup(key)
         if not path.exists():
-            raise RulesError(f"{key} has no backup ({path})")
+            raise PreconditionError(f"{key} has no backup ({path})")
         version = self.register(path, now)
         if version.key != key:
-            raise RulesError(f"{path} contains a net for {version.key}, not {key}")
+            raise InvalidArgumentError(f"{path} contains a net for {version.key}, not {key}")
         return self._install(version, now, reason, force=force, restores=True)
 
     def repair(self, now: datetime) -> tuple[str, ...]:
@@ -456,16 +460,18 @@ def _known(rows: IndexRows, key: ConfigKey, version: int) -> ModelVersion:
     found = rows.version(key, version)
     if found is None:
         count = len(rows.versions(key))
-        raise RulesError(f"unknown version {version} of {key}; it has {count} version{'' if count == 1 else 's'}")
+        raise InvalidArgumentError(
+            f"unknown version {version} of {key}; it has {count} version{'' if count == 1 else 's'}"
+        )
     return found
 
 
 def _refuse_install(rows: IndexRows, chosen: ModelVersion, *, force: bool) -> None:
     blocked = rows.blocked().get(chosen.sha256)
     if blocked is not None and not force:
-        raise RulesError(f"{chosen.key} version {chosen.version} ({chosen.sha256}) is blocked: {blocked}")
+        raise PreconditionError(f"{chosen.key} version {chosen.version} ({chosen.sha256}) is blocked: {blocked}")
     if chosen.stage is Stage.REJECTED and not force:
-        raise RulesError(f"{chosen.key} version {chosen.version} ({chosen.sha256}) was rejected")
+        raise PreconditionError(f"{chosen.key} version {chosen.version} ({chosen.sha256}) was rejected")
 
 
 def _promote(rows: IndexRows, install: PendingInstall) -> None:
@@ -479,4 +485,4 @@ def _promote(rows: IndexRows, install: PendingInstall) -> None:
 
 def _refuse_reason(reason: str) -> None:
     if not reason.strip() or len(reason) > REASON_MAX:
-        raise RulesError(f"provide a reason of 1 to {REASON_MAX} characters")
+        raise InvalidArgumentError(f"provide a reason of 1 to {REASON_MAX} characters")

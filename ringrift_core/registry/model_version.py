@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from enum import Enum, StrEnum
 from pathlib import Path
 
-from ringrift_core.errors import InvariantError, RulesError
+from ringrift_core.errors import InvalidArgumentError, InvariantError
 from ringrift_core.game.config_key import ConfigKey
 
 DEPTH_MAX = 8  # nesting of mappings and lists, as in a checkpoint
@@ -115,27 +115,29 @@ def utc_text(at: datetime) -> str:
 
 
 def plain_json(values: Mapping[str, object]) -> str:
-    """Plain finite values as JSON; RulesError names a value that is not."""
+    """Plain finite values as JSON; InvalidArgumentError names a value that is not."""
     _refuse_unplain("metrics", values, DEPTH_MAX)
     text = json.dumps(values, allow_nan=False, sort_keys=True)
     if len(text) > PLAIN_BYTES_MAX:
-        raise RulesError(f"metrics: more than {PLAIN_BYTES_MAX} bytes")
+        raise InvalidArgumentError(f"metrics: more than {PLAIN_BYTES_MAX} bytes")
     return text
 
 
 def _refuse_unplain(name: str, value: object, depth: int) -> None:
     if isinstance(value, Mapping | list | tuple) and depth == 0:
-        raise RulesError(f"{name}: nested too deeply")
+        raise InvalidArgumentError(f"{name}: nested too deeply")
     if isinstance(value, Mapping):
         for key, item in value.items():
             if type(key) is not str:
-                raise RulesError(f"{name}: the key {key!r} is not a string")
+                raise InvalidArgumentError(f"{name}: the key {key!r} is not a string")
             _refuse_unplain(f"{name}.{key}", item, depth - 1)
     elif isinstance(value, list | tuple):
         for item in value:
             _refuse_unplain(name, item, depth - 1)
     elif type(value) is float:
         if not math.isfinite(value):
-            raise RulesError(f"{name}: {value} is not a finite number")
+            raise InvalidArgumentError(f"{name}: {value} is not a finite number")
     elif value is not None and type(value) not in {str, int, bool}:
-        raise RulesError(f"{name}: {type(value).__name__} cannot be stored; use a string, number, list or dict")
+        raise InvalidArgumentError(
+            f"{name}: {type(value).__name__} cannot be stored; use a string, number, list or dict"
+        )

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import Enum
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, GauntletRow
 from ringrift_core.evaluation.odds import PLAYERS
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
@@ -88,7 +88,7 @@ class PromotionPolicy:
         RulesError without a reason.
         """
         if not reason.strip():
-            raise RulesError("a forced promotion needs a reason")
+            raise InvalidArgumentError("a forced promotion needs a reason")
         refusal = _refuse_state(key, candidate, rules_digest, present)
         return PromotionDecision(
             promoted=refusal is None,

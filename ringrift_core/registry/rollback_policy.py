@@ -15,7 +15,7 @@ from enum import Enum, StrEnum
 
 import numpy as np
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.odds import share_after_drop
 from ringrift_core.registry.canary import (
     HOUR_S,
@@ -68,15 +68,17 @@ class RollbackThresholds:
 
     def __post_init__(self) -> None:
         if not 0 <= self.elo_drop_threshold <= ELO_MOST / 2:
-            raise RulesError(f"elo_drop_threshold must be between 0 and {ELO_MOST / 2:.0f}")
+            raise InvalidArgumentError(f"elo_drop_threshold must be between 0 and {ELO_MOST / 2:.0f}")
         if not 1 <= self.elo_drop_window_hours <= MONTH_H:
-            raise RulesError(f"elo_drop_window_hours must be between 1 and {MONTH_H:.0f}")
+            raise InvalidArgumentError(f"elo_drop_window_hours must be between 1 and {MONTH_H:.0f}")
         if not (0 < self.win_rate_drop_threshold < 1 and 0 < self.error_rate_threshold < 1):
-            raise RulesError("win_rate_drop_threshold and error_rate_threshold must be between 0 and 1")
+            raise InvalidArgumentError("win_rate_drop_threshold and error_rate_threshold must be between 0 and 1")
         if not 0 <= self.settling_seconds <= DAY.total_seconds():
-            raise RulesError("settling_seconds must be between 0 and 86400")
+            raise InvalidArgumentError("settling_seconds must be between 0 and 86400")
         if self.min_games_for_evaluation < 1:
-            raise RulesError("min_games_for_evaluation must be at least 1: a rollback cannot be decided without games")
+            raise InvalidArgumentError(
+                "min_games_for_evaluation must be at least 1: a rollback cannot be decided without games"
+            )
 
     def claimed_share(self, expected: FloatArray) -> FloatArray:
         """The lowest share [n] at which no threshold is exceeded, for baseline shares [n]."""
@@ -168,7 +170,7 @@ class RollbackPolicy:
     def should_rollback(self, observations: Observations, now: datetime) -> RollbackDecision:
         """The decision at `now`. Needs all observations since the install; those later than `now` are ignored."""
         if now.tzinfo is None:
-            raise RulesError("the time must include a time zone")
+            raise InvalidArgumentError("the time must include a time zone")
         if (now - observations.installed_at).total_seconds() < self.thresholds.settling_seconds:
             why = f"installed less than {self.thresholds.settling_seconds:g} seconds ago"
             return RollbackDecision(Action.KEEP, None, why, None, RollbackStatistics())
@@ -197,9 +199,9 @@ class RollbackPolicy:
         return _restrained(observations, now, RollbackDecision(Action.ROLL_BACK, trigger, reason, bound, found))
 
     def manual(self, reason: str) -> RollbackDecision:
-        """A rollback that a user requests; no limit applies to it. RulesError without a reason."""
+        """A rollback that a user requests; no limit applies to it. InvalidArgumentError without a reason."""
         if not reason.strip():
-            raise RulesError("a manual rollback needs a reason")
+            raise InvalidArgumentError("a manual rollback needs a reason")
         return RollbackDecision(Action.ROLL_BACK, Trigger.MANUAL, reason, None, RollbackStatistics())
 
     def _why_kept(self, found: RollbackStatistics) -> str:

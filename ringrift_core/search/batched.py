@@ -17,7 +17,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError
 from ringrift_core.game.batch import Int16Array, IntArray, Ragged, Uint16Array
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
@@ -139,9 +139,11 @@ class BatchedSearch(ABC):
         expected = (len(legal.ids),), (len(asked), self.players)
         found = evaluation.logits.shape, evaluation.values.shape
         if found != expected:
-            raise RulesError(f"the evaluator returned policy and value arrays with shapes {found}; expected {expected}")
+            raise InvalidArgumentError(
+                f"the evaluator returned policy and value arrays with shapes {found}; expected {expected}"
+            )
         if not (np.isfinite(evaluation.logits).all() and np.isfinite(evaluation.values).all()):
-            raise RulesError("an evaluation is NaN or infinite; the net that produced it is broken")
+            raise InvalidArgumentError("an evaluation is NaN or infinite; the net that produced it is broken")
         values = np.zeros((len(asked), tree.AGENTS_MAX), np.float32)
         values[:, : self.players] = evaluation.values
         logits = np.ascontiguousarray(evaluation.logits, np.float32)
@@ -214,16 +216,16 @@ class BatchedSearch(ABC):
         self._check_slots(slots)
         k = len(slots)
         if states.shape != (k, self._states.shape[1]) or budgets.shape != (k,) or seeds.shape != (k,):
-            raise RulesError(f"each of the {k} slots needs a game state, a budget and a seed")
+            raise InvalidArgumentError(f"each of the {k} slots needs a game state, a budget and a seed")
         if len(np.unique(slots)) != k:
-            raise RulesError("a slot can run only one search at a time")
+            raise PreconditionError("a slot can run only one search at a time")
         if k and (budgets.min() < 0 or seeds.min() < 1 or seeds.max() >= LEHMER_MODULUS):
-            raise RulesError(f"budgets must not be negative, and seeds must be in 1..{LEHMER_MODULUS - 1}")
+            raise InvalidArgumentError(f"budgets must not be negative, and seeds must be in 1..{LEHMER_MODULUS - 1}")
         rows = np.array(states, np.int16)  # a copy, since the kernel is compiled for writable arrays
         counts = np.zeros(k, np.int64)
         arrays = (jit.for_kernel(array) for array in (rows, self._w, self._out, counts))
         if simulate.least_choice(self._g, *arrays) < 2:
-            raise RulesError(
+            raise InvalidArgumentError(
                 "a search needs a position with a choice: play forced decisions first, and do not search a "
                 "finished game"
             )
@@ -232,16 +234,16 @@ class BatchedSearch(ABC):
     def _check_begun(self, slots: IntArray) -> None:
         self._check_slots(slots)
         if (self._slot[slots, tree.BUDGET] == NOTHING).any():
-            raise RulesError("no search has been started in that slot")
+            raise PreconditionError("no search has been started in that slot")
 
     def _check_slots(self, slots: IntArray) -> None:
         if len(slots) and not (0 <= slots.min() <= slots.max() < self.slots and len(slots) <= self.slots):
-            raise RulesError(f"a search can start only in the slots 0..{self.slots - 1}")
+            raise InvalidArgumentError(f"a search can start only in the slots 0..{self.slots - 1}")
 
     def _check_finished(self, slots: IntArray) -> None:
         self._check_begun(slots)
         if len(self.finished(slots)) != len(slots):
-            raise RulesError("the results of a search can be read only after it has finished")
+            raise PreconditionError("the results of a search can be read only after it has finished")
 
     # ---- arrays ----
 

@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.batch import Int16Array, IntArray, Ragged, Uint16Array
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
@@ -134,7 +134,9 @@ class GumbelSearch(BatchedSearch):
         left = np.arange(nodes - 1)  # simulations after the one that makes a node
         choices = min(nodes, self.settings.considered) + int(np.minimum(KEPT_SHARE * left, kept_max).sum())
         if self.slots * choices >= NUMBER_MAX:
-            raise RulesError(f"too many parallel searches ({self.slots}) for searches of this size; use fewer")
+            raise InvalidArgumentError(
+                f"too many parallel searches ({self.slots}) for searches of this size; use fewer"
+            )
         if decisions > self._decisions:
             self._decisions = 1 << (decisions - 1).bit_length()
         self._nodes, self._choices = nodes, choices

@@ -7,7 +7,7 @@ import math
 from dataclasses import asdict, dataclass
 from typing import ClassVar
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 
 NEWEST_SEARCH = 2
 PARAMETER_MAX = 1000.0
@@ -25,11 +25,13 @@ class SearchSettings:
     cache_entries: int = 1 << 15
 
     def __post_init__(self) -> None:
-        """Raise RulesError when a number is out of range."""
+        """Raise InvalidArgumentError when a number is out of range."""
         if self.considered < 1 or self.cache_entries < 1:
-            raise RulesError("a search must consider at least one decision, and its cache needs at least one entry")
+            raise InvalidArgumentError(
+                "a search must consider at least one decision, and its cache needs at least one entry"
+            )
         if not (0 <= self.visit_weight < math.inf and 0 <= self.value_weight < math.inf):
-            raise RulesError("the visit and value weights must be finite and non-negative")
+            raise InvalidArgumentError("the visit and value weights must be finite and non-negative")
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,18 +49,18 @@ class PuctSettings:
     target_weight: float = 30.0  # of values in the policy target; less gives softer targets
 
     def __post_init__(self) -> None:
-        """Raise RulesError when a number is out of range."""
+        """Raise InvalidArgumentError when a number is out of range."""
         for name, value in asdict(self).items():
             lowest = TEMPERATURE_MIN if name == "policy_temperature" else 0
             if not lowest <= value <= PARAMETER_MAX:
-                raise RulesError(f"{name} must be between {lowest:g} and {PARAMETER_MAX:g}, not {value}")
+                raise InvalidArgumentError(f"{name} must be between {lowest:g} and {PARAMETER_MAX:g}, not {value}")
 
 
 AnySettings = SearchSettings | PuctSettings
 
 
 def default_settings(version: int) -> AnySettings:
-    """The settings with which a version plays matches; RulesError for an unknown version."""
+    """The settings with which a version plays matches; InvalidArgumentError for an unknown version."""
     if version not in {SearchSettings.VERSION, PuctSettings.VERSION}:
-        raise RulesError(f"unknown search version {version}; choose 1 or 2")
+        raise InvalidArgumentError(f"unknown search version {version}; choose 1 or 2")
     return SearchSettings() if version == SearchSettings.VERSION else PuctSettings()

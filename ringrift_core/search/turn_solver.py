@@ -6,7 +6,7 @@ from functools import cache
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import geometry
 from ringrift_core.game.batch import Int16Array, IntArray
 from ringrift_core.game.board import Board
@@ -26,7 +26,7 @@ def solve(board: Board, players: int, states: Int16Array, effort: int = DEFAULT_
     `effort` limits the work: chains of captures can branch into millions of positions.
     """
     if states.shape[1:] != (row_words(board, players),) or not 1 <= effort <= EFFORT_MAX:
-        raise RulesError(f"the solver needs states of the given game, and an effort from 1 to {EFFORT_MAX}")
+        raise InvalidArgumentError(f"the solver needs states of the given game, and an effort from 1 to {EFFORT_MAX}")
     verdicts = np.zeros(len(states), np.int8)
     rows, arrays = jit.for_kernel(np.array(states, np.int16, order="C")), allocate_solver(board, players, effort)
     solve_turns(jit.for_kernel(board.flat), rows, arrays, effort, jit.for_kernel(verdicts))

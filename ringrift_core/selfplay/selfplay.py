@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass, field
 
 import numpy as np
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
@@ -41,13 +41,17 @@ class SelfplaySettings:
     find_wins: bool = False  # play wins within a turn; no job sets it, but audits meet it in shards of 0.3.0
 
     def __post_init__(self) -> None:
-        """RulesError when a value is out of range."""
+        """InvalidArgumentError when a value is out of range."""
         if self.sims < 0 or self.cheap_sims < 0 or self.opening_max < 0 or self.drawn_decisions < 0:
-            raise RulesError("the numbers of simulations, opening decisions and sampled decisions must not be negative")
+            raise InvalidArgumentError(
+                "the numbers of simulations, opening decisions and sampled decisions must not be negative"
+            )
         if not 0 < self.full_share <= 1:
-            raise RulesError(f"the share of full searches must be above 0 and at most 1, not {self.full_share}")
+            raise InvalidArgumentError(
+                f"the share of full searches must be above 0 and at most 1, not {self.full_share}"
+            )
         if min(self.opponent_shares, default=0) < 0 or sum(self.opponent_shares) > 1:
-            raise RulesError("the shares of opponents must not be negative, and must add up to at most 1")
+            raise InvalidArgumentError("the shares of opponents must not be negative, and must add up to at most 1")
 
     def to_record(self) -> dict[str, object]:
         """The settings as a shard's manifest has them; earlier releases wrote no version for version 1."""
@@ -151,7 +155,7 @@ class Selfplay:
         `watch` keeps the games in slot 0, one after the other.
         """
         if len(judges) != 1 + len(settings.opponent_shares):
-            raise RulesError(
+            raise InvalidArgumentError(
                 f"each opponent share needs one opponent; got {len(settings.opponent_shares)} shares and "
                 f"{len(judges) - 1} opponents"
             )

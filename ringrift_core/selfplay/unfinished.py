@@ -16,7 +16,7 @@ from pathlib import Path
 import numpy as np
 
 from ringrift_core.blob import BlobRef
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
@@ -82,7 +82,7 @@ def replayed(start: GameBatch, games: Sequence[PlayedGame]) -> GameBatch:
         legal = batch.legal(rows)
         for i, row in enumerate(rows):
             if games[row].flags[at] & FULL and len(next(targets[row])) != len(legal[i]):
-                raise RulesError(
+                raise InvalidArgumentError(
                     f"cannot resume game {row}: the policy target of choice {at} does not match the number of "
                     "legal decisions"
                 )

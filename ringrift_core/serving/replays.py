@@ -9,7 +9,7 @@ import json
 from collections import OrderedDict
 from contextlib import suppress
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game import Game
 from ringrift_core.game.record import GameRecord, plies_of
 from ringrift_core.game.rules_digest import RULES_DIGEST
@@ -38,7 +38,7 @@ class Replays:
         record = _record_of(form) if form.record is None else form.record
         start, plies = Game.from_json(record, plies=0), plies_of(record)
         if len(plies) > PLIES_MAX:
-            raise RulesError(f"the record has {len(plies)} plies; the limit is {PLIES_MAX}")
+            raise InvalidArgumentError(f"the record has {len(plies)} plies; the limit is {PLIES_MAX}")
         continued = self._continued(start, plies) if record.get("end") is None else None
         game = continued or Game.from_json(record)
         self._rows[_digest(start, plies)] = game.row

@@ -4,7 +4,7 @@ The samples of a net's ancestors count too, so a chain of short runs cannot over
 bucket).
 """
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import PreconditionError
 
 PASSES_MAX = 4.0
 PASSES_OF_A_RUN = 2.0  # over the window, when no number of steps is given
@@ -27,7 +27,7 @@ def steps_of_run(*, rows_total: int, window: int, samples_before: int, batch: in
     samples_before = samples_here(samples_before, rows_total, passes)
     allowed = int((passes * rows_total - samples_before) // batch)
     if allowed < max(1, wanted):
-        raise RulesError(
+        raise PreconditionError(
             f"{rows_total} rows allow {max(0, allowed)} more steps at batch size {batch}: this net and its "
             f"ancestors have already seen {samples_before} samples (limit: {passes:g} passes per row); play new "
             "games first, or raise --passes"

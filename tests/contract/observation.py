@@ -61,7 +61,8 @@ def select(value, path):
 def compare(recorded, current):
     """Yield (fact, recorded, current) for each recorded fact that no longer holds. Additions are compatible."""
     for outcome in ("status", "exit", "raises"):
-        if recorded.get(outcome) != current.get(outcome):
+        is_subclass = outcome == "raises" and recorded.get(outcome) in current.get("caught by", ())
+        if recorded.get(outcome) != current.get(outcome) and not is_subclass:
             yield outcome, recorded.get(outcome), current.get(outcome)
             return  # the other facts describe another kind of result
     for fact, expected in recorded.items():
@@ -70,7 +71,10 @@ def compare(recorded, current):
                 actual = current.get(fact, {}).get(name, MISSING)
                 if not is_compatible_type(types, actual):
                     yield f"{fact} {name}", types, actual
-        elif current.get(fact, MISSING) != expected:
+        elif fact == "caught by":
+            if not {*expected} <= {*current.get(fact, ())}:
+                yield fact, expected, current.get(fact, MISSING)
+        elif fact != "raises" and current.get(fact, MISSING) != expected:
             yield fact, expected, current.get(fact, MISSING)
 
 

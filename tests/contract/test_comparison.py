@@ -62,3 +62,12 @@ def test_a_recorded_schema_accepts_what_its_model_accepts(job, extra):
             Jobs.model_validate_json(json.dumps(body), extra=extra)
     else:
         Jobs.model_validate_json(json.dumps(body), extra=extra)
+
+
+def test_an_exception_may_become_a_subclass_of_the_recorded_one():
+    recorded = {"raises": "RulesError"}
+    subclass = {"raises": "InvalidArgumentError", "caught by": ["InvalidArgumentError", "RulesError", "Exception"]}
+    other = {"raises": "StorageError", "caught by": ["StorageError", "Exception"]}
+    assert list(compare(recorded, subclass)) == []
+    assert list(compare(recorded, other)) == [("raises", "RulesError", "StorageError")]
+    assert list(compare(recorded, {"raises": None})) == [("raises", "RulesError", None)]

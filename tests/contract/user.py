@@ -147,7 +147,8 @@ class User:
         assert child.wait() == 0, child.read("stderr")
         raised, result = parse_output(child.read("stdout"))
         step = code.__name__ if callable(code) else code
-        return self.observe(step, result, {"raises": raised}, **options)
+        outcome = {"raises": raised[0], "caught by": raised} if raised else {"raises": None}
+        return self.observe(step, result, outcome, **options)
 
     @contextmanager
     def server(self, command):
@@ -212,6 +213,6 @@ def print_result(function):
         if inspect.iscoroutine(result):
             result = asyncio.run(result)
     except Exception as error:  # noqa: BLE001 - the class of the exception is the observation
-        print(json.dumps([type(error).__name__, str(error)]))
+        print(json.dumps([[kind.__name__ for kind in type(error).__mro__], str(error)]))
     else:
         print(json.dumps([None, to_jsonable_python(result, fallback=lambda value: type(value).__name__)]))

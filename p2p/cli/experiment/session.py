@@ -26,7 +26,7 @@ from p2p.client.experiments import ExperimentClient
 from p2p.client.nets import NetClient
 from p2p.net.node_client import NotRunning, fetch
 from ringrift_core.commands.progress import progress
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.players.names import existing_net, parse_player
 
 NET_SUFFIXES = frozenset({".pth", ".pt", ".safetensors"})
@@ -50,7 +50,7 @@ class Session:
                 return player
             path = existing_net(Path(name).expanduser())
             if request.dry_run:
-                raise RulesError(
+                raise InvalidArgumentError(
                     f"a dry run does not upload {path}; run `ringrift-p2p models upload`, and use its name"
                 )
             net = NetClient(self._node.http, self._node.data_dir).upload(path, game=request.game)

@@ -7,7 +7,7 @@ Kernels do not check their input, so everything that they rely on is checked her
 from collections import Counter
 from typing import Any
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game.board import Board
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import layout as at
@@ -26,9 +26,9 @@ def build_position(state: GameState) -> Position:
     if state.is_over:
         raise RulesError("the game is over")
     if state.current_phase not in PHASE_NAMES:
-        raise RulesError(f"unknown phase {state.current_phase!r}")
+        raise InvalidArgumentError(f"unknown phase {state.current_phase!r}")
     if options.rings_per_player not in {None, board.shape.rings_per_player}:
-        raise RulesError(f"ringsPerPlayer must be {board.shape.rings_per_player} on {board.board_type}")
+        raise InvalidArgumentError(f"ringsPerPlayer must be {board.shape.rings_per_player} on {board.board_type}")
     movers = {move.player for move in state.move_history} or {state.current_player}
     swap = bool(options.swap_rule_enabled) and players == 2 and movers == {1}
     line_length = HEX_LINE_LENGTH if board.shape.hexagonal else board.line_length(players)
@@ -68,7 +68,7 @@ def _write_board(position: Position, state: GameState) -> None:
     players = sorted(state.players, key=lambda player: player.player_number)
     seats = list(range(1, len(players) + 1))
     if [player.player_number for player in players] != seats:
-        raise RulesError(f"the players must have the numbers 1 to {len(players)}")
+        raise InvalidArgumentError(f"the players must have the numbers 1 to {len(players)}")
     stacks = {_drop_z(key): stack.rings[::-1] for key, stack in state.board.stacks.items() if stack.rings}
     on_board = Counter(owner for rings in stacks.values() for owner in rings)
     off_board = [max(0, position.board.shape.rings_per_player - on_board[seat]) for seat in seats]
@@ -103,7 +103,7 @@ def _write_turn(position: Position, state: GameState) -> None:
     elif phase in {at.CAPTURE, at.CHAIN}:
         row[at.ACTIVE] = _find_own_stack(position, last.to, state.chain_capture_position, bound_key)
         if row[at.ACTIVE] == at.NONE:
-            raise RulesError(f"the state does not say which stack captures in {state.current_phase}")
+            raise InvalidArgumentError(f"the state does not say which stack captures in {state.current_phase}")
         if "place_ring" in types:
             row[at.MUST_MOVE] = row[at.ACTIVE]
     elif phase == at.LINES and last.type in {"process_line", "choose_line_option"}:

@@ -6,7 +6,7 @@ from typing import Any
 
 from msgspec.structs import asdict
 
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.names import EXPERT
 from ringrift_core.serving.records import ServedPlayer
@@ -76,11 +76,11 @@ def build_validation_response(result: OrderResult) -> Response:
 
 
 def build_choice_response(name: str, request: ChoiceRequest) -> Response:
-    """The response of `/ai/choice/NAME`; RulesError if the options are not those of this choice."""
+    """The response of `/ai/choice/NAME`; InvalidArgumentError if the options are not those of this choice."""
     try:
         option = max(request.options, key=CHOICE_SCORES[name])
     except (KeyError, TypeError, AttributeError):
-        raise RulesError(f"the options do not have the fields of a {name} choice") from None
+        raise InvalidArgumentError(f"the options do not have the fields of a {name} choice") from None
     return {"selectedOption": option, "aiType": "heuristic", "difficulty": request.difficulty}
 
 
@@ -119,7 +119,7 @@ def _describe_seat(state: GameState, result: OrderResult, seat: int) -> dict[str
     players = state.players
     own = next((player for player in players if player.player_number == seat), None)
     if own is None or seat > len(players):
-        raise RulesError(f"this game has no seat {seat}")
+        raise InvalidArgumentError(f"this game has no seat {seat}")
     return {
         "totalEval": _compute_margin(result, seat),
         "territoryEval": round(own.territory_spaces - fmean(player.territory_spaces for player in players), DIGITS),
