@@ -134,7 +134,7 @@ def larger_size(game: str, net: NetRecord, wanted: str) -> str:
 def require_known_size(state: ClusterState, size: str | None) -> None:
     """NotFinalizedError for a size that nodes of an earlier release, which may still be members, cannot read."""
     if size is not None and size not in NAMED_SIZES:
-        require_schema(state, 2, f"a net of size {size}")
+        require_schema(state.schema_version, 2, f"a net of size {size}")
 
 
 def run_cost(game: str, net: NetRecord, size: str | None, rival_size: str | None = None) -> float:

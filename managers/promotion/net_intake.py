@@ -107,7 +107,7 @@ class NetIntake:
         require_known_size(state, net.arch)
         if state.schema_version < 2:
             version = await asyncio.to_thread(read_net_version, self._folder.net(net.sha256))
-            require_schema(state, 1 if version == 1 else 2, f"a net of version {version}")
+            require_schema(state.schema_version, 1 if version == 1 else 2, f"a net of version {version}")
 
     async def recheck(self, sha256: str, key: ConfigKey) -> None:
         """Read a registered net again; StorageError if it is unusable."""

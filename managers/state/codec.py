@@ -28,7 +28,7 @@ def encode_command(command: Command, state: ClusterState) -> bytes:
     body = convert.downgrade_command(body, state) if version == 1 else body
     content = encode(command.model_copy(update={"version": version, "body": body}))
     if version < SCHEMA_NEWEST:
-        require_schema(state, required_schema(decode(content)), f"the command {body.kind}")
+        require_schema(state.schema_version, required_schema(decode(content)), f"the command {body.kind}")
     return content
 
 

@@ -9,15 +9,12 @@ Nodes reject what they do not know, so a cluster uses a version only after its o
 
 from collections.abc import Mapping
 from functools import cache
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pydantic import BaseModel, Field
 
 from managers.state import schema_marks
 from ringrift_core.errors import RingriftError
-
-if TYPE_CHECKING:
-    from managers.state.cluster_state import ClusterState
 
 SCHEMA_NEWEST = schema_marks.SCHEMA_NEWEST
 SINCE_KEY = "x-since-schema"
@@ -38,10 +35,10 @@ class NotFinalizedError(RingriftError):
         )
 
 
-def require_schema(state: "ClusterState", version: int, feature: str) -> None:
-    """NotFinalizedError unless the cluster uses at least this version; `feature` is the subject of its message."""
-    if state.schema_version < version:
-        raise NotFinalizedError(feature, version, state.schema_version)
+def require_schema(current: int, needed: int, feature: str) -> None:
+    """NotFinalizedError unless the cluster's schema is new enough; `feature` is the subject of its message."""
+    if current < needed:
+        raise NotFinalizedError(feature, needed, current)
 
 
 def since(version: int, default: object) -> Any:  # noqa: ANN401 - like `Field`, it stands for a value of any type

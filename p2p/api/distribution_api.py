@@ -62,7 +62,7 @@ def distribution_handlers(node: NodeFacade) -> Handlers:
 def require_strategy_support(node: NodeFacade, form: DistributeForm) -> None:
     """NotFinalizedError if the request names a strategy while older nodes may still be members."""
     if form.strategy is not None:
-        require_schema(node.state, SetSyncStrategy.SINCE, "selecting a sync strategy for one net")
+        require_schema(node.state.schema_version, SetSyncStrategy.SINCE, "selecting a sync strategy for one net")
 
 
 async def _select_strategy(node: NodeFacade, form: DistributeForm, learner: Learner, sha256: str) -> None:

@@ -62,7 +62,7 @@ class ExperimentsApi:
 
     async def _start(self, request: web.Request) -> web.Response:
         body, node = await body_of(request, ExperimentRequest), self._node
-        require_schema(node.state, Experiment.SINCE, "an experiment")
+        require_schema(node.state.schema_version, Experiment.SINCE, "an experiment")
         async with self._start_lock:
             try:
                 plan = await asyncio.to_thread(plan_experiment, body, node.state, node.settings, node.local.unfit)

@@ -54,7 +54,7 @@ def scheduling_handlers(node: NodeFacade) -> Handlers:
 
 def pin_job(node: NodeFacade, command: Enqueue, target: str | None) -> Enqueue:
     """Pin a job to a node, by default the best one; RequestError if that is unknown or cannot run it."""
-    require_schema(node.state, 2, "running a job on a chosen node")
+    require_schema(node.state.schema_version, 2, "running a job on a chosen node")
     chosen = next((ranked for ranked in _rank_nodes(node, command) if target in {None, ranked.node}), None)
     if chosen is None:
         raise RequestError(f"unknown node {target}; `ringrift-p2p nodes` lists them", 404)

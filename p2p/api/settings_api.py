@@ -168,7 +168,7 @@ def settings_translations(node: NodeFacade) -> Mapping[str, Translation]:
 
 
 def _require_settings(state: ClusterState) -> ClusterSettings:
-    require_schema(state, ClusterSettings.SINCE, "changing the settings of a running cluster")
+    require_schema(state.schema_version, ClusterSettings.SINCE, "changing the settings of a running cluster")
     if state.settings is None:
         raise RequestError("the leader has not stored the cluster's initial settings yet; try again", 503)
     return state.settings

@@ -10,7 +10,7 @@ from aiohttp import web
 
 from managers.state.commands import AddViewToken
 from p2p.api.node_facade import NodeFacade
-from p2p.membership.admission import contacts_in
+from p2p.membership.bootstrap import contacts_in
 from p2p.membership.invitation import TokenForm, TokenRow, TokensAnswer, invitations, invite
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_answer

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.options import NodeConfOption, ProfileOption, SetOption, now_s
+from p2p.cli.options import NodeConfOption, ProfileOption, SetOption, now_s, peers_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -50,7 +50,6 @@ def doctor(
     from config.environment import process_environment
     from managers.runtime.condition import Severity
     from p2p.cli.loop import settings_of
-    from p2p.cli.node import peers_of
     from p2p.doctor.examination import collect_facts, run_checks
     from p2p.doctor.finding import render_result
 

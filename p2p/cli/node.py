@@ -123,17 +123,6 @@ def ringrift_p2p(
     raise typer.Exit(run(loaded, NodeWish(must_listen=True), plain=True, as_json=as_json))
 
 
-def peers_of(text: str) -> tuple[str, ...]:
-    """Parse peers into HOST:PORT, as the setting `node.peers` does; ConfigError if one is not an address."""
-    from config.addresses import addresses_of
-    from config.environment import ConfigError
-
-    try:
-        return addresses_of((text,))
-    except ValueError as error:
-        raise ConfigError(f"--peers: {error}") from None
-
-
 def main() -> NoReturn:
     """Run a command; an expected error becomes one line on standard error, and an exit code."""
     run_and_exit(app)

@@ -76,3 +76,14 @@ def now_s() -> float:
     from datetime import UTC, datetime
 
     return datetime.now(UTC).timestamp()
+
+
+def peers_of(text: str) -> tuple[str, ...]:
+    """Parse peers into HOST:PORT, as the setting `node.peers` does; ConfigError if one is not an address."""
+    from config.addresses import addresses_of
+    from config.environment import ConfigError
+
+    try:
+        return addresses_of((text,))
+    except ValueError as error:
+        raise ConfigError(f"--peers: {error}") from None

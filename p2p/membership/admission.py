@@ -20,7 +20,7 @@ from managers.state.commands import Join
 from managers.state.members import MEMBERS_MAX, Member
 from managers.state.record import Address, ClusterId, Count, PublicKey, StateRecord, Text
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.membership.bootstrap import CONTACTS_MAX, LIFE_BYTES, Card, Contact, NodeName
+from p2p.membership.bootstrap import LIFE_BYTES, Card, NodeName, admitting_nodes, contacts_in
 from p2p.membership.budget import Rate, SiteBudget
 from p2p.net.envelope import NONCE_BYTES, TIMESTAMP
 from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify
@@ -227,21 +227,8 @@ def _protocol(record: Join) -> Refusal | None:
     return None
 
 
-def contacts_in(state: ClusterState) -> tuple[Contact, ...]:
-    """The members that admit nodes, and where other nodes reach them."""
-    members = (state.members.get(node) for node in _asked_first(state))
-    found = (Contact(node=it.node, address=it.addresses[0]) for it in members if it is not None and it.addresses)
-    return tuple(found)[:CONTACTS_MAX]
-
-
-def _asked_first(state: ClusterState) -> tuple[str, ...]:
-    """The nodes that should be asked first: the voters, else the leader, else all that are not guests."""
-    others = (node for node in state.members if not state.is_guest(node))  # guests must not see the cluster token
-    return state.acting_voters or tuple(others)
-
-
 def _cards(state: ClusterState) -> list[MemberCard]:
-    first = _asked_first(state)
+    first = admitting_nodes(state)
     names = [*first, *(node for node in state.members if node not in first and not state.is_guest(node))][
         :MEMBERS_LISTED_MAX
     ]

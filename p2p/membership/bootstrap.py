@@ -24,6 +24,7 @@ from typing import Annotated
 from pydantic import Field
 
 from config.node_section import NODE_NAME, PEERS_MAX
+from managers.state.cluster_state import ClusterState
 from managers.state.record import Address, ClusterId, StateRecord
 
 NodeName = Annotated[str, Field(pattern=f"^{NODE_NAME}$")]
@@ -454,3 +455,16 @@ class Bootstrap:
         missed = [peer.missed for peer in self._peers.values() if peer.missed]
         advice = f"; {NOBODY_REACHED}" if len(missed) == len(self._peers) else ""
         return f"{advice}; not reached: {', '.join(missed)}" if missed else ""
+
+
+def contacts_in(state: ClusterState) -> tuple[Contact, ...]:
+    """The members that admit nodes, and where other nodes reach them."""
+    members = (state.members.get(node) for node in admitting_nodes(state))
+    found = (Contact(node=it.node, address=it.addresses[0]) for it in members if it is not None and it.addresses)
+    return tuple(found)[:CONTACTS_MAX]
+
+
+def admitting_nodes(state: ClusterState) -> tuple[str, ...]:
+    """The nodes that should be asked first: the voters, else the leader, else all that are not guests."""
+    others = (node for node in state.members if not state.is_guest(node))  # guests must not see the cluster token
+    return state.acting_voters or tuple(others)

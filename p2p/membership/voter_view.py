@@ -15,7 +15,7 @@ from managers.state.members import LEADER, Member
 from p2p.consensus.consensus_switch import ConsensusSwitch
 from p2p.consensus.following import Calls, FollowingConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
-from p2p.membership.admission import contacts_in
+from p2p.membership.bootstrap import contacts_in
 from p2p.membership.voter_report import VOTERS_MAX, VoterReport, VotersAnswer, put_together
 from p2p.net.member_keys import votes
 from p2p.net.node_calls import CallError

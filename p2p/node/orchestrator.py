@@ -40,9 +40,9 @@ from managers.state.schema import SCHEMA_NEWEST
 from p2p.backup.external_sync import ExternalSync
 from p2p.exchange.exchange import Exchange
 from p2p.membership.addresses import own_addresses, strangers
-from p2p.membership.admission import Admission, contacts_in
+from p2p.membership.admission import Admission
 from p2p.membership.adoption import FACT, adopt
-from p2p.membership.bootstrap import Contact
+from p2p.membership.bootstrap import Contact, contacts_in
 from p2p.membership.event_seal import EventSeal
 from p2p.membership.event_spread import EventSpread
 from p2p.membership.heartbeat import Clocks, Heartbeat

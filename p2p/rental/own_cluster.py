@@ -12,8 +12,7 @@ from managers.rental.cluster_view import ClusterView
 from managers.rental.view_builder import Observations, build_cluster_view
 from managers.state.commands import Body, Drain
 from managers.state.members import RENTER
-from p2p.membership.admission import contacts_in
-from p2p.membership.bootstrap import Contact
+from p2p.membership.bootstrap import Contact, contacts_in
 from p2p.membership.invitation import invite
 from p2p.membership.member_orders import MemberOrders
 from p2p.net.errors import RequestError

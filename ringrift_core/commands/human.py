@@ -138,8 +138,9 @@ def explain_phase(game: Game, prefix: str) -> str:
 
 def show_board(console: Console, game: Game) -> None:
     """Print the board, with each seat in its colour."""
-    cell_width = cell_width_within(game, console.width) if console.is_terminal else CELL_WIDTH
-    text = Text(text_board(game, named=True, cell_width=cell_width))
+    view = game.view()
+    cell_width = cell_width_within(view, console.width) if console.is_terminal else CELL_WIDTH
+    text = Text(text_board(view, named=True, cell_width=cell_width))
     text.highlight_regex(r"-?\d+,-?\d+", "dim")
     for seat, style in SEAT_STYLES.items():
         text.highlight_regex(rf"(?<=[\s])([*#]{seat}|[1-4]{{0,3}}{seat}|{seat}:\d+/\d+)(?=\s)", style)

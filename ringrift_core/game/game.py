@@ -1,13 +1,13 @@
 """Game: plays one game by text or by action id, and reads and writes its record."""
 
 from copy import deepcopy
-from dataclasses import dataclass
 from typing import Any
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.explain import why_illegal
+from ringrift_core.game.game_view import GameOutcome, GameView
 from ringrift_core.game.notation import Ids, Position, legal_sequences, likely_id, ply_text
 from ringrift_core.game.record import RECORD_VERSION, GameRecord, as_number, parse_head, plies_of
 from ringrift_core.game.rules import entries, jit
@@ -19,21 +19,6 @@ from ringrift_core.game.text_board import text_board
 from ringrift_core.game.typed_ply import normalise_ply
 
 SHORT_PLY_CHARS = 32  # placements, moves and captures are shorter
-
-
-@dataclass(frozen=True, slots=True)
-class GameOutcome:
-    """Result of a finished game. Lists are by seat, seat 1 first; `agents` has the agent in each seat at the end."""
-
-    reason: str
-    winner: int  # seat
-    winner_agent: int
-    ranks: list[int]  # competition ranks 1..n
-    agents: list[int]
-    territory: list[int]
-    eliminated: list[int]  # plus the rings in hand after a stalemate (R176)
-    markers: list[int]
-    out_turns: list[int | None]  # turn in which the last ring was lost, None = never
 
 
 class Game:
@@ -343,13 +328,20 @@ class Game:
 
     # ---- display ----
 
+    def view(self) -> GameView:
+        """What a picture of the position shows."""
+        position = self.row, self.player, self.phase, self.turn, self.agent_of_seat
+        return GameView(
+            self.board, self.variant, self.config_key, *position, self.record, self.legal_decisions(), self.outcome
+        )
+
     def text(self) -> str:
         """The board and the hands as plain text."""
-        return text_board(self)
+        return text_board(self.view())
 
     def svg(self, *, targets: bool = True) -> str:
         """A picture of the position with the last ply and, if `targets`, the legal targets."""
-        return svg_board(self, targets=targets)
+        return svg_board(self.view(), targets=targets)
 
 
 def _some(ids: list[int]) -> str:

@@ -2,15 +2,12 @@
 
 from dataclasses import dataclass
 from math import cos, pi, sin, sqrt
-from typing import TYPE_CHECKING
 
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
+from ringrift_core.game.game_view import GameView
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import codes, per_seat, rings_at
-
-if TYPE_CHECKING:
-    from ringrift_core.game.game import Game
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +71,7 @@ def view_of(board: Board) -> tuple[CellPlacement, float, float]:
     return CellPlacement(board, unit, MARGIN_PX + width / 2, HEADER_PX + MARGIN_PX + height / 2), width, height
 
 
-def svg_board(game: "Game", *, targets: bool) -> str:
+def svg_board(game: GameView, *, targets: bool) -> str:
     """The whole picture as one SVG document."""
     board = game.board
     view, board_width, board_height = view_of(board)
@@ -114,17 +111,17 @@ def _definitions() -> str:
     return f"<defs>{hatches}{arrow}</defs>"
 
 
-def _heading(game: "Game") -> str:
+def _heading(game: GameView) -> str:
     outcome = game.outcome
     if outcome is None:
         return f"{game.config_key} · seat {game.player} to move"
     return f"{game.config_key} · seat {outcome.winner} wins ({outcome.reason.replace('_', ' ')})"
 
 
-def _subheading(game: "Game") -> str:
-    plies = game.plies
+def _subheading(game: GameView) -> str:
+    plies = [text for text, _ in game.record]
     last = f" · last ply {_escape(_short(plies[-1]))}" if plies else ""
-    phase = "" if game.over else f" · {game.phase.replace('_', ' ')}"
+    phase = "" if game.outcome else f" · {game.phase.replace('_', ' ')}"
     return f"turn {game.turn} · ply {len(plies)}{phase}{last}"
 
 
@@ -146,7 +143,7 @@ def _outline(view: CellPlacement, cell: int, scale: float) -> str:
     return " ".join(f"{x + r * cos(a):.1f},{y + r * sin(a):.1f}" for r, a in corners)
 
 
-def _cells(game: "Game", view: CellPlacement) -> list[str]:
+def _cells(game: GameView, view: CellPlacement) -> list[str]:
     parts = [f"<g stroke='{CELL_EDGE}' stroke-width='1' stroke-linejoin='round'>"]
     for cell, code in enumerate(codes(game.board, game.row)):
         fill = f"url(#t{code - at.COLLAPSED})" if code > at.COLLAPSED else CELL_FILL
@@ -175,7 +172,7 @@ def _coordinates(view: CellPlacement) -> list[str]:
     return [*parts, "</g>"]
 
 
-def _last_ply(game: "Game", view: CellPlacement) -> list[str]:
+def _last_ply(game: GameView, view: CellPlacement) -> list[str]:
     """Draw the last ply: an arrow for a move, capture or slide, else an outline around each cell it names."""
     shown = [(text, ids) for text, ids in game.record if view.board.actions.kind(ids[0]) is not ActionKind.SPECIAL]
     if not shown:
@@ -199,10 +196,10 @@ def _last_ply(game: "Game", view: CellPlacement) -> list[str]:
     ]
 
 
-def _targets(game: "Game", view: CellPlacement) -> list[str]:
+def _targets(game: GameView, view: CellPlacement) -> list[str]:
     """A dot on every cell that a legal decision may end on."""
     cells = set()
-    for action_id in game.legal_decisions():
+    for action_id in game.legal_decisions:
         kind = view.board.actions.kind(action_id)
         if kind is ActionKind.RAY:
             cells.add(view.board.actions.ray(action_id)[1])
@@ -215,7 +212,7 @@ def _targets(game: "Game", view: CellPlacement) -> list[str]:
     return [*parts, "</g>"]
 
 
-def _pieces(game: "Game", view: CellPlacement) -> list[str]:
+def _pieces(game: GameView, view: CellPlacement) -> list[str]:
     """Markers and stacks, from the top row down so that a tall stack covers what is behind it."""
     occupied = [
         (view.centre(cell)[1], cell, code)
@@ -271,7 +268,7 @@ def _stack(view: CellPlacement, cell: int, rings: str) -> str:
     return "".join([*parts, "</g>"])
 
 
-def _panel(game: "Game", left: float) -> list[str]:
+def _panel(game: GameView, left: float) -> list[str]:
     """Rings in hand, eliminated rings and territory of every seat, and a legend of the symbols."""
     row, n = game.row, game.variant.players
     hands, eliminated, territory = (per_seat(row, block) for block in (at.HAND, at.ELIMINATED, at.TERRITORY))
@@ -280,7 +277,7 @@ def _panel(game: "Game", left: float) -> list[str]:
     parts = []
     for seat in range(1, n + 1):
         top = HEADER_PX + MARGIN_PX + 96 * (seat - 1)
-        to_move = seat == game.player and not game.over
+        to_move = seat == game.player and game.outcome is None
         parts.append(
             f"<rect x='{left}' y='{top}' width='{PANEL_PX - MARGIN_PX}' height='86' rx='8' fill='#ffffff' "
             f"stroke='{ACCENT if to_move else CELL_EDGE}' stroke-width='{2 if to_move else 1}'/>"

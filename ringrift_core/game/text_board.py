@@ -1,13 +1,10 @@
 """Draws a position as plain text for the terminal."""
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
+from ringrift_core.game.game_view import GameView
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import per_seat, rings_at
-
-if TYPE_CHECKING:
-    from ringrift_core.game.game import Game
 
 CELL_WIDTH = 6
 CELL_WIDTH_MIN = 4
@@ -18,7 +15,7 @@ LEGEND = (
 )
 
 
-def cell_token(game: "Game", cell: int) -> str:
+def cell_token(game: GameView, cell: int) -> str:
     """Text for the content of a cell, at most CELL_WIDTH - 1 characters unless a stack is very tall."""
     code = int(game.row[at.CODE + cell])
     if code == at.EMPTY:
@@ -33,7 +30,7 @@ def cell_token(game: "Game", cell: int) -> str:
     return f"{rings[-1]}:{len(rings)}/{len(rings) - len(rings.rstrip(rings[-1]))}"
 
 
-def text_board(game: "Game", *, named: bool = False, cell_width: int = CELL_WIDTH) -> str:
+def text_board(game: GameView, *, named: bool = False, cell_width: int = CELL_WIDTH) -> str:
     """The board with its coordinates (x to the right, y downwards, hex rows shifted), hands and counts below.
 
     With `named`, each cell of a hex board has its name below it, or only its x if cells are narrower than usual.
@@ -60,7 +57,7 @@ def text_board(game: "Game", *, named: bool = False, cell_width: int = CELL_WIDT
     return "\n".join([*lines, "", *seat_lines(game)])
 
 
-def cell_width_within(game: "Game", columns: int) -> int:
+def cell_width_within(game: GameView, columns: int) -> int:
     """The widest cells with which a named board fits into a terminal, but at least CELL_WIDTH_MIN."""
     board = game.board
     cells = len({x for x, _ in board.cells})
@@ -69,13 +66,13 @@ def cell_width_within(game: "Game", columns: int) -> int:
     return max(CELL_WIDTH_MIN, min(CELL_WIDTH, (columns - (3 if board.shape.hexagonal else 6)) // cells))
 
 
-def seat_lines(game: "Game") -> list[str]:
+def seat_lines(game: GameView) -> list[str]:
     """One line per seat: rings in hand, and eliminated rings and territory next to the numbers needed to win."""
     row, n = game.row, game.variant.players
     hands, eliminated, territory = (per_seat(row, block) for block in (at.HAND, at.ELIMINATED, at.TERRITORY))
     lines = []
     for seat in range(1, n + 1):
-        turn = ">" if seat == game.player and not game.over else " "
+        turn = ">" if seat == game.player and game.outcome is None else " "
         lines.append(
             f"{turn} seat {seat} (agent {game.agent_of_seat[seat - 1]}): {hands[seat - 1]} in hand, "
             f"{eliminated[seat - 1]}/{game.board.rings_to_win(n)} eliminated, "

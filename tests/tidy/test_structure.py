@@ -5,6 +5,7 @@ import re
 import subprocess
 import sys
 import tomllib
+from graphlib import TopologicalSorter
 from pathlib import Path
 
 from packaging.requirements import Requirement
@@ -41,6 +42,12 @@ def test_imports_go_down_the_floors():
     """import-linter holds this too; here it is checked on the text, type-checking imports included."""
     assert [line for path in sources(*PACKAGES) for line in uphill(module_name(path), imports_of(path))] == []
     assert uphill("config.x", {"ringrift_core.game"}) == ["config.x imports ringrift_core.game"]
+
+
+def test_no_files_import_each_other_in_a_cycle():
+    """Also inside functions and for type checkers. A package may import its own files."""
+    paths = {module_name(path): path for path in sources(*PACKAGES) if path.name != "__init__.py"}
+    TopologicalSorter({name: imports_of(path) & paths.keys() for name, path in paths.items()}).prepare()
 
 
 def test_nobody_imports_tests():

@@ -93,7 +93,7 @@ class NetsApi:
         """Checks the name early, so that a net is not added when its name is then refused."""
         state, name = self._node.state, None if body.name is None else normalize_name(body.name)
         if name is not None or body.note is not None:
-            require_schema(state, LabelNet.SINCE, "naming a net")
+            require_schema(state.schema_version, LabelNet.SINCE, "naming a net")
         if name and (other := find_named_net(state.learners.values(), name)) is not None and other.sha256 != sha256:
             raise RequestError(f"the net {other.sha256[:16]} is already named {name}; use another name", 409)
         return LabelNet(game=game, sha256=sha256, name=name, note=None if body.note is None else body.note.strip())
@@ -105,7 +105,7 @@ class NetsApi:
     async def _dry_run(self, request: web.Request) -> web.Response:
         body, net = await body_of(request, DryRunRequest), await self._find(request.match_info["sha256"])
         state, settings = self._node.state, self._node.settings
-        require_schema(state, 2, "a dry run on the cluster")
+        require_schema(state.schema_version, 2, "a dry run on the cluster")
         if state.halt is not None:
             raise RequestError(f"cannot start a gauntlet because {state.halt.by} halted all jobs; resume them", 409)
         for job in state.jobs.of_game(net.game, "gauntlet"):

@@ -19,9 +19,10 @@ from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, enc
 from p2p.api.answers import ConfigAnswer, DaemonAnswer, DaemonsAnswer, JobsAnswer, ModelsAnswer, NodesAnswer
 from p2p.cli.config_view import setting_lines
 from p2p.cli.main import app as ringrift
-from p2p.cli.node import app, peers_of
+from p2p.cli.node import app
 from p2p.cli.node import main as node_main
 from p2p.cli.node_questions import show_live
+from p2p.cli.options import peers_of
 from p2p.membership.addresses import own_addresses, strangers
 from p2p.membership.voter_report import VoterRow, VotersAnswer
 from p2p.net.node_errors import NodeUnreachable

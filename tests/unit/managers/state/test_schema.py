@@ -68,6 +68,6 @@ def test_a_refused_command_that_older_nodes_cannot_read_leaves_no_trace(refused)
 
 
 def test_a_feature_names_the_command_that_enables_it(finalized):
-    require_schema(finalized, 2, "setting a zone")
+    require_schema(finalized.schema_version, 2, "setting a zone")
     with pytest.raises(NotFinalizedError, match=r"setting a zone needs state schema 2.*upgrade finalize"):
-        require_schema(OLD, 2, "setting a zone")
+        require_schema(OLD.schema_version, 2, "setting a zone")
