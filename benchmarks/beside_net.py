@@ -36,7 +36,7 @@ SHIFT = 7919  # between two answers
 Spent = dict[str, float]
 
 
-class Answers:
+class NullEvaluator:
     """An evaluator that encodes and packs positions and answers them without a net."""
 
     def __init__(self, key: ConfigKey, spent: Spent) -> None:
@@ -75,7 +75,7 @@ def measured(game: str, sims: int, slots: int, seconds: float, version: int) -> 
     spec = SelfplaySpec.model_construct(game=game, model="", out=Path(), seed=5, sims=sims, search_version=version)
     search = settings_of(spec, by_net=True).search
     settings = SelfplaySettings(sims=sims, opening_max=OPENING_MAX, search=search)
-    selfplay = Selfplay(key, [Answers(key, spent)], settings, slots=slots, seed=5)
+    selfplay = Selfplay(key, [NullEvaluator(key, spent)], settings, slots=slots, seed=5)
     for name in ("collect", "feed"):
         work = getattr(selfplay.search, name)
         setattr(selfplay.search, name, lambda *given, work=work, name=name: timed(spent, name, lambda: work(*given)))

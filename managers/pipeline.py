@@ -373,15 +373,15 @@ class Pipeline:
         for first in range(0, len(decision.bodies), step):
             bodies = decision.bodies[first : first + step]
             try:
-                answers = await proposer.propose_together(bodies)
+                results = await proposer.propose_together(bodies)
             except StorageError as error:
                 self._note_write_problem(str(error))
                 return str(error)
             self._note_write_problem("")
-            for body, answer in zip(bodies, answers, strict=True):
-                if not answer.accepted:
-                    logger.info("%s: %s was refused: %s", name, body.kind, answer.reason)
-                    problem = answer.reason
+            for body, result in zip(bodies, results, strict=True):
+                if not result.accepted:
+                    logger.info("%s: %s was refused: %s", name, body.kind, result.reason)
+                    problem = result.reason
         return problem
 
     def _decide_experiments(self, state: ClusterState, now: float) -> Decision:
@@ -539,9 +539,9 @@ class Pipeline:
 
     async def _propose_required(self, proposer: Proposer, body: Body) -> None:
         """Propose a command that this node cannot run without; RingriftError when it is refused."""
-        answer = await proposer.propose(body)
-        if not answer.accepted:
-            raise RingriftError(f"the node cannot start: {answer.reason}")
+        result = await proposer.propose(body)
+        if not result.accepted:
+            raise RingriftError(f"the node cannot start: {result.reason}")
 
     def _on_applied(self, before: ClusterState, after: ClusterState, result: Result) -> None:
         self.journal.advance(after.seq)

@@ -8,7 +8,7 @@ from pathlib import Path
 from config.environment import process_environment
 from managers.report.status_records import Status
 from p2p.api.scheduling_records import ExportResponse
-from p2p.cli.node_target import TOKEN, answer, choose_node, read
+from p2p.cli.node_target import TOKEN, call_node, choose_node, read
 from p2p.client.experiments import ExperimentClient
 from p2p.client.pipeline_actions import EXPORT_S
 from p2p.net.node_client import fetch
@@ -50,4 +50,4 @@ class Cluster:
         return Path(export.output_path)
 
     def _send(self, method: str, path: str, body: Mapping[str, object] | None) -> bytes:
-        return answer(self._node, path, method, body)
+        return call_node(self._node, path, method, body)

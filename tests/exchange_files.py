@@ -197,10 +197,10 @@ def breaking(after_bytes: int) -> Mischief:
     """So many bytes, then the connection is gone."""
 
     async def cut(request: web.Request, _first: int, body: bytes) -> web.StreamResponse:
-        answer = await _begun(request, body, after_bytes)
+        response = await _begun(request, body, after_bytes)
         assert request.transport is not None
         request.transport.abort()
-        return answer
+        return response
 
     return cut
 
@@ -209,20 +209,20 @@ def stuck(after_bytes: int) -> Mischief:
     """So many bytes, then nothing."""
 
     async def stop(request: web.Request, _first: int, body: bytes) -> web.StreamResponse:
-        answer = await _begun(request, body, after_bytes)
+        response = await _begun(request, body, after_bytes)
         await asyncio.sleep(30)
-        return answer
+        return response
 
     return stop
 
 
 async def _begun(request: web.Request, body: bytes, count: int) -> web.StreamResponse:
-    answer = web.StreamResponse(status=206)
-    answer.content_length = len(body)
-    await answer.prepare(request)
-    await answer.write(body[:count])
+    response = web.StreamResponse(status=206)
+    response.content_length = len(body)
+    await response.prepare(request)
+    await response.write(body[:count])
     await asyncio.sleep(0.05)  # until it is on its way
-    return answer
+    return response
 
 
 def version_of(sha256: str, size_bytes: int) -> ModelVersion:

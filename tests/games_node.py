@@ -36,9 +36,9 @@ class GamesClient:
 
     async def ask(self, method: str, path: str, body: Mapping[str, Any] | None = None, status: int = 200) -> Json:
         """The JSON of an answer with this status."""
-        async with self._client.request(method, path, json=body) as answer:
-            found: Json = json.loads(await answer.read())
-            assert answer.status == status, found
+        async with self._client.request(method, path, json=body) as response:
+            found: Json = json.loads(await response.read())
+            assert response.status == status, found
             return found
 
     async def play_out(self, state: Json, choose: Callable[[Json], str]) -> Json:

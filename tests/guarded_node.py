@@ -23,7 +23,7 @@ from p2p.net.connection_limits import Acceptor, TakeConnection, limited_runner
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.credentials import Credentials, Token
 from p2p.net.envelope import HEADER, NONCE_BYTES, Address, Call, MemberIdentity, Verifier, seal
-from p2p.net.errors import body_of, errors_as_answers
+from p2p.net.errors import body_of, error_middleware
 from p2p.net.node_key import NodeKey
 from p2p.net.principals import Principal
 from p2p.net.refusal_log import RefusalLog
@@ -54,7 +54,7 @@ class Members:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class RawResponse:
     """What came back; status 0: the connection was closed without an answer."""
 
     status: int
@@ -101,7 +101,7 @@ class Node:
         return web.json_response({"principal": request[PRINCIPAL]})
 
     def app(self, gate: Gate) -> web.Application:
-        app = web.Application(middlewares=[errors_as_answers, guard(gate)], client_max_size=BODY_BYTES_MAX)
+        app = web.Application(middlewares=[error_middleware, guard(gate)], client_max_size=BODY_BYTES_MAX)
         questions = ("/health", "/health/", "/status", "/jobs/{number}", "/admin/promote", "/secrets")
         questions += ("/costs", "/config", "/cluster/rental")
         app.add_routes([web.get(path, self.handle) for path in questions])
@@ -136,7 +136,7 @@ class Node:
         body: bytes = b"",
         *,
         host: str | None = None,
-    ) -> Answer:
+    ) -> RawResponse:
         """Send one request and read its answer."""
         fields = {"Host": host or f"localhost:{self.port}", **(headers or {})}
         if body:
@@ -144,7 +144,7 @@ class Node:
         lines = [f"{method} {target} HTTP/1.1", *(f"{name}: {value}" for name, value in fields.items())]
         return await self.send("\r\n".join([*lines, "Connection: close", "", ""]).encode("latin-1") + body)
 
-    async def send(self, *parts: bytes, gap_s: float = 0.05) -> Answer:
+    async def send(self, *parts: bytes, gap_s: float = 0.05) -> RawResponse:
         """Send bytes, part by part until something comes back, and read what comes until the end."""
         reader, writer = await asyncio.open_connection("127.0.0.1", self.port)
         content = bytearray()
@@ -159,7 +159,7 @@ class Node:
                     writer.write(part)
         finally:
             writer.close()
-        return _answer(bytes(content))
+        return _parse_response(bytes(content))
 
 
 def tokens(admin: str | None = ADMIN_TOKEN, cluster: str | None = CLUSTER_TOKEN) -> Credentials:
@@ -202,10 +202,10 @@ async def _read(reader: asyncio.StreamReader, content: bytearray) -> None:
             content += part
 
 
-def _answer(content: bytes) -> Answer:
+def _parse_response(content: bytes) -> RawResponse:
     head, _, body = content.partition(b"\r\n\r\n")
     if not head:
-        return Answer(0, {}, b"")
+        return RawResponse(0, {}, b"")
     status, *lines = head.decode("latin-1").split("\r\n")
     headers = {name.title(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
-    return Answer(int(status.split()[1]), headers, body)
+    return RawResponse(int(status.split()[1]), headers, body)

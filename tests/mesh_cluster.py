@@ -26,7 +26,7 @@ SETTINGS = (
     "node.disk_floor_gb=0", "node.disable_local_tasks=true", "node.metrics_port=0", "node.health_port=0",
     "jobs.stop_seconds=1",
 )  # fmt: skip
-Answer = dict[str, object]
+JsonResponse = dict[str, object]
 
 
 class Cluster:
@@ -105,7 +105,7 @@ class Cluster:
         line = [sys.executable, "-P", "-m", "p2p", *words]
         return subprocess.run(line, input=typed, capture_output=True, text=True, timeout=WAIT_S, check=False)
 
-    def ask(self, name: str, method: str = "GET", path: str = "/status", body: object = None) -> Answer:
+    def ask(self, name: str, method: str = "GET", path: str = "/status", body: object = None) -> JsonResponse:
         """What a node answers; {} where it does not."""
         content = None if body is None else json.dumps(body)
         with (
@@ -113,8 +113,8 @@ class Cluster:
             closing(self.connection(name, ASK_S)) as connection,
         ):
             connection.request(method, path, content)
-            answer: Answer = json.loads(connection.getresponse().read())
-            return answer
+            response: JsonResponse = json.loads(connection.getresponse().read())
+            return response
         return {}
 
     def connection(self, name: str, timeout_s: float) -> http.client.HTTPConnection:
@@ -123,7 +123,7 @@ class Cluster:
             return http.client.HTTPConnection("127.0.0.1", self.ports[name], timeout=timeout_s)
         return http.client.HTTPSConnection("127.0.0.1", self.ports[name], timeout=timeout_s, context=self.trust)
 
-    def until(self, what: Callable[[Sequence[Answer]], bool]) -> Sequence[Answer]:
+    def until(self, what: Callable[[Sequence[JsonResponse]], bool]) -> Sequence[JsonResponse]:
         """Wait until the statuses of all nodes that live are as they should be."""
         start = monotonic()
         while True:
@@ -134,7 +134,7 @@ class Cluster:
             assert waited_s < self.wait_s, [self.short(it) for it in found]
             sleep(poll_interval(waited_s))
 
-    def short(self, status: Answer) -> Answer:
+    def short(self, status: JsonResponse) -> JsonResponse:
         """The part of a status that says where a node stands."""
         names = ("node_id", "role", "leader_id", "epoch", "voters", "seq", "health", "waits_for")
         return {name: status[name] for name in names if name in status}
@@ -153,7 +153,7 @@ class Cluster:
                 process.wait()
 
 
-def agreed(found: Sequence[Answer]) -> bool:
+def agreed(found: Sequence[JsonResponse]) -> bool:
     """Whether all say the same of their cluster, and one of them leads."""
     names = ("cluster_id", "leader_id", "epoch", "seq", "voters")
     same = {str([it.get(name) for name in names]) for it in found}

@@ -30,7 +30,7 @@ class Asked:
 class RecordedNode:
     """The answers by "METHOD /path"; `streams` are what GET /events sends as server-sent events, one after another."""
 
-    answers: Mapping[str, Given] = field(default_factory=dict)
+    responses: Mapping[str, Given] = field(default_factory=dict)
     streams: Sequence[bytes] = ()
     tls: tuple[Path, Path] | None = None  # certificate and key, PEM
 
@@ -66,7 +66,7 @@ class RecordedNode:
 
     def given(self, question: str) -> Given:
         """The answer to a question, now."""
-        given = self.answers.get(question, NOTHING)
+        given = self.responses.get(question, NOTHING)
         return given[min(self._turn(question), len(given) - 1)] if isinstance(given, list) else given
 
     def stream(self) -> bytes:
@@ -89,15 +89,15 @@ class _Handler(BaseHTTPRequestHandler):
     node: RecordedNode
 
     def do_GET(self) -> None:
-        self._answer()
+        self._respond()
 
     def do_POST(self) -> None:
-        self._answer()
+        self._respond()
 
     def log_message(self, *_: object) -> None:
         """Say nothing."""
 
-    def _answer(self) -> None:
+    def _respond(self) -> None:
         parts = urlsplit(self.path)
         text = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         body = json.loads(text) if text else None

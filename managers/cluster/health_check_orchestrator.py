@@ -126,13 +126,13 @@ class HealthCheckOrchestrator:
         began = self._monotonic()
         try:
             async with asyncio.timeout(PROBE_S):
-                answer = await self._probe.health(node, PROBE_S)
+                response = await self._probe.health(node, PROBE_S)
         except (ProbeError, TimeoutError) as error:
             reason = str(error) or f"no answer in {PROBE_S:g} s"
             self._breaker.record_failure(node, reason)
             return HealthCheck(name="probe", status="unhealthy", reason=reason, latency_ms=self._since(began))
         self._breaker.record_success(node)
-        return check_of("probe", answer, self._since(began))
+        return check_of("probe", response, self._since(began))
 
     def _why_not(self, node: str) -> str:
         found = next((it for it in self._breaker.status() if it.target == node), None)

@@ -534,9 +534,9 @@ class JobManager:
                 fields["wins"],
             )
             return
-        answer = await proposer.propose(body)
-        if not answer.accepted:
-            logger.info("gauntlet %s: the candidate will not be used for selfplay: %s", job.id, answer.reason)
+        result = await proposer.propose(body)
+        if not result.accepted:
+            logger.info("gauntlet %s: the candidate will not be used for selfplay: %s", job.id, result.reason)
 
     async def _propose_outcome(
         self, running: ActiveJob, ending: Ending, done: Report | None, proposer: Proposer
@@ -550,9 +550,9 @@ class JobManager:
             except (InvariantError, StorageError) as error:
                 await self._propose_failure(proposer, job, str(error))
                 return
-            answer = await proposer.propose(body)
-            if not answer.accepted:
-                await self._propose_failure(proposer, job, f"its completion was refused: {answer.reason}", retry=False)
+            result = await proposer.propose(body)
+            if not result.accepted:
+                await self._propose_failure(proposer, job, f"its completion was refused: {result.reason}", retry=False)
             return
         reason = ending.error or f"the job ended ({ending.cause.value}) without a result"
         hindered = ending.cause is EndCause.KILLED or running.progress.get("event") == "device_failed"

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from managers.jobs.connected_process import ConnectedProcess, connected_process
 from managers.jobs.job_environment import DEVICES
-from managers.jobs.play_process import END_S, IDLE_S, PlayAnswer
+from managers.jobs.play_process import END_S, IDLE_S, PlayResponse
 from managers.runtime.service import Beat, Service
 from managers.state.ports import BusyError
 from ringrift_core.errors import StorageError
@@ -47,7 +47,7 @@ class ChampionFile:
 
 @dataclass(frozen=True, slots=True)
 class _Request:
-    response: asyncio.Future[PlayAnswer]
+    response: asyncio.Future[PlayResponse]
     watchdog: asyncio.TimerHandle  # outlives a caller that leaves, so that a hung worker is still replaced
 
 
@@ -99,7 +99,9 @@ class MoveWorkers:
             self._wanted.set()
             await self._any_ready.wait()
 
-    async def ask(self, task: Task, content: bytes, champion: ChampionFile | None = None, game: int = 0) -> PlayAnswer:
+    async def ask(
+        self, task: Task, content: bytes, champion: ChampionFile | None = None, game: int = 0
+    ) -> PlayResponse:
         """The answer of a worker; `game` is any number that the requests of one game have in common.
 
         BusyError when too many requests are open, StorageError when no worker answers. Cancelling the call stops the
@@ -110,16 +112,16 @@ class MoveWorkers:
                 self._send_net(worker, champion)
             number = self._send(worker, task, content)
             try:
-                return await self._answer(worker, number)
+                return await self._await_response(worker, number)
             except asyncio.CancelledError:
                 if number in worker.open:
                     worker.process.writer.write(b"%d %s 0\n" % (number, CANCEL.encode()))
                 raise
 
-    async def load(self, champion: ChampionFile) -> PlayAnswer:
+    async def load(self, champion: ChampionFile) -> PlayResponse:
         """Have a worker load a net: the answer is a `ServedPlayer`, or why it is unusable. Errors as `ask`."""
         async with self._free_worker(0) as worker:
-            return await self._answer(worker, self._send_net(worker, champion))
+            return await self._await_response(worker, self._send_net(worker, champion))
 
     @asynccontextmanager
     async def _free_worker(self, game: int) -> AsyncIterator[_Worker]:
@@ -147,7 +149,7 @@ class MoveWorkers:
         worker.process.writer.write(b"%d %s %d\n%s" % (number, task.encode(), len(content), content))
         return number
 
-    async def _answer(self, worker: _Worker, number: int) -> PlayAnswer:
+    async def _await_response(self, worker: _Worker, number: int) -> PlayResponse:
         loop = asyncio.get_running_loop()
         request = worker.open[number] = _Request(loop.create_future(), loop.call_later(HANG_S, self._abort, worker))
         return await request.response
@@ -181,16 +183,16 @@ class MoveWorkers:
         """Take the answers of a worker until it is idle; StorageError when it fails."""
         try:
             async with asyncio.timeout(START_S):
-                await _next_answer(worker.process.reader, await worker.process.reader.readline())
+                await _read_response(worker.process.reader, await worker.process.reader.readline())
             self._ready.append(worker)
             self._wanted.clear()
             self._any_ready.set()
             while (head := await self._next_head(worker)) is not None:
-                number, answer = await _next_answer(worker.process.reader, head)
+                number, response = await _read_response(worker.process.reader, head)
                 if (request := worker.open.pop(number, None)) is not None:
                     request.watchdog.cancel()
                     if not request.response.done():
-                        request.response.set_result(answer)
+                        request.response.set_result(response)
         except (ValueError, OSError, asyncio.IncompleteReadError):
             where = "" if self._log is None else f"; see {self._log}"
             raise StorageError(f"worker {worker.process.pid} has failed{where}") from None
@@ -219,6 +221,6 @@ class MoveWorkers:
         worker.open.clear()
 
 
-async def _next_answer(reader: asyncio.StreamReader, head: bytes) -> tuple[int, PlayAnswer]:
+async def _read_response(reader: asyncio.StreamReader, head: bytes) -> tuple[int, PlayResponse]:
     number, status, size = map(int, head.split())
-    return number, PlayAnswer(status, await reader.readexactly(size))
+    return number, PlayResponse(status, await reader.readexactly(size))

@@ -58,7 +58,7 @@ def recorded_bytes_max(settings: Settings) -> int:
     return int(settings.monitoring.recorded_games_mb * MB) // len(KINDS)
 
 
-class PlayAnswer(NamedTuple):
+class PlayResponse(NamedTuple):
     """An HTTP status and the JSON that belongs to it."""
 
     status: int
@@ -67,7 +67,7 @@ class PlayAnswer(NamedTuple):
 
 class _Question(NamedTuple):
     line: bytes
-    answer: asyncio.Future[PlayAnswer]
+    response: asyncio.Future[PlayResponse]
 
 
 class PlayProcess:
@@ -82,20 +82,20 @@ class PlayProcess:
         self._writer: asyncio.StreamWriter | None = None
         self.pid: int | None = None  # of the process, while it runs
         self._ends_at = 0.0  # when the process is idle
-        self._answered_at = 0.0
+        self._responded_at = 0.0
 
     @property
     def service(self) -> Service:
         """The service that runs the process."""
         return Service(name="PLAY", run=self._run, stop_timeout_s=3 * END_S)
 
-    async def ask(self, what: str, **arguments: object) -> PlayAnswer:
+    async def ask(self, what: str, **arguments: object) -> PlayResponse:
         """Ask the process, which is started if necessary; StorageError if it fails, TimeoutError if it hangs."""
         if len(self._questions) >= WAITING_MAX:
             raise StorageError("too many game requests; try again")
         now = time.monotonic()
         if not self._questions:
-            self._answered_at = now
+            self._responded_at = now
         self._ends_at = max(self._ends_at, now + (IDLE_S if what in RECORDED else PLAYING_S))
         line = json.dumps({"do": what, **arguments}).encode() + b"\n"
         question = _Question(line, asyncio.get_running_loop().create_future())
@@ -104,7 +104,7 @@ class PlayProcess:
             self._writer.write(line)
         self._asked.set()
         async with asyncio.timeout(HANG_S + 2 * CHECK_S):
-            return await question.answer
+            return await question.response
 
     async def _run(self, _beat: Beat) -> None:
         try:
@@ -140,7 +140,7 @@ class PlayProcess:
                     head = await reader.readline()
             except TimeoutError:
                 now = time.monotonic()
-                if self._questions and now - self._answered_at > HANG_S:
+                if self._questions and now - self._responded_at > HANG_S:
                     raise StorageError("the game server hung and was restarted; start a new game") from None
                 if not self._questions and now > self._ends_at:
                     return
@@ -153,14 +153,14 @@ class PlayProcess:
             except (ValueError, asyncio.IncompleteReadError, ConnectionError):
                 why = f"the game server failed, and games in progress are lost; see {self._log}"
                 raise StorageError(why) from None
-            self._answered_at = time.monotonic()
-            answer = self._questions.popleft().answer
-            if not answer.done():  # the one who asked may have gone
-                answer.set_result(PlayAnswer(status, content))
+            self._responded_at = time.monotonic()
+            response = self._questions.popleft().response
+            if not response.done():  # the one who asked may have gone
+                response.set_result(PlayResponse(status, content))
 
     def _fail(self, why: str) -> None:
         logger.warning("PLAY: %s", why)
         while self._questions:
-            answer = self._questions.popleft().answer
-            if not answer.done():
-                answer.set_exception(StorageError(why))
+            response = self._questions.popleft().response
+            if not response.done():
+                response.set_exception(StorageError(why))

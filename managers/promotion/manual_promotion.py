@@ -224,8 +224,8 @@ class ManualPromotion:
         if net.sha256 not in self._consensus.state.learner(order.game).nets:
             await self._intake.require_readable(net, self._consensus.state)
             await self._proposer.propose(AddNet(game=order.game, **net.model_dump(exclude={"rules_digest"})))
-        answer = await self._proposer.propose(order)
-        return "" if answer.accepted else answer.reason
+        response = await self._proposer.propose(order)
+        return "" if response.accepted else response.reason
 
     def _order_of(self, request: Request, net: AdmittedNet) -> Judge | Promote | str:
         """The command for a request; otherwise why it is refused, or "" if the state has all that it needs."""

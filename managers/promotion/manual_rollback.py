@@ -122,17 +122,17 @@ class ManualRollback:
             return RollbackResult(model_id=model_id, success=False, reason=reason, failure_reason=refusal)
         body = self._manager.rollback(learner, Trigger.MANUAL, reason, to)
         assert body is not None, "the game has a champion and a target"
-        answer = await self._written(body)
+        response = await self._written(body)
         return RollbackResult(
             model_id=model_id,
-            success=answer.accepted,
+            success=response.accepted,
             from_version=numbers.listed.get(body.expected),
             from_sha256=body.expected,
             to_version=numbers.listed.get(body.to),
             to_sha256=body.to,
             reason=reason,
-            failure_reason=None if answer.accepted else answer.reason,
-            canonical_path=await self._installer.installed_path(learner.game, body.to) if answer.accepted else None,
+            failure_reason=None if response.accepted else response.reason,
+            canonical_path=await self._installer.installed_path(learner.game, body.to) if response.accepted else None,
         )
 
     async def get_rollback_history(

@@ -42,7 +42,7 @@ from ringrift_core.errors import RingriftError, StorageError
 WAITING_MAX = 2048  # calls
 BATCH_MAX = 512  # calls that share a transaction
 BATCH_S = 0.05  # between the beginnings of two transactions
-ANSWER_S = 30.0  # for one call; a disk that takes longer is considered broken
+CALL_TIMEOUT_S = 30.0  # for one call; a disk that takes longer is considered broken
 OPEN_S = 60.0
 CLOSE_S = 10.0  # for waiting calls when the file is closed
 
@@ -55,21 +55,21 @@ class _Call:
     """A read or write of the file, and the future that its caller awaits."""
 
     loop: asyncio.AbstractEventLoop
-    answer: "asyncio.Future[Any]"
+    future: "asyncio.Future[Any]"
     action: StoreAction | None = None  # of a write
     read: Callable[[NodeStore], object] | None = None
 
     def succeed(self, result: object) -> None:
         """Set the result, on the caller's event loop."""
-        self._settle(self.answer.set_result, result)
+        self._settle(self.future.set_result, result)
 
     def fail(self, error: Exception) -> None:
         """Set an exception, on the caller's event loop."""
-        self._settle(self.answer.set_exception, error)
+        self._settle(self.future.set_exception, error)
 
     def _settle(self, settle: Callable[[Any], None], what: object) -> None:
         def on_loop() -> None:
-            if not self.answer.done():
+            if not self.future.done():
                 settle(what)
 
         with suppress(RuntimeError):  # the loop is closed: nobody is waiting
@@ -150,7 +150,7 @@ class StateManager:
         threading.Thread(target=self._run, args=(opening,), daemon=True, name="node-state").start()
         try:
             async with asyncio.timeout(OPEN_S):
-                self.note = await opening.answer
+                self.note = await opening.future
         except TimeoutError:
             self._end()
             raise StorageError(f"{self._store.path}: the disk has not responded for {OPEN_S:g} s; check it") from None
@@ -174,13 +174,13 @@ class StateManager:
     # ---- on the loop's thread ----
 
     async def _write(self, action: StoreAction) -> None:
-        await self._answered(action, None)
+        await self._submit_and_wait(action, None)
 
     async def _read(self, read: Callable[[NodeStore], T]) -> T:
-        answer: T = await self._answered(None, read)
-        return answer
+        result: T = await self._submit_and_wait(None, read)
+        return result
 
-    async def _answered(self, action: StoreAction | None, read: Callable[[NodeStore], object] | None) -> Any:  # noqa: ANN401
+    async def _submit_and_wait(self, action: StoreAction | None, read: Callable[[NodeStore], object] | None) -> Any:  # noqa: ANN401
         """Queue a call for the file's thread and await the answer; after a timeout a write may have happened or not."""
         loop = asyncio.get_running_loop()
         call = _Call(loop, loop.create_future(), action, read)
@@ -192,10 +192,10 @@ class StateManager:
             self._waiting.append(call)
             self._turn.notify()
         try:
-            async with asyncio.timeout(ANSWER_S):
-                return await call.answer
+            async with asyncio.timeout(CALL_TIMEOUT_S):
+                return await call.future
         except TimeoutError:
-            raise StorageError(f"{self._store.path}: no response within {ANSWER_S:g} s; check the disk") from None
+            raise StorageError(f"{self._store.path}: no response within {CALL_TIMEOUT_S:g} s; check the disk") from None
 
     def _end(self) -> None:
         with self._turn:

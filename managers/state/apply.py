@@ -19,7 +19,7 @@ from managers.state import members as people
 from managers.state.child_jobs import find_orphans, require_parent
 from managers.state.cluster_state import (
     ClusterState,
-    LatestAnswer,
+    LatestResponse,
     Result,
     StateTransition,
     TransitionKind,
@@ -122,8 +122,8 @@ def apply(state: ClusterState, command: asked.Command) -> tuple[ClusterState, Re
         # every replica fails on the same command, so an exception that escaped would stop all of them
         _log.exception("command %s of %s broke the reducer; it changes nothing", command.body.kind, command.client)
         change.state, result = state, refuse(state, RefusalCode.INTERNAL_ERROR)
-    answer = LatestAnswer(sequence=command.sequence, result=result.model_copy(update={"transitions": ()}))
-    answered = with_newest(state.answered, command.client, answer, CLIENTS_MAX)
+    latest = LatestResponse(sequence=command.sequence, result=result.model_copy(update={"transitions": ()}))
+    answered = with_newest(state.answered, command.client, latest, CLIENTS_MAX)
     return change.state.model_copy(update={"answered": answered}), result
 
 

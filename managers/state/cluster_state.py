@@ -74,7 +74,7 @@ class Result(StateRecord):
     transitions: tuple[StateTransition, ...] = ()
 
 
-class LatestAnswer(StateRecord):
+class LatestResponse(StateRecord):
     """The latest command of a client and the answer to it."""
 
     sequence: Count
@@ -95,7 +95,7 @@ class ClusterState(StateRecord):
     voters: tuple[Name, ...] = ()  # members that should vote in the consensus; none in a cluster of one
     halt: Halt | None = None
     settings: ClusterSettings | None = since(2, None)  # None: not seeded, so each node uses its own
-    answered: dict[str, LatestAnswer] = Field(default_factory=dict)  # by client
+    answered: dict[str, LatestResponse] = Field(default_factory=dict)  # by client
     invitations: dict[str, PendingGuest] = since(2, {})
     view_tokens: dict[str, ViewToken] = since(2, {})
     admin_token: AdminTokenRecord | None = since(2, None)

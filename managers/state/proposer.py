@@ -80,11 +80,11 @@ class Proposer:
         """
         async with self._turn:
             asked = [self._once(body.kind, self._next(body)) for body in bodies]
-            answers = await asyncio.gather(*asked, return_exceptions=True)
-        for answer in answers:
-            if isinstance(answer, BaseException):
-                raise answer
-        return [answer for answer in answers if isinstance(answer, Result)]
+            results = await asyncio.gather(*asked, return_exceptions=True)
+        for result in results:
+            if isinstance(result, BaseException):
+                raise result
+        return [result for result in results if isinstance(result, Result)]
 
     async def _once(self, kind: str, command: Command) -> Result:
         try:

@@ -11,11 +11,11 @@ from aiohttp import web
 from managers.report.status import daemon_row
 from managers.state.cluster_state import Result
 from managers.state.commands import HaltAll, ResumeAll
-from p2p.api.answers import DaemonAnswer, DaemonsAnswer, OrderAnswer
+from p2p.api.answers import CommandResponse, DaemonResponse, DaemonsResponse
 from p2p.api.forms import NO_REASON, EmptyForm, HaltForm
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from p2p.net.principals import Principal
 
 ADMIN = Principal.ADMIN.value  # recorded in the replicated state as who gave a command
@@ -27,14 +27,16 @@ def admin_handlers(node: NodeFacade) -> Handlers:
 
     async def halt(request: web.Request) -> web.Response:
         form = await body_of(request, HaltForm)
-        return answer_of(await node.local.write(HaltAll(by=ADMIN, reason=form.reason.strip() or NO_REASON)))
+        return command_response(await node.local.write(HaltAll(by=ADMIN, reason=form.reason.strip() or NO_REASON)))
 
     async def resume(request: web.Request) -> web.Response:
         await body_of(request, EmptyForm)
-        return answer_of(await node.local.write(ResumeAll(by=ADMIN)))
+        return command_response(await node.local.write(ResumeAll(by=ADMIN)))
 
     async def daemons(_request: web.Request) -> web.Response:
-        return json_answer(DaemonsAnswer(daemons={name: daemon_row(it) for name, it in node.local.services.items()}))
+        return json_response(
+            DaemonsResponse(daemons={name: daemon_row(it) for name, it in node.local.services.items()})
+        )
 
     async def order(request: web.Request) -> web.Response:
         await body_of(request, EmptyForm)
@@ -47,7 +49,7 @@ def admin_handlers(node: NodeFacade) -> Handlers:
             await node.stop(name)
         if action != "stop":
             await node.start(name)
-        return json_answer(DaemonAnswer(name=name, **dict(daemon_row(node.local.services[name]))))
+        return json_response(DaemonResponse(name=name, **dict(daemon_row(node.local.services[name]))))
 
     return {
         "POST /admin/halt": halt,
@@ -57,7 +59,9 @@ def admin_handlers(node: NodeFacade) -> Handlers:
     }
 
 
-def answer_of(result: Result) -> web.Response:
+def command_response(result: Result) -> web.Response:
     """The response with the result of a command."""
     code = "" if result.refusal is None else result.refusal.code
-    return json_answer(OrderAnswer(changed=result.accepted, seq=result.seq, reason=result.reason, reason_code=code))
+    return json_response(
+        CommandResponse(changed=result.accepted, seq=result.seq, reason=result.reason, reason_code=code)
+    )

@@ -19,7 +19,7 @@ from managers.runtime.condition_type import ConditionType
 from p2p.api.node_facade import NodeFacade
 from p2p.api.routes import route_of
 from p2p.net.errors import Handler, RequestError
-from p2p.net.json_answer import Handlers, json_answer, serialized_answer
+from p2p.net.json_answer import Handlers, json_response, raw_json_response
 
 LEADER_S = 2.0  # for the leader's advice
 UPGRADE_LINES = frozenset({"helpers"})  # about the whole cluster, but unknown to a leader of an earlier release
@@ -41,19 +41,19 @@ def advice_handlers(source: NodeFacade, by_leader: Wrap, machines: Machines) -> 
         status, rows = source.board.status, await machines()
         if made is None or made[0] is not status or made[1] is not rows:
             made = status, rows, advice(status, rows).model_dump_json().encode()  # bytes, as from the leader
-        return serialized_answer(made[2])
+        return raw_json_response(made[2])
 
     ask_leader = by_leader(own)
 
     async def best(request: web.Request) -> web.StreamResponse:
         with suppress(RequestError, TimeoutError, ValidationError):  # an older version has no advice, or another form
             async with asyncio.timeout(LEADER_S):
-                answer, _ = await asyncio.gather(ask_leader(request), source.board.freshen())
-            if isinstance(answer, web.Response) and answer.status == 200 and isinstance(answer.body, bytes):
-                if made is not None and answer.body is made[2]:
-                    return answer  # this node leads
-                from_leader = Advice.model_validate_json(answer.body)
-                return json_answer(merged(from_leader, advice(source.board.status), source.board.status.node_id))
+                response, _ = await asyncio.gather(ask_leader(request), source.board.freshen())
+            if isinstance(response, web.Response) and response.status == 200 and isinstance(response.body, bytes):
+                if made is not None and response.body is made[2]:
+                    return response  # this node leads
+                from_leader = Advice.model_validate_json(response.body)
+                return json_response(merged(from_leader, advice(source.board.status), source.board.status.node_id))
         return await own(request)
 
     return {"GET /advice": best}

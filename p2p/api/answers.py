@@ -19,7 +19,7 @@ from p2p.exchange.planned_file import PlannedFile
 from ringrift_core.registry import RollbackEvent
 
 
-class HealthAnswer(Health):
+class HealthResponse(Health):
     """The health of the node."""
 
     node_id: str
@@ -27,7 +27,7 @@ class HealthAnswer(Health):
     conditions: tuple[Condition, ...] = ()  # the most important; `/status` has more
 
 
-class OrderAnswer(StateRecord):
+class CommandResponse(StateRecord):
     """The result of a command; a command that changes nothing is not an error."""
 
     changed: bool
@@ -36,7 +36,7 @@ class OrderAnswer(StateRecord):
     reason_code: str = Field(default="", exclude_if=lambda code: not code)  # of a refusal, such as already_halted
 
 
-class EventsAnswer(StateRecord):
+class EventsResponse(StateRecord):
     """Events in order. `next` is the `since` for the next request; `gap`: events before these are missing."""
 
     events: tuple[EventRow, ...]
@@ -44,31 +44,31 @@ class EventsAnswer(StateRecord):
     gap: bool
 
 
-class PublishedAnswer(StateRecord):
+class PublishEventResponse(StateRecord):
     """The event that was published."""
 
     type: str
     event_id: str
 
 
-class JobsAnswer(StateRecord):
+class JobsResponse(StateRecord):
     """Jobs; `total` also counts those beyond `limit`."""
 
     jobs: tuple[JobStatusRow, ...]
     total: int
 
 
-class JobAnswer(JobDetail):
+class JobResponse(JobDetail):
     """One job."""
 
 
-class ModelsAnswer(StateRecord):
+class ModelsResponse(StateRecord):
     """Nets of all configurations, the latest first."""
 
     models: tuple[ModelRow, ...]
 
 
-class NodesAnswer(StateRecord):
+class NodesResponse(StateRecord):
     """The members of the cluster; the figures after `total` are those of all members, whatever was asked for."""
 
     nodes: tuple[NodeRow, ...]
@@ -82,7 +82,7 @@ class NodesAnswer(StateRecord):
 # ---- machines, jobs and models ----
 
 
-class JobLogAnswer(StateRecord):
+class JobLogResponse(StateRecord):
     """Lines that a job has printed."""
 
     lines: tuple[str, ...]
@@ -139,18 +139,18 @@ class CurveRow(StateRecord):
     rows_per_s: float | None
 
 
-class CurveAnswer(StateRecord):
+class LossCurveResponse(StateRecord):
     """The curve of a training run."""
 
     points: tuple[CurveRow, ...]
     steps: int  # that the run makes in all
 
 
-class GateAnswer(GateReport):
+class GateResponse(GateReport):
     """The latest gauntlet of a net."""
 
 
-class LineageAnswer(StateRecord):
+class LineageResponse(StateRecord):
     """A net and its ancestors, the net first."""
 
     nets: tuple[Ancestor, ...]
@@ -159,71 +159,71 @@ class LineageAnswer(StateRecord):
 # ---- ratings, settings, orders ----
 
 
-class EloAnswer(StateRecord):
+class EloResponse(StateRecord):
     """Ratings by configuration, best first."""
 
     games: dict[str, tuple[EloRow, ...]]
 
 
-class ConfigAnswer(StateRecord):
+class ConfigResponse(StateRecord):
     """The settings, and where each of them was set."""
 
     settings: dict[str, object]
     provenance: dict[str, str]
 
 
-class SessionAnswer(StateRecord):
+class LoginResponse(StateRecord):
     """Whose permissions the session has."""
 
     principal: str
 
 
-class CallerAnswer(StateRecord):
+class WhoAmIResponse(StateRecord):
     """Who the caller is, and what it may do: `look`, `play`, `change`."""
 
     principal: str  # `nobody` without any permission
     may: tuple[str, ...]
 
 
-class SessionEndAnswer(StateRecord):
+class LogoutResponse(StateRecord):
     """Whether there was a session."""
 
     ended: bool
 
 
-class DaemonsAnswer(StateRecord):
+class DaemonsResponse(StateRecord):
     """The services of the node."""
 
     daemons: dict[str, DaemonRow]
 
 
-class DaemonAnswer(DaemonRow):
+class DaemonResponse(DaemonRow):
     """The state of a service after a command."""
 
     name: str
 
 
-class PlanAnswer(StateRecord):
+class GatePlanResponse(StateRecord):
     """The gauntlet that a net would play."""
 
     dry_run: bool
     plan: GatePlan
 
 
-class PromotionsAnswer(StateRecord):
+class PromotionsResponse(StateRecord):
     """Requests to promote, the latest first."""
 
     requests: tuple[Ticket, ...]
     last_evaluation: PromotionResult | None
 
 
-class RollbacksAnswer(StateRecord):
+class RollbacksResponse(StateRecord):
     """Rollbacks, newest first."""
 
     rollbacks: tuple[RollbackEvent, ...]
 
 
-class ShouldAnswer(StateRecord):
+class ShouldRollbackResponse(StateRecord):
     """Whether the champion should be rolled back, and why or why not."""
 
     should_rollback: bool
@@ -232,34 +232,34 @@ class ShouldAnswer(StateRecord):
     thresholds: dict[str, float] | None = Field(default=None, exclude_if=lambda value: value is None)
 
 
-class BaselineAnswer(StateRecord):
+class BaselineResponse(StateRecord):
     """The baseline that was recorded."""
 
     model_id: str
     metrics: dict[str, object]
 
 
-class DistributionAnswer(Distribution):
+class DistributionResponse(Distribution):
     """Which nodes have installed the champion's net."""
 
     game: str
     sha256: str
 
 
-class QueuedAnswer(StateRecord):
+class QueuedJobResponse(StateRecord):
     """The job that was queued."""
 
     job: str
 
 
-class SyncPlanAnswer(StateRecord):
+class SyncPlanResponse(StateRecord):
     """What a node will fetch from other nodes."""
 
     files: tuple[PlannedFile, ...]  # at most 1000
     total: int
 
 
-class SyncAnswer(StateRecord):
+class SyncResponse(StateRecord):
     """The result of a sync; `done` is false if it is still running."""
 
     done: bool
@@ -273,7 +273,7 @@ class SyncAnswer(StateRecord):
         return self.done and not self.problems
 
 
-class OpenApiAnswer(BaseModel):
+class OpenApiResponse(BaseModel):
     """This description, OpenAPI 3.1."""
 
     model_config = ConfigDict(extra="allow")

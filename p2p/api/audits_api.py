@@ -6,7 +6,7 @@ from managers.deciders.audit_schedule import AuditRequest
 from p2p.exchange.audits.guest_shards import LISTED_MAX, ShardListing
 from p2p.exchange.exchange import Exchange
 from p2p.net.errors import body_of
-from p2p.net.json_answer import Handlers, json_answer, number_of
+from p2p.net.json_answer import Handlers, json_response, number_of
 
 TIME_MAX = 10**12
 
@@ -15,18 +15,18 @@ def audits_handlers(exchange: Exchange) -> Handlers:
     """The handlers, by route."""
 
     async def policy(_request: web.Request) -> web.Response:
-        return json_answer(exchange.policy.current)
+        return json_response(exchange.policy.current)
 
     async def shards(request: web.Request) -> web.Response:
         after = number_of(request, "after", 0, TIME_MAX)
         refs = await exchange.guest_shards.list_local(request.query.get("game"), after)
-        return json_answer(ShardListing(refs=tuple(refs[:LISTED_MAX])))
+        return json_response(ShardListing(refs=tuple(refs[:LISTED_MAX])))
 
     async def hand_over(_request: web.Request) -> web.Response:
-        return json_answer(ShardListing(refs=tuple((await exchange.replicator.hand_over())[:LISTED_MAX])))
+        return json_response(ShardListing(refs=tuple((await exchange.replicator.hand_over())[:LISTED_MAX])))
 
     async def audit(request: web.Request) -> web.Response:
-        return json_answer(await exchange.auditor.audit(await body_of(request, AuditRequest)))
+        return json_response(await exchange.auditor.audit(await body_of(request, AuditRequest)))
 
     return {
         "GET /cluster/audit-policy": policy,

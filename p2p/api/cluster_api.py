@@ -13,10 +13,10 @@ from pydantic import BaseModel
 from config.lenient import match_choice
 from managers.report.model_rows import elo_rows
 from managers.runtime.live_settings import list_cluster_games
-from p2p.api.answers import ConfigAnswer, EloAnswer
+from p2p.api.answers import ConfigResponse, EloResponse
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, get_query, serialized_answer
+from p2p.net.json_answer import Handlers, get_query, raw_json_response
 from ringrift_core.game.config_key import ConfigKey
 
 FRESH_S = 1.0  # how long a list of nets or ratings is cached
@@ -36,11 +36,11 @@ def cluster_handlers(source: NodeFacade, monotonic: Callable[[], float]) -> Hand
         trained = list_cluster_games(state, source.settings)
         games = (wanted,) if wanted is not None else tuple(dict.fromkeys((*trained, *state.learners)))
         found = await kept.get(f"elo {wanted}", lambda: {game: elo_rows(state, game) for game in games})
-        return await made(lambda: EloAnswer(games=found))
+        return await made(lambda: EloResponse(games=found))
 
     async def config(_request: web.Request) -> web.Response:
         settings, provenance = source.settings.model_dump(mode="json"), dict(source.provenance)
-        return await made(lambda: ConfigAnswer(settings=settings, provenance=provenance))
+        return await made(lambda: ConfigResponse(settings=settings, provenance=provenance))
 
     return {"GET /elo": elo, "GET /config": config}
 
@@ -65,7 +65,7 @@ class ResultCache:
 
 async def made(make: Callable[[], BaseModel]) -> web.Response:
     """A response with a record that is built and serialized in a thread."""
-    return serialized_answer(await in_thread(lambda: make().model_dump_json()))
+    return raw_json_response(await in_thread(lambda: make().model_dump_json()))
 
 
 async def in_thread(make: Callable[[], T]) -> T:

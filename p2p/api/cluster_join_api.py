@@ -11,7 +11,7 @@ from p2p.api.guard import PEER, RequestRefused
 from p2p.membership.admission import Admission, AdmissionRefused, JoinForm
 from p2p.membership.bootstrap import Adoption
 from p2p.net.errors import body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from p2p.net.schema_fence import parse_schema_header
 
 
@@ -19,16 +19,18 @@ def cluster_join_handlers(admission: Admission) -> Handlers:
     """The handlers, by route."""
 
     async def who(_request: web.Request) -> web.Response:
-        return json_answer(admission.card())
+        return json_response(admission.card())
 
     async def adopt(request: web.Request) -> web.Response:
         await body_of(request, Adoption)
-        return json_answer(admission.card())
+        return json_response(admission.card())
 
     async def join(request: web.Request) -> web.Response:
         form = await body_of(request, JoinForm)
         try:
-            return json_answer(await admission.admit(form, request[PEER].address, parse_schema_header(request.headers)))
+            return json_response(
+                await admission.admit(form, request[PEER].address, parse_schema_header(request.headers))
+            )
         except AdmissionRefused as error:
             raise RequestRefused(error.refusal) from None
 

@@ -9,7 +9,7 @@ from aiohttp import web
 from p2p.api.guard import PEER
 from p2p.membership.reach import SELF, ProofForm, ReachForm, ReachTrials, proof_of
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_key import NodeKey
 
 
@@ -20,10 +20,10 @@ def cluster_reach_handlers(key: NodeKey, trials: ReachTrials) -> Handlers:
         form = await body_of(request, ProofForm)
         if form.nonce.startswith(SELF):
             raise RequestError("this node received its own request: the address points back to it", 409, code="itself")
-        return json_answer(proof_of(key, form))
+        return json_response(proof_of(key, form))
 
     async def reach(request: web.Request) -> web.Response:
         form = await body_of(request, ReachForm)
-        return json_answer(await trials.reached(form, request[PEER].address))
+        return json_response(await trials.reached(form, request[PEER].address))
 
     return {"POST /cluster/proof": proof, "POST /cluster/reach": reach}

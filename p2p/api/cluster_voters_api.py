@@ -7,19 +7,19 @@ from aiohttp import web
 
 from p2p.membership.state_check import StateCheck
 from p2p.membership.voter_view import VoterView
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 
 
 def cluster_voters_handlers(view: VoterView, check: StateCheck) -> Handlers:
     """The handlers, by route."""
 
     async def voters(_request: web.Request) -> web.Response:
-        return json_answer(await view.answer())
+        return json_response(await view.collect_status())
 
     async def own_report(_request: web.Request) -> web.Response:
-        return json_answer(view.own_report())
+        return json_response(view.own_report())
 
     async def digests(_request: web.Request) -> web.Response:
-        return json_answer(check.own)
+        return json_response(check.own)
 
     return {"GET /cluster/voters": voters, "GET /cluster/standing": own_report, "GET /cluster/digests": digests}

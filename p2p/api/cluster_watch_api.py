@@ -23,7 +23,7 @@ from p2p.consensus.watch_form import compress
 from p2p.membership.voter_view import VoterView
 from p2p.net.command_rights import refusal_of
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 
 WAIT_MAX_S = 30.0  # of a long poll
 BEHIND_S = 5.0  # until this voter has the state version on which a command is based
@@ -81,7 +81,7 @@ def cluster_watch_handlers(
         if refusal is not None:
             raise RequestRefused(refusal)
         result = await consensus.propose(content, PROPOSE_S)
-        return json_answer(Proposed(result=encode_result(result, command), version=consensus.version))
+        return json_response(Proposed(result=encode_result(result, command), version=consensus.version))
 
     return {"GET /cluster/watch": watch, "POST /cluster/propose": propose}
 

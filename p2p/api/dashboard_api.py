@@ -61,7 +61,7 @@ def dashboard_handlers(*, keep: bool = True) -> Handlers:
     """The handlers, by route. The files are read at the first request; without `keep` at each, to work on them."""
     known: list[Dashboard] = []
 
-    async def answer(request: web.Request, name: str) -> web.Response:
+    async def serve_file(request: web.Request, name: str) -> web.Response:
         if not known or not keep:
             known[:] = [await asyncio.to_thread(lambda: Dashboard(page_files()))]
         (dashboard,) = known
@@ -69,19 +69,19 @@ def dashboard_handlers(*, keep: bool = True) -> Handlers:
             raise RequestError("the dashboard has no such file", 404)
         # A page that was opened before an upgrade asks by another version: it gets the present files, not to be kept.
         is_kept = request.match_info.get("version") == dashboard.version
-        return _answer(request, dashboard.files[name], KEPT if is_kept else ASKED)
+        return _static_file_response(request, dashboard.files[name], KEPT if is_kept else ASKED)
 
     async def root(_request: web.Request) -> web.Response:
         return web.Response(status=302, headers={"Location": "dashboard"})
 
     async def page(request: web.Request) -> web.Response:
-        return await answer(request, PAGE)
+        return await serve_file(request, PAGE)
 
     async def part(request: web.Request) -> web.Response:
-        return await answer(request, request.match_info["file"])
+        return await serve_file(request, request.match_info["file"])
 
     async def library(request: web.Request) -> web.Response:
-        return await answer(request, f"vendor/{request.match_info['file']}")
+        return await serve_file(request, f"vendor/{request.match_info['file']}")
 
     return {
         "GET /": root,
@@ -104,18 +104,18 @@ def _packed(content_type: str, content: bytes) -> PageFile:
     return PageFile(content_type, digest, content, gzip.compress(content, mtime=0))
 
 
-def _answer(request: web.Request, file: PageFile, caching: str) -> web.Response:
+def _static_file_response(request: web.Request, file: PageFile, caching: str) -> web.Response:
     """The file, or 304 when the browser has it already."""
     headers = {**HEADERS, "Cache-Control": caching}
     known = request.if_none_match or ()
     if any(it.value in {file.digest, "*"} for it in known):
-        answer = web.Response(status=304, headers=headers)
+        response = web.Response(status=304, headers=headers)
     else:
         packs = "gzip" in request.headers.get("Accept-Encoding", "").lower()
-        answer = web.Response(
+        response = web.Response(
             body=file.packed if packs else file.plain, content_type=file.content_type, charset="utf-8", headers=headers
         )
         if packs:
-            answer.headers["Content-Encoding"] = "gzip"
-    answer.etag = ETag(file.digest, is_weak=True)  # weak: the compressed form has the same one
-    return answer
+            response.headers["Content-Encoding"] = "gzip"
+    response.etag = ETag(file.digest, is_weak=True)  # weak: the compressed form has the same one
+    return response

@@ -19,14 +19,14 @@ from managers.report.cluster_rows import distribution
 from managers.state.commands import SetSyncStrategy
 from managers.state.learners import Learner, SyncOverride
 from managers.state.schema import require_schema
-from p2p.api.answers import DistributionAnswer
+from p2p.api.answers import DistributionResponse
 from p2p.api.forms import DistributeForm
 from p2p.api.forwarding import FORWARDED_BY
 from p2p.api.node_facade import NodeFacade
 from p2p.api.promotion_api import submitted
 from p2p.api.promotion_forms import BY_HAND
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 
@@ -53,7 +53,7 @@ def distribution_handlers(node: NodeFacade) -> Handlers:
             result = await node.rollback.rollback_model(learner.game, None, reason, sha256)
             if not result.success:
                 raise RequestError(result.failure_reason or "it was refused", 409)
-            return json_answer(result)
+            return json_response(result)
         return await submitted(node, Request.of(key, form.model_path, force=True, reason=reason), request)
 
     return {"POST /admin/distribute-model": distribute}
@@ -122,4 +122,4 @@ def _where(node: NodeFacade, learner: Learner) -> web.Response:
     champion = learner.champion
     assert champion is not None, "it was compared with the file"
     found = distribution(node.state, learner, champion, node.net_reports, node.settings)
-    return json_answer(DistributionAnswer(game=learner.game, sha256=champion, **dict(found)))
+    return json_response(DistributionResponse(game=learner.game, sha256=champion, **dict(found)))

@@ -15,9 +15,9 @@ from p2p.net.node_calls import CallError, CallRefused
 from p2p.net.node_errors import NO_PATH
 
 ASK_S = 5.0
-ANSWER_BYTES_MAX = 16 << 20
+RESPONSE_BYTES_MAX = 16 << 20
 
-Answer = TypeVar("Answer", bound=BaseModel)
+ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
 class Elsewhere:
@@ -34,7 +34,7 @@ class Elsewhere:
     async def ask(self, node: str, path: str, timeout_s: float = ASK_S) -> bytes:
         """The answer to a GET request; RequestError with the reason of the node, or why it cannot be asked."""
         try:
-            return await self._calls.ask(node, "GET", path, timeout_s=timeout_s, bytes_max=ANSWER_BYTES_MAX)
+            return await self._calls.ask(node, "GET", path, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
         except CallRefused as error:
             if error.message == NO_PATH:
                 raise RequestError(
@@ -44,7 +44,7 @@ class Elsewhere:
         except CallError as error:
             raise RequestError(f"{node} has this information, but cannot be reached: {error}", 503) from None
 
-    async def read(self, node: str, path: str, form: type[Answer], timeout_s: float = ASK_S) -> Answer:
+    async def read(self, node: str, path: str, form: type[ResponseT], timeout_s: float = ASK_S) -> ResponseT:
         """The same as a record; fields that only newer nodes send are ignored."""
         content = await self.ask(node, path, timeout_s)
         try:

@@ -42,7 +42,7 @@ class EventStreams:
         """The number of open streams."""
         return len(self._tasks)
 
-    async def answer(self, request: web.Request, cursor: Cursor, wanted: EventFilter) -> web.StreamResponse:
+    async def stream_journal(self, request: web.Request, cursor: Cursor, wanted: EventFilter) -> web.StreamResponse:
         """Stream events; as `serve`."""
         return await self.serve(request, partial(self._run, cursor, wanted))
 

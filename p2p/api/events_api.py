@@ -16,12 +16,12 @@ from managers.events.event import EventType, parse_event_type
 from managers.events.event_journal import Cursor, EventFilter, EventJournal, JournalPage, cursor_of, cursor_text
 from managers.events.event_router import EventRouter
 from managers.events.outcomes import Weight
-from p2p.api.answers import EventsAnswer, PublishedAnswer
+from p2p.api.answers import EventsResponse, PublishEventResponse
 from p2p.api.cluster_api import game_of
 from p2p.api.event_stream import EventStreams
 from p2p.api.forms import EventForm
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, get_query, json_answer, limit_of, number_of, serialized_answer
+from p2p.net.json_answer import Handlers, get_query, json_response, limit_of, number_of, raw_json_response
 
 STREAM = "text/event-stream"
 LAST_ID = "Last-Event-ID"
@@ -36,16 +36,16 @@ def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStr
         if STREAM in request.headers.get("Accept", ""):
             last = request.headers.get(LAST_ID)
             cursor = cursor_of(last) if last else since_of(request)
-            return await streams.answer(request, journal.end if cursor is None else cursor, wanted)
+            return await streams.stream_journal(request, journal.end if cursor is None else cursor, wanted)
         limit, is_newest = limit_of(request), number_of(request, "newest", 0, 1)
         page = journal.after(since_of(request), sys.maxsize if is_newest else limit, wanted)
         page = replace(page, entries=page.entries[-limit:])
-        return serialized_answer(await asyncio.to_thread(page_json, page))
+        return raw_json_response(await asyncio.to_thread(page_json, page))
 
     async def publish(request: web.Request) -> web.Response:
         form = await body_of(request, EventForm)
         event = router.publish(form.type, form.payload, form.source).event
-        return json_answer(PublishedAnswer(type=event.type.value, event_id=event.event_id), 202)
+        return json_response(PublishEventResponse(type=event.type.value, event_id=event.event_id), 202)
 
     return {"GET /events": events, "POST /events": publish}
 
@@ -53,7 +53,7 @@ def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStr
 def page_json(page: JournalPage) -> str:
     """A page of events as the JSON of the response."""
     rows = tuple(entry.row for entry in page.entries)
-    return EventsAnswer(events=rows, next=cursor_text(page.next), gap=page.gap).model_dump_json()
+    return EventsResponse(events=rows, next=cursor_text(page.next), gap=page.gap).model_dump_json()
 
 
 def since_of(request: web.Request) -> Cursor | None:

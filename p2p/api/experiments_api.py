@@ -28,7 +28,7 @@ from p2p.api.node_facade import NodeFacade
 from p2p.api.settings_api import SettingsApi
 from p2p.api.settings_records import WriteRequest
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.errors import RulesError
 
 
@@ -55,10 +55,10 @@ class ExperimentsApi:
         state = self._node.state
         newest_first = list(reversed(state.experiments.values()))
         reports = await asyncio.to_thread(_build_reports, state, newest_first) if newest_first else ()
-        return json_answer(ExperimentList(experiments=reports, testable=TESTABLE))
+        return json_response(ExperimentList(experiments=reports, testable=TESTABLE))
 
     async def _show(self, request: web.Request) -> web.Response:
-        return json_answer(await self._report(self._find(request)))
+        return json_response(await self._report(self._find(request)))
 
     async def _start(self, request: web.Request) -> web.Response:
         body, node = await body_of(request, ExperimentRequest), self._node
@@ -73,7 +73,7 @@ class ExperimentsApi:
             if not body.dry_run:
                 await self._write(StartExperiment(plan=plan))
                 report = await self._report(node.state.experiments[max(node.state.experiments)])
-        return json_answer(report)
+        return json_response(report)
 
     async def _cancel(self, request: web.Request) -> web.Response:
         await body_of(request, EmptyForm)

@@ -12,7 +12,7 @@ from p2p.api.node_facade import NodeFacade
 from p2p.api.scheduling_records import ExportRequest, ExportResponse
 from p2p.exchange.job_inputs import READY_S, ExchangeInputs
 from p2p.net.errors import body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, STEM_DIGITS
 from ringrift_core.storage import copy_whole, exists, make_folder, sync_folder
@@ -35,7 +35,7 @@ def export_handlers(node: NodeFacade, inputs: ExchangeInputs) -> Handlers:
             problems.append(f"the cluster has counted no games of {game} yet")
         elif len(shards) < len(window):
             problems.insert(0, f"{len(window) - len(shards)} of {len(window)} shards are missing; try again")
-        return json_answer(
+        return json_response(
             ExportResponse(
                 output_path=str(node.folder.exports(game)),
                 shards=len(shards),

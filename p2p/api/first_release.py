@@ -13,7 +13,7 @@ from aiohttp import web
 from p2p.api.first_release_fields import FIELDS
 from p2p.api.guard import PEER
 from p2p.net.errors import Handler
-from p2p.net.json_answer import serialized_answer
+from p2p.net.json_answer import raw_json_response
 from p2p.net.peer import ConnectionKind
 
 RECORDS = {  # of the responses that 0.1 parses strictly, by method, route and status
@@ -34,7 +34,7 @@ async def first_release_responses(request: web.Request, handler: Handler) -> web
     if record is None or not isinstance(response, web.Response) or not _is_first_release(request):
         return response
     content = await asyncio.to_thread(lambda: json.dumps(known_fields(json.loads(response.text or ""), record)))
-    return serialized_answer(content, response.status)
+    return raw_json_response(content, response.status)
 
 
 def known_fields(value: object, record: str) -> object:

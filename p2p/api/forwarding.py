@@ -36,16 +36,16 @@ from p2p.membership.voter_view import VoterView
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.credentials import Credentials, bearer_of
 from p2p.net.errors import Handler, RequestError
-from p2p.net.http_client import HttpAnswer, HttpClient
+from p2p.net.http_client import HttpClient, HttpResponse
 from p2p.net.json_answer import Handlers
 from p2p.net.peer import ConnectionKind
 from p2p.net.tls import is_loopback
 
 FORWARDED_BY = "X-RingRift-Forwarded"  # header with the node that has forwarded the request
-ANSWER_S = 60.0  # for the leader's answer
+RESPONSE_S = 60.0  # for the leader's answer
 CONNECT_S = 4.0
 DOUBT_S = 0.5  # without an answer, until the leader may have vanished
-ANSWER_BYTES_MAX = 4 << 20
+RESPONSE_BYTES_MAX = 4 << 20
 TOGETHER_MAX = 64  # requests that are forwarded at the same time
 ADVICE = "set RINGRIFT_ADMIN_TOKEN to the cluster's admin token (over HTTP: Authorization: Bearer TOKEN)"
 NO_TOKENS = Credentials()
@@ -62,7 +62,7 @@ class Translation:
     """Converts bodies between names that only this node knows and names that all nodes know."""
 
     order: Translate = as_it_is  # the body of the request
-    answer: Translate = as_it_is  # the body of the leader's response
+    response: Translate = as_it_is  # the body of the leader's response
     refusal: Translate = as_it_is  # the same if the leader refuses
 
 
@@ -145,7 +145,7 @@ class Forwarder:
             raise _not_leader(
                 leader, f"it does not accept the token of {self._node}" if shown else _no_token(self._node)
             )
-        translate = translation.answer if status < 400 else translation.refusal
+        translate = translation.response if status < 400 else translation.refusal
         return web.Response(body=await translate(body), status=status, content_type=kind)
 
     def _credential(self, request: web.Request) -> Mapping[str, str]:
@@ -156,16 +156,18 @@ class Forwarder:
         token = (grant and grant.token) or self._credentials.token_of(request[PRINCIPAL])
         return {} if token is None else {"Authorization": f"Bearer {token.reveal()}"}
 
-    async def _ask_address(self, order: "_Order", leader: Member, address: str) -> HttpAnswer:
+    async def _ask_address(self, order: "_Order", leader: Member, address: str) -> HttpResponse:
         doubting = asyncio.get_running_loop().call_later(DOUBT_S, self._voters.doubt, leader.node)
         try:
-            return await wait_while_possible(self._answer(order, address), lambda: self._why_useless(leader), ANSWER_S)
+            return await wait_while_possible(
+                self._send_request(order, address), lambda: self._why_useless(leader), RESPONSE_S
+            )
         except aiohttp.ClientConnectorError as error:
             why = f"{one_line(str(error))}{_also(self._local.consensus.write_problem)}"
             text = f"the leader {leader.node} at {address} cannot be reached: {why}"
             raise RequestError(text, 503, code="leader_unreachable") from error
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
-            why = one_line(str(error)) or f"no answer in {ANSWER_S:g} s"
+            why = one_line(str(error)) or f"no answer in {RESPONSE_S:g} s"
             text = f"the leader {leader.node} did not respond ({why}); the request may or may not have been carried out"
             raise RequestError(text, 503, code="leader_unreachable") from error
         finally:
@@ -178,14 +180,14 @@ class Forwarder:
             return f"{present.node} is now the leader"
         return self._voters.why_nobody_can_write
 
-    async def _answer(self, order: "_Order", address: str) -> HttpAnswer:
+    async def _send_request(self, order: "_Order", address: str) -> HttpResponse:
         return await self._http.ask(
             order.request.method,
             address,
             order.request.raw_path,
             order.content,
-            limits=aiohttp.ClientTimeout(total=ANSWER_S, sock_connect=CONNECT_S),
-            bytes_max=ANSWER_BYTES_MAX,
+            limits=aiohttp.ClientTimeout(total=RESPONSE_S, sock_connect=CONNECT_S),
+            bytes_max=RESPONSE_BYTES_MAX,
             headers={**order.credential, FORWARDED_BY: self._node},
         )
 

@@ -17,18 +17,27 @@ from urllib.parse import urlencode
 from aiohttp import web
 from pydantic import ValidationError
 
-from managers.jobs.play_process import PlayAnswer, PlayProcess
+from managers.jobs.play_process import PlayProcess, PlayResponse
 from managers.state.tasks import GauntletTask
 from p2p.api.cluster_api import digits_of, game_of, one_of
 from p2p.api.guard import SENDER
 from p2p.api.node_facade import NodeFacade
-from p2p.api.shared_answers import SharedAnswers
+from p2p.api.shared_answers import SingleFlightCache
 from p2p.exchange.exchange import Exchange
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, get_query, json_answer, limit_of, number_of, serialized_answer
+from p2p.net.json_answer import Handlers, get_query, json_response, limit_of, number_of, raw_json_response
 from p2p.net.node_calls import CallError
 from ringrift_core.play.games_query import GamesQuery, is_asked
-from ringrift_core.play.records import GameRow, GamesAnswer, Kind, LiveAnswer, Result, after_cursor, order, page_of
+from ringrift_core.play.records import (
+    GameRow,
+    GamesResponse,
+    Kind,
+    LiveGamesResponse,
+    Result,
+    after_cursor,
+    order,
+    page_of,
+)
 
 KINDS = ("selfplay", "gauntlet", "person")
 ASKED_MAX = 16  # other nodes that are asked for a list
@@ -38,7 +47,7 @@ GAME_BYTES_MAX = 64 << 20
 PLIES_MAX = 1 << 20
 LIVE_FRESH_S = 1.0  # pages poll a live game this often
 
-Listed = TypeVar("Listed", GamesAnswer, LiveAnswer)
+Listed = TypeVar("Listed", GamesResponse, LiveGamesResponse)
 
 
 class Games:
@@ -48,7 +57,7 @@ class Games:
         self._play = play
         self._exchange = exchange
         self._node = node
-        self._watched = SharedAnswers[bytes](LIVE_FRESH_S)
+        self._watched = SingleFlightCache[bytes](LIVE_FRESH_S)
 
     @property
     def handlers(self) -> Handlers:
@@ -65,17 +74,17 @@ class Games:
         query = query_of(request)
         own = found_in(await self._play.ask("games", **query._asdict()))
         if SENDER in request:
-            return serialized_answer(own)
+            return raw_json_response(own)
         others = self._holders_of_games()
-        answers = [GamesAnswer.model_validate_json(own), *await self._ask_all(others, request, GamesAnswer)]
-        ends = (answer.next for answer in answers if answer.next is not None)
+        pages = [GamesResponse.model_validate_json(own), *await self._ask_all(others, request, GamesResponse)]
+        ends = (response.next for response in pages if response.next is not None)
         end = max(ends, key=lambda it: after_cursor(it)[0], default="")  # older games of that node are still missing
-        rows = (row for answer in answers for row in answer.games if is_asked(row, query))  # older nodes filter less
-        return json_answer(page_of(unique(rows), end, query.limit))
+        rows = (row for response in pages for row in response.games if is_asked(row, query))  # older nodes filter less
+        return json_response(page_of(unique(rows), end, query.limit))
 
     async def _live(self, request: web.Request) -> web.Response:
         make = self._live_here if SENDER in request else partial(self._live_everywhere, request)
-        return serialized_answer(await self._watched.get(("list", SENDER in request), make))
+        return raw_json_response(await self._watched.get(("list", SENDER in request), make))
 
     async def _live_here(self) -> bytes:
         return found_in(await self._play.ask("live"))
@@ -84,38 +93,38 @@ class Games:
         own = await self._live_here()
         busy = (job.node for job in self._node.state.jobs.active.values() if job.kind in KINDS)
         nodes = [node for node in dict.fromkeys(busy) if node in self._exchange.others()]
-        answers = [LiveAnswer.model_validate_json(own), *await self._ask_all(nodes, request, LiveAnswer)]
-        rows = sorted(unique(row for answer in answers for row in answer.games), key=order)
-        return LiveAnswer(games=tuple(rows)).model_dump_json().encode()
+        pages = [LiveGamesResponse.model_validate_json(own), *await self._ask_all(nodes, request, LiveGamesResponse)]
+        rows = sorted(unique(row for response in pages for row in response.games), key=order)
+        return LiveGamesResponse(games=tuple(rows)).model_dump_json().encode()
 
     async def _live_game(self, request: web.Request) -> web.Response:
         asked = request.match_info["id"], first_of(request), SENDER in request
         make = partial(self.recording, asked[0], asked[1], own_only=asked[2])
-        return serialized_answer(await self._watched.get(asked, make))
+        return raw_json_response(await self._watched.get(asked, make))
 
     async def _game(self, request: web.Request) -> web.Response:
         own_only, first = SENDER in request, first_of(request)
-        return serialized_answer(await self.recording(request.match_info["id"], first, own_only=own_only))
+        return raw_json_response(await self.recording(request.match_info["id"], first, own_only=own_only))
 
     async def recording(self, game_id: str, first: int = 0, *, own_only: bool = False) -> bytes:
         """A game as JSON (`Recording`), with its plies from `first` on; RequestError if no node has it."""
-        answer = await self._play.ask("game", game=game_id, first=first)
-        return await self._here_or_elsewhere(answer, f"/games/{game_id}?from={first}", (), own_only=own_only)
+        response = await self._play.ask("game", game=game_id, first=first)
+        return await self._here_or_elsewhere(response, f"/games/{game_id}?from={first}", (), own_only=own_only)
 
     async def _against(self, request: web.Request) -> web.Response:
         new, old = (digits_of(request.match_info[name]) for name in ("sha256", "other"))
-        answer = await self._play.ask("against", new=new, old=old)
+        response = await self._play.ask("against", new=new, old=old)
         judges = self._judges_of(new)
         path = f"/models/{new}/against/{old}"
-        return serialized_answer(await self._here_or_elsewhere(answer, path, judges, own_only=SENDER in request))
+        return raw_json_response(await self._here_or_elsewhere(response, path, judges, own_only=SENDER in request))
 
     async def _here_or_elsewhere(
-        self, answer: PlayAnswer, path: str, holders: Iterable[str], *, own_only: bool
+        self, response: PlayResponse, path: str, holders: Iterable[str], *, own_only: bool
     ) -> bytes:
         """The answer of this node or, if the game is not here, of one that has it."""
-        if answer.status != 404 or own_only:
-            return found_in(answer)
-        missing = json.loads(answer.content)
+        if response.status != 404 or own_only:
+            return found_in(response)
+        missing = json.loads(response.content)
         named = (missing["node"], *self._exchange.peers.holders_by_stem(missing["stem"])) if missing["stem"] else ()
         others = self._exchange.others()
         for node in dict.fromkeys((missing["node"], *named, *holders)):
@@ -126,7 +135,7 @@ class Games:
                     )
                 except CallError:
                     continue
-        return found_in(answer)
+        return found_in(response)
 
     async def _ask_all(self, nodes: Iterable[str], request: web.Request, kind: type[Listed]) -> list[Listed]:
         """The answers of other nodes to the same question; those that do not answer are left out."""
@@ -140,7 +149,7 @@ class Games:
                 return None
 
         found = await asyncio.gather(*(ask(node) for node in list(nodes)[:ASKED_MAX]))
-        return [answer for answer in found if answer is not None]
+        return [response for response in found if response is not None]
 
     def _holders_of_games(self) -> list[str]:
         """The other nodes, those with the latest matches first."""
@@ -181,11 +190,11 @@ def query_of(request: web.Request) -> GamesQuery:
     )
 
 
-def found_in(answer: PlayAnswer) -> bytes:
+def found_in(response: PlayResponse) -> bytes:
     """The JSON of an answer; RequestError if it is an error."""
-    if answer.status != 200:
-        raise RequestError(json.loads(answer.content)["message"], answer.status)
-    return answer.content
+    if response.status != 200:
+        raise RequestError(json.loads(response.content)["message"], response.status)
+    return response.content
 
 
 def first_of(request: web.Request) -> int:

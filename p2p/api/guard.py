@@ -1,6 +1,6 @@
 """Middleware that authenticates and authorizes each request before its handler runs.
 
-    app = web.Application(middlewares=[errors_as_answers, guard(gate)], client_max_size=...)
+    app = web.Application(middlewares=[error_middleware, guard(gate)], client_max_size=...)
 
 It checks, in this order: the `Host` header, the route, the page that sent the request, the credential, the permission
 for the route, the body. Each refusal is answered here and logged once; docs/design/security.md lists them.
@@ -81,7 +81,7 @@ class RequestRefused(RequestError):  # noqa: N818 - named like the Refusal that 
 
 
 def guard(gate: Gate) -> Middleware:
-    """The middleware; it goes directly inside `errors_as_answers`."""
+    """The middleware; it goes directly inside `error_middleware`."""
     proxies = LocalProxies(gate.monotonic)
 
     @web.middleware
@@ -98,7 +98,7 @@ def guard(gate: Gate) -> Middleware:
             is_abandoned = request.transport is None or request.transport.is_closing()
             if not (is_abandoned and error.refusal.code == NO_CREDENTIAL):
                 gate.refusals.record(error.refusal, request.method, request.raw_path, peer.address)
-            return _answer(error, peer)
+            return _refusal_response(error, peer)
 
     return guarded
 
@@ -318,12 +318,12 @@ def _refused(code: str, status: int, message: str, headers: Mapping[str, str] | 
     return RequestRefused(Refusal(code, status, message), headers)
 
 
-def _answer(error: RequestRefused, peer: Peer) -> web.Response:
+def _refusal_response(error: RequestRefused, peer: Peer) -> web.Response:
     refusal = error.refusal
     content = {"code": refusal.code, "message": refusal.message, "details": dict(refusal.details)}
-    answer = web.json_response({"error": content}, status=refusal.status, headers=error.headers)
+    response = web.json_response({"error": content}, status=refusal.status, headers=error.headers)
     if refusal.code in ELSEWHERE:  # the caller resolves the name again only for a new connection
-        answer.force_close()
+        response.force_close()
     if error.end_cookie:
-        answer.del_cookie(error.end_cookie, path=cookie_path(peer))
-    return answer
+        response.del_cookie(error.end_cookie, path=cookie_path(peer))
+    return response

@@ -12,7 +12,7 @@ from p2p.net.http_client import HttpClient
 from p2p.net.key_pins import FindPin, no_pin
 from p2p.net.unreached import what_happened
 
-ANSWER_BYTES_MAX = 64 << 10
+RESPONSE_BYTES_MAX = 64 << 10
 FAILING = 503  # the status of `/health` if a node is failing; the response has a body too
 
 
@@ -36,14 +36,14 @@ class HttpNodeProbe:
         limits = aiohttp.ClientTimeout(total=timeout_s)
         try:
             async with HttpClient(self._tls) as http:
-                answer = await http.ask(
-                    "GET", address, "/health", limits=limits, bytes_max=ANSWER_BYTES_MAX, pin=self._find_pin(node)
+                response = await http.ask(
+                    "GET", address, "/health", limits=limits, bytes_max=RESPONSE_BYTES_MAX, pin=self._find_pin(node)
                 )
         except (aiohttp.ClientError, OSError, ValueError) as error:
             raise ProbeError(f"{url} {what_happened(error, timeout_s)}") from error
-        if answer.status not in {200, FAILING}:
-            raise ProbeError(f"{url} responded with status {answer.status}")
+        if response.status not in {200, FAILING}:
+            raise ProbeError(f"{url} responded with status {response.status}")
         try:
-            return Health.model_validate_json(answer.content, extra="ignore")  # newer versions may send more fields
+            return Health.model_validate_json(response.content, extra="ignore")  # newer versions may send more fields
         except ValidationError:
             raise ProbeError(f"{url} sent a response that this version does not understand") from None

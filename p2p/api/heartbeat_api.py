@@ -8,10 +8,10 @@ from managers.cluster.sightings import NodeReport
 from managers.state.bounds import OUT_OF_BOUNDS, excess_of
 from p2p.api.guard import SENDER
 from p2p.api.node_facade import NodeFacade
-from p2p.membership.heartbeat import EXTENDED_QUERY, GAUGES, Clocks, HeartbeatAnswer
+from p2p.membership.heartbeat import EXTENDED_QUERY, GAUGES, Clocks, HeartbeatResponse
 from p2p.membership.twin import TWIN
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, serialized_answer
+from p2p.net.json_answer import Handlers, raw_json_response
 
 
 def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
@@ -34,7 +34,7 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
         is_asked, is_extended = GAUGES in request.query, EXTENDED_QUERY in request.query
         if not is_extended:
             word = word.model_copy(update={"unfit_reasons": {}})
-        answer = HeartbeatAnswer(
+        response = HeartbeatResponse(
             epoch=state.epoch,
             wall=clocks.wall(),
             known=known,
@@ -43,6 +43,6 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
             reads_extended=is_extended,
         )
         left_out = None if is_asked else {"word": {"jobs": {"__all__": {"gauge"}}}}
-        return serialized_answer(answer.model_dump_json(exclude=left_out))
+        return raw_json_response(response.model_dump_json(exclude=left_out))
 
     return {"POST /cluster/heartbeat": heartbeat}

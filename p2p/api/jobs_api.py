@@ -17,13 +17,13 @@ from managers.state.commands import Cancel
 from managers.state.jobs import Job, JobStatus
 from managers.state.run_history import LOSSES
 from managers.state.tasks import TrainingOutcome, TrainingTask
-from p2p.api.answers import CurveAnswer, CurveRow, JobAnswer, JobsAnswer
+from p2p.api.answers import CurveRow, JobResponse, JobsResponse, LossCurveResponse
 from p2p.api.cluster_api import digits_of, game_of, in_thread, made, one_of
 from p2p.api.elsewhere import Elsewhere
 from p2p.api.forms import NO_REASON, CancelForm
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, get_query, json_answer, limit_of
+from p2p.net.json_answer import Handlers, get_query, json_response, limit_of
 from ringrift_core.errors import StorageError
 from ringrift_core.training.loss_curve import read_curve
 
@@ -39,9 +39,9 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere) -> Handlers:
         state, work, limit = source.state, source.work, limit_of(request)
         rows = partial(job_rows, outlook_of(state, source.settings, source.clock(), work), work, _asked(request), limit)
 
-        def make() -> JobsAnswer:
+        def make() -> JobsResponse:
             found, total = rows()
-            return JobsAnswer(jobs=found, total=total)
+            return JobsResponse(jobs=found, total=total)
 
         return await made(make)
 
@@ -55,12 +55,12 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere) -> Handlers:
         node = place(source, found)
         try:
             if elsewhere.must_ask(request, node):
-                return json_answer(await elsewhere.read(node, f"/jobs/{found.id}/curve", CurveAnswer))
+                return json_response(await elsewhere.read(node, f"/jobs/{found.id}/curve", LossCurveResponse))
             return await made(partial(_curve, source.folder, found, source.work.get(found.id)))
         except RequestError:
             if (replicated := _replicated_curve(source, found)) is None:
                 raise
-            return json_answer(replicated)
+            return json_response(replicated)
 
     async def cancel(request: web.Request) -> web.Response:
         found, form = known_job(source, request), await body_of(request, CancelForm)
@@ -68,8 +68,8 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere) -> Handlers:
         if not result.accepted:
             raise RequestError(result.reason, 409)
         ended = source.state.jobs.get(found.id) or found
-        answer = await in_thread(_detail(source, ended))
-        return json_answer(answer.model_copy(update={"why": f"{answer.why}; {after_cancelling(ended)}"}))
+        response = await in_thread(_detail(source, ended))
+        return json_response(response.model_copy(update={"why": f"{response.why}; {after_cancelling(ended)}"}))
 
     return {
         "GET /jobs": jobs,
@@ -104,15 +104,15 @@ def place(source: NodeFacade, job: Job) -> str:
     return node
 
 
-def _detail(source: NodeFacade, job: Job) -> Callable[[], JobAnswer]:
+def _detail(source: NodeFacade, job: Job) -> Callable[[], JobResponse]:
     """A function for a thread that makes the answer from what is known now."""
     local, doubted = source.local, source.local.membership.reliance.doubted
     around = Surroundings(source.state, source.clock(), local.unfit, local.machines, source.settings, doubted)
     work, entries = source.work.get(job.id), source.journal.latest(KEPT_MAX)
-    return lambda: JobAnswer(**dict(job_detail(job, work, around, entries)))
+    return lambda: JobResponse(**dict(job_detail(job, work, around, entries)))
 
 
-def _curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> CurveAnswer:
+def _curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> LossCurveResponse:
     """The curve of a training run on this node; RequestError if its files are gone, or it has no points yet."""
     try:
         points = read_curve(folder.run(job.id), POINTS_MAX)
@@ -123,17 +123,17 @@ def _curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> CurveAnswe
             ) from None
         points = ()
     rows = (CurveRow(step=it.step, at=it.at, loss=dict(it.loss), rows_per_s=it.rows_per_s) for it in points)
-    return CurveAnswer(points=tuple(rows), steps=next(_steps(job, work)))
+    return LossCurveResponse(points=tuple(rows), steps=next(_steps(job, work)))
 
 
-def _replicated_curve(source: NodeFacade, job: Job) -> CurveAnswer | None:
+def _replicated_curve(source: NodeFacade, job: Job) -> LossCurveResponse | None:
     run = next((run for run in source.state.learner(job.game).history if run.job == job.id and run.curve), None)
     if run is None:
         return None
     losses = [(sample.step, sample.model_dump(include=set(LOSSES))) for sample in run.curve]
     losses.append((run.steps, {f"validation_{name}": loss for name, loss in run.validation.items()}))
     rows = (CurveRow(step=step, at=None, loss=loss, rows_per_s=None) for step, loss in losses if loss)
-    return CurveAnswer(points=tuple(rows), steps=run.steps)
+    return LossCurveResponse(points=tuple(rows), steps=run.steps)
 
 
 def _steps(job: Job, work: JobActivity | None) -> Iterator[int]:

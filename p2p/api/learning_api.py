@@ -11,11 +11,11 @@ from p2p.api.forms import EmptyForm
 from p2p.api.games_api import Games, found_in
 from p2p.api.play_forms import LessonForm
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer, serialized_answer
+from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.play.lessons import FIRST_OPPONENT, GAME, LESSONS
-from ringrift_core.play.records import LessonRow, LessonsAnswer
+from ringrift_core.play.records import LessonRow, LessonsResponse
 
-COURSE = LessonsAnswer(
+COURSE = LessonsResponse(
     lessons=tuple(LessonRow(id=it.id, title=it.title, rule=it.rule, letters=it.letters) for it in LESSONS),
     game=GAME,
     opponent=FIRST_OPPONENT,
@@ -40,22 +40,22 @@ class LearningApi:
         }
 
     async def _lessons(self, _request: web.Request) -> web.Response:
-        return json_answer(COURSE)
+        return json_response(COURSE)
 
     async def _lesson(self, request: web.Request) -> web.Response:
         form = await body_of(request, LessonForm)
-        answer = await self._play.ask("lesson", lesson=request.match_info["id"], plies=form.plies)
-        return serialized_answer(found_in(answer))
+        response = await self._play.ask("lesson", lesson=request.match_info["id"], plies=form.plies)
+        return raw_json_response(found_in(response))
 
     async def _study(self, kind: str, request: web.Request) -> web.Response:
         """Only the first request for a game fetches it, perhaps from another node."""
         await body_of(request, EmptyForm)
         game = request.match_info["id"]
-        answer = await self._play.ask("study", kind=kind, game=game)
-        if answer.status == 404:
+        response = await self._play.ask("study", kind=kind, game=game)
+        if response.status == 404:
             recording = await asyncio.to_thread(orjson.loads, await self._games.recording(game))
             if recording["winner"] is None:
                 raise RequestError("this game is still being played; try again when it is over", 409)
             plies = [ply["text"] for ply in recording["plies"]]
-            answer = await self._play.ask("study", kind=kind, game=game, key=recording["game"], plies=plies)
-        return serialized_answer(found_in(answer))
+            response = await self._play.ask("study", kind=kind, game=game, key=recording["game"], plies=plies)
+        return raw_json_response(found_in(response))

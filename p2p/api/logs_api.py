@@ -14,7 +14,7 @@ from managers.jobs.log_tail_store import ATTEMPTS_MAX, LogTail, LogTailStore, Lo
 from managers.report.job_view import ENDED, place_of
 from managers.runtime.redaction import redact_lines
 from managers.state.jobs import ASSIGNED, Job, JobStatus
-from p2p.api.answers import JobLogAnswer, LogTailsResponse, NodeLogResponse
+from p2p.api.answers import JobLogResponse, LogTailsResponse, NodeLogResponse
 from p2p.api.cluster_api import in_thread
 from p2p.api.elsewhere import Elsewhere
 from p2p.api.event_stream import EventStreams, write_part
@@ -25,7 +25,7 @@ from p2p.api.node_facade import NodeFacade
 from p2p.api.nodes_api import require_member
 from p2p.exchange.log_shipper import rank_holders
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer, number_of
+from p2p.net.json_answer import Handlers, json_response, number_of
 from ringrift_core.errors import StorageError
 
 BYTE_MAX = 10**15  # of a log
@@ -71,14 +71,14 @@ class LogsApi:
     async def _get_job_log(self, request: web.Request) -> web.StreamResponse:
         first = number_of(request, "from", 0, BYTE_MAX)
         if STREAM not in request.headers.get("Accept", ""):
-            return json_answer(await self._read_page(request, first))
+            return json_response(await self._read_page(request, first))
         if (last := request.headers.get(LAST_ID, "")).isdecimal():
             first = int(last)
         # The first page is read here, because a stream that has started cannot report a missing log
         page = await self._read_page(request, first)
         return await self._streams.serve(request, partial(self._follow, request, page))
 
-    async def _read_page(self, request: web.Request, first: int) -> JobLogAnswer:
+    async def _read_page(self, request: web.Request, first: int) -> JobLogResponse:
         """The lines of a job from a byte offset, from its node or else a saved tail; RequestError without either."""
         job = known_job(self._source, request)
         # A call to a machine that has vanished takes seconds to fail
@@ -91,28 +91,28 @@ class LogsApi:
                 raise
         return page.model_copy(update={"lines": await self._redact(page.lines)})
 
-    async def _read_live_page(self, request: web.Request, job: Job, first: int) -> JobLogAnswer:
+    async def _read_live_page(self, request: web.Request, job: Job, first: int) -> JobLogResponse:
         source, node = self._source, place(self._source, job)
         if self._elsewhere.must_ask(request, node):
-            remote = await self._elsewhere.read(node, f"/jobs/{job.id}/log?from={first}", JobLogAnswer)
+            remote = await self._elsewhere.read(node, f"/jobs/{job.id}/log?from={first}", JobLogResponse)
             return remote.model_copy(update={"node": node, "note": ""})
         is_over = job.status in ENDED and job.id not in source.local.jobs.running
         page = await in_thread(lambda: read_log(source.folder.job_logs / f"{job.id}.log", first, is_over=is_over))
         own = source.settings.node.node_id
         if page is None:
             if not is_over:  # it begins now
-                return JobLogAnswer(lines=(), next=0, ended=False, node=own)
+                return JobLogResponse(lines=(), next=0, ended=False, node=own)
             raise RequestError(f"{own} no longer has the log of {job.id}", 404)
-        return JobLogAnswer(lines=page.lines, next=page.next, ended=is_over and page.is_end, node=own)
+        return JobLogResponse(lines=page.lines, next=page.next, ended=is_over and page.is_end, node=own)
 
-    async def _read_saved_page(self, request: web.Request, job: Job, first: int) -> JobLogAnswer | None:
+    async def _read_saved_page(self, request: web.Request, job: Job, first: int) -> JobLogResponse | None:
         if SENDER in request or not job.fence:  # the calling node looks for a tail itself
             return None
         tails = (await self._collect_tails(request, job.id)).tails
         if not tails or (job.status in ASSIGNED and tails[-1].node != job.node):  # an old attempt is not this log
             return None
         tail = tails[-1]
-        return JobLogAnswer(
+        return JobLogResponse(
             lines=tail.lines if first < tail.end else (),
             next=max(first, tail.end),
             ended=job.status in ENDED,
@@ -120,7 +120,7 @@ class LogsApi:
             note=_describe_fallback(tail, job),
         )
 
-    async def _follow(self, request: web.Request, page: JobLogAnswer, response: web.StreamResponse) -> None:
+    async def _follow(self, request: web.Request, page: JobLogResponse, response: web.StreamResponse) -> None:
         """Write lines as they arrive, starting with a first page; a job that moves continues with its new log."""
         quiet = 0
         while True:
@@ -151,7 +151,7 @@ class LogsApi:
         if only_previous and job.status not in {JobStatus.QUEUED, JobStatus.FAILED, JobStatus.LOST}:
             tails = tuple(tail for tail in response.tails if tail.fence != job.fence or tail.failure is not None)
             response = response.model_copy(update={"tails": tails})
-        return json_answer(response)
+        return json_response(response)
 
     async def _collect_tails(self, request: web.Request, job: str) -> LogTailsResponse:
         """The most complete tail of each attempt that this node or another holder has."""
@@ -205,7 +205,7 @@ class LogsApi:
             if page is None or node != self._source.settings.node.node_id:
                 raise RequestError(f"the log file of {node} was not found", 404)
             lines = page.lines
-        return json_answer(NodeLogResponse(node=node, lines=await self._redact(lines[-count:])))
+        return json_response(NodeLogResponse(node=node, lines=await self._redact(lines[-count:])))
 
     async def _redact(self, lines: tuple[str, ...]) -> tuple[str, ...]:
         """Also applied to what other nodes send: they may be guests, or older, and know fewer secrets."""

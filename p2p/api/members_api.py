@@ -15,9 +15,9 @@ from typing import Protocol
 from aiohttp import web
 
 from p2p.api.forms import EmptyForm
-from p2p.membership.member_orders import MachineOrder, MemberAnswer, MemberOrders, PauseForm, RemoveForm
+from p2p.membership.member_orders import MachineOrder, MemberOrders, MemberResponse, PauseForm, RemoveForm
 from p2p.net.errors import Handler, body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 
 PAUSE, RESUME = "POST /admin/nodes/{node}/pause", "POST /admin/nodes/{node}/resume"
 
@@ -33,7 +33,7 @@ class OwnNode(Protocol):
     def draining(self) -> bool:
         """Whether it is draining."""
 
-    async def ordered(self, order: MachineOrder) -> MemberAnswer:
+    async def ordered(self, order: MachineOrder) -> MemberResponse:
         """Pause it, or end its pause."""
 
 
@@ -42,22 +42,22 @@ def member_handlers(orders: MemberOrders, own: OwnNode) -> Handlers:
 
     async def drain(request: web.Request) -> web.Response:
         await body_of(request, EmptyForm)
-        return json_answer(await orders.drain(request.match_info["node"]))
+        return json_response(await orders.drain(request.match_info["node"]))
 
     async def pause(request: web.Request) -> web.Response:
         form = await body_of(request, PauseForm)
-        return json_answer(await orders.pause(request.match_info["node"], form.for_s))
+        return json_response(await orders.pause(request.match_info["node"], form.for_s))
 
     async def resume(request: web.Request) -> web.Response:
         await body_of(request, EmptyForm)
-        return json_answer(await orders.resume(request.match_info["node"]))
+        return json_response(await orders.resume(request.match_info["node"]))
 
     async def remove(request: web.Request) -> web.Response:
         form = await body_of(request, RemoveForm)
-        return json_answer(await orders.remove(request.match_info["node"], with_results=form.with_results))
+        return json_response(await orders.remove(request.match_info["node"], with_results=form.with_results))
 
     async def ordered(request: web.Request) -> web.Response:
-        return json_answer(await own.ordered(await body_of(request, MachineOrder)))
+        return json_response(await own.ordered(await body_of(request, MachineOrder)))
 
     return {
         "POST /admin/nodes/{node}/drain": drain,
@@ -75,14 +75,14 @@ def own_first(handlers: Handlers, own: OwnNode) -> Handlers:
         if request.match_info["node"] != own.node:
             return await handlers[PAUSE](request)
         form = await body_of(request, PauseForm)
-        return json_answer(await own.ordered(MachineOrder(paused=True, for_s=form.for_s)))
+        return json_response(await own.ordered(MachineOrder(paused=True, for_s=form.for_s)))
 
     async def resume(request: web.Request) -> web.StreamResponse:
         if request.match_info["node"] != own.node:
             return await handlers[RESUME](request)
         await body_of(request, EmptyForm)
-        answer = await own.ordered(MachineOrder(paused=False))
-        return await handlers[RESUME](request) if own.draining else json_answer(answer)
+        response = await own.ordered(MachineOrder(paused=False))
+        return await handlers[RESUME](request) if own.draining else json_response(response)
 
     replaced: dict[str, Handler] = {PAUSE: pause, RESUME: resume}
     return {**handlers, **replaced}

@@ -15,13 +15,13 @@ from managers.report.model_history import Ancestor, GateReport, gate_of_file, ga
 from managers.report.model_rows import ModelRow, model_rows
 from managers.runtime.live_settings import list_cluster_games
 from managers.state.learners import NetStatus
-from p2p.api.answers import GateAnswer, LineageAnswer, ModelsAnswer
+from p2p.api.answers import GateResponse, LineageResponse, ModelsResponse
 from p2p.api.cluster_api import ResultCache, digits_of, game_of, in_thread, made
 from p2p.api.elsewhere import Elsewhere
 from p2p.api.guard import SENDER
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.errors import StorageError
 
 HOLDERS_MAX = 3  # nodes that are asked for the same thing
@@ -46,18 +46,18 @@ def model_handlers(
 
     async def models(request: web.Request) -> web.Response:
         wanted, found = game_of(request), await all_models()
-        return await made(lambda: ModelsAnswer(models=tuple(row for row in found if wanted in {None, row.game})))
+        return await made(lambda: ModelsResponse(models=tuple(row for row in found if wanted in {None, row.game})))
 
     async def model(request: web.Request) -> web.Response:
-        return json_answer(await named(request))
+        return json_response(await named(request))
 
     async def gate(request: web.Request) -> web.Response:
         found = await history.gate(await named(request), may_ask=SENDER not in request)
-        return json_answer(GateAnswer(**dict(found)))
+        return json_response(GateResponse(**dict(found)))
 
     async def parents(request: web.Request) -> web.Response:
         found = await history.lineage(await named(request), may_ask=SENDER not in request)
-        return json_answer(LineageAnswer(nets=found))
+        return json_response(LineageResponse(nets=found))
 
     async def named(request: web.Request) -> ModelRow:
         return one_model(await all_models(), request.match_info["sha256"].lower())
@@ -103,7 +103,7 @@ class ModelHistory:
         found_file = self._files.find_by_stem("gauntlet", game, stem) if may_ask else None
         for node in () if found_file is None else found_file[1][:HOLDERS_MAX]:
             with suppress(RequestError):
-                return await self._elsewhere.read(node, f"/models/{row.sha256}/gate", GateAnswer)
+                return await self._elsewhere.read(node, f"/models/{row.sha256}/gate", GateResponse)
         raise RequestError(
             f"the gauntlet result {stem} is stored only on nodes that are not responding; its summary: "
             f"{row.reason or 'nothing'}",
@@ -125,8 +125,8 @@ class ModelHistory:
         """What the first holder of a checkpoint that answers knows from checkpoints: of this net and its ancestors."""
         for node in self._files.holders(sha256)[:HOLDERS_MAX]:
             with suppress(RequestError):
-                answer = await self._elsewhere.read(node, f"/models/{sha256}/lineage", LineageAnswer)
-                return {net.sha256: net for net in answer.nets if net.rules is not None}
+                response = await self._elsewhere.read(node, f"/models/{sha256}/lineage", LineageResponse)
+                return {net.sha256: net for net in response.nets if net.rules is not None}
         return {}
 
 

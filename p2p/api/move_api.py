@@ -18,13 +18,13 @@ from pydantic import BaseModel
 from pydantic_core import PydanticSerializationError
 
 from managers.jobs.move_workers import ChampionFile, MoveWorkers
-from managers.jobs.play_process import PlayAnswer
+from managers.jobs.play_process import PlayResponse
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer, serialized_answer
+from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.serving.orders import Task, may_be_for_champion, order_of, players_of
-from ringrift_core.serving.records import MoveForm, PositionForm, ServedPlayer, ServedPlayersAnswer, UnplayableError
+from ringrift_core.serving.records import MoveForm, PositionForm, ServedPlayer, ServedPlayersResponse, UnplayableError
 
 DISCONNECT_POLL_S = 0.1
 OPENING_PLIES = 8  # by which games are told apart
@@ -66,19 +66,19 @@ def move_handlers(workers: MoveWorkers, champions: Champions) -> Handlers:
         except UnplayableError as error:
             raise RequestError(str(error), 409, code=error.code) from None
         async with cancel_on_disconnect(request):
-            answer = await workers.ask(task, json_of(order), champion and champion.file, game_number(form))
-        return serialized_answer(content_of(answer))
+            response = await workers.ask(task, json_of(order), champion and champion.file, game_number(form))
+        return raw_json_response(content_of(response))
 
     async def position(request: web.Request) -> web.Response:
         form = await body_of(request, PositionForm)
         async with cancel_on_disconnect(request):
-            answer = await workers.ask("position", json_of(form), game=game_number(form))
-        return serialized_answer(content_of(answer))
+            response = await workers.ask("position", json_of(form), game=game_number(form))
+        return raw_json_response(content_of(response))
 
     async def players(_request: web.Request) -> web.Response:
         games = {str(key): players_of(key, champions.player(str(key))) for key in CONFIG_KEYS}
-        return json_answer(
-            ServedPlayersAnswer(
+        return json_response(
+            ServedPlayersResponse(
                 rules=RULES_DIGEST, games=games, cluster_id=champions.cluster_id, stale=champions.is_stale
             )
         )
@@ -133,9 +133,9 @@ def json_of(record: BaseModel) -> bytes:
         raise RequestError("the request body has invalid characters or is nested too deeply") from None
 
 
-def content_of(answer: PlayAnswer) -> bytes:
+def content_of(response: PlayResponse) -> bytes:
     """The JSON of a worker's answer; RequestError if it is an error."""
-    if answer.status != 200:
-        error = json.loads(answer.content)
-        raise RequestError(error["message"], answer.status, code=error["code"])
-    return answer.content
+    if response.status != 200:
+        error = json.loads(response.content)
+        raise RequestError(error["message"], response.status, code=error["code"])
+    return response.content

@@ -10,8 +10,8 @@ from p2p.api.guard import Gate, guard
 from p2p.api.openapi import openapi_json
 from p2p.api.request_metrics import RequestMetrics, counting_middleware
 from p2p.api.routes import ROUTES, Route
-from p2p.net.errors import errors_as_answers
-from p2p.net.json_answer import Handlers, serialized_answer
+from p2p.net.errors import error_middleware
+from p2p.net.json_answer import Handlers, raw_json_response
 from ringrift_core.errors import InvariantError
 
 # The largest limit of any route; the guard enforces the limit of each route
@@ -20,7 +20,7 @@ BODY_BYTES_MAX = max(route.body_bytes_max for route in ROUTES)
 
 def node_app(handlers: Handlers, gate: Gate, metrics: RequestMetrics, *, aliased: bool = False) -> web.Application:
     """An application with these handlers; with `aliased`, only those that the monitoring ports serve."""
-    middlewares = [counting_middleware(metrics), errors_as_answers, guard(gate), first_release_responses]
+    middlewares = [counting_middleware(metrics), error_middleware, guard(gate), first_release_responses]
     app = web.Application(middlewares=middlewares, client_max_size=BODY_BYTES_MAX)
     rows = [route for route in ROUTES if route.aliased] if aliased else ROUTES
     app.add_routes(mounted(handlers, rows))
@@ -48,6 +48,6 @@ def table_handlers() -> Handlers:
     async def openapi(_request: web.Request) -> web.Response:
         if not made:
             made.append(await asyncio.to_thread(openapi_json))
-        return serialized_answer(made[0])
+        return raw_json_response(made[0])
 
     return {"GET /openapi.json": openapi}

@@ -21,13 +21,13 @@ from managers.report.node_causes import Place, explained
 from managers.report.status_records import NodeRow
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER, Member
-from p2p.api.answers import NodesAnswer
+from p2p.api.answers import NodesResponse
 from p2p.api.cluster_api import in_thread, one_of
 from p2p.api.elsewhere import Elsewhere
 from p2p.api.guard import SENDER
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, get_query, number_of, serialized_answer
+from p2p.net.json_answer import Handlers, get_query, number_of, raw_json_response
 
 FRESH_S = 1.0
 LEADER_S = 2.0  # for the leader's answer; after that this node says what it knows itself
@@ -89,10 +89,10 @@ def nodes_handlers(source: NodeFacade, elsewhere: Elsewhere, table: NodeTable) -
             with suppress(RequestError):
                 content = await elsewhere.ask(leader.node, request.raw_path, LEADER_S)
                 if FIGURES in content[-FIGURES_BYTES_MAX:]:
-                    return serialized_answer(content)
+                    return raw_json_response(content)
         rows, asks = await table.rows(), request.get(SENDER, source.settings.node.node_id)
-        return serialized_answer(
-            await in_thread(lambda: encoded(answer_of(seen_by(rows, asks), selection), selection.fields))
+        return raw_json_response(
+            await in_thread(lambda: encoded(build_nodes_page(seen_by(rows, asks), selection), selection.fields))
         )
 
     return {"GET /nodes": nodes}
@@ -111,15 +111,15 @@ def seen_by(rows: Sequence[NodeRow], node: str) -> Sequence[NodeRow]:
     return [row if row.self is (row.node_id == node) else row.model_copy(update={"self": not row.self}) for row in rows]
 
 
-def encoded(answer: NodesAnswer, fields: frozenset[str]) -> str:
+def encoded(response: NodesResponse, fields: frozenset[str]) -> str:
     """The answer as JSON, with these fields of the rows."""
     if fields == FIELDS:
-        return answer.model_dump_json()
-    others = dict.fromkeys(NodesAnswer.model_fields.keys() - {"nodes"}, True)
-    return answer.model_dump_json(include={**others, "nodes": {"__all__": set(fields)}})
+        return response.model_dump_json()
+    others = dict.fromkeys(NodesResponse.model_fields.keys() - {"nodes"}, True)
+    return response.model_dump_json(include={**others, "nodes": {"__all__": set(fields)}})
 
 
-def answer_of(rows: Sequence[NodeRow], selection: Selection) -> NodesAnswer:
+def build_nodes_page(rows: Sequence[NodeRow], selection: Selection) -> NodesResponse:
     """A page of the rows, with figures over all of them. Pages are in the order of names, so that none is left out."""
     fitting = [
         row for row in rows if selection.cause is None or any(selection.cause in {ANY, it.kind} for it in row.causes)
@@ -131,7 +131,7 @@ def answer_of(rows: Sequence[NodeRow], selection: Selection) -> NodesAnswer:
         following = page[-1].node_id if len(later) > selection.limit else None
     expected = [row.expected_per_h for row in rows]
     rates = [row.games_per_h for row in rows if row.games_per_h is not None]
-    return NodesAnswer(
+    return NodesResponse(
         nodes=tuple(page),
         next=following,
         total=len(fitting),

@@ -8,7 +8,7 @@ from aiohttp import web
 
 from p2p.api.forms import EmptyForm
 from p2p.net.errors import body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from p2p.notify.notifier import Notifier
 from p2p.notify.records import NotificationLogs
 
@@ -18,10 +18,10 @@ def notify_handlers(notifier: Notifier) -> Handlers:
 
     async def send_test(request: web.Request) -> web.Response:
         await body_of(request, EmptyForm)
-        return json_answer(await notifier.send_test())
+        return json_response(await notifier.send_test())
 
     async def exchange_logs(request: web.Request) -> web.Response:
         notifier.merge(await body_of(request, NotificationLogs))
-        return json_answer(notifier.logs)
+        return json_response(notifier.logs)
 
     return {"POST /admin/notify/test": send_test, "POST /cluster/notifications": exchange_logs}

@@ -8,7 +8,7 @@ import orjson
 from pydantic import BaseModel, ValidationError
 from pydantic.json_schema import models_json_schema
 
-from p2p.api.answers import OpenApiAnswer
+from p2p.api.answers import OpenApiResponse
 from p2p.api.routes import ROUTES, Query, Route
 from p2p.net.principals import EVERYBODY
 
@@ -55,8 +55,8 @@ def openapi(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> dict[str, o
 
 
 def _models(routes: Sequence[Route]) -> list[type[BaseModel]]:
-    used = (it for route in routes for it in (route.body, route.answer, *(model for _, model in route.others)))
-    return list(dict.fromkeys(model for model in used if model is not None and model is not OpenApiAnswer))
+    used = (it for route in routes for it in (route.body, route.response, *(model for _, model in route.others)))
+    return list(dict.fromkeys(model for model in used if model is not None and model is not OpenApiResponse))
 
 
 def _operation(route: Route) -> dict[str, object]:
@@ -98,7 +98,7 @@ def _is_required(body: type[BaseModel]) -> bool:
 
 def _responses(route: Route) -> dict[str, object]:
     """The responses by status; two with the same status become alternatives."""
-    found: dict[int, list[dict[str, Any]]] = {route.status: [_content(route.answer)]}
+    found: dict[int, list[dict[str, Any]]] = {route.status: [_content(route.response)]}
     for status, model in route.others:
         found.setdefault(status, []).append(_content(model))
     return {str(status): {"description": "success", "content": _either(them)} for status, them in found.items()}
@@ -113,7 +113,7 @@ def _either(contents: list[dict[str, Any]]) -> dict[str, Any]:
 def _content(model: type[BaseModel] | None) -> dict[str, Any]:
     if model is None:
         return {"text/plain": {"schema": {"type": "string"}}}
-    if model is OpenApiAnswer:
+    if model is OpenApiResponse:
         return {"application/json": {"schema": {"type": "object"}}}
     return {"application/json": {"schema": {"$ref": SCHEMAS.format(model=model.__name__)}}}
 

@@ -18,7 +18,7 @@ from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_intake import VERSION, version_path
 from managers.promotion.promotion_ticket import Ticket, number_of
 from managers.promotion.version_numbers import VersionNumbers
-from p2p.api.answers import PromotionsAnswer
+from p2p.api.answers import PromotionsResponse
 from p2p.api.distribution_api import file_of, learner_of, require_strategy_support
 from p2p.api.forms import DistributeForm
 from p2p.api.forwarding import Translation
@@ -52,12 +52,12 @@ class OrderTranslation:
     def by_route(self) -> Mapping[str, Translation]:
         """The translations, by route."""
         return {
-            "POST /admin/promote": Translation(self._promotion, self._answer, plain_refusal),
-            "GET /admin/promote": Translation(answer=self._requests),
-            "GET /admin/promote/{number}": Translation(answer=self._answer),
-            "POST /admin/distribute-model": Translation(self._distribution, self._answer, plain_refusal),
+            "POST /admin/promote": Translation(self._promotion, self._localize_response, plain_refusal),
+            "GET /admin/promote": Translation(response=self._requests),
+            "GET /admin/promote/{number}": Translation(response=self._localize_response),
+            "POST /admin/distribute-model": Translation(self._distribution, self._localize_response, plain_refusal),
             "POST /admin/models": Translation(self._addition),
-            "POST /admin/rollback": Translation(self._rollback, self._answer, plain_refusal),
+            "POST /admin/rollback": Translation(self._rollback, self._localize_response, plain_refusal),
         }
 
     # ---- orders ----
@@ -101,7 +101,7 @@ class OrderTranslation:
 
     # ---- answers ----
 
-    async def _answer(self, content: bytes) -> bytes:
+    async def _localize_response(self, content: bytes) -> bytes:
         """A ticket or the result of a rollback, with the files and versions of this node."""
         if (ticket := read(content, Ticket)) is not None:
             return (await self._ticket(ticket, INSTALL_S)).model_dump_json().encode()
@@ -116,7 +116,7 @@ class OrderTranslation:
         return result.model_copy(update=here).model_dump_json().encode()
 
     async def _requests(self, content: bytes) -> bytes:
-        if (response := read(content, PromotionsAnswer)) is None:
+        if (response := read(content, PromotionsResponse)) is None:
             return content
         tickets = tuple([await self._ticket(ticket, 0.0) for ticket in response.requests])
         return response.model_copy(update={"requests": tickets}).model_dump_json().encode()

@@ -19,10 +19,10 @@ from p2p.api.models_api import one_model
 from p2p.api.node_facade import NodeFacade
 from p2p.api.play_forms import PlayForm, PlyForm, SeatForm, StartForm
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer, serialized_answer
+from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.play.records import PlayerRow, PlayersAnswer, SeatRow
+from ringrift_core.play.records import PlayerRow, PlayersResponse, SeatRow
 from ringrift_core.players.levels import CHAMPION, LEVELS, PREFIX, Level, level_of
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_ELOS, NET_SIMS
 from ringrift_core.search.settings import NEWEST_SEARCH
@@ -61,14 +61,14 @@ class PlayApi:
         champion = self._node.state.learner(str(key)).champion
         path = None if champion is None else self._node.folder.net(champion)
         has_champion = path is not None and await asyncio.to_thread(path.exists)
-        answer = await self._play.ask(
+        response = await self._play.ask(
             "begin",
             game=str(key),
             agents=agents,
             plies=[] if form.from_ is None else await self._plies(form.from_, key),
             hints_by=str(path) if has_champion else EXPERT,
         )
-        return serialized_answer(found_in(answer))
+        return raw_json_response(found_in(response))
 
     async def _plies(self, start: StartForm, key: ConfigKey) -> list[str]:
         """The plies of a recorded game before the position from which to play."""
@@ -145,24 +145,24 @@ class PlayApi:
             PlayerRow(who=f"{PREFIX}{level.name}", name=_level_name(level), version=None, elo=level.elo, searches=False)
             for level in reversed(LEVELS[game])
         ]
-        return json_answer(PlayersAnswer(players=tuple(rows), games=tuple(map(str, CONFIG_KEYS))))
+        return json_response(PlayersResponse(players=tuple(rows), games=tuple(map(str, CONFIG_KEYS))))
 
     async def _state(self, request: web.Request) -> web.Response:
-        answer = await self._play.ask("state", table=request.match_info["id"], first=first_of(request))
-        return serialized_answer(found_in(answer))
+        response = await self._play.ask("state", table=request.match_info["id"], first=first_of(request))
+        return raw_json_response(found_in(response))
 
     async def _ply(self, request: web.Request) -> web.Response:
         form = await body_of(request, PlyForm)
-        return serialized_answer(found_in(await self._play.ask("ply", table=request.match_info["id"], text=form.text)))
+        return raw_json_response(found_in(await self._play.ask("ply", table=request.match_info["id"], text=form.text)))
 
     async def _order(self, request: web.Request) -> web.Response:
         """Do what the last part of the path names."""
         await body_of(request, EmptyForm)
         what = request.path.rpartition("/")[2]
-        return serialized_answer(found_in(await self._play.ask(what, table=request.match_info["id"])))
+        return raw_json_response(found_in(await self._play.ask(what, table=request.match_info["id"])))
 
     async def _end(self, request: web.Request) -> web.Response:
-        return serialized_answer(found_in(await self._play.ask("end", table=request.match_info["id"])))
+        return raw_json_response(found_in(await self._play.ask("end", table=request.match_info["id"])))
 
 
 def _level_name(level: Level) -> str:

@@ -12,7 +12,7 @@ from aiohttp import web
 from pydantic import BaseModel
 
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 
 
 class ProbeResponse(BaseModel):
@@ -25,11 +25,11 @@ def probe_handlers(get_unready_reason: Callable[[], str]) -> Handlers:
     """The handlers, by route; `get_unready_reason` returns "" while the process is ready."""
 
     async def liveness(_request: web.Request) -> web.Response:
-        return json_answer(ProbeResponse(status="ok"))
+        return json_response(ProbeResponse(status="ok"))
 
     async def readiness(_request: web.Request) -> web.Response:
         if reason := get_unready_reason():
             raise RequestError(f"not ready: {reason}", 503, code="not_ready")
-        return json_answer(ProbeResponse(status="ok"))
+        return json_response(ProbeResponse(status="ok"))
 
     return {"GET /livez": liveness, "GET /readyz": readiness}

@@ -22,13 +22,19 @@ from pydantic import TypeAdapter, ValidationError
 from managers.promotion.promotion_result import gate_plan, last_evaluation
 from managers.promotion.promotion_ticket import Request, tickets_in
 from managers.state.ports import BusyError
-from p2p.api.answers import BaselineAnswer, PlanAnswer, PromotionsAnswer, RollbacksAnswer, ShouldAnswer
+from p2p.api.answers import (
+    BaselineResponse,
+    GatePlanResponse,
+    PromotionsResponse,
+    RollbacksResponse,
+    ShouldRollbackResponse,
+)
 from p2p.api.forms import BaselineForm
 from p2p.api.forwarding import FORWARDED_BY
 from p2p.api.node_facade import NodeFacade
 from p2p.api.promotion_forms import BY_HAND, PromoteForm, RollbackSection
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, get_query, json_answer
+from p2p.net.json_answer import Handlers, get_query, json_response
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import RollbackThresholds
@@ -51,21 +57,21 @@ def _promotions(node: NodeFacade) -> Handlers:
                 await require_model(node, form)
             learner = node.state.learner(str(form.key))
             plan = gate_plan(learner, node.settings, form.gauntlet_games, node.state.search_version)
-            return json_answer(PlanAnswer(dry_run=True, plan=plan))
+            return json_response(GatePlanResponse(dry_run=True, plan=plan))
         promotion = Request.model_validate(form.model_dump(exclude={"dry_run"}))
         return await submitted(node, promotion, request)
 
     async def requests(_request: web.Request) -> web.Response:
         state = node.state
         found = await asyncio.to_thread(tickets_in, state, REQUESTS_MAX, node.promotion.accepted_tickets(REQUESTS_MAX))
-        return json_answer(PromotionsAnswer(requests=found, last_evaluation=last_evaluation(state)))
+        return json_response(PromotionsResponse(requests=found, last_evaluation=last_evaluation(state)))
 
     async def one(request: web.Request) -> web.Response:
         text = request.match_info["number"]
         ticket = node.promotion.ticket(int(text)) if text.isdecimal() and len(text) <= DIGITS_MAX else None
         if ticket is None:
             raise RequestError(f"promotion request {text[:DIGITS_MAX]} not found; submit it again", 404)
-        return json_answer(ticket)
+        return json_response(ticket)
 
     return {
         "POST /admin/promote": promote,
@@ -92,7 +98,7 @@ async def submitted(node: NodeFacade, promotion: Request, sender: web.Request) -
         promotion = promotion.model_copy(update={"reason": BY_HAND})
     node.intake.remember_holder(promotion.model_path, sender.headers.get(FORWARDED_BY))
     try:
-        return json_answer(await node.promotion.submit(promotion), 202)
+        return json_response(await node.promotion.submit(promotion), 202)
     except StorageError as error:
         raise RequestError(str(error), 404) from error
     except BusyError as error:
@@ -115,24 +121,24 @@ def _rollbacks(node: NodeFacade) -> Handlers:
         result = await node.rollback.rollback_model(game, form.to_version, form.reason, form.to_sha256)
         if not result.success:
             raise RequestError(result.failure_reason or "it was refused", 409)
-        return json_answer(result)
+        return json_response(result)
 
     async def history(_request: web.Request) -> web.Response:
         events = await node.rollback.get_rollback_history(limit=HISTORY_MAX)
-        return json_answer(RollbacksAnswer(rollbacks=events))
+        return json_response(RollbacksResponse(rollbacks=events))
 
     async def should(request: web.Request) -> web.Response:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
         thresholds = _parse_thresholds(request, node.rollback.thresholds)
         is_due, reason = await asyncio.to_thread(node.rollback.should_rollback, game, thresholds)
         applied = asdict(thresholds) if request.query else None
-        return json_answer(ShouldAnswer(should_rollback=is_due, reason=reason, thresholds=applied))
+        return json_response(ShouldRollbackResponse(should_rollback=is_due, reason=reason, thresholds=applied))
 
     async def baseline(request: web.Request) -> web.Response:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
         form = await body_of(request, BaselineForm)
         await node.rollback.set_baseline(game, form.metrics)
-        return json_answer(BaselineAnswer(model_id=game, metrics=form.metrics))
+        return json_response(BaselineResponse(model_id=game, metrics=form.metrics))
 
     return {
         "POST /admin/rollback": rollback,

@@ -66,9 +66,9 @@ def counting_middleware(metrics: RequestMetrics) -> Middleware:
     async def counting(request: web.Request, handler: Handler) -> web.StreamResponse:
         status = CLIENT_GONE
         try:
-            answer = await handler(request)
-            status = answer.status
-            return answer
+            response = await handler(request)
+            status = response.status
+            return response
         finally:
             metrics.count_request(request.method, request.raw_path.partition("?")[0], status)
 

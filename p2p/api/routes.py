@@ -40,17 +40,17 @@ from p2p.exchange.audits.policy import AuditPolicy
 from p2p.exchange.group_invitation import GroupInvitation
 from p2p.exchange.refs import ChunkList, ManifestPage, RunRef
 from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
-from p2p.exchange.spread_plans import ParentAnswer, ParentForm
+from p2p.exchange.spread_plans import ChainParentResponse, ParentForm
 from p2p.membership.admission import Admitted, JoinForm
 from p2p.membership.bootstrap import Adoption, Card
 from p2p.membership.event_seal import SharedEvent
-from p2p.membership.heartbeat import HeartbeatAnswer
-from p2p.membership.invitation import TokenForm, TokensAnswer
-from p2p.membership.member_orders import MachineOrder, MemberAnswer, PauseForm
+from p2p.membership.heartbeat import HeartbeatResponse
+from p2p.membership.invitation import TokenForm, TokensResponse
+from p2p.membership.member_orders import MachineOrder, MemberResponse, PauseForm
 from p2p.membership.reach import Proof, ProofForm, Reached, ReachForm
 from p2p.membership.state_check import StateDigests
 from p2p.membership.upgrade_status import FinalizeRequest, FinalizeResponse, SupportedSchema, UpgradeStatus
-from p2p.membership.voter_report import VoterReport, VotersAnswer
+from p2p.membership.voter_report import VoterReport, VotersResponse
 from p2p.net.principals import ADMINS, EVERYBODY, FETCHERS, NODES, READERS, VIEWERS, WATCHERS, Principal
 from p2p.notify.records import LOGS_BYTES_MAX, DeliveryReport, NotificationLogs
 from ringrift_core.play import records as play
@@ -82,7 +82,7 @@ class Route:
     pattern: str
     principals: frozenset[Principal]
     summary: str
-    answer: type[BaseModel] | None  # None: the response is not JSON
+    response: type[BaseModel] | None  # None: the response is not JSON
     body: type[BaseModel] | None = None
     status: int = 200
     queries: tuple[Query, ...] = ()
@@ -117,14 +117,14 @@ def post(
     pattern: str,
     summary: str,
     body: type[BaseModel],
-    answer: type[BaseModel],
+    response: type[BaseModel],
     *,
     status: int = 200,
     others: tuple[tuple[int, type[BaseModel]], ...] = (),
     forwarded: bool = True,
 ) -> Route:
     """A POST route for admins, forwarded to the leader unless it concerns only the node that receives it."""
-    return Route("POST", pattern, ADMINS, summary, answer, body, status, others=others, forwarded=forwarded)
+    return Route("POST", pattern, ADMINS, summary, response, body, status, others=others, forwarded=forwarded)
 
 
 PROBE_ROUTES = (
@@ -220,14 +220,14 @@ BEHIND = (
 )
 
 GAME_ROUTES = (
-    get("/games", "recorded games of the cluster, newest first", play.GamesAnswer, queries=GAMES),
-    get("/games/live", "the live games: one from each running selfplay and gauntlet job", play.LiveAnswer),
+    get("/games", "recorded games of the cluster, newest first", play.GamesResponse, queries=GAMES),
+    get("/games/live", "the live games: one from each running selfplay and gauntlet job", play.LiveGamesResponse),
     get("/games/live/{id}", "one live game; after it has ended, the recorded game", play.Recording, queries=PLIES),
     get("/games/{id}", "a game with each ply's changes and search statistics, from any node that has it",
         play.Recording, queries=PLIES),
     get("/models/{sha256}/against/{other}", "positions that decided a net's gauntlet against another net",
-        play.AgainstAnswer),
-    get("/play/players", "the players available for a configuration on this node", play.PlayersAnswer, READERS, GAME),
+        play.DecisivePositionsResponse),
+    get("/play/players", "the players available for a configuration on this node", play.PlayersResponse, READERS, GAME),
     Route("POST", "/play", READERS, "start a game on this node, optionally from a position of a recorded one; `who` is "
           "`person`, `champion`, "
     "`expert`, a digest, a built-in player or a level such as `level:beginner`",
@@ -242,19 +242,19 @@ GAME_ROUTES = (
           forms.EmptyForm),
     Route("POST", "/play/{id}/resign", READERS, "resign the game for the person whose turn it is", play.PlayState,
           forms.EmptyForm),
-    Route("POST", "/play/{id}/hint", READERS, "search the current position for the best plies", play.HintAnswer,
+    Route("POST", "/play/{id}/hint", READERS, "search the current position for the best plies", play.HintResponse,
           forms.EmptyForm),
     Route("POST", "/play/{id}/save", READERS, "save a finished game, so that /games lists it", play.GameRow,
           forms.EmptyForm),
-    Route("DELETE", "/play/{id}", READERS, "end a game", play.PlayEndAnswer),
-    get("/lessons", "the lessons, with the rules that they teach", play.LessonsAnswer),
+    Route("DELETE", "/play/{id}", READERS, "end a game", play.PlayEndResponse),
+    get("/lessons", "the lessons, with the rules that they teach", play.LessonsResponse),
     Route("POST", "/lessons/{id}", READERS, "a lesson's state after the given plies, and whether they solve it",
         play.LessonState,
           LessonForm),
     Route("POST", "/reviews/{id}", READERS, "win chances and the worst mistakes in a finished game; repeat the "
-        "request until `progress` is 1", play.ReviewAnswer, forms.EmptyForm),
+        "request until `progress` is 1", play.ReviewResponse, forms.EmptyForm),
     Route("POST", "/puzzles/{id}", READERS, "the puzzles in a finished game; repeat the request until `progress` is 1",
-          play.PuzzlesAnswer, forms.EmptyForm),
+          play.PuzzlesResponse, forms.EmptyForm),
 )  # fmt: skip
 
 NET_ROUTES = (
@@ -270,7 +270,7 @@ NET_ROUTES = (
          nets.AddNetRequest, nets.NetTransfer),
     post("/admin/models/{sha256}/label", "set the name or the note of a net", nets.LabelRequest, ModelRow),
     post("/admin/models/{sha256}/dry-run", "queue a gauntlet that promotes nothing", nets.DryRunRequest,
-         answers.QueuedAnswer, status=202),
+         answers.QueuedJobResponse, status=202),
     without_guests(Route("POST", "/models/{sha256}/fetch", READERS, "copy a net to this node, so that its download "
                          "starts at once; repeat until `done`", nets.NetTransfer, forms.EmptyForm)),
     without_guests(get("/models/{sha256}/file", "download any net that an online node has; accepts a byte Range", None,
@@ -278,26 +278,26 @@ NET_ROUTES = (
 )  # fmt: skip
 
 MOVE_ROUTES = (  # `ringrift serve` has them too
-    Route("POST", "/move", READERS, "the move of a net or a difficulty level in a position", serving.MoveAnswer,
+    Route("POST", "/move", READERS, "the move of a net or a difficulty level in a position", serving.MoveResponse,
           serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),
     Route("POST", "/analysis", READERS, "like /move, but with a longer search and with all plies that were considered",
-          serving.MoveAnswer, serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),
+          serving.MoveResponse, serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),
     Route("POST", "/position", READERS, "the board, the legal plies or the result after the given plies",
-          serving.PositionAnswer, serving.PositionForm, body_bytes_max=GAME_BYTES_MAX),
-    get("/players", "the champion and the levels of each game, with their Elo", serving.ServedPlayersAnswer, READERS),
+          serving.PositionResponse, serving.PositionForm, body_bytes_max=GAME_BYTES_MAX),
+    get("/players", "the champion and the levels of each game, with their Elo", serving.ServedPlayersResponse, READERS),
 )  # fmt: skip
 
 ROUTES = (
-    get("/health", "whether the node is healthy; 503 if not", answers.HealthAnswer, EVERYBODY, aliased=True),
+    get("/health", "whether the node is healthy; 503 if not", answers.HealthResponse, EVERYBODY, aliased=True),
     get("/health/", "same as /health, for monitors that add a "
-    "trailing slash", answers.HealthAnswer, EVERYBODY, aliased=True),
+    "trailing slash", answers.HealthResponse, EVERYBODY, aliased=True),
     *PROBE_ROUTES,
     get("/status", "the status of the node, updated once a second", Status, queries=FULL, aliased=True),
     get("/metrics", "for Prometheus, as text", None, aliased=True),
     get("/events", "recent events; a live stream with `Accept: "
-    "text/event-stream`", answers.EventsAnswer, queries=EVENTS),
+    "text/event-stream`", answers.EventsResponse, queries=EVENTS),
     # machines, jobs and models
-    get("/nodes", "cluster members, with their expected speed and the reasons for any slowdown", answers.NodesAnswer,
+    get("/nodes", "cluster members, with their expected speed and the reasons for any slowdown", answers.NodesResponse,
         queries=MACHINES),
     get("/usage", "each member's role, jobs and use of CPU, memory, disk and GPUs, and the mean use over time",
         answers.ClusterUsageResponse),
@@ -305,30 +305,30 @@ ROUTES = (
         queries=(Query("hours", "how far back, 1 to 48 (default 24)", number=True),)),
     without_guests(get("/nodes/{node}/log", "the end of any node's own log", answers.NodeLogResponse, READERS,
                        (Query("lines", "1 to 5000 (default 200), within the last MiB", number=True),))),
-    get("/jobs", "jobs: running ones first, then waiting ones, then the most recently finished", answers.JobsAnswer,
+    get("/jobs", "jobs: running ones first, then waiting ones, then the most recently finished", answers.JobsResponse,
         queries=JOBS),
-    get("/jobs/{id}", "one job in detail, with the reasons for its state", answers.JobAnswer),
+    get("/jobs/{id}", "one job in detail, with the reasons for its state", answers.JobResponse),
     get("/jobs/{id}/log", "a job's output, from any node, 64 KiB at a time; a live stream for `Accept: "
-        "text/event-stream`", answers.JobLogAnswer, queries=BYTE),
+        "text/event-stream`", answers.JobLogResponse, queries=BYTE),
     get("/jobs/{id}/log-tails", "the last lines of each attempt, saved on other nodes", answers.LogTailsResponse,
         queries=(Query("previous", "1: only failed, lost and earlier attempts", number=True),)),
-    get("/jobs/{id}/curve", "losses and speed of a training run, at most 500 points", answers.CurveAnswer),
+    get("/jobs/{id}/curve", "losses and speed of a training run, at most 500 points", answers.LossCurveResponse),
     post("/admin/jobs/{id}/cancel", "cancel a job; `why` says what is kept and what the cluster does next",
-         forms.CancelForm, answers.JobAnswer),
-    get("/models", "nets of all configurations", answers.ModelsAnswer, queries=GAME),
+         forms.CancelForm, answers.JobResponse),
+    get("/models", "nets of all configurations", answers.ModelsResponse, queries=GAME),
     get("/models/{sha256}", "one net, by 8 or more digits of its digest", ModelRow),
     get("/models/{sha256}/gate", "the latest gauntlet of a net; 404 with the reason if it has no result",
-        answers.GateAnswer),
-    get("/models/{sha256}/lineage", "a net and its ancestors, and what each was trained on", answers.LineageAnswer),
+        answers.GateResponse),
+    get("/models/{sha256}/lineage", "a net and its ancestors, and what each was trained on", answers.LineageResponse),
     *NET_ROUTES,
     # ratings and the node itself
-    get("/elo", "ratings", answers.EloAnswer, queries=GAME),
-    without_guests(get("/config", "settings, and where each of them was set", answers.ConfigAnswer, READERS)),
+    get("/elo", "ratings", answers.EloResponse, queries=GAME),
+    without_guests(get("/config", "settings, and where each of them was set", answers.ConfigResponse, READERS)),
     without_guests(get("/config/cluster", "the cluster-wide settings, their revision, and this node's local values",
                        settings_records.ClusterConfig)),
     without_guests(get("/config/history", "the latest revisions of the cluster-wide settings",
                        settings_records.ConfigHistory)),
-    get("/openapi.json", "all routes, as OpenAPI 3.1", answers.OpenApiAnswer),
+    get("/openapi.json", "all routes, as OpenAPI 3.1", answers.OpenApiResponse),
     get("/", "redirects browsers to the dashboard", None, EVERYBODY),
     get("/dashboard", "the dashboard, a page for browsers", None, EVERYBODY),
     get("/dashboard/{file}", "a dashboard script or stylesheet", None, EVERYBODY),
@@ -342,11 +342,11 @@ ROUTES = (
         FETCHERS),
     get("/blobs/{sha256}/chunks", "the digests of a file's chunks", ChunkList, FETCHERS, CHUNKS),
     Route("POST", "/blobs/{sha256}/parent", NODES,
-          "which node the caller should fetch a file from when many nodes are fetching it", ParentAnswer, ParentForm),
-    Route("POST", "/session", EVERYBODY, "exchange a token for a session cookie", answers.SessionAnswer,
+          "which node the caller should fetch a file from when many nodes are fetching it", ChainParentResponse, ParentForm),
+    Route("POST", "/session", EVERYBODY, "exchange a token for a session cookie", answers.LoginResponse,
           forms.SessionForm),
-    Route("DELETE", "/session", EVERYBODY, "end the session", answers.SessionEndAnswer),
-    get("/session", "the caller's identity and permissions", answers.CallerAnswer, EVERYBODY),
+    Route("DELETE", "/session", EVERYBODY, "end the session", answers.LogoutResponse),
+    get("/session", "the caller's identity and permissions", answers.WhoAmIResponse, EVERYBODY),
     get("/curves", "games, loss and win rate against the heuristic over time", Curves,
         queries=(Query("game", "a configuration; default: the first one"),)),
     without_guests(get("/curves/{game}", "losses, Elo, cost and hyperparameters of all training runs", LearningCurves)),
@@ -354,27 +354,27 @@ ROUTES = (
     without_guests(get("/curves/{game}/tensorboard", "the learning curves as a TensorBoard event file", None)),
     get("/advice", "a one-sentence cluster summary, and the current problems with their cost and remedy, most costly "
         "first", Advice),
-    post("/events", "publish an event on all nodes", forms.EventForm, answers.PublishedAnswer, status=202,
+    post("/events", "publish an event on all nodes", forms.EventForm, answers.PublishEventResponse, status=202,
          forwarded=False),
-    get("/admin/promote", "promotion requests, and the latest evaluation", answers.PromotionsAnswer, WATCHERS,
+    get("/admin/promote", "promotion requests, and the latest evaluation", answers.PromotionsResponse, WATCHERS,
         forwarded=True),
     get("/admin/promote/{number}", "one promotion request and its result", Ticket, WATCHERS, forwarded=True),
     post("/admin/promote", "test a net and promote it if it passes; with `dry_run`, only report which "
     "games would be played",
-         PromoteForm, Ticket, status=202, others=((200, answers.PlanAnswer),)),
+         PromoteForm, Ticket, status=202, others=((200, answers.GatePlanResponse),)),
     post("/admin/distribute-model", "which nodes have the champion's net; with `force`, make another net the champion "
-        "(a rollback for a former champion, otherwise a promotion)", forms.DistributeForm, answers.DistributionAnswer,
+        "(a rollback for a former champion, otherwise a promotion)", forms.DistributeForm, answers.DistributionResponse,
          others=((200, RollbackResult), (202, Ticket))),
-    get("/admin/rollback", "rollbacks, newest first", answers.RollbacksAnswer, WATCHERS),
-    get("/admin/rollback/{game}", "whether the champion should be rolled back", answers.ShouldAnswer, WATCHERS,
+    get("/admin/rollback", "rollbacks, newest first", answers.RollbacksResponse, WATCHERS),
+    get("/admin/rollback/{game}", "whether the champion should be rolled back", answers.ShouldRollbackResponse, WATCHERS,
         THRESHOLDS),
     post("/admin/rollback", "restore a former champion", RollbackSection, RollbackResult),
     post("/admin/rollback/{game}/baseline", "record the production net's metrics as its baseline", forms.BaselineForm,
-         answers.BaselineAnswer, forwarded=False),
+         answers.BaselineResponse, forwarded=False),
     post("/admin/train", "train a configuration's net now, or grow it to a larger `size`; with `node`, only there",
-         forms.TrainForm, answers.QueuedAnswer, status=202),
+         forms.TrainForm, answers.QueuedJobResponse, status=202),
     post("/admin/selfplay", "play a number of selfplay games on a node; default: on the best one",
-         scheduling_records.SelfplayRequest, answers.QueuedAnswer, status=202),
+         scheduling_records.SelfplayRequest, answers.QueuedJobResponse, status=202),
     get("/admin/scheduling", "the nodes ranked for a job, with their selfplay targets and next configuration",
         scheduling_records.SchedulingResponse, WATCHERS, (*GAME, Query("kind", "selfplay (default) or training")),
         forwarded=True),
@@ -382,9 +382,9 @@ ROUTES = (
          scheduling_records.CleanupResponse, forwarded=False),
     post("/admin/export", "collect the replay window from all nodes as NPZ shards in this node's `exports/GAME`",
          scheduling_records.ExportRequest, scheduling_records.ExportResponse, forwarded=False),
-    get("/admin/sync", "the files that this node plans to fetch from other nodes", answers.SyncPlanAnswer, WATCHERS),
+    get("/admin/sync", "the files that this node plans to fetch from other nodes", answers.SyncPlanResponse, WATCHERS),
     post("/admin/sync", "fetch this node's missing files from other nodes now: `games`, `models` or `all`",
-         forms.SyncForm, answers.SyncAnswer, forwarded=False),
+         forms.SyncForm, answers.SyncResponse, forwarded=False),
     get("/admin/state", "the replicated state as it is stored, for backups; not for other programs", None, WATCHERS),
     post("/admin/config", "set and unset cluster-wide settings in one step; an invalid value changes nothing",
          settings_records.ConfigRequest, settings_records.ConfigResult),
@@ -398,8 +398,8 @@ ROUTES = (
     post("/admin/experiments/{id}/cancel", "end an experiment without a verdict", forms.EmptyForm, ExperimentReport),
     post("/admin/experiments/{id}/adopt", "apply a variant's settings", AdoptRequest, settings_records.ConfigResult),
     post("/admin/experiments/{id}/undo", "revert an adoption", forms.EmptyForm, settings_records.ConfigResult),
-    post("/admin/halt", "stop all jobs and start no new ones", forms.HaltForm, answers.OrderAnswer),
-    post("/admin/resume", "allow jobs again after a halt", forms.EmptyForm, answers.OrderAnswer),
+    post("/admin/halt", "stop all jobs and start no new ones", forms.HaltForm, answers.CommandResponse),
+    post("/admin/resume", "allow jobs again after a halt", forms.EmptyForm, answers.CommandResponse),
     post("/admin/notify/test", "post a test message to this node's notification URLs", forms.EmptyForm, DeliveryReport,
          forwarded=False),
     get("/upgrade", "the cluster's state schema, and which members support the newest one", UpgradeStatus),
@@ -407,22 +407,22 @@ ROUTES = (
          "that are too old or offline", FinalizeRequest, FinalizeResponse),
     post("/admin/nodes/{node}/drain", "drain a node: assign it no new jobs, let its jobs finish, and copy the files "
          "that exist nowhere else to other nodes; repeat until `done`, then the machine can be switched off",
-         forms.EmptyForm, MemberAnswer),
+         forms.EmptyForm, MemberResponse),
     post("/admin/nodes/{node}/pause", "pause a node so that its owner can use its GPUs and cores; a node "
-    "can pause itself without a leader", PauseForm, MemberAnswer),
-    post("/admin/nodes/{node}/resume", "resume a drained or paused node", forms.EmptyForm, MemberAnswer),
+    "can pause itself without a leader", PauseForm, MemberResponse),
+    post("/admin/nodes/{node}/resume", "resume a drained or paused node", forms.EmptyForm, MemberResponse),
     post("/admin/nodes/{node}/remove", "remove a node and its key; a voter first hands its vote to another node; "
-        "repeat until `done`", forms.EmptyForm, MemberAnswer),
-    get("/admin/tokens", "tokens of nodes that have not joined yet, and view-only tokens", TokensAnswer, WATCHERS,
+        "repeat until `done`", forms.EmptyForm, MemberResponse),
+    get("/admin/tokens", "tokens of nodes that have not joined yet, and view-only tokens", TokensResponse, WATCHERS,
         forwarded=True),
     post("/admin/tokens", "create tokens that each let one guest machine join, or, with `look`, view-only dashboard "
-        "tokens; to revoke one, remove its node", TokenForm, TokensAnswer),
+        "tokens; to revoke one, remove its node", TokenForm, TokensResponse),
     get("/package/{digest}", "the source archive that rented machines install, by its SHA-256", None, EVERYBODY),
     without_guests(get("/costs", "rented machines, their cost, and their output per dollar", Costs)),
     post("/admin/budget", "set the budget for rented machines, and which ones to rent; `end_all` destroys them all",
          BudgetForm, Costs, forwarded=False),
-    get("/admin/daemons", "the services running on this node", answers.DaemonsAnswer, WATCHERS),
-    post("/admin/daemons/{name}/{action}", "start, stop or restart a service", forms.EmptyForm, answers.DaemonAnswer,
+    get("/admin/daemons", "the services running on this node", answers.DaemonsResponse, WATCHERS),
+    post("/admin/daemons/{name}/{action}", "start, stop or restart a service", forms.EmptyForm, answers.DaemonResponse,
          forwarded=False),
     get("/cluster/who", "the node's identity, and the cluster it belongs to or is waiting to join", Card, READERS),
     Route("POST", "/cluster/adopt", WATCHERS, "accept the id of a new cluster, if this node has accepted none yet",
@@ -435,7 +435,7 @@ ROUTES = (
     "with its key", Proof, ProofForm),
     Route("POST", "/cluster/heartbeat", NODES, "send a node's status to the leader; the response summarizes the "
           "cluster",
-          HeartbeatAnswer, NodeReport),
+          HeartbeatResponse, NodeReport),
     get("/cluster/gossip", "a WebSocket for gossip with a member (docs/design/gossip.md)", None, NODES, GOSSIP),
     Route("POST", "/cluster/event", NODES, "forward an event that a program published on any node", None,
           SharedEvent, body_bytes_max=EVENT_BYTES_MAX),
@@ -467,9 +467,9 @@ ROUTES = (
     Route("POST", "/cluster/runs/{job}/team", NODES, "sent by nodes of 0.3.0 to plan a shared run; the plan is "
           "always one machine", TeamPlan, RunPace),
     Route("POST", "/cluster/pause", frozenset({Principal.VOTER}), "pause or resume this node, on the leader's order",
-          MemberAnswer, MachineOrder),
+          MemberResponse, MachineOrder),
     get("/cluster/voters", "the voters, their leader, any missing voters, and what a pending voter change is "
-        "waiting for; queries the other voters", VotersAnswer, READERS),
+        "waiting for; queries the other voters", VotersResponse, READERS),
     get("/cluster/standing", "whether this node is a voter, and its view of the other voters", VoterReport, NODES),
     get("/cluster/schema", "the newest state schema that this node supports", SupportedSchema, NODES),
     get("/cluster/digests", "digests of this node's replicated state at selected versions, which nodes compare to "

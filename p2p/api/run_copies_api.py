@@ -7,7 +7,7 @@ from p2p.exchange.download import FetchError
 from p2p.exchange.refs import RunRef
 from p2p.exchange.run_copies import RunCopies
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, serialized_answer
+from p2p.net.json_answer import Handlers, raw_json_response
 from ringrift_core.errors import StorageError
 
 
@@ -26,6 +26,6 @@ def run_copies_handlers(runs: RunCopies) -> Handlers:
         ref = await runs.newest(request.match_info["job"])
         if ref is None:
             raise RequestError("this node has no copy of that training run", 404)
-        return serialized_answer(ref.model_dump_json())
+        return raw_json_response(ref.model_dump_json())
 
     return {"POST /cluster/runs/{job}": take, "GET /cluster/runs/{job}": newest}

@@ -10,7 +10,7 @@ from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsR
 from p2p.exchange.run_helper import RunHelper
 from p2p.exchange.shared_runs import SharedRuns
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, serialized_answer
+from p2p.net.json_answer import Handlers, raw_json_response
 from ringrift_core.errors import RingriftError
 
 
@@ -27,11 +27,11 @@ def run_helper_handlers(helper: RunHelper) -> Handlers:
             change = await helper.round(request[SENDER], request.match_info["job"], start)
         except RingriftError as error:
             raise _refusal(error) from error
-        return serialized_answer(change.model_dump_json())
+        return raw_json_response(change.model_dump_json())
 
     async def plan(request: web.Request) -> web.Response:
         await body_of(request, RunPace)
-        return serialized_answer(TeamPlan().model_dump_json())
+        return raw_json_response(TeamPlan().model_dump_json())
 
     return {
         "POST /cluster/runs/{job}/helpers": join,
@@ -48,7 +48,7 @@ def group_handlers(runs: SharedRuns) -> Handlers:
             invitation = await runs.invite(request[SENDER], request.match_info["job"])
         except RingriftError as error:
             raise RequestError(str(error), 409, code="not_helping") from error
-        return serialized_answer(invitation.model_dump_json())
+        return raw_json_response(invitation.model_dump_json())
 
     return {"GET /cluster/runs/{job}/group": invite}
 

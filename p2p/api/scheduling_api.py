@@ -13,13 +13,13 @@ from managers.deciders.trust import Trust
 from managers.state.commands import Enqueue
 from managers.state.jobs import Job
 from managers.state.schema import require_schema
-from p2p.api.answers import QueuedAnswer
+from p2p.api.answers import QueuedJobResponse
 from p2p.api.cluster_api import game_of, one_of
 from p2p.api.forms import EmptyForm
 from p2p.api.node_facade import NodeFacade
 from p2p.api.scheduling_records import CleanupResponse, NodeSchedule, SchedulingResponse, SelfplayRequest
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.game.config_key import ConfigKey
 
 REQUESTED_PRIORITY = SELFPLAY_PRIORITY + 1  # before the loop's selfplay, after all other jobs
@@ -39,7 +39,7 @@ def scheduling_handlers(node: NodeFacade) -> Handlers:
         game = game_of(request) or node.settings.games[0]
         is_training = one_of(request, "kind", ("selfplay", "training")) == "training"
         command = node.build_training(game) if is_training else _build_selfplay(node, game, 0)
-        return json_answer(_describe_schedule(node, command))
+        return json_response(_describe_schedule(node, command))
 
     async def cleanup(request: web.Request) -> web.Response:
         await body_of(request, EmptyForm)
@@ -47,7 +47,7 @@ def scheduling_handlers(node: NodeFacade) -> Handlers:
         if member is None or member.session != node.local.session:  # its state may still lack active jobs
             raise RequestError("this node is still joining the cluster; try again", 503)
         removed = await asyncio.to_thread(node.local.jobs.cleanup_completed_jobs, node.state)
-        return json_answer(CleanupResponse(removed=removed))
+        return json_response(CleanupResponse(removed=removed))
 
     return {"POST /admin/selfplay": selfplay, "GET /admin/scheduling": scheduling, "POST /admin/jobs/cleanup": cleanup}
 
@@ -68,7 +68,7 @@ async def enqueue(node: NodeFacade, command: Enqueue) -> web.Response:
     result = await node.local.write(command)
     if result.job is None:
         raise RequestError(result.reason or "it was refused", 409)
-    return json_answer(QueuedAnswer(job=result.job), 202)
+    return json_response(QueuedJobResponse(job=result.job), 202)
 
 
 def _build_selfplay(node: NodeFacade, game: str, games: int) -> Enqueue:

@@ -9,11 +9,11 @@ from collections.abc import Callable
 
 from aiohttp import web
 
-from p2p.api.answers import CallerAnswer, SessionAnswer, SessionEndAnswer
+from p2p.api.answers import LoginResponse, LogoutResponse, WhoAmIResponse
 from p2p.api.forms import SessionForm
 from p2p.api.guard import PEER, Gate, by_token, caller_of, cookie_path, session_cookie
 from p2p.net.errors import body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from p2p.net.principals import ADMINS, READERS, VIEWERS, Principal
 from p2p.net.sessions import NAME_BYTES, TTL_S
 
@@ -28,8 +28,8 @@ def session_handlers(gate: Gate, chance: Callable[[int], bytes]) -> Handlers:
         form = await body_of(request, SessionForm)
         grant = await by_token(gate, form.token)
         name = gate.sessions.begin(grant, chance(NAME_BYTES), gate.monotonic())
-        answer = json_answer(SessionAnswer(principal=grant.principal.value))
-        answer.set_cookie(
+        response = json_response(LoginResponse(principal=grant.principal.value))
+        response.set_cookie(
             session_cookie(request),
             name,
             max_age=int(TTL_S),
@@ -38,21 +38,23 @@ def session_handlers(gate: Gate, chance: Callable[[int], bytes]) -> Handlers:
             httponly=True,
             samesite="Strict",
         )
-        answer.headers["Cache-Control"] = "no-store"
-        return answer
+        response.headers["Cache-Control"] = "no-store"
+        return response
 
     async def describe(request: web.Request) -> web.Response:
         caller = caller_of(gate, request)
         name = NOBODY if caller is Principal.ANYBODY else caller.value
-        answer = json_answer(CallerAnswer(principal=name, may=tuple(it for it, who in MAY.items() if caller in who)))
-        answer.headers["Cache-Control"] = "no-store"
-        return answer
+        response = json_response(
+            WhoAmIResponse(principal=name, may=tuple(it for it, who in MAY.items() if caller in who))
+        )
+        response.headers["Cache-Control"] = "no-store"
+        return response
 
     async def end(request: web.Request) -> web.Response:
         name = session_cookie(request)
         ended = gate.sessions.end(request.cookies.get(name, ""))
-        answer = json_answer(SessionEndAnswer(ended=ended))
-        answer.del_cookie(name, path=cookie_path(request[PEER]))
-        return answer
+        response = json_response(LogoutResponse(ended=ended))
+        response.del_cookie(name, path=cookie_path(request[PEER]))
+        return response
 
     return {"GET /session": describe, "POST /session": begin, "DELETE /session": end}

@@ -29,7 +29,7 @@ from p2p.api.forwarding import FORWARDED_BY, Translation
 from p2p.api.guard import PRINCIPAL
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_errors import fault_in
 from p2p.net.principals import Principal
 from ringrift_core.game.config_key import ConfigKey
@@ -72,7 +72,7 @@ class SettingsApi:
         ignored, sources = self._local_values.ignored, self._node.provenance
         if request[PRINCIPAL] is Principal.VIEWER:  # sources name files on this machine
             sources = dict.fromkeys(explicit_values(self._node.settings), "set")
-        return json_answer(
+        return json_response(
             records.ClusterConfig(
                 revision=revision,
                 writable=not reason,
@@ -93,7 +93,7 @@ class SettingsApi:
             )
             for revision in reversed((self._node.state.settings or ClusterSettings()).history)
         )
-        return json_answer(records.ConfigHistory(revisions=tuple(entries)))
+        return json_response(records.ConfigHistory(revisions=tuple(entries)))
 
     async def _change(self, request: web.Request) -> web.Response:
         body = await body_of(request, records.ConfigRequest)
@@ -145,7 +145,7 @@ class SettingsApi:
                     raise RequestError(f"nothing was changed: {result.reason}; try again", 409, code=CONFLICT)
         changes = _list_changes(settings.select((*patch.values, *patch.unset)), patch.values)
         revision = settings.revision + changed
-        return json_answer(
+        return json_response(
             records.ConfigResult(changed=changed, revision=revision, dry_run=body.dry_run, changes=changes)
         )
 

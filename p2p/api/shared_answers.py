@@ -1,4 +1,4 @@
-"""SharedAnswers: clients that make the same request at about the same time share one response.
+"""SingleFlightCache: clients that make the same request at about the same time share one response.
 
 Fifty people who watch one game cost about as much as one.
 """
@@ -7,18 +7,18 @@ import asyncio
 from collections.abc import Callable, Coroutine, Hashable
 from typing import Any, Generic, TypeVar
 
-Answer = TypeVar("Answer")
+ResultT = TypeVar("ResultT")
 
 
-class SharedAnswers(Generic[Answer]):
+class SingleFlightCache(Generic[ResultT]):
     """The answers that are being made, and those of the last moment. Errors are shared as well."""
 
     def __init__(self, fresh_s: float) -> None:
         """`fresh_s`: how long an answer is given to others."""
         self._fresh_s = fresh_s
-        self._tasks: dict[Hashable, asyncio.Task[Answer]] = {}
+        self._tasks: dict[Hashable, asyncio.Task[ResultT]] = {}
 
-    async def get(self, question: Hashable, make: Callable[[], Coroutine[Any, Any, Answer]]) -> Answer:
+    async def get(self, question: Hashable, make: Callable[[], Coroutine[Any, Any, ResultT]]) -> ResultT:
         """The answer to a question; `make` computes it, unless the same question was just asked."""
         task = self._tasks.get(question)
         if task is None:
@@ -26,7 +26,7 @@ class SharedAnswers(Generic[Answer]):
             task.add_done_callback(lambda done: self._keep(question, done))
         return await asyncio.shield(task)  # others wait for it, too, when this client goes
 
-    def _keep(self, question: Hashable, done: asyncio.Task[Answer]) -> None:
+    def _keep(self, question: Hashable, done: asyncio.Task[ResultT]) -> None:
         if not done.cancelled():
             done.exception()  # counts as seen, if all who asked are gone
         asyncio.get_running_loop().call_later(self._fresh_s, self._tasks.pop, question, None)

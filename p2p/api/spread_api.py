@@ -6,7 +6,7 @@ from p2p.api.guard import SENDER
 from p2p.exchange.blob_api import digest_in
 from p2p.exchange.spread_plans import ParentForm, SpreadPlans
 from p2p.net.errors import body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 
 
 def spread_handlers(plans: SpreadPlans) -> Handlers:
@@ -14,6 +14,6 @@ def spread_handlers(plans: SpreadPlans) -> Handlers:
 
     async def parent(request: web.Request) -> web.Response:
         form = await body_of(request, ParentForm)
-        return json_answer(plans.parent(digest_in(request), request[SENDER], form))
+        return json_response(plans.parent(digest_in(request), request[SENDER], form))
 
     return {"POST /blobs/{sha256}/parent": parent}

@@ -14,12 +14,12 @@ from managers.report.cluster_rows import node_rows
 from managers.report.status_records import Status, encode_status
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
-from p2p.api.answers import HealthAnswer
+from p2p.api.answers import HealthResponse
 from p2p.api.cluster_api import one_of
 from p2p.api.metrics import metrics_text
 from p2p.api.node_facade import NodeFacade
 from p2p.api.request_metrics import METRICS_TYPE, RequestCounts, RequestMetrics
-from p2p.net.json_answer import Handlers, json_answer, serialized_answer
+from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.errors import StorageError
 
 THREAD_S = 10.0  # for a thread to be free
@@ -37,21 +37,21 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
 
     async def health(_request: web.Request) -> web.Response:
         found = source.board.health()
-        answer = HealthAnswer(
+        response = HealthResponse(
             **dict(found),
             node_id=source.board.status.node_id,
             uptime_s=source.board.uptime_s,
             conditions=source.board.health_conditions(),
         )
-        return json_answer(answer, 503 if found.status == "failing" else 200)
+        return json_response(response, 503 if found.status == "failing" else 200)
 
     async def status(request: web.Request) -> web.Response:
         peers = one_of(request, "peers", ("full",))
         await source.board.freshen()
         if peers is None:
-            return serialized_answer(source.board.content)
+            return raw_json_response(source.board.content)
         async with asyncio.timeout(THREAD_S):
-            return serialized_answer(
+            return raw_json_response(
                 await asyncio.to_thread(with_all_peers, source.board.status, source.state, source.local.silent)
             )
 
@@ -64,7 +64,7 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
 
     async def stored_state(_request: web.Request) -> web.Response:
         async with asyncio.timeout(THREAD_S):
-            return serialized_answer(await asyncio.to_thread(StateMachine().dump, source.state))
+            return raw_json_response(await asyncio.to_thread(StateMachine().dump, source.state))
 
     return {
         "GET /health": health,

@@ -8,11 +8,11 @@ import asyncio
 
 from aiohttp import web
 
-from p2p.api.answers import SyncAnswer, SyncPlanAnswer
+from p2p.api.answers import SyncPlanResponse, SyncResponse
 from p2p.api.forms import SyncForm
 from p2p.exchange.exchange import Exchange
 from p2p.net.errors import body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 
 WAIT_S = 10.0
 PLANNED_MAX = 1000  # files in an answer
@@ -23,7 +23,7 @@ def sync_handlers(exchange: Exchange) -> Handlers:
 
     async def plan(_request: web.Request) -> web.Response:
         files = await asyncio.to_thread(lambda: tuple(file for it in exchange.keepers for file in it.planned()))
-        return json_answer(SyncPlanAnswer(files=files[:PLANNED_MAX], total=len(files)))
+        return json_response(SyncPlanResponse(files=files[:PLANNED_MAX], total=len(files)))
 
     async def sync(request: web.Request) -> web.Response:
         what = (await body_of(request, SyncForm)).what
@@ -31,8 +31,8 @@ def sync_handlers(exchange: Exchange) -> Handlers:
         before, done = sum(it.fetched for it in passes), True
         for it in passes:
             done &= await it.request_pass(WAIT_S / len(passes))
-        return json_answer(
-            SyncAnswer(
+        return json_response(
+            SyncResponse(
                 done=done,
                 files=sum(it.fetched for it in passes) - before,
                 nodes=tuple(sorted(exchange.others())),

@@ -11,9 +11,9 @@ from aiohttp import web
 from managers.state.commands import AddViewToken
 from p2p.api.node_facade import NodeFacade
 from p2p.membership.bootstrap import contacts_in
-from p2p.membership.invitation import TokenForm, TokenRow, TokensAnswer, invitations, invite
+from p2p.membership.invitation import TokenForm, TokenRow, TokensResponse, invitations, invite
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from p2p.net.view_token import make_view_token
 
 CONTACTS_MAX = 3  # that a token names
@@ -34,9 +34,9 @@ def token_handlers(leader: NodeFacade) -> Handlers:
                 raise RequestError(f"no token was created: {result.reason}", 409)
             name = record.name if isinstance(record, AddViewToken) else record.node
             rows.append(TokenRow(node=name, until=float(record.expires_at), token=token, look=form.look))
-        return json_answer(TokensAnswer(tokens=tuple(rows)))
+        return json_response(TokensResponse(tokens=tuple(rows)))
 
     async def show(_request: web.Request) -> web.Response:
-        return json_answer(invitations(leader.state))
+        return json_response(invitations(leader.state))
 
     return {"POST /admin/tokens": create, "GET /admin/tokens": show}

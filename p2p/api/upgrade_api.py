@@ -16,7 +16,7 @@ from p2p.api.forwarding import Translation
 from p2p.membership.upgrade import PROBE_S, SCHEMA_ROUTE, ClusterUpgrade
 from p2p.membership.upgrade_status import FinalizeRequest, SupportedSchema
 from p2p.net.errors import Handler, RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_errors import fault_in
 
 FINALIZE = "POST /admin/upgrade/finalize"
@@ -29,7 +29,7 @@ def upgrade_handlers(
     """The handlers for users, by route; `via_leader` makes a handler forward its requests to the leader."""
 
     async def own_status(_request: web.Request) -> web.Response:
-        return json_answer(await upgrade.status())
+        return json_response(await upgrade.status())
 
     async def status(request: web.Request) -> web.StreamResponse:
         """Prefer the leader, which hears from all members; it may be missing, or too old for this route."""
@@ -44,7 +44,7 @@ def upgrade_handlers(
         body = await body_of(request, FinalizeRequest)
         result = await upgrade.finalize(ignore_offline=body.ignore_offline)
         await seed_settings()  # so that no election after this response can change them
-        return json_answer(result)
+        return json_response(result)
 
     return {"GET /upgrade": status, FINALIZE: finalize}
 
@@ -64,6 +64,6 @@ def schema_handlers() -> Handlers:
     """The handler for other nodes. A joining node mounts it too, because a missing route means an old release."""
 
     async def supported(_request: web.Request) -> web.Response:
-        return json_answer(SupportedSchema(supported_schema=SCHEMA_NEWEST))
+        return json_response(SupportedSchema(supported_schema=SCHEMA_NEWEST))
 
     return {f"GET {SCHEMA_ROUTE}": supported}

@@ -18,14 +18,14 @@ from managers.runtime.node_store import HOUR_S, SAMPLES_S, ResourceSample
 from managers.runtime.service import Service
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER, Member, Origin
-from p2p.api.answers import ClusterUsageResponse, NodesAnswer, NodeUsageResponse, NodeUsageRow
+from p2p.api.answers import ClusterUsageResponse, NodesResponse, NodeUsageResponse, NodeUsageRow
 from p2p.api.cluster_api import in_thread, made
 from p2p.api.elsewhere import Elsewhere
 from p2p.api.node_facade import NodeFacade
 from p2p.api.nodes_api import LEADER_S, require_member
-from p2p.api.shared_answers import SharedAnswers
+from p2p.api.shared_answers import SingleFlightCache
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, json_answer, number_of, serialized_answer
+from p2p.net.json_answer import Handlers, json_response, number_of, raw_json_response
 
 SAMPLE_S = 10.0
 FRESH_S = 1.0
@@ -49,7 +49,7 @@ class UsageApi:
         self._elsewhere = elsewhere
         self._read_samples = read_samples
         self._history = UsageHistory()
-        self._responses = SharedAnswers[str | bytes](FRESH_S)
+        self._responses = SingleFlightCache[str | bytes](FRESH_S)
 
     @property
     def handlers(self) -> Handlers:
@@ -82,7 +82,7 @@ class UsageApi:
 
     async def _get_cluster(self, request: web.Request) -> web.Response:
         leader = self._find_remote_leader(request)
-        return serialized_answer(await self._responses.get(leader, partial(self._query_cluster, leader)))
+        return raw_json_response(await self._responses.get(leader, partial(self._query_cluster, leader)))
 
     async def _query_cluster(self, leader: str | None) -> str | bytes:
         samples, note = self._measure(), ""
@@ -92,7 +92,7 @@ class UsageApi:
             with suppress(RequestError):
                 return await self._elsewhere.ask(leader, "/usage", LEADER_S)
             with suppress(RequestError):
-                rows = (await self._elsewhere.read(leader, "/nodes", NodesAnswer, LEADER_S)).nodes
+                rows = (await self._elsewhere.read(leader, "/nodes", NodesResponse, LEADER_S)).nodes
                 samples |= {
                     row.node_id: pack_report(row.resources, row.gpu_devices)
                     for row in rows
@@ -113,9 +113,9 @@ class UsageApi:
             )
         if self._elsewhere.must_ask(request, node) and node not in local.silent:
             with suppress(RequestError):
-                return json_answer(await self._elsewhere.read(node, path, NodeUsageResponse))
+                return json_response(await self._elsewhere.read(node, path, NodeUsageResponse))
         if (leader := self._find_remote_leader(request)) is not None:
-            return json_answer(await self._elsewhere.read(leader, path, NodeUsageResponse))
+            return json_response(await self._elsewhere.read(leader, path, NodeUsageResponse))
         timeline = self._history.timeline(node, since)
         note = f"Recorded by {local.name} while it was the leader: {node} is down or running an older version."
         return await made(lambda: NodeUsageResponse(**dict(downsample(timeline)), note=note))

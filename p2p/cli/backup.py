@@ -119,7 +119,7 @@ def _read_state(root: Path) -> "ClusterState":
     """The replicated state as the node in a folder knows it, running or not."""
     from managers.runtime.node_folder import NodeFolder
     from managers.state.machine import StateMachine
-    from p2p.cli.loop import answer_of, refuse_stranger, settings_of
+    from p2p.cli.loop import refuse_stranger, run_coroutine, settings_of
     from p2p.membership.recovery import recoverable
     from p2p.membership.resting import facts_of
     from p2p.net.node_client import NotRunning, fetch
@@ -143,4 +143,4 @@ def _read_state(root: Path) -> "ClusterState":
         async with opened_state(settings) as consensus:
             return consensus.state
 
-    return answer_of(read())
+    return run_coroutine(read())

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from p2p.cli.argument_group import ArgumentGroup
-from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, answer, choose_node, read
+from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
 
 config = typer.Typer(cls=ArgumentGroup, invoke_without_command=True)
 
@@ -44,14 +44,14 @@ def show(
         return
     if path is not None and as_json:
         raise typer.BadParameter("--json prints all settings; omit the name of the setting or section")
-    content = answer(choose_node(url, data_dir), "/config")
+    content = call_node(choose_node(url, data_dir), "/config")
     if as_json:
         typer.echo(content)
     else:
-        from p2p.api.answers import ConfigAnswer
+        from p2p.api.answers import ConfigResponse
         from p2p.cli.config_view import setting_lines
 
-        typer.echo("\n".join(setting_lines(read(ConfigAnswer, content), path)))
+        typer.echo("\n".join(setting_lines(read(ConfigResponse, content), path)))
 
 
 @config.command("set")
@@ -123,7 +123,7 @@ def diff(
         return
     if prune:
         raise typer.BadParameter("--prune requires a FILE")
-    content = answer(choose_node(url, data_dir), "/config/cluster")
+    content = call_node(choose_node(url, data_dir), "/config/cluster")
     typer.echo(content if as_json else "\n".join(diff_lines(read(ClusterConfig, content))))
 
 
@@ -133,7 +133,7 @@ def history(url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGiv
     from p2p.api.settings_records import ConfigHistory
     from p2p.cli.config_view import history_lines
 
-    content = answer(choose_node(url, data_dir), "/config/history")
+    content = call_node(choose_node(url, data_dir), "/config/history")
     typer.echo(content if as_json else "\n".join(history_lines(read(ConfigHistory, content))))
 
 
@@ -208,5 +208,5 @@ def _post(node: NodeTarget, path: str, body: Mapping[str, object], *, as_json: b
     from p2p.api.settings_records import ConfigResult
     from p2p.cli.config_view import result_lines
 
-    content = answer(node, path, "POST", body)
+    content = call_node(node, path, "POST", body)
     typer.echo(content if as_json else "\n".join(result_lines(read(ConfigResult, content))))

@@ -5,12 +5,12 @@ from datetime import UTC, datetime
 
 from config.catalog import catalog, unknown
 from managers.state.schema import FINALIZE_COMMAND
-from p2p.api.answers import ConfigAnswer
+from p2p.api.answers import ConfigResponse
 from p2p.api.settings_records import ClusterConfig, ConfigHistory, ConfigResult, SettingChange
 from p2p.cli.node_view import value_text
 
 
-def setting_lines(found: ConfigAnswer, path: str | None) -> list[str]:
+def setting_lines(found: ConfigResponse, path: str | None) -> list[str]:
     """Format the settings at or below a path, a line each; ConfigError if there are none."""
     lines = []
     for name, value in _leaves(found.settings, "", found.provenance.keys()):

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2p.cli.node_questions import console
-from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, answer, choose_node, read
+from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, call_node, choose_node, read
 
 if TYPE_CHECKING:
     from managers.report.learning_curves import LearningCurves
@@ -31,8 +31,8 @@ def curves(
     if as_json and csv == Path("-"):
         raise typer.BadParameter("--json and --csv - both use standard output; choose one")
     node = choose_node(url, data_dir)
-    game = str(ConfigKey.parse_typed(game or read(Curves, answer(node, "/curves")).game))
-    content = answer(node, f"/curves/{game}")
+    game = str(ConfigKey.parse_typed(game or read(Curves, call_node(node, "/curves")).game))
+    content = call_node(node, f"/curves/{game}")
     history = read(LearningCurves, content)
     if not history.runs:
         typer.echo(f"no training run of {game} has finished yet", err=True)

@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, answer, choose_node, read
+from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
 
 NAME_CHARS_MAX = 128
 SYNC = ("SHARD_SYNC", "MODEL_SYNC", "PART_SYNC", "HANDOVER", "MODEL_DISTRIBUTION")
@@ -48,36 +48,36 @@ def daemons(
         raise typer.BadParameter(f"unknown action {action!r}; use start, stop or restart")
     if not name.replace("_", "").isalnum() or not name.isascii() or len(name) > NAME_CHARS_MAX:
         raise typer.BadParameter(f"unknown daemon {name!r}; `ringrift daemons` lists them")
-    content = answer(node, f"/admin/daemons/{name}/{action}", "POST", {})
+    content = call_node(node, f"/admin/daemons/{name}/{action}", "POST", {})
     if as_json:
         typer.echo(content)
         return
-    from p2p.api.answers import DaemonAnswer
+    from p2p.api.answers import DaemonResponse
 
-    typer.echo(f"{name}: {read(DaemonAnswer, content).state}")
+    typer.echo(f"{name}: {read(DaemonResponse, content).state}")
 
 
 def _start(node: NodeTarget, names: Sequence[str], *, as_json: bool) -> None:
     """Start those of some daemons, by default of all, that are down, and show them."""
-    from p2p.api.answers import DaemonsAnswer
+    from p2p.api.answers import DaemonsResponse
     from p2p.client.daemons import UP
 
-    daemons = read(DaemonsAnswer, answer(node, "/admin/daemons")).daemons
+    daemons = read(DaemonsResponse, call_node(node, "/admin/daemons")).daemons
     for name in names or daemons:
         if name in daemons and daemons[name].state not in UP:
-            answer(node, f"/admin/daemons/{name}/start", "POST", {})
+            call_node(node, f"/admin/daemons/{name}/start", "POST", {})
     _show(node, names, as_json=as_json)
 
 
 def _show(node: NodeTarget, names: Sequence[str] = (), *, as_json: bool) -> None:
     """Show some daemons, by default all; as JSON always all."""
-    from p2p.api.answers import DaemonsAnswer
+    from p2p.api.answers import DaemonsResponse
     from p2p.cli.node_questions import console
     from p2p.cli.node_view import daemons_table
 
-    content = answer(node, "/admin/daemons")
+    content = call_node(node, "/admin/daemons")
     if as_json:
         typer.echo(content)
     else:
-        daemons = read(DaemonsAnswer, content).daemons
+        daemons = read(DaemonsResponse, content).daemons
         console().print(daemons_table({name: it for name, it in daemons.items() if not names or name in names}))

@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 
 import typer
 
-from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, answer, choose_node, read
+from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
 from p2p.net.node_errors import NodeUnreachable
 
 PAGE = 200  # events in an answer
@@ -59,13 +59,13 @@ def incidents(
 
 def _print(node: NodeTarget, since: str | None, types: list[str], *, as_json: bool, follow: bool) -> int:
     """Print the events page by page, and return their number."""
-    from p2p.api.answers import EventsAnswer
+    from p2p.api.answers import EventsResponse
     from p2p.cli.node_view import event_line
 
     cursor, away_s, count = since, 0.0, 0
     while True:
         try:
-            content = answer(node, question(cursor, types))
+            content = call_node(node, question(cursor, types))
         except NodeUnreachable:
             if not follow or cursor is None or away_s >= PATIENCE_S:
                 raise
@@ -73,7 +73,7 @@ def _print(node: NodeTarget, since: str | None, types: list[str], *, as_json: bo
             time.sleep(PAUSE_S)
             continue
         away_s = 0.0
-        page = read(EventsAnswer, content)
+        page = read(EventsResponse, content)
         if page.gap and cursor is not None:
             typer.echo(
                 f"note: some events after {cursor} are missing; the node no longer keeps them, or that event "

@@ -8,7 +8,16 @@ import typer
 
 from p2p.cli.argument_group import ArgumentGroup
 from p2p.cli.node_questions import console
-from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, answer, as_object, choose_node, read
+from p2p.cli.node_target import (
+    AsGivenOption,
+    FolderOption,
+    NodeTarget,
+    UrlOption,
+    as_object,
+    call_node,
+    choose_node,
+    read,
+)
 from p2p.net.node_errors import NodeUnreachable
 
 POLL_S = 1.0
@@ -29,20 +38,20 @@ def _group(
     as_json: AsGivenOption = False,
 ) -> None:
     """List the jobs, or show one: its task, its result, and the reason for its state."""
-    from p2p.api.answers import JobAnswer, JobsAnswer
+    from p2p.api.answers import JobResponse, JobsResponse
     from p2p.cli.job_view import describe_job
     from p2p.cli.node_view import jobs_table
 
     if context.invoked_subcommand is not None:
         return
     path = "/jobs" if job_id is None else f"/jobs/{checked(job_id)}"
-    content = answer(choose_node(url, data_dir), path)
+    content = call_node(choose_node(url, data_dir), path)
     if as_json:
         typer.echo(content)
     elif job_id is not None:
-        typer.echo("\n".join(describe_job(read(JobAnswer, content))))
+        typer.echo("\n".join(describe_job(read(JobResponse, content))))
     else:
-        found = read(JobsAnswer, content)
+        found = read(JobsResponse, content)
         console().print(jobs_table(found.jobs, found.total))
 
 
@@ -83,7 +92,7 @@ def cancel(
     from managers.state.line import one_line
 
     path = f"/admin/jobs/{checked(job_id)}/cancel"
-    content = answer(choose_node(url, data_dir), path, "POST", {"reason": reason})
+    content = call_node(choose_node(url, data_dir), path, "POST", {"reason": reason})
     typer.echo(content if as_json else f"{job_id}: {one_line(str(as_object(content).get('why')))}")
 
 
@@ -98,7 +107,7 @@ def _print_tails(node: NodeTarget, job_id: str, *, as_json: bool) -> None:
     from p2p.api.answers import LogTailsResponse
     from p2p.cli.job_view import describe_tail
 
-    content = answer(node, f"/jobs/{checked(job_id)}/log-tails?previous=1")
+    content = call_node(node, f"/jobs/{checked(job_id)}/log-tails?previous=1")
     if as_json:
         typer.echo(content)
         return
@@ -113,13 +122,13 @@ def _print_tails(node: NodeTarget, job_id: str, *, as_json: bool) -> None:
 
 def _print_log(node: NodeTarget, job_id: str, *, follow: bool, as_json: bool) -> None:
     """Fetch page by page; a job that has moved continues with the log of its new node."""
-    from p2p.api.answers import JobLogAnswer
+    from p2p.api.answers import JobLogResponse
 
     path, at, place, away_s = f"/jobs/{checked(job_id)}/log", 0, "", 0.0
     note = ""
     while True:
         try:
-            content = answer(node, f"{path}?{urlencode({'from': at})}")
+            content = call_node(node, f"{path}?{urlencode({'from': at})}")
         except NodeUnreachable:
             if not follow or not place or away_s >= PATIENCE_S:
                 raise
@@ -127,7 +136,7 @@ def _print_log(node: NodeTarget, job_id: str, *, follow: bool, as_json: bool) ->
             time.sleep(POLL_S)
             continue
         away_s = 0.0
-        page = read(JobLogAnswer, content)
+        page = read(JobLogResponse, content)
         if place and page.node != place:
             typer.echo(f"note: {job_id} is on {page.node} now", err=True)
             at, place = 0, page.node

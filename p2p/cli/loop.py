@@ -147,7 +147,7 @@ def run(
             stack.enter_context(logging_to(logs, debug=settings.monitoring.debug, secrets=secrets))
             screen = screen_of(stack, LOOP, JsonScreen if as_json else None, plain=plain)
             gc.freeze()  # a full collection would stop the node for 0.1 s to look at modules, which stay anyway
-            return answer_of(run_node(settings, limits, screen, loaded.provenance))
+            return run_coroutine(run_node(settings, limits, screen, loaded.provenance))
     except InUseError:
         refuse_second(settings)
         raise
@@ -164,7 +164,7 @@ def refuse_second(settings: "Settings") -> None:
 
     folder = settings.node.data_dir
     try:
-        answer_of(request(folder, "GET", "/health"))
+        run_coroutine(request(folder, "GET", "/health"))
     except NotRunning:
         return
     raise RingriftError(
@@ -181,14 +181,14 @@ def show_status(settings: "Settings", *, as_json: bool) -> None:
     from managers.report.status_records import Status
     from p2p.cli.loop_view import view_of
     from p2p.cli.node_questions import console
-    from p2p.cli.node_target import NodeTarget, answer, read
+    from p2p.cli.node_target import NodeTarget, call_node, read
     from p2p.net.node_errors import NodeUnreachable
 
     try:
-        status = read(Status, answer(NodeTarget(data_dir=settings.node.data_dir), "/status"))
+        status = read(Status, call_node(NodeTarget(data_dir=settings.node.data_dir), "/status"))
     except NodeUnreachable:
         refuse_stranger(settings)
-        status = answer_of(stored_status(settings))
+        status = run_coroutine(stored_status(settings))
     if as_json:
         typer.echo(status.model_dump_json())
     else:
@@ -246,14 +246,14 @@ def order(settings: "Settings", name: str, reason: str, *, as_json: bool, url: s
 
 def ordered(settings: "Settings", name: str, reason: str, url: str | None = None) -> tuple[bool, str]:
     """Halt or resume; returns whether that changed anything, and why not."""
-    from p2p.api.answers import OrderAnswer
-    from p2p.cli.node_target import NodeTarget, answer, choose_node, read
+    from p2p.api.answers import CommandResponse
+    from p2p.cli.node_target import NodeTarget, call_node, choose_node, read
     from p2p.net.node_errors import NodeUnreachable
 
     node = NodeTarget(data_dir=settings.node.data_dir) if url is None else choose_node(url, None)
     body = {"reason": reason} if name == "halt" else {}
     try:
-        found = read(OrderAnswer, answer(node, f"/admin/{name}", "POST", body))
+        found = read(CommandResponse, call_node(node, f"/admin/{name}", "POST", body))
     except NodeUnreachable:
         if url is not None:
             raise
@@ -264,7 +264,7 @@ def ordered(settings: "Settings", name: str, reason: str, url: str | None = None
     from p2p.api.admin_api import ADMIN
 
     command = HaltAll(by=ADMIN, reason=reason) if name == "halt" else ResumeAll(by=ADMIN)
-    result = answer_of(written(settings, command))
+    result = run_coroutine(written(settings, command))
     return result.accepted, result.reason
 
 
@@ -293,7 +293,7 @@ def refuse_stranger(settings: "Settings") -> None:
         raise RingriftError(f"{folder}: no loop has run there; use --data-dir to specify another folder")
 
 
-def answer_of(work: Coroutine[None, None, T]) -> T:
+def run_coroutine(work: Coroutine[None, None, T]) -> T:
     """Run a coroutine and return its result; asyncio is imported only here, so that other commands start faster."""
     import asyncio
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2p.cli.node_questions import console
-from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, answer, choose_node, read
+from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, call_node, choose_node, read
 from p2p.cli.options import GameOption
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ def list_models(
         if as_json or any(option is not None for option in (game, grow, url, data_dir)):
             raise typer.BadParameter(f"put the options after `{context.invoked_subcommand}`")
         return
-    from p2p.api.answers import ModelsAnswer, QueuedAnswer
+    from p2p.api.answers import ModelsResponse, QueuedJobResponse
     from p2p.cli.node_view import models_table
     from ringrift_core.game.config_key import ConfigKey
 
@@ -51,16 +51,18 @@ def list_models(
             raise typer.BadParameter("--grow requires --game, such as --game hex8_2p")
         key = ConfigKey.parse(game)
         form = {"board_type": key.board_type, "num_players": key.players, "size": grow}
-        content = answer(node, "/admin/train", "POST", form)
+        content = call_node(node, "/admin/train", "POST", form)
         typer.echo(
-            content if as_json else f"{read(QueuedAnswer, content).job} will train the net of {key} as a {grow} net"
+            content
+            if as_json
+            else f"{read(QueuedJobResponse, content).job} will train the net of {key} as a {grow} net"
         )
         return
-    content = answer(node, "/models")
+    content = call_node(node, "/models")
     if as_json:
         typer.echo(content)
     else:
-        rows = read(ModelsAnswer, content).models
+        rows = read(ModelsResponse, content).models
         console().print(models_table(row for row in rows if game in {None, row.game}))
 
 

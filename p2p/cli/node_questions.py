@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, NoReturn
 
 import typer
 
-from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, answer, choose_node, read
+from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
@@ -26,7 +26,7 @@ def status(
     if watch:
         show_live(node, status_view, WATCH_S, as_json=as_json)
         return
-    content = answer(node, "/status")
+    content = call_node(node, "/status")
     if as_json:
         typer.echo(content)
     else:
@@ -63,7 +63,7 @@ def show_live(
 
     def show_all(show: Callable[[bytes], None]) -> NoReturn:
         while True:
-            show(answer(node, "/status"))
+            show(call_node(node, "/status"))
             time.sleep(pause_s)
 
     try:

@@ -79,7 +79,7 @@ def check_url(text: str) -> str:
         raise ConfigError(f"--url is {for_message(text)}; use {URL.write}") from None
 
 
-def answer(node: NodeTarget, path: str, method: str = "GET", body: Mapping[str, object] | None = None) -> bytes:
+def call_node(node: NodeTarget, path: str, method: str = "GET", body: Mapping[str, object] | None = None) -> bytes:
     """Send a request to a node and return its answer, a JSON object, unparsed.
 
     NodeUnreachable if no node answers, RingriftError with its message if it refuses.

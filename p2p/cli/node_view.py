@@ -14,7 +14,7 @@ from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, Sta
 from managers.state.line import one_line
 from p2p.api.answers import NodeUsageRow
 from p2p.cli.table import Table
-from p2p.membership.voter_report import VoterRow, VotersAnswer
+from p2p.membership.voter_report import VoterRow, VotersResponse
 
 UNKNOWN = "unknown"
 DIGEST_CHARS = 10
@@ -153,19 +153,19 @@ def causes_table(nodes: Iterable[NodeRow]) -> Table | None:
     return table if table.rows else None
 
 
-def voters_lines(answer: VotersAnswer) -> list[str]:
+def voters_lines(response: VotersResponse) -> list[str]:
     """The lines that are printed above the table of voters."""
-    leader = "no leader" if answer.leader_id is None else f"leader {answer.leader_id}"
-    term = "" if answer.term is None else f"term {answer.term}, "
-    numbers = f"{term}epoch {answer.epoch}, seq {answer.seq}, version {answer.version}"
-    first = f"{leader}, {numbers}, cluster {answer.cluster_id or 'none'}, as seen by {answer.node_id}"
+    leader = "no leader" if response.leader_id is None else f"leader {response.leader_id}"
+    term = "" if response.term is None else f"term {response.term}, "
+    numbers = f"{term}epoch {response.epoch}, seq {response.seq}, version {response.version}"
+    first = f"{leader}, {numbers}, cluster {response.cluster_id or 'none'}, as seen by {response.node_id}"
     lines = [one_line(first, WORDS_CHARS_MAX)]
-    if not answer.voters:
+    if not response.voters:
         lines.append("single-node cluster: no voting needed")
-    if answer.trouble:
-        lines.append(f"this node cannot change the cluster's state: {answer.trouble}")
-    if answer.waits_for:
-        lines.append(f"waiting {answer.waits_for}")
+    if response.trouble:
+        lines.append(f"this node cannot change the cluster's state: {response.trouble}")
+    if response.waits_for:
+        lines.append(f"waiting {response.waits_for}")
     return lines
 
 

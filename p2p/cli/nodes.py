@@ -10,7 +10,16 @@ import typer
 
 from p2p.cli.duration import seconds_of
 from p2p.cli.node_questions import console
-from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, answer, as_object, choose_node, read
+from p2p.cli.node_target import (
+    AsGivenOption,
+    FolderOption,
+    NodeTarget,
+    UrlOption,
+    as_object,
+    call_node,
+    choose_node,
+    read,
+)
 
 POLL_S = 1.0
 PATIENCE_S = 30.0  # for a new leader, once an order has been accepted
@@ -108,22 +117,22 @@ def log(
     """Print the end of the log of any node that is running."""
     from p2p.api.answers import NodeLogResponse
 
-    content = answer(choose_node(url, data_dir), f"/nodes/{_check_name(node)}/log?lines={lines}")
+    content = call_node(choose_node(url, data_dir), f"/nodes/{_check_name(node)}/log?lines={lines}")
     typer.echo(content if as_json else "\n".join(read(NodeLogResponse, content).lines))
 
 
 def _list_nodes(target: NodeTarget, *, list_all: bool, as_json: bool) -> None:
-    from p2p.api.answers import ClusterUsageResponse, NodesAnswer
+    from p2p.api.answers import ClusterUsageResponse, NodesResponse
     from p2p.cli.node_view import members_view
     from ringrift_core.errors import RingriftError
 
-    content = answer(target, "/nodes")
+    content = call_node(target, "/nodes")
     if as_json:
         typer.echo(content)
         return
-    rows = read(NodesAnswer, content).nodes
+    rows = read(NodesResponse, content).nodes
     try:
-        response = read(ClusterUsageResponse, answer(target, "/usage"))
+        response = read(ClusterUsageResponse, call_node(target, "/usage"))
         usage, note = response.nodes, response.note
     except RingriftError as error:
         usage, note = {}, f"roles, use and jobs are not available: {error}"
@@ -153,7 +162,7 @@ def _order(
 ) -> None:
     """Send an order, again and again until it is done if `wait` is set; print how it goes."""
     path, shown = f"/admin/nodes/{_check_name(node)}/{order}", ""
-    content = answer(target, path, "POST", dict(body))
+    content = call_node(target, path, "POST", dict(body))
     while True:
         progress = as_object(content)
         text = _text(progress)
@@ -175,7 +184,7 @@ def _patiently(target: NodeTarget, path: str, body: Mapping[str, object]) -> byt
     until = time.monotonic() + PATIENCE_S
     while True:
         try:
-            return answer(target, path, "POST", dict(body))
+            return call_node(target, path, "POST", dict(body))
         except RingriftError:
             if time.monotonic() >= until:
                 raise

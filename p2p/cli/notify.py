@@ -2,7 +2,7 @@
 
 import typer
 
-from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, answer, choose_node, read
+from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, call_node, choose_node, read
 from ringrift_core.errors import RingriftError
 
 notify = typer.Typer(help="Check that notifications arrive.", no_args_is_help=True)
@@ -13,7 +13,7 @@ def send_test(url: UrlOption = None, data_dir: FolderOption = None, as_json: AsG
     """Have a node post a test message to each of its notification URLs; fails unless all of them accept it."""
     from p2p.notify.records import DeliveryReport
 
-    content = answer(choose_node(url, data_dir), "/admin/notify/test", "POST", {})
+    content = call_node(choose_node(url, data_dir), "/admin/notify/test", "POST", {})
     report = read(DeliveryReport, content)
     if as_json:
         typer.echo(content)

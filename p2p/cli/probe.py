@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_target import FolderOption, UrlOption, answer, choose_node
+from p2p.cli.node_target import FolderOption, UrlOption, call_node, choose_node
 from ringrift_core.errors import RingriftError
 
 LiveOption = Annotated[bool, typer.Option("--live", help="Check only that the node responds, even without a cluster.")]
@@ -14,7 +14,7 @@ def probe(url: UrlOption = None, data_dir: FolderOption = None, live: LiveOption
     """Exit with code 0 if a node is ready for requests; otherwise print the reason and exit with code 1."""
     node = choose_node(url, data_dir)
     try:
-        answer(node, "/livez" if live else "/readyz")
+        call_node(node, "/livez" if live else "/readyz")
     except RingriftError as error:
         typer.echo(error, err=True)
         raise typer.Exit(1) from None  # Docker reserves the usual code 2

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, answer, choose_node, read
+from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
 
 if TYPE_CHECKING:
     from config.loading import Loaded
@@ -101,7 +101,7 @@ def read_costs(
     """The costs, as a node answers."""
     from managers.rental.costs import Costs
 
-    return read(Costs, answer(target, path, method, body))
+    return read(Costs, call_node(target, path, method, body))
 
 
 def read_current_costs(loaded: "Loaded", target: NodeTarget, *, is_remote: bool) -> "Costs":

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, answer, choose_node, read
+from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
 
 BYTES_MAX = 5_000_000
 HEAD_BYTES = 1000  # in which a report says that it is one
@@ -35,7 +35,7 @@ def report(
     recorder = Recorder(ask, BYTES_MAX - len(page_of(status.at, {})))
     recorder.keep("status", first)
     record_views(recorder, status)
-    content = page_of(status.at, recorder.answers)
+    content = page_of(status.at, recorder.responses)
     write_whole(file, content)
     typer.echo(
         f"{file}: {len(content) / 1e6:.1f} MB, data from {status.node_id} at "
@@ -50,7 +50,7 @@ def door_of(node: NodeTarget) -> Callable[[str], bytes]:
     from p2p.net.node_errors import NodeUnreachable
 
     try:
-        answer(node, "/status")
+        call_node(node, "/status")
     except NodeUnreachable:
         if node.http is not None:
             raise
@@ -59,7 +59,7 @@ def door_of(node: NodeTarget) -> Callable[[str], bytes]:
         stored = stored_node(node.data_dir)
         typer.echo("no node is running in that folder, so the report has no machines, events or logs", err=True)
         return stored.ask
-    return lambda path: answer(node, path)
+    return lambda path: call_node(node, path)
 
 
 def refuse_file(file: Path, *, force: bool) -> None:

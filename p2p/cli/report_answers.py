@@ -20,21 +20,21 @@ from managers.report.model_rows import ModelRow
 from managers.report.status_records import JobStatusRow, Status
 from p2p.api.answers import (
     ClusterUsageResponse,
-    CurveAnswer,
-    EventsAnswer,
-    GateAnswer,
-    JobAnswer,
-    JobLogAnswer,
-    JobsAnswer,
-    LineageAnswer,
-    ModelsAnswer,
-    NodesAnswer,
+    EventsResponse,
+    GateResponse,
+    JobLogResponse,
+    JobResponse,
+    JobsResponse,
+    LineageResponse,
+    LossCurveResponse,
+    ModelsResponse,
+    NodesResponse,
 )
 from p2p.cli.node_target import read
 from p2p.cli.report_page import page_part
 from p2p.net.node_errors import NodeUnreachable
 from ringrift_core.errors import RingriftError
-from ringrift_core.play.records import AgainstAnswer, GamesAnswer, LiveAnswer, Recording
+from ringrift_core.play.records import DecisivePositionsResponse, GamesResponse, LiveGamesResponse, Recording
 
 ROWS_MAX = 1000  # of a list, as the views ask for
 EVENTS_MAX = 8000  # that are looked through; nodes keep some thousand
@@ -56,7 +56,7 @@ class Recorder:
         self, ask: Callable[[str], bytes], room_bytes: int, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
         """`ask` returns the JSON of a GET request, or raises RingriftError."""
-        self.answers: dict[str, bytes] = {}
+        self.responses: dict[str, bytes] = {}
         self.left_out = 0
         self.ask = ask
         self._room_bytes = room_bytes
@@ -85,7 +85,7 @@ class Recorder:
             self.left_out += 1
             return False
         self._room_bytes -= size
-        self.answers[route] = content
+        self.responses[route] = content
         return True
 
 
@@ -93,9 +93,9 @@ def record_views(recorder: Recorder, status: Status) -> None:
     """Ask for all that the views show besides the status."""
     games = [game.game for game in status.games]
     recorder.take(Advice, "advice")
-    models = recorder.take(ModelsAnswer, "models")
-    jobs = recorder.take(JobsAnswer, "jobs", f"?limit={ROWS_MAX}")
-    recorder.take(NodesAnswer, "nodes", f"?limit={ROWS_MAX}")
+    models = recorder.take(ModelsResponse, "models")
+    jobs = recorder.take(JobsResponse, "jobs", f"?limit={ROWS_MAX}")
+    recorder.take(NodesResponse, "nodes", f"?limit={ROWS_MAX}")
     recorder.take(ClusterUsageResponse, "usage")
     record_events(recorder)
     recorder.take(Costs, "costs")
@@ -113,10 +113,10 @@ def record_events(recorder: Recorder) -> None:
     """The latest events, in one answer; steps are many, so few of them."""
     path = f"/events?limit={ROWS_MAX}"
     with suppress(RingriftError):  # without them the other views are still worth it
-        page = read(EventsAnswer, recorder.ask(path))
+        page = read(EventsResponse, recorder.ask(path))
         events = list(page.events)
         while len(page.events) == ROWS_MAX and len(events) < EVENTS_MAX:
-            page = read(EventsAnswer, recorder.ask(f"{path}&since={quote(page.next, safe='')}"))
+            page = read(EventsResponse, recorder.ask(f"{path}&since={quote(page.next, safe='')}"))
             events += page.events
         steps = [event for event in events if event.weight == "step"][-STEPS_MAX:]
         others = [event for event in events if event.weight != "step"][-(ROWS_MAX - STEPS_MAX) :]
@@ -130,23 +130,23 @@ def record_nets(recorder: Recorder, models: Sequence[ModelRow], games: Iterable[
     for game in games:
         nets = sorted((net for net in models if net.game == game), key=lambda net: net.role != "champion")
         for net in nets[:NETS_MAX]:
-            recorder.take(LineageAnswer, f"models/{net.sha256}/lineage")
-            gate = recorder.take(GateAnswer, f"models/{net.sha256}/gate")
+            recorder.take(LineageResponse, f"models/{net.sha256}/lineage")
+            gate = recorder.take(GateResponse, f"models/{net.sha256}/gate")
             for old in () if gate is None else {row.sha256 for row in gate.rows} & digests:
-                found = recorder.take(AgainstAnswer, f"models/{net.sha256}/against/{old}")
+                found = recorder.take(DecisivePositionsResponse, f"models/{net.sha256}/against/{old}")
                 yield from () if found is None else (position.id for position in found.positions)
 
 
 def record_games(recorder: Recorder, decisive: Iterable[str], games: Sequence[str]) -> None:
     """What is played now, the games that decided, and the latest ones of each board; those with search data first."""
     with suppress(RingriftError):
-        live = read(LiveAnswer, recorder.ask("/games/live")).games[:LIVE_MAX]
+        live = read(LiveGamesResponse, recorder.ask("/games/live")).games[:LIVE_MAX]
         shown = [game for game in live if recorder.take(Recording, f"games/live/{game.id}") is not None]
-        recorder.keep("games/live", LiveAnswer(games=tuple(shown)).model_dump_json().encode())
+        recorder.keep("games/live", LiveGamesResponse(games=tuple(shown)).model_dump_json().encode())
     chosen = list(decisive)
     for game in games:
         with suppress(RingriftError):
-            found = read(GamesAnswer, recorder.ask(f"/games?game={game}&limit=100")).games
+            found = read(GamesResponse, recorder.ask(f"/games?game={game}&limit=100")).games
             rows = sorted(found, key=lambda row: not row.searched)  # stable: the newest first
             chosen += [row.id for row in rows[: max(1, GAMES_MAX // len(games))]]
     for game_id in list(dict.fromkeys(chosen))[:GAMES_MAX]:
@@ -156,7 +156,7 @@ def record_games(recorder: Recorder, decisive: Iterable[str], games: Sequence[st
 def record_jobs(recorder: Recorder, jobs: Iterable[JobStatusRow]) -> None:
     """History, log and curve of some jobs, training runs and gauntlets first."""
     for job in sorted(jobs, key=lambda job: job.kind not in KINDS)[:JOBS_MAX]:
-        recorder.take(JobAnswer, f"jobs/{job.id}")
-        recorder.take(JobLogAnswer, f"jobs/{job.id}/log")
+        recorder.take(JobResponse, f"jobs/{job.id}")
+        recorder.take(JobLogResponse, f"jobs/{job.id}/log")
         if job.kind == "training":
-            recorder.take(CurveAnswer, f"jobs/{job.id}/curve")
+            recorder.take(LossCurveResponse, f"jobs/{job.id}/curve")

@@ -21,7 +21,7 @@ PART = re.compile(r'"dashboard/([^"]+)"')
 POLICY = "default-src 'none'; script-src data: 'sha256-{}'; style-src data:; img-src data:; base-uri 'none'"
 
 
-def page_of(at: float, answers: Mapping[str, bytes]) -> bytes:
+def page_of(at: float, responses: Mapping[str, bytes]) -> bytes:
     """The page with answers, JSON by route, as it was `at` (unix seconds)."""
     files = dict(page_files())
     page = files.pop(PAGE).plain.decode()
@@ -33,7 +33,7 @@ def page_of(at: float, answers: Mapping[str, bytes]) -> bytes:
         f'{HEAD}{MARK.decode()}\n<meta http-equiv="Content-Security-Policy" content="{POLICY.format(digest)}">\n'
         f'<script type="importmap">{imports}</script>\n'
     )
-    rows = b"".join(page_part(route, content) for route, content in answers.items())[:-1]
+    rows = b"".join(page_part(route, content) for route, content in responses.items())[:-1]
     record = b'{"at":%s,"answers":{%s}}' % (json.dumps(at).encode(), rows)
     page = PART.sub(lambda found: f'"{urls[found[1]]}"', PRELOAD.sub("", page)).replace(HEAD, head)
     before, after = page.encode().split(BODY.encode())

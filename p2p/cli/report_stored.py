@@ -21,8 +21,8 @@ from managers.report.status_records import Status
 from managers.runtime.live_settings import resolve_settings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
-from p2p.api.answers import JobsAnswer, LineageAnswer, ModelsAnswer
-from p2p.cli.loop import answer_of, refuse_stranger, settings_of, stored_status
+from p2p.api.answers import JobsResponse, LineageResponse, ModelsResponse
+from p2p.cli.loop import refuse_stranger, run_coroutine, settings_of, stored_status
 from p2p.cli.options import now_s, prepare
 from p2p.membership.recovery import recoverable
 from p2p.membership.resting import facts_of
@@ -67,15 +67,15 @@ class StoredNode:
                     else curves_of(self.state, query["game"], (), gate_form(self.settings))
                 )
             case ["models"]:
-                return ModelsAnswer(models=self.models)
+                return ModelsResponse(models=self.models)
             case ["models", sha256, "lineage"]:
-                return LineageAnswer(nets=lineage(self.state, self.registry, games[sha256], sha256))
+                return LineageResponse(nets=lineage(self.state, self.registry, games[sha256], sha256))
             case ["models", sha256, "gate"]:
                 if (gate := gate_of_state(self.state, games[sha256], sha256)) is not None:
                     return gate
             case ["jobs"]:
                 jobs, total = job_rows(Outlook(self.state, self.status.at), {}, JobFilter(), int(query["limit"]))
-                return JobsAnswer(jobs=jobs, total=total)
+                return JobsResponse(jobs=jobs, total=total)
             case ["games"]:
                 return self.games.page(GamesQuery(game=query["game"], limit=int(query["limit"])))
             case ["games", game]:
@@ -91,7 +91,7 @@ def stored_node(data_dir: Path) -> StoredNode:
     settings = settings_of(None, None, [], {"node.data_dir": str(data_dir)}, None).settings
     refuse_stranger(settings)
     is_alone = not folder.node_state.exists() or kind_of(folder, facts_of(folder)) is ConsensusMode.ALONE
-    state, status = answer_of(_of_single_node(settings)) if is_alone else _of_member(settings, folder)
+    state, status = run_coroutine(_of_single_node(settings)) if is_alone else _of_member(settings, folder)
     prepare()
     folders = Folders(status.node_id, folder.games, folder.results(""), folder.shards(""), folder.fetched)
     registry = ModelRegistry(folder.models)

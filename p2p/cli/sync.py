@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, answer, choose_node, read
+from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
 from p2p.cli.repeat import EveryOption, repeat
 
 WHATS = ("games", "models", "all")
@@ -25,14 +25,14 @@ def sync(
 
 def fetch(node: NodeTarget, what: str, *, as_json: bool) -> None:
     """Ask a node once, and print what came."""
-    content = answer(node, "/admin/sync", "POST", {"what": what})
+    content = call_node(node, "/admin/sync", "POST", {"what": what})
     if as_json:
         typer.echo(content)
         return
     from managers.state.line import one_line
-    from p2p.api.answers import SyncAnswer
+    from p2p.api.answers import SyncResponse
 
-    found = read(SyncAnswer, content)
+    found = read(SyncResponse, content)
     more = "" if found.done else "; the node is still fetching more"
     typer.echo(
         f"asked {len(found.nodes)} other nodes and received {found.files} files{more}"

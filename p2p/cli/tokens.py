@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from p2p.cli.duration import seconds_of
-from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, answer, as_object, choose_node
+from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, as_object, call_node, choose_node
 
 tokens = typer.Typer(
     help=(
@@ -46,13 +46,13 @@ def create(
             param_hint="--for",
         )
     body = {"for_s": for_s, "uses": uses, **({"look": True} if look else {})}  # older nodes know no look
-    _show(answer(choose_node(url, data_dir), "/admin/tokens", "POST", body), as_json=as_json)
+    _show(call_node(choose_node(url, data_dir), "/admin/tokens", "POST", body), as_json=as_json)
 
 
 @tokens.command("list")
 def list_tokens(url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False) -> None:
     """List the names of view-only tokens and of unused join tokens."""
-    _show(answer(choose_node(url, data_dir), "/admin/tokens"), as_json=as_json)
+    _show(call_node(choose_node(url, data_dir), "/admin/tokens"), as_json=as_json)
 
 
 @tokens.command()

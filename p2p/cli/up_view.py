@@ -76,7 +76,7 @@ def lines_of(view: LocalClusterView) -> dict[Hashable, str]:
 def alive_text(node: NodeView) -> str:
     """Whether a node is responding, or why not."""
     if node.status is None:
-        return node.process if node.process != "running" else node.no_answer_reason
+        return node.process if node.process != "running" else node.silence_reason
     health = node.status.health
     return "yes" if health.status == "ok" else health.status
 

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.node_target import AsGivenOption, UrlOption, answer, choose_node, read
+from p2p.cli.node_target import AsGivenOption, UrlOption, call_node, choose_node, read
 
 if TYPE_CHECKING:
     from config.schema import Settings
@@ -31,7 +31,7 @@ def status(url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGive
     from p2p.membership.upgrade_status import UpgradeStatus
 
     if (settings := _find_stopped_node(url, data_dir)) is None:
-        content = answer(choose_node(url, data_dir), "/upgrade")
+        content = call_node(choose_node(url, data_dir), "/upgrade")
     else:
         content = _read_stored_status(settings).model_dump_json().encode()
     if as_json:
@@ -57,7 +57,7 @@ def finalize(
 
     if (settings := _find_stopped_node(url, data_dir)) is None:
         body = {"ignore_offline": ignore_offline}
-        content = answer(choose_node(url, data_dir), "/admin/upgrade/finalize", "POST", body)
+        content = call_node(choose_node(url, data_dir), "/admin/upgrade/finalize", "POST", body)
     else:
         content = _finalize_stored(settings, ignore_offline=ignore_offline).model_dump_json().encode()
     typer.echo(content if as_json else one_line(read(FinalizeResponse, content).text, TEXT_CHARS_MAX))
@@ -86,7 +86,7 @@ def _find_stopped_node(url: str | None, data_dir: Path | None) -> "Settings | No
 
 def _read_stored_status(settings: "Settings") -> "UpgradeStatus":
     from managers.state.schema import SCHEMA_NEWEST
-    from p2p.cli.loop import answer_of
+    from p2p.cli.loop import run_coroutine
     from p2p.membership.upgrade_status import build_upgrade_status
     from p2p.node.data_folder import opened_state
 
@@ -98,12 +98,12 @@ def _read_stored_status(settings: "Settings") -> "UpgradeStatus":
         supported = {node: None if index else SCHEMA_NEWEST for index, node in members}
         return build_upgrade_status(state.schema_version, supported)
 
-    return answer_of(load())
+    return run_coroutine(load())
 
 
 def _finalize_stored(settings: "Settings", *, ignore_offline: bool) -> "FinalizeResponse":
     from managers.state.commands import Finalize
-    from p2p.cli.loop import answer_of, written
+    from p2p.cli.loop import run_coroutine, written
     from p2p.membership.upgrade_status import build_finalize_response, describe_blockers, select_members
     from ringrift_core.errors import RingriftError
 
@@ -112,7 +112,7 @@ def _finalize_stored(settings: "Settings", *, ignore_offline: bool) -> "Finalize
         return build_finalize_response(changed=False)
     if describe_blockers(report.members, ignore_offline=ignore_offline):
         raise RingriftError(report.text)
-    result = answer_of(written(settings, Finalize(schema_version=report.newest_schema)))
+    result = run_coroutine(written(settings, Finalize(schema_version=report.newest_schema)))
     if not result.accepted:
         raise RingriftError(f"the upgrade was not finalized: {result.reason}")
     return build_finalize_response(changed=True, ignored=select_members(report.members, "offline"))

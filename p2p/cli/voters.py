@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, answer, choose_node, read
+from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, call_node, choose_node, read
 
 ID_CHARS = 8  # of a cluster id that a person types
 
@@ -89,13 +89,13 @@ def forget_id(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
 def _show(url: str | None, data_dir: Path | None, *, as_json: bool) -> None:
     from p2p.cli.node_questions import console
     from p2p.cli.node_view import voters_lines, voters_table
-    from p2p.membership.voter_report import VotersAnswer
+    from p2p.membership.voter_report import VotersResponse
 
-    content = answer(choose_node(url, data_dir), "/cluster/voters")
+    content = call_node(choose_node(url, data_dir), "/cluster/voters")
     if as_json:
         typer.echo(content)
         return
-    voters = read(VotersAnswer, content)
+    voters = read(VotersResponse, content)
     typer.echo("\n".join(voters_lines(voters)))
     if voters.voters:
         console().print(voters_table(voters.voters))

@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from managers.report.status_records import DaemonRow, LoopRow, Status
 from managers.runtime.service import State
-from p2p.api.answers import DaemonAnswer
+from p2p.api.answers import DaemonResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.cluster_status import STATUS
 from p2p.client.node_http import node_http, segment
@@ -132,7 +132,7 @@ def _explain_absence(name: str) -> None:
 def _order(daemon: str, action: str) -> None:
     """Start, stop or restart a daemon; RulesError for an unknown one."""
     try:
-        node_http().post(f"/admin/daemons/{segment(_known(daemon))}/{action}", DaemonAnswer, {})
+        node_http().post(f"/admin/daemons/{segment(_known(daemon))}/{action}", DaemonResponse, {})
     except NodeRefusal as refusal:
         if refusal.status == 404:
             _explain_absence(daemon)

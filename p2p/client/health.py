@@ -8,7 +8,7 @@ from managers.report.status_records import NodeRow
 from managers.runtime.health import Health
 from managers.state.line import Line
 from managers.state.record import StateRecord
-from p2p.api.answers import HealthAnswer, NodesAnswer
+from p2p.api.answers import HealthResponse, NodesResponse
 from p2p.client.node_http import node_http
 from ringrift_core.errors import InvalidArgumentError
 
@@ -43,10 +43,10 @@ def get_health_check_orchestrator() -> HealthCheckOrchestrator:
 
 def _checked(node_id: str) -> NodeHealth:
     http = node_http()
-    own = http.get("/health", HealthAnswer, fine=(503,))
+    own = http.get("/health", HealthResponse, fine=(503,))
     if own.node_id == node_id:
         return _in_process(node_id, own)
-    rows = {row.node_id: row for row in http.get("/nodes", NodesAnswer).nodes}
+    rows = {row.node_id: row for row in http.get("/nodes", NodesResponse).nodes}
     if node_id not in rows:
         raise InvalidArgumentError(
             f"{node_id[:100]!r} is not a node of this cluster; its nodes are {', '.join(sorted(rows))}"

@@ -16,7 +16,7 @@ from managers.report.model_rows import ModelRow
 from managers.runtime.node_folder import NodeFolder
 from managers.state.net_labels import NOTE_CHARS_MAX, normalize_name
 from managers.state.tasks import GauntletOutcome, GauntletTask
-from p2p.api.answers import JobAnswer, ModelsAnswer, PlanAnswer, QueuedAnswer
+from p2p.api.answers import GatePlanResponse, JobResponse, ModelsResponse, QueuedJobResponse
 from p2p.api.nets.records import CHUNK_BYTES_MAX, NetTransfer, UploadStatus
 from p2p.client.node_http import NodeHttp
 from p2p.net.blocking_http import RequestBody
@@ -100,7 +100,7 @@ class NetClient:
         if DIGEST_PREFIX.fullmatch(net):
             return self._request("GET", f"/models/{net}", ModelRow)
         query = "" if game is None else f"?game={ConfigKey.parse_typed(game)}"
-        models, text = self._request("GET", f"/models{query}", ModelsAnswer).models, unicodedata.normalize("NFC", net)
+        models, text = self._request("GET", f"/models{query}", ModelsResponse).models, unicodedata.normalize("NFC", net)
         matches = [model for model in models if model.name and model.name == text] or [
             model for model in models if text.lower() in {model.role, f"v{model.version}", str(model.version)}
         ]
@@ -134,7 +134,7 @@ class NetClient:
         """Whether a path names a net in `models/` on the node."""
         body = {"model_path": model_path, "board_type": key.board_type, "num_players": key.players, "dry_run": True}
         try:
-            self._request("POST", "/admin/promote", PlanAnswer, body)
+            self._request("POST", "/admin/promote", GatePlanResponse, body)
         except (RulesError, *REFUSALS) as error:
             if getattr(error, "status", 400) not in {400, 404}:
                 raise
@@ -148,9 +148,9 @@ class NetClient:
             reason = f"{net.sha256[:16]} is already champion"
             return PromotionResult(game=game, promoted=False, dry_run=True, failure_reason=reason)
         body = {"gauntlet_games": gauntlet_games}
-        job_id = self._retry("POST", f"/admin/models/{net.sha256}/dry-run", QueuedAnswer, body).job
+        job_id = self._retry("POST", f"/admin/models/{net.sha256}/dry-run", QueuedJobResponse, body).job
         # A follower responds with 404 until it has applied the leader's command.
-        while (job := self._retry("GET", f"/jobs/{job_id}", JobAnswer, also=404)).ended_at is None:
+        while (job := self._retry("GET", f"/jobs/{job_id}", JobResponse, also=404)).ended_at is None:
             self._show_progress(f"{job_id}: {job.why}")
             time.sleep(RETRY_S)
         if job.outcome is None:

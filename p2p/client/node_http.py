@@ -19,7 +19,7 @@ from pydantic import BaseModel, ConfigDict, ValidationError
 from config.environment import ConfigError, p2p_url, process_environment, secret_of
 from managers.state.line import one_line
 from p2p.client.attached import attached
-from p2p.net.blocking_http import RequestBody, answered, whole
+from p2p.net.blocking_http import RequestBody, open_response, whole
 from p2p.net.node_errors import NodeRefusal, NodeUnreachable, fault_in, why_no_connection
 from p2p.net.tls import is_loopback
 from ringrift_core.errors import InvalidArgumentError, RingriftError
@@ -91,12 +91,12 @@ class NodeHttp:
     def ask(self, method: str, path: str, body: RequestBody = None, *, fine: tuple[int, ...] = ()) -> bytes:
         """Send a request and return the body of the response, any JSON object; other errors as `get`."""
         with self._response(method, path, self.timeout_s, body) as response:
-            status, answer = response.status, whole(response, self.url, self.timeout_s, self.monotonic)
+            status, content = response.status, whole(response, self.url, self.timeout_s, self.monotonic)
         if status not in fine and not 200 <= status < 300:
-            raise self._refusal(status, answer)
-        if not is_object(answer):
+            raise self._refusal(status, content)
+        if not is_object(content):
             raise self._not_a_node(status)
-        return answer
+        return content
 
     def download(self, path: str, bytes_max: int) -> bytes:
         """The first `bytes_max` bytes of a file, however long they take while data arrives; errors as `get`."""
@@ -129,7 +129,9 @@ class NodeHttp:
         kind = HTTPSConnection if parts.scheme == "https" else HTTPConnection
         try:
             connection = kind(parts.netloc, timeout=timeout_s)
-            with answered(connection, method, f"{parts.path}{path}", body, {**shown, **(headers or {})}) as response:
+            with open_response(
+                connection, method, f"{parts.path}{path}", body, {**shown, **(headers or {})}
+            ) as response:
                 yield response
         except (OSError, HTTPException, ValueError) as error:
             words = why_no_connection(error)

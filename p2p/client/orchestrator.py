@@ -21,13 +21,13 @@ from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import Ticket, number_of
 from managers.report.status_records import Status
-from p2p.api.answers import JobAnswer, QueuedAnswer
+from p2p.api.answers import JobResponse, QueuedJobResponse
 from p2p.api.scheduling_records import CleanupResponse, NodeSchedule, SchedulingResponse
 from p2p.client.node_http import node_http, segment
 from p2p.client.promotion import PromotionController
 from p2p.client.promotion_client import GATE
 from p2p.client.sync_facade import SyncPlanner
-from p2p.membership.member_orders import MemberAnswer
+from p2p.membership.member_orders import MemberResponse
 from p2p.net.node_errors import NodeRefusal
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
 from ringrift_core.game.config_key import ConfigKey
@@ -53,7 +53,7 @@ class JobManager:
         """
         return _enqueue("/admin/train", node, config)
 
-    def wait_for_job(self, job: str, timeout: float | None = None) -> JobAnswer:
+    def wait_for_job(self, job: str, timeout: float | None = None) -> JobResponse:
         """Wait until a job has ended, and return it; TimeoutError after `timeout` seconds."""
         began = time.monotonic()
         while (details := fetch_job(job)).ended_at is None:
@@ -87,12 +87,12 @@ class TrainingCoordinator:
         """The same as `JobManager.run_training`."""
         return JobManager().run_training(node, config_key)
 
-    def handle_training_completion(self, job: str | JobAnswer | TrainingCompleted) -> PromotionResult:
+    def handle_training_completion(self, job: str | JobResponse | TrainingCompleted) -> PromotionResult:
         """Wait for a training run, have its net play the gauntlet, and promote it if it passes.
 
         A net that already has a verdict is not tested again. RulesError if the job ends without a net.
         """
-        job_id = job if isinstance(job, str) else job.id if isinstance(job, JobAnswer) else job.job_id
+        job_id = job if isinstance(job, str) else job.id if isinstance(job, JobResponse) else job.job_id
         if job_id is None:
             raise InvalidArgumentError(
                 "the event has no job_id; for a net that was trained elsewhere, use trigger_promotion"
@@ -149,17 +149,17 @@ class P2POrchestrator:
         self.state_manager = StateManager()
 
 
-def unretire(node: object) -> MemberAnswer:
+def unretire(node: object) -> MemberResponse:
     """Let a drained or paused node accept jobs again; one that was only offline does so by itself."""
-    return node_http().post(f"/admin/nodes/{segment(_parse_node(node))}/resume", MemberAnswer, {})
+    return node_http().post(f"/admin/nodes/{segment(_parse_node(node))}/resume", MemberResponse, {})
 
 
-def fetch_job(job: str) -> JobAnswer:
+def fetch_job(job: str) -> JobResponse:
     """A job in detail, also one that was queued a moment ago."""
     deadline = time.monotonic() + REPLICATION_S
     while True:
         try:
-            return node_http().get(f"/jobs/{segment(job)}", JobAnswer)
+            return node_http().get(f"/jobs/{segment(job)}", JobResponse)
         except NodeRefusal as refusal:
             if refusal.status != 404 or time.monotonic() >= deadline:
                 raise
@@ -180,7 +180,7 @@ def _enqueue(path: str, node: object, config: Config) -> str:
         body |= {"board_type": key.board_type, "num_players": key.players}
     if node is not None:
         body["node"] = _parse_node(node)
-    return node_http().post(path, QueuedAnswer, body).job
+    return node_http().post(path, QueuedJobResponse, body).job
 
 
 def _fetch_schedule(node: object) -> NodeSchedule:

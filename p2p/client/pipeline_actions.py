@@ -15,7 +15,7 @@ from pydantic import ValidationError
 
 from managers.promotion.promotion_result import PromotionResult
 from managers.state.jobs import JobStatus
-from p2p.api.answers import JobAnswer, QueuedAnswer, SyncAnswer
+from p2p.api.answers import JobResponse, QueuedJobResponse, SyncResponse
 from p2p.api.scheduling_records import ExportResponse
 from p2p.client.attached import attached
 from p2p.client.node_http import node_http
@@ -30,7 +30,7 @@ PROMOTE = (*RINGRIFT, "promote", "--dry-run", "--json")
 EXPORT_S = 1900.0  # longer than a node tries to fetch a replay window
 ASK_S = 2.0  # between two questions whether a job has ended
 
-Found = TypeVar("Found", PromotionResult, SyncAnswer, JobAnswer, ExportResponse)
+Found = TypeVar("Found", PromotionResult, SyncResponse, JobResponse, ExportResponse)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +45,7 @@ class ActionResult(Generic[Found]):
 
 async def trigger_data_sync(
     board_type: str, num_players: int, iteration: int = 0, *, monotonic: Callable[[], float] = time.monotonic
-) -> ActionResult[SyncAnswer]:
+) -> ActionResult[SyncResponse]:
     """Fetch the games that this node lacks from other nodes."""
     del iteration
     began = monotonic()
@@ -71,12 +71,12 @@ async def trigger_npz_export(
 
 async def trigger_training(
     board_type: str, num_players: int, iteration: int = 0, *, monotonic: Callable[[], float] = time.monotonic
-) -> ActionResult[JobAnswer]:
+) -> ActionResult[JobResponse]:
     """Train a net now, whether or not enough new games have arrived; NodeRefusal if a training run is under way."""
     del iteration
     began = monotonic()
     form = {"board_type": board_type, "num_players": num_players}
-    queued = await asyncio.to_thread(node_http().post, "/admin/train", QueuedAnswer, form)
+    queued = await asyncio.to_thread(node_http().post, "/admin/train", QueuedJobResponse, form)
     while True:
         job = await asyncio.to_thread(fetch_job, queued.job)
         if job.ended_at is not None:

@@ -6,7 +6,7 @@ from typing import Self
 from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import Request
 from managers.state.ports import BusyError
-from p2p.api.answers import PromotionsAnswer
+from p2p.api.answers import PromotionsResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
 from p2p.client.promotion_client import GATE, PromotionClient, over_http
@@ -30,7 +30,7 @@ class PromotionController:
         """The result of the latest finished gauntlet, whoever requested it."""
         if (pipeline := node_on_this_thread()) is not None:
             return pipeline.promotion.last_evaluation
-        return node_http().get(GATE, PromotionsAnswer).last_evaluation
+        return node_http().get(GATE, PromotionsResponse).last_evaluation
 
     async def evaluate_and_promote(
         self, model_path: str, board_type: str, num_players: int, gauntlet_games: int | None = None

@@ -20,7 +20,7 @@ from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import GatePlan, PromotionResult
 from managers.promotion.promotion_ticket import NUMBER_MIN, Progress, Request, Ticket
-from p2p.api.answers import DistributionAnswer
+from p2p.api.answers import DistributionResponse
 from p2p.api.promotion_forms import RollbackSection
 from p2p.client.cluster_status import with_reports
 from p2p.client.node_http import NodeHttp
@@ -64,8 +64,8 @@ def over_http(http: NodeHttp) -> AskNode:
     patient = replace(http, timeout_s=ORDER_S)
 
     async def ask(method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
-        answer: dict[str, object] = json.loads(await asyncio.to_thread(patient.ask, method, path, body))
-        return answer
+        response: dict[str, object] = json.loads(await asyncio.to_thread(patient.ask, method, path, body))
+        return response
 
     return ask
 
@@ -145,7 +145,7 @@ class PromotionClient:
         net = {"model_path": version_path(sha256), "board_type": game.board_type, "num_players": game.players}
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
-            found = _read(await self._ask("POST", "/admin/distribute-model", net), DistributionAnswer)
+            found = _read(await self._ask("POST", "/admin/distribute-model", net), DistributionResponse)
             status = await self._ask("GET", "/status")
             others = status.get("alive_peers")
             alive = {str(status.get("node_id")), *map(str, others if isinstance(others, list) else [])}
@@ -163,8 +163,8 @@ class PromotionClient:
             await asyncio.sleep(ASK_S)
 
 
-def _read(answer: object, form: type[Form]) -> Form:
+def _read(response: object, form: type[Form]) -> Form:
     try:
-        return form.model_validate(answer, extra="ignore")
+        return form.model_validate(response, extra="ignore")
     except ValidationError as error:
         raise RingriftError("the running loop uses a different version of RingRift; restart it") from error

@@ -11,7 +11,7 @@ from dataclasses import asdict
 
 from config.sections import RollbackSettings
 from managers.promotion.manual_rollback import RollbackResult
-from p2p.api.answers import BaselineAnswer, ConfigAnswer, RollbacksAnswer, ShouldAnswer
+from p2p.api.answers import BaselineResponse, ConfigResponse, RollbacksResponse, ShouldRollbackResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
 from p2p.net.node_errors import NodeRefusal
@@ -40,7 +40,7 @@ class RollbackManager:
         if (pipeline := node_on_this_thread()) is not None:
             return pipeline.rollback.should_rollback(key, self._thresholds)
         query = {} if self._thresholds is None else asdict(self._thresholds)
-        response = node_http().get(f"{ROUTE}/{key}", ShouldAnswer, query)
+        response = node_http().get(f"{ROUTE}/{key}", ShouldRollbackResponse, query)
         if query and response.thresholds is None:
             _require_same_thresholds(query)
         return response.should_rollback, response.reason
@@ -66,18 +66,18 @@ class RollbackManager:
     def get_rollback_history(self, model_id: str | None = None, limit: int | None = None) -> tuple[RollbackEvent, ...]:
         """Rollbacks, newest first, of one configuration or of all, from the latest hundred."""
         key = None if model_id is None else str(ConfigKey.parse(model_id))
-        found = node_http().get(ROUTE, RollbacksAnswer).rollbacks
+        found = node_http().get(ROUTE, RollbacksResponse).rollbacks
         return tuple(event for event in found if key in {None, event.model_id})[:limit]
 
     def set_baseline(self, model_id: str, metrics: Mapping[str, object]) -> None:
         """Record metrics of the production net at the time of its promotion; `elo` counts on every node."""
         key = str(ConfigKey.parse(model_id))
-        node_http().post(f"{ROUTE}/{key}/baseline", BaselineAnswer, {"metrics": dict(metrics)})
+        node_http().post(f"{ROUTE}/{key}/baseline", BaselineResponse, {"metrics": dict(metrics)})
 
 
 def _require_same_thresholds(thresholds: Mapping[str, float]) -> None:
     """Nodes of earlier releases apply their own thresholds; InvalidArgumentError if those differ."""
-    section = node_http().get("/config", ConfigAnswer).settings["rollback"]
+    section = node_http().get("/config", ConfigResponse).settings["rollback"]
     settings = RollbackSettings.model_validate(section, extra="ignore")
     for name, value in thresholds.items():
         if (configured := getattr(settings, name)) != value:

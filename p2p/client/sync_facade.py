@@ -4,7 +4,7 @@ import asyncio
 from enum import StrEnum
 from typing import Self
 
-from p2p.api.answers import DistributionAnswer, SyncAnswer, SyncPlanAnswer
+from p2p.api.answers import DistributionResponse, SyncPlanResponse, SyncResponse
 from p2p.api.settings_records import ClusterConfig, ConfigResult
 from p2p.client.cluster_status import game_of
 from p2p.client.node_http import node_http
@@ -28,13 +28,13 @@ class SyncStrategy(StrEnum):
 class SyncFacade:
     """Makes a node fetch shards, nets and gauntlets from other nodes."""
 
-    async def sync_games(self, config_key: str | None = None) -> SyncAnswer:
+    async def sync_games(self, config_key: str | None = None) -> SyncResponse:
         """Fetch shards, always of all configurations; RulesError if `config_key` is invalid."""
         if config_key is not None:
             ConfigKey.parse(config_key)
         return await sync("games")
 
-    async def sync_models(self, model_path: str | None = None, strategy: str | None = None) -> SyncAnswer:
+    async def sync_models(self, model_path: str | None = None, strategy: str | None = None) -> SyncResponse:
         """Fetch champions and their gauntlets; RulesError if `model_path` is not the name of a production net.
 
         A `strategy` applies to that net on all nodes that do not have it yet.
@@ -47,10 +47,10 @@ class SyncFacade:
                     "a strategy needs a model_path; for all nets use AutoSyncDaemon.set_strategy"
                 )
             body = {"model_path": model_path, "strategy": strategy}
-            await asyncio.to_thread(node_http().post, "/admin/distribute-model", DistributionAnswer, body)
+            await asyncio.to_thread(node_http().post, "/admin/distribute-model", DistributionResponse, body)
         return await sync("models")
 
-    async def sync(self, what: str = "all") -> SyncAnswer:
+    async def sync(self, what: str = "all") -> SyncResponse:
         """Fetch `games`, `models` or `all`."""
         return await sync(what)
 
@@ -73,7 +73,7 @@ class AutoSyncDaemon:
         body = {"set": {STRATEGY_KEY: strategy}}
         await asyncio.to_thread(node_http().post, "/admin/config", ConfigResult, body)
 
-    async def trigger_urgent_sync(self, config_key: str | None = None) -> SyncAnswer:
+    async def trigger_urgent_sync(self, config_key: str | None = None) -> SyncResponse:
         """Fetch shards now; as `SyncFacade.sync_games`."""
         return await SyncFacade().sync_games(config_key)
 
@@ -81,19 +81,19 @@ class AutoSyncDaemon:
 class SyncPlanner:
     """Shows what a node will fetch from other nodes, and has it do so now."""
 
-    def generate_sync_plan(self, cluster_manifest: object = None) -> SyncPlanAnswer:
+    def generate_sync_plan(self, cluster_manifest: object = None) -> SyncPlanResponse:
         """The files that the node will fetch; it already knows what others hold, so `cluster_manifest` is ignored."""
         del cluster_manifest
-        return node_http().get(SYNC, SyncPlanAnswer)
+        return node_http().get(SYNC, SyncPlanResponse)
 
-    async def execute_sync_plan(self, plan: object = None) -> SyncAnswer:
+    async def execute_sync_plan(self, plan: object = None) -> SyncResponse:
         """Fetch all that is missing now, also what has been added since the plan."""
         del plan
         return await sync()
 
 
-async def sync(what: str = "all") -> SyncAnswer:
+async def sync(what: str = "all") -> SyncResponse:
     """Fetch `games`, `models` or `all`; errors as those of `NodeHttp.post`."""
     if what not in WHATS:
         raise InvalidArgumentError(f"cannot sync {what[:20]!r}; choose games, models or all")
-    return await asyncio.to_thread(node_http().post, SYNC, SyncAnswer, {"what": what})
+    return await asyncio.to_thread(node_http().post, SYNC, SyncResponse, {"what": what})

@@ -173,9 +173,9 @@ class Core(SyncObj):  # type: ignore[misc]  # the library has no types
         self.doTick(0.0)
         self.follow_configuration()
 
-    def submit(self, command: bytes, answer: OnOutcome, *, membership: bool = False) -> None:
-        """Queue a command, given without its type byte; `answer` is called with its outcome."""
-        self._applyCommand(command, answer, MEMBERSHIP_TYPE if membership else BODIES_TYPE)
+    def submit(self, command: bytes, on_outcome: OnOutcome, *, membership: bool = False) -> None:
+        """Queue a command, given without its type byte; `on_outcome` is called with its outcome."""
+        self._applyCommand(command, on_outcome, MEMBERSHIP_TYPE if membership else BODIES_TYPE)
 
     def take_deadline(self) -> float | None:
         """Return the election deadline if PySyncObj has set one since the last call, and disable it.
@@ -224,8 +224,8 @@ class Core(SyncObj):  # type: ignore[misc]  # the library has no types
         self._store.setRaftCommitIndex(self._SyncObj__raftCommitIndex)
         waiting = self._SyncObj__commandsWaitingCommit
         for index in [index for index in waiting if index <= self.applied_index]:
-            for _, answer in waiting.pop(index):
-                answer(None, FAIL_REASON.UNKNOWN_OUTCOME)
+            for _, on_outcome in waiting.pop(index):
+                on_outcome(None, FAIL_REASON.UNKNOWN_OUTCOME)
 
     def follow_configuration(self) -> None:
         """Use the voters as of the latest log entry, committed or not.

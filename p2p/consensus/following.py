@@ -331,13 +331,13 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             async with asyncio.timeout(None) as limit:
                 self._poll = voter, limit
                 try:
-                    answer = await self._answer(voter, path, timing.wait_s + timing.slack_s)
+                    response = await self._fetch_updates(voter, path, timing.wait_s + timing.slack_s)
                 finally:
                     self._poll = None
-            if isinstance(answer, Records):
-                await self._take(answer)
+            if isinstance(response, Records):
+                await self._take(response)
             else:
-                await self._replace(voter, answer)
+                await self._replace(voter, response)
         except (CallError, StorageError, ValueError) as error:
             self._note_failure(voter, str(error))
             if isinstance(error, CallError) and not self._loaded.is_set():
@@ -349,12 +349,12 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         # Contacts are asked in order, since voters come first among them. Then followers spread over the voters.
         turn = self._reach.turn + (0 if self._loaded.is_set() else int(self._chance() * len(self.voters)))
         self._reach = _Reach(asyncio.get_running_loop().time(), turn=turn, voter=voter)
-        if self._state.schema_version < SCHEMA_NEWEST and isinstance(answer, Records) and not answer.bodies:
+        if self._state.schema_version < SCHEMA_NEWEST and isinstance(response, Records) and not response.bodies:
             self._reach.turn += 1  # a voter that was locked out by a finalization never has news
         self._loaded.set()
         return True
 
-    async def _answer(self, voter: str, path: str, timeout_s: float) -> Records | DumpPiece:
+    async def _fetch_updates(self, voter: str, path: str, timeout_s: float) -> Records | DumpPiece:
         path += "&zlib=1"  # voters of earlier releases ignore it
         return decode(await self._calls.ask(voter, "GET", path, timeout_s=timeout_s, bytes_max=WHOLE_BYTES_MAX))
 
@@ -397,10 +397,10 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             if not piece.content:
                 raise ValueError("it sent an incomplete snapshot: one part is empty")
             path = f"/cluster/watch?since={self._version}&wait=0&dump={version}&offset={len(content)}"
-            answer = await self._answer(voter, path, self._timing.dump_s)
-            if not isinstance(answer, DumpPiece):
+            response = await self._fetch_updates(voter, path, self._timing.dump_s)
+            if not isinstance(response, DumpPiece):
                 raise ValueError("the voter no longer has the snapshot")  # noqa: TRY004 - one exception for all that is malformed
-            piece = answer
+            piece = response
         state = await asyncio.to_thread(self._machine.load, bytes(content))
         if state.schema_version < max(self._schema_min, self._state.schema_version if self._loaded.is_set() else 1):
             raise ValueError("its state is from before the upgrade was finalized; upgrade RingRift there")

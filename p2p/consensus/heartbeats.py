@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from p2p.consensus.wire import AppendEntries, IdleHeartbeat
 
-ANSWER_S = 0.3  # without an answer for longer, a follower gets every heartbeat again
+RESPONSE_S = 0.3  # without an answer for longer, a follower gets every heartbeat again
 
 
 @dataclass(slots=True)
@@ -38,7 +38,7 @@ class Heartbeats:
         """Register the loss of the connection to a peer."""
         self._followers.pop(peer, None)
 
-    def note_answer(self, peer: str) -> None:
+    def record_response(self, peer: str) -> None:
         """Register that a follower has answered."""
         if peer in self._followers:
             self._followers[peer].unanswered_since = None
@@ -65,7 +65,7 @@ class Heartbeats:
         return all(
             not it.is_old
             and it.latest == message
-            and (it.unanswered_since is None or now - it.unanswered_since <= ANSWER_S)
+            and (it.unanswered_since is None or now - it.unanswered_since <= RESPONSE_S)
             for name, it in self._followers.items()
             if name in voters
         )

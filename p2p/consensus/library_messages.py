@@ -6,8 +6,8 @@ from pysyncobj.config import FAIL_REASON
 
 from p2p.consensus.wire import (
     AppendEntries,
-    CommandAnswer,
     ForwardedCommand,
+    ForwardResponse,
     InstallSnapshot,
     LeadNow,
     Message,
@@ -37,9 +37,9 @@ def to_library(message: Message) -> LibraryMessage:
             return _message("response_vote", term=term)
         case ForwardedCommand(number, command):
             return _message("apply_command", command=command, request_id=number)
-        case CommandAnswer(number, FAIL_REASON.SUCCESS, index, term):
+        case ForwardResponse(number, FAIL_REASON.SUCCESS, index, term):
             return _message("apply_command_response", request_id=number, log_idx=index, log_term=term)
-        case CommandAnswer(number, error):
+        case ForwardResponse(number, error):
             return _message("apply_command_response", request_id=number, error=error)
         case LeadNow(term):
             return _message("timeout_now", term=term)
@@ -65,9 +65,9 @@ def from_library(message: LibraryMessage, term: int, next_index: int) -> Message
         case {"type": "apply_command"}:
             return ForwardedCommand(fields["request_id"], fields["command"])
         case {"type": "apply_command_response", "error": _}:
-            return CommandAnswer(fields["request_id"], fields["error"], 0, 0)
+            return ForwardResponse(fields["request_id"], fields["error"], 0, 0)
         case {"type": "apply_command_response"}:
-            return CommandAnswer(fields["request_id"], FAIL_REASON.SUCCESS, fields["log_idx"], fields["log_term"])
+            return ForwardResponse(fields["request_id"], FAIL_REASON.SUCCESS, fields["log_idx"], fields["log_term"])
         case {"type": "timeout_now"}:
             return LeadNow(fields["term"])
     raise InvariantError(f"pysyncobj sends a {message.get('type')} that is not understood")

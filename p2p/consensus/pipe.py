@@ -105,7 +105,7 @@ class GroupAction(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class GroupChangeRequest:
-    """Requests a change of the group; an `Answered` with the same number follows."""
+    """Requests a change of the group; an `VoterChangeResponse` with the same number follows."""
 
     number: int
     action: GroupAction
@@ -145,7 +145,7 @@ class InstalledPart(Part):
 
 
 @dataclass(frozen=True, slots=True)
-class Answered:
+class VoterChangeResponse:
     """The answer to a `GroupChangeRequest`: accepted (it may still fail later), or refused for a reason."""
 
     number: int
@@ -186,7 +186,7 @@ ToControl = (
     | SnapshotRequested
     | ProposalFailed
     | VoterStatus
-    | Answered
+    | VoterChangeResponse
     | RaftAlive
     | LogLine
     | VoterOutdated

@@ -8,7 +8,7 @@ durable.
 from collections.abc import Collection
 from dataclasses import dataclass, field
 
-from p2p.consensus.wire import PreVote, PreVoteAnswer
+from p2p.consensus.wire import PreVote, PreVoteResponse
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,17 +55,17 @@ class PreElection:
         self._round = _Round(self._number, {self._node})
         return PreVote(self._number, end.index, end.term)
 
-    def answer(self, request: PreVote, end: LogEnd, term: int, *, leads: bool, now: float) -> PreVoteAnswer:
+    def handle_request(self, request: PreVote, end: LogEnd, term: int, *, leads: bool, now: float) -> PreVoteResponse:
         """Answer another voter's request; `end`, `term` and `leads` describe this node."""
         patient = leads or now - self._leader_at < self.timeout_s
         granted = not patient and LogEnd(request.last_term, request.last_index).reaches(end)
-        return PreVoteAnswer(request.round, term, granted)
+        return PreVoteResponse(request.round, term, granted)
 
-    def take(self, peer: str, answer: PreVoteAnswer) -> None:
+    def take(self, peer: str, response: PreVoteResponse) -> None:
         """Count the answer of another voter, unless it belongs to another round."""
-        if self._round is not None and answer.round == self._round.number and answer.granted:
+        if self._round is not None and response.round == self._round.number and response.granted:
             self._round.granted.add(peer)
-            self._round.term = max(self._round.term, answer.term)
+            self._round.term = max(self._round.term, response.term)
 
     def won(self, voters: Collection[str]) -> int | None:
         """Return the highest term of the majority that granted the round, once; None while there is no majority."""

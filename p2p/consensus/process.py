@@ -29,7 +29,6 @@ from p2p.consensus.effects import (
 from p2p.consensus.links import LAN_LINKS, WAN_LINKS, Links
 from p2p.consensus.pipe import (
     TO_RAFT,
-    Answered,
     BasePart,
     Begin,
     ControlAlive,
@@ -50,6 +49,7 @@ from p2p.consensus.pipe import (
     StopRaft,
     ToControl,
     ToRaft,
+    VoterChangeResponse,
     applied_parts,
     encode,
     parts,
@@ -165,7 +165,7 @@ class VoterRunner:
             case Propose():
                 self._propose(message)
             case GroupChangeRequest():
-                self._pipe.send(Answered(message.number, self._change(message)))
+                self._pipe.send(VoterChangeResponse(message.number, self._change(message)))
             case SnapshotPart(version):
                 if (whole := self._dump.feed(message)) is not None:
                     self._raft.provide_snapshot(version, whole)

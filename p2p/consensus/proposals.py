@@ -63,12 +63,12 @@ class Proposals:
         for proposal in self._new:
             size = len(proposal.body) + OVERHEAD_BYTES
             if size > room:
-                submit(bodies_command([it.body for it in group]), self._answer(group))
+                submit(bodies_command([it.body for it in group]), self._outcome_callback(group))
                 group, room = [], ENTRY_ROOM_BYTES
             group.append(proposal)
             room -= size
         if group:
-            submit(bodies_command([it.body for it in group]), self._answer(group))
+            submit(bodies_command([it.body for it in group]), self._outcome_callback(group))
         self._new = []
 
     def refuse_new(self, reason: str) -> None:
@@ -78,7 +78,7 @@ class Proposals:
             self._refused(ProposalFailed(proposal.number, reason, maybe=False))
         self._new = []
 
-    def _answer(self, group: Sequence[Proposal]) -> OnOutcome:
+    def _outcome_callback(self, group: Sequence[Proposal]) -> OnOutcome:
         def answer(_result: object, error: int) -> None:
             self._done(group)
             if error == FAIL_REASON.SUCCESS:

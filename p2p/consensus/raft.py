@@ -36,15 +36,15 @@ from p2p.consensus.timing import LAN, RaftTiming
 from p2p.consensus.wire import (
     TAIL_BYTES_MAX,
     AppendEntries,
-    CommandAnswer,
     ForwardedCommand,
+    ForwardResponse,
     IdleHeartbeat,
     InstallSnapshot,
     LeaderAlive,
     Message,
     NextIndex,
     PreVote,
-    PreVoteAnswer,
+    PreVoteResponse,
     RequestVote,
     Vote,
     WireError,
@@ -145,8 +145,8 @@ class Raft:
         message = decode(frame)
         match message:
             case PreVote():
-                self._answer_pre_vote(peer, message)
-            case PreVoteAnswer():
+                self._handle_pre_vote(peer, message)
+            case PreVoteResponse():
                 if peer in self._core.voters:
                     self._election.take(peer, message)
             case AppendEntries() | InstallSnapshot():
@@ -157,7 +157,7 @@ class Raft:
             case LeaderAlive(term):
                 self._note_alive(peer, term)
             case NextIndex():
-                self._take_answer(peer, message)
+                self._handle_append_response(peer, message)
             case _ if not self._store.must_not_vote and self._is_relevant(peer, message):
                 self._deliver(peer, message)
 
@@ -320,14 +320,14 @@ class Raft:
         """Return whether to pass a message to PySyncObj, which would count any vote, answer or command."""
         core = self._core
         match message:
-            case CommandAnswer():
+            case ForwardResponse():
                 return True
             case RequestVote(term, index, last_term):
                 return self._may_elect(peer, LogEnd(last_term, index)) and term > self._doubt.term_after(0)
             case ForwardedCommand(number):
                 self._forwarded += len(message.command)
                 if self._store.size_bytes > JOURNAL_BYTES_MAX or self._forwarded > FORWARDED_BYTES_MAX:
-                    self._send(peer, CommandAnswer(number, FAIL_REASON.QUEUE_FULL, 0, 0))
+                    self._send(peer, ForwardResponse(number, FAIL_REASON.QUEUE_FULL, 0, 0))
                     return False
             case Vote(term):
                 if peer not in core.voters or term != core.term:
@@ -339,7 +339,7 @@ class Raft:
                 return not again
         return peer in core.voters
 
-    def _take_answer(self, peer: str, message: NextIndex) -> None:
+    def _handle_append_response(self, peer: str, message: NextIndex) -> None:
         """Process a follower's answer; a later term ends this leadership, an answer from an earlier term is ignored.
 
         A follower with a longer log may ask for an entry after the end of this one. The index is then cut to that end,
@@ -349,7 +349,7 @@ class Raft:
         following = core.end.index + 1
         if peer not in core.voters:
             return
-        self._heartbeats.note_answer(peer)
+        self._heartbeats.record_response(peer)
         if message.term == core.term and not message.success:
             self._look_for_outdated(peer, message.next_index)
         if message.term > core.term:
@@ -366,13 +366,13 @@ class Raft:
             how = Outdated.OVERRULED if next_index == EVERYTHING else Outdated.FORGOT
             self._effects.append(VoterOutdated(peer, how))
 
-    def _answer_pre_vote(self, peer: str, request: PreVote) -> None:
+    def _handle_pre_vote(self, peer: str, request: PreVote) -> None:
         if self._store.must_not_vote:
             return
         core = self._core
         if self._may_elect(peer, LogEnd(request.last_term, request.last_index)):
             leads, term = core.role is RaftRole.LEADER, self._doubt.term_after(core.term)
-            self._send(peer, self._election.answer(request, core.end, term, leads=leads, now=substitutes.now()))
+            self._send(peer, self._election.handle_request(request, core.end, term, leads=leads, now=substitutes.now()))
 
     def _may_elect(self, peer: str, end: LogEnd) -> bool:
         """Return whether this voter is sure enough of its own log to vote for a voter whose log ends there."""

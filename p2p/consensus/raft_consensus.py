@@ -30,7 +30,6 @@ from p2p.consensus.effects import (
 )
 from p2p.consensus.outdated import OutdatedNodes
 from p2p.consensus.pipe import (
-    Answered,
     BasePart,
     Begin,
     ControlAlive,
@@ -48,6 +47,7 @@ from p2p.consensus.pipe import (
     SnapshotPart,
     ToControl,
     ToRaft,
+    VoterChangeResponse,
     parts,
 )
 from p2p.consensus.raft_child import RaftChild
@@ -331,8 +331,8 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
                 self._take_status(message, reports)
             case ProposalFailed():
                 self._requests.refused(message)
-            case Answered():
-                self._requests.answered(message)
+            case VoterChangeResponse():
+                self._requests.on_change_response(message)
             case SnapshotRequested(version):
                 self._begin_dump(version)
             case RaftAlive(connected):

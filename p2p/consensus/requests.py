@@ -14,7 +14,7 @@ from managers.log.log_format import RECORD_BYTES_MAX
 from managers.state.ports import BusyError
 from p2p.consensus.codec import TAG_BYTES
 from p2p.consensus.effects import ProposalFailed
-from p2p.consensus.pipe import Answered, GroupAction, GroupChangeRequest, Propose, ToRaft
+from p2p.consensus.pipe import GroupAction, GroupChangeRequest, Propose, ToRaft, VoterChangeResponse
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 
@@ -86,10 +86,10 @@ class Requests(Generic[R]):
         number = self._next()
         if not self._send(GroupChangeRequest(number, action, node)):
             raise StorageError(self._trouble() or "the raft process is not accepting requests")
-        answer = self._group_changes[number] = asyncio.get_running_loop().create_future()
+        future = self._group_changes[number] = asyncio.get_running_loop().create_future()
         try:
             async with asyncio.timeout(CHANGE_S):
-                reason = await answer
+                reason = await future
         except TimeoutError:
             raise StorageError(self._trouble() or f"no answer in {CHANGE_S:g} s") from None
         finally:
@@ -110,20 +110,20 @@ class Requests(Generic[R]):
             error = StorageError(f"{refused.reason}; {MAYBE}") if refused.maybe else _NotPlacedError(refused.reason)
             proposal.result.set_exception(error)
 
-    def answered(self, answered: Answered) -> None:
+    def on_change_response(self, response: VoterChangeResponse) -> None:
         """Pass on the answer to a change of the group."""
-        answer = self._group_changes.get(answered.number)
-        if answer is not None and not answer.done():
-            answer.set_result(answered.reason)
+        future = self._group_changes.get(response.number)
+        if future is not None and not future.done():
+            future.set_result(response.reason)
 
     def fail_all(self, reason: str) -> None:
         """Fail all requests that the raft process has received: no more answers will come."""
         for proposal in self._placed.values():
             if not proposal.result.done():
                 proposal.result.set_exception(StorageError(f"{reason}; {MAYBE}"))
-        for answer in self._group_changes.values():
-            if not answer.done():
-                answer.set_exception(StorageError(reason))
+        for future in self._group_changes.values():
+            if not future.done():
+                future.set_exception(StorageError(reason))
 
     def retry_now(self) -> None:
         """Try proposals that reached no log again at once."""

@@ -57,8 +57,8 @@ class Snapshots:
     @property
     def awaited_version(self) -> int | None:
         """The version whose snapshot is awaited; None when there is none."""
-        answered = self._content is not None or self._failed
-        return None if self._requested is None or answered else self._requested.version
+        is_resolved = self._content is not None or self._failed
+        return None if self._requested is None or is_resolved else self._requested.version
 
     def provide(self, version: int, content: bytes | None) -> None:
         """Take the requested snapshot, None when it cannot be made; any other version is ignored.

@@ -46,7 +46,7 @@ class FeedSettings:
     records_max: int = 8192
     bytes_max: int = 16 << 20
     waiters_max: int = 2000  # a lone voter has all followers, and some have a request left on a lost connection
-    answer_bytes_max: int = 1 << 20  # takes 8 s at 1 Mbit/s; a starting follower waits 15 s for it
+    response_bytes_max: int = 1 << 20  # takes 8 s at 1 Mbit/s; a starting follower waits 15 s for it
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +125,7 @@ class WatchFeed(Generic[S]):
         size = 0
         for body in islice(self._records, since + 1 - self._first, None):
             size += len(body)
-            if bodies and size > self._settings.answer_bytes_max:
+            if bodies and size > self._settings.response_bytes_max:
                 break
             bodies.append(body)
         frame = self._frames[since] = encode(Records(since + 1, tuple(bodies)))
@@ -148,5 +148,5 @@ class WatchFeed(Generic[S]):
             return version, content
 
     def _piece(self, version: int, content: bytes, offset: int) -> bytes:
-        part = content[offset : offset + self._settings.answer_bytes_max]
+        part = content[offset : offset + self._settings.response_bytes_max]
         return encode(DumpPiece(version, len(content), min(offset, len(content)), part))

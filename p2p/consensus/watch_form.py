@@ -12,9 +12,9 @@ import msgpack
 
 from managers.log.log_format import RECORD_BYTES_MAX, SNAPSHOT_BYTES_MAX
 
-ANSWER_BYTES_MAX = 4 << 20  # of records, or of a part of a snapshot
+CONTENT_BYTES_MAX = 4 << 20  # of records, or of a part of a snapshot
 SPARE_BYTES = RECORD_BYTES_MAX + (64 << 10)  # room for one record beyond the limit, and the encoding
-WHOLE_BYTES_MAX = ANSWER_BYTES_MAX + SPARE_BYTES  # longest answer that a follower accepts
+WHOLE_BYTES_MAX = CONTENT_BYTES_MAX + SPARE_BYTES  # longest answer that a follower accepts
 DUMP_BYTES_MAX = SNAPSHOT_BYTES_MAX
 RECORDS_MAX = 100_000  # in an answer: the smallest record has some bytes
 VERSION_MAX = (1 << 62) - 1
@@ -39,11 +39,11 @@ class DumpPiece:
     content: bytes
 
 
-def encode(answer: Records | DumpPiece) -> bytes:
+def encode(response: Records | DumpPiece) -> bytes:
     """Encode an answer."""
-    if isinstance(answer, Records):
-        return bytes(msgpack.packb([RECORDS, answer.first, list(answer.bodies)]))
-    return bytes(msgpack.packb([DUMP, answer.version, answer.total, answer.offset, answer.content]))
+    if isinstance(response, Records):
+        return bytes(msgpack.packb([RECORDS, response.first, list(response.bodies)]))
+    return bytes(msgpack.packb([DUMP, response.version, response.total, response.offset, response.content]))
 
 
 def compress(content: bytes) -> bytes:
@@ -63,7 +63,7 @@ def decode(content: bytes) -> Records | DumpPiece:
         case [1, first, list() as bodies] if len(bodies) <= RECORDS_MAX:
             return Records(_number(first), tuple(_octets(body, RECORD_BYTES_MAX) for body in bodies))
         case [2, version, total, offset, piece]:
-            found = DumpPiece(_number(version), _number(total), _number(offset), _octets(piece, ANSWER_BYTES_MAX))
+            found = DumpPiece(_number(version), _number(total), _number(offset), _octets(piece, CONTENT_BYTES_MAX))
             if found.total > DUMP_BYTES_MAX or found.offset + len(found.content) > found.total:
                 raise ValueError("invalid response: the snapshot is too large, or a part extends past its end")
             return found

@@ -102,7 +102,7 @@ class ForwardedCommand:
 
 
 @dataclass(frozen=True, slots=True)
-class CommandAnswer:
+class ForwardResponse:
     """The position of forwarded bodies in the log, or an error of pysyncobj.FAIL_REASON; 0 is success."""
 
     number: int
@@ -128,7 +128,7 @@ class PreVote:
 
 
 @dataclass(frozen=True, slots=True)
-class PreVoteAnswer:
+class PreVoteResponse:
     """Whether the sender would grant its vote; the term lets the asking node choose a term that is high enough."""
 
     round: int
@@ -143,10 +143,10 @@ Message = (
     | RequestVote
     | Vote
     | ForwardedCommand
-    | CommandAnswer
+    | ForwardResponse
     | LeadNow
     | PreVote
-    | PreVoteAnswer
+    | PreVoteResponse
     | IdleHeartbeat
     | LeaderAlive
 )
@@ -193,9 +193,9 @@ def _command(fields: list[object]) -> ForwardedCommand:
     return ForwardedCommand(integer(number), command)
 
 
-def _pre_vote_answer(fields: list[object]) -> PreVoteAnswer:
+def _decode_pre_vote_response(fields: list[object]) -> PreVoteResponse:
     number, term, granted = listed(fields, 3)
-    return PreVoteAnswer(integer(number), integer(term), flag(granted))
+    return PreVoteResponse(integer(number), integer(term), flag(granted))
 
 
 def _numbers(make: Callable[..., Message], count: int) -> Callable[[list[object]], Message]:
@@ -210,15 +210,15 @@ DECODERS: tuple[Callable[[list[object]], Message], ...] = (
     _numbers(RequestVote, 3),
     _numbers(Vote, 1),
     _command,
-    _numbers(CommandAnswer, 4),
+    _numbers(ForwardResponse, 4),
     _numbers(LeadNow, 1),
     _numbers(PreVote, 3),
-    _pre_vote_answer,
+    _decode_pre_vote_response,
     _numbers(IdleHeartbeat, 4),
     _numbers(LeaderAlive, 1),
 )
 KINDS = (
-    AppendEntries, InstallSnapshot, NextIndex, RequestVote, Vote, ForwardedCommand, CommandAnswer, LeadNow, PreVote,
-    PreVoteAnswer, IdleHeartbeat, LeaderAlive,
+    AppendEntries, InstallSnapshot, NextIndex, RequestVote, Vote, ForwardedCommand, ForwardResponse, LeadNow, PreVote,
+    PreVoteResponse, IdleHeartbeat, LeaderAlive,
 )  # fmt: skip
 NUMBERS = {kind: number for number, kind in enumerate(KINDS)}  # the index into DECODERS

@@ -101,8 +101,8 @@ def synchronised() -> bool | None:
         ask = ctypes.CDLL(None, use_errno=True).adjtimex
     except (OSError, AttributeError):
         return None
-    answer = ask(ctypes.byref((ctypes.c_uint64 * TIMEX_WORDS)()))  # zeros change nothing
-    return None if answer < 0 else answer != TIME_ERROR
+    status = ask(ctypes.byref((ctypes.c_uint64 * TIMEX_WORDS)()))  # zeros change nothing
+    return None if status < 0 else status != TIME_ERROR
 
 
 def gpus_found(folder: Path, command: str = "nvidia-smi", probe: GpuProbe | None = None) -> GpuFacts:

@@ -31,7 +31,7 @@ from p2p.net.tls_files import TlsFiles
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import read_bounded
 
-ANSWER_S = 5.0
+RESPONSE_S = 5.0
 TOKEN_BYTES_MAX = 4096
 FILES = ("admin_token_file", "cluster_token_file", "tls_cert", "tls_key")  # settings of a node that name files
 VARIABLES = {"admin": "RINGRIFT_ADMIN_TOKEN", "cluster": "RINGRIFT_CLUSTER_AUTH_TOKEN"}
@@ -63,8 +63,8 @@ def running_found(folder: Path) -> tuple[RunningFacts, float | None]:
         return RunningFacts(trouble=trouble), None
     facts = RunningFacts(pid=record.pid)
     try:
-        health = _object(fetch(folder, "GET", "/health", timeout_s=ANSWER_S))
-        status = _object(fetch(folder, "GET", "/status", timeout_s=ANSWER_S))
+        health = _object(fetch(folder, "GET", "/health", timeout_s=RESPONSE_S))
+        status = _object(fetch(folder, "GET", "/status", timeout_s=RESPONSE_S))
     except NotRunning:
         return facts.model_copy(update={"trouble": "nothing is listening on its socket"}), None
     except RingriftError as error:
@@ -117,7 +117,7 @@ def with_running_settings(settings: Settings, folder: Path, pid: int) -> Setting
 
     Files that it names relative to its working directory are made absolute. RingriftError if it does not respond.
     """
-    content = _object(fetch(folder, "GET", "/config", timeout_s=ANSWER_S))
+    content = _object(fetch(folder, "GET", "/config", timeout_s=RESPONSE_S))
     try:
         section = _part(_part(content, "settings"), "node")
         if "node_id" not in section:

@@ -20,10 +20,10 @@ from p2p.node.settings_conflicts import parse_config
 
 TOGETHER_MAX = 16  # peers that are asked at once
 PEERS_MAX = 256
-ANSWER_S = 10.0
-SILENT = f"no answer in {ANSWER_S:g} s"
-LIMITS = aiohttp.ClientTimeout(total=ANSWER_S, sock_connect=5.0)
-ANSWER_BYTES_MAX = 64 << 10
+RESPONSE_S = 10.0
+SILENT = f"no answer in {RESPONSE_S:g} s"
+LIMITS = aiohttp.ClientTimeout(total=RESPONSE_S, sock_connect=5.0)
+RESPONSE_BYTES_MAX = 64 << 10
 HALF_SECOND = 0.5  # the Date header has whole seconds
 
 
@@ -80,7 +80,7 @@ async def peer_found(http: HttpClient, address: str, now_s: Callable[[], float])
         async with await http.send("GET", address, "/health", limits=LIMITS) as response:
             middle = (before + now_s()) / 2
             date = response.headers.get("Date", "")
-            content = await response.content.read(ANSWER_BYTES_MAX)
+            content = await response.content.read(RESPONSE_BYTES_MAX)
     except aiohttp.ClientConnectorCertificateError as error:
         return facts.model_copy(update={"connects": True, "trouble": why_no_connection(error.certificate_error)})
     except aiohttp.ClientConnectorError as error:
@@ -110,7 +110,7 @@ async def cluster_found(http: HttpClient, address: str, token: str | None) -> st
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
     try:
         async with await http.send("GET", address, "/cluster/who", limits=LIMITS, headers=headers) as response:
-            card = Card.model_validate_json(await response.content.read(ANSWER_BYTES_MAX))
+            card = Card.model_validate_json(await response.content.read(RESPONSE_BYTES_MAX))
     except TimeoutError:
         raise
     except (aiohttp.ClientError, OSError, ValidationError):
@@ -124,7 +124,7 @@ async def compare_settings(http: HttpClient, address: str, token: str | None, ex
     content = b""
     try:
         async with await http.send("GET", address, "/config", limits=LIMITS, headers=headers) as response:
-            while chunk := await response.content.read(ANSWER_BYTES_MAX - len(content)):
+            while chunk := await response.content.read(RESPONSE_BYTES_MAX - len(content)):
                 content += chunk
         in_force = parse_config(content).with_defaults
     except TimeoutError:

@@ -24,7 +24,7 @@ from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.refs import CHUNK_LEAST, ChunkList, ManifestPage, Withdrawal, page_of
 from p2p.exchange.send_speed import SendSpeed
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, get_query, number_of, serialized_answer
+from p2p.net.json_answer import Handlers, get_query, number_of, raw_json_response
 from ringrift_core.blob import CHUNK_BYTES
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
@@ -61,7 +61,7 @@ def blob_handlers(
             page, more = ((), None) if unchanged else page_of(refs, cursor) if change is None else (change.new, None)
         except ValueError:
             raise RequestError(f"invalid cursor {str(cursor)[:20]!r}; use `next` from an earlier response") from None
-        answer = ManifestPage(
+        response = ManifestPage(
             root=contents.root,
             total=len(refs),
             refs=page,
@@ -73,14 +73,14 @@ def blob_handlers(
             since=None if change is None else change.before,
             gone=() if change is None else change.gone,
         )
-        return serialized_answer(await asyncio.to_thread(answer.model_dump_json))
+        return raw_json_response(await asyncio.to_thread(response.model_dump_json))
 
     async def chunks(request: web.Request) -> web.Response:
         await catalogue.contents()
         found = await asyncio.to_thread(catalogue.chunks, digest_in(request), chunk_bytes := _chunk_bytes(request))
         if found is None:
             raise _missing(request)
-        return serialized_answer(
+        return raw_json_response(
             ChunkList(size_bytes=found[0], chunks=found[1], chunk_bytes=chunk_bytes).model_dump_json()
         )
 
@@ -116,14 +116,14 @@ async def send_file(
         part = range(size) if asked is None else asked
         if asked is not None:
             headers["Content-Range"] = f"bytes {part.start}-{part.stop - 1}/{size}"
-        answer = web.StreamResponse(status=200 if asked is None else 206, headers=headers)
-        read = _negotiate_encoding(request, answer)
-        if "Content-Encoding" not in answer.headers:
-            answer.content_length = len(part)
-        await answer.prepare(request)
+        response = web.StreamResponse(status=200 if asked is None else 206, headers=headers)
+        read = _negotiate_encoding(request, response)
+        if "Content-Encoding" not in response.headers:
+            response.content_length = len(part)
+        await response.prepare(request)
         if request.method != "HEAD":
-            await _streamed(answer, partial(read, handle), part, speed)
-        return answer
+            await _streamed(response, partial(read, handle), part, speed)
+        return response
     finally:
         await asyncio.to_thread(os.close, handle)
 
@@ -144,22 +144,22 @@ async def _passed_on(request: web.Request, file: ArrivingFile, wait_s: float, sp
     try:
         if not await file.wait_for(part.start // chunk_bytes, wait_s):
             raise RequestError("this node does not have that chunk yet", 503, code=NOT_HERE_YET)
-        answer = web.StreamResponse(status=206, headers={"Content-Type": "application/octet-stream"})
-        answer.headers["Content-Range"] = f"bytes {part.start}-{part.stop - 1}/{size}"
-        read = _negotiate_encoding(request, answer)
-        answer.enable_chunked_encoding()
-        await answer.prepare(request)
+        response = web.StreamResponse(status=206, headers={"Content-Type": "application/octet-stream"})
+        response.headers["Content-Range"] = f"bytes {part.start}-{part.stop - 1}/{size}"
+        read = _negotiate_encoding(request, response)
+        response.enable_chunked_encoding()
+        await response.prepare(request)
         sent, writing_s = 0, 0.0
         for start in range(part.start, part.stop, chunk_bytes):
             if not await file.wait_for(start // chunk_bytes, wait_s):
                 break
             chunk = await asyncio.to_thread(read, handle, min(chunk_bytes, part.stop - start), start)
             begun = monotonic()
-            await answer.write(chunk)
+            await response.write(chunk)
             sent, writing_s = sent + len(chunk), writing_s + monotonic() - begun
         speed.note(sent, writing_s)
-        await answer.write_eof()
-        return answer
+        await response.write_eof()
+        return response
     finally:
         await asyncio.to_thread(os.close, handle)
 
@@ -180,19 +180,19 @@ def _negotiate_encoding(request: web.Request, response: web.StreamResponse) -> C
 
 
 async def _streamed(
-    answer: web.StreamResponse, read: Callable[[int, int], bytes], part: range, speed: SendSpeed
+    response: web.StreamResponse, read: Callable[[int, int], bytes], part: range, speed: SendSpeed
 ) -> None:
     sent, writing_s = 0, 0.0
     for at in part[::PIECE_BYTES]:
         piece = await asyncio.to_thread(read, min(PIECE_BYTES, part.stop - at), at)
         if not piece:  # the file has become shorter
-            answer.force_close()
+            response.force_close()
             return
         begun = monotonic()
-        await answer.write(piece)
+        await response.write(piece)
         sent, writing_s = sent + len(piece), writing_s + monotonic() - begun
     speed.note(sent, writing_s)
-    await answer.write_eof()
+    await response.write_eof()
 
 
 def digest_in(request: web.Request) -> str:

@@ -215,8 +215,8 @@ class Fetcher:
         if wanted.kind == "net":
             path += f"?bytes={NET_CHUNK_BYTES}"
         try:
-            answer = await self._calls.ask(holder, "GET", path, timeout_s=LIST_S, bytes_max=LIST_BYTES_MAX)
-            content = await asyncio.to_thread(ChunkList.model_validate_json, answer)
+            response = await self._calls.ask(holder, "GET", path, timeout_s=LIST_S, bytes_max=LIST_BYTES_MAX)
+            content = await asyncio.to_thread(ChunkList.model_validate_json, response)
         except CallError as error:
             problems[holder] = str(error)
             if isinstance(error, CallRefused) and error.status == HTTPStatus.NOT_FOUND:  # callers guess at holders

@@ -12,7 +12,7 @@ from managers.files.ref import PeerMessage
 from managers.state.jobs import Job
 from managers.state.ports import LaunchError
 from managers.state.tasks import HelperTask
-from p2p.exchange.node_files import ANSWER_BYTES_MAX, NodeFiles
+from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
 from p2p.exchange.round_transfer import WeightsRef, fetch_weights, offer_weights
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
@@ -49,7 +49,7 @@ async def fetch_invitation(files: NodeFiles, job: Job, task: HelperTask) -> str:
         raise LaunchError(f"{task.run} is no longer running")
     host, route = node.state.members[run.node], f"/cluster/runs/{run.id}/group"
     try:
-        response = await files.calls.ask(host.node, "GET", route, timeout_s=CALL_S, bytes_max=ANSWER_BYTES_MAX)
+        response = await files.calls.ask(host.node, "GET", route, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX)
         invitation = GroupInvitation.model_validate_json(response)
     except (CallError, ValidationError) as error:
         raise LaunchError(f"cannot join {run.id} on {host.node}: {error}") from error

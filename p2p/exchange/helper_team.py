@@ -18,7 +18,7 @@ from managers.state.commands import Fail
 from managers.state.jobs import ASSIGNED, Job, JobCause, JobStatus, ReportedCause
 from managers.state.line import one_line
 from managers.state.ports import Report
-from p2p.exchange.node_files import ANSWER_BYTES_MAX, NodeFiles
+from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
 from p2p.exchange.round_transfer import READY_S, ROUND_S, WeightsRef, fetch_weights, offer_weights
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.ddp.protocol import GroupEndpoint
@@ -155,7 +155,7 @@ class HelperTeam:
     async def _request_change(self, node: str, start: WeightsRef) -> WeightsRef:
         path, body = f"/cluster/runs/{self.job.id}/rounds", start.model_dump_json().encode()
         calls = self._files.calls
-        response = await calls.ask(node, "POST", path, body, timeout_s=ROUND_S + CALL_S, bytes_max=ANSWER_BYTES_MAX)
+        response = await calls.ask(node, "POST", path, body, timeout_s=ROUND_S + CALL_S, bytes_max=RESPONSE_BYTES_MAX)
         return WeightsRef.model_validate_json(response)
 
     def _drop(self, helper: Job, why: object, cause: ReportedCause | None = None) -> None:

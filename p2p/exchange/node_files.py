@@ -29,7 +29,7 @@ from p2p.exchange.withdrawn_guests import WithdrawnGuests
 from p2p.net.node_calls import CallError, NodeCalls
 from ringrift_core.selfplay.manifest import Manifest
 
-ANSWER_BYTES_MAX = 1000
+RESPONSE_BYTES_MAX = 1000
 BROADCAST_WAIT_S = 30.0  # for a leader that is being elected, or is still fetching the net itself
 BROADCAST_RETRY_S = 1.0
 
@@ -161,7 +161,7 @@ class NodeFiles:
         """Ask one node after the other to download a file from this one; return whether one has done so."""
         for node in nodes:
             try:
-                await self.calls.ask(node, "POST", path, body, timeout_s=timeout_s, bytes_max=ANSWER_BYTES_MAX)
+                await self.calls.ask(node, "POST", path, body, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
             except CallError as error:  # versions without the request refuse it
                 logger.info("%s did not copy %s: %s", node, what, error)
             else:

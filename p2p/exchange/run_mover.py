@@ -15,7 +15,7 @@ from pydantic import ValidationError
 from managers.jobs.job_spec import spec_of
 from managers.state.jobs import Job
 from p2p.exchange.download import FetchError
-from p2p.exchange.node_files import ANSWER_BYTES_MAX, NodeFiles
+from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
 from p2p.exchange.refs import RunRef
 from p2p.exchange.run_store import RunStore
 from p2p.net.node_calls import CallError
@@ -73,10 +73,10 @@ class RunMover:
         async def ask(node: str) -> None:
             async with gate:
                 try:
-                    answer = await self._files.calls.ask(
-                        node, "GET", f"/cluster/runs/{job.id}", timeout_s=ASK_S, bytes_max=ANSWER_BYTES_MAX
+                    response = await self._files.calls.ask(
+                        node, "GET", f"/cluster/runs/{job.id}", timeout_s=ASK_S, bytes_max=RESPONSE_BYTES_MAX
                     )
-                    ref = RunRef.model_validate_json(answer)
+                    ref = RunRef.model_validate_json(response)
                 except (CallError, ValidationError):  # it has none, or an older version
                     return
             found.setdefault(ref, []).append(node)

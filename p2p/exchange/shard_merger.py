@@ -102,20 +102,20 @@ class ShardMerger:
         paths = tuple(path for it in parts if (path := self._files.table.path(it.sha256)) is not None)
         try:
             path = await self._source.fetch(merged, {merged.sha256: [(node, merged) for node in nodes]}, ())
-            answer = await self._reader.ask(Question(shard=path, parts=paths))
+            response = await self._reader.ask(Question(shard=path, parts=paths))
         except (FetchError, StorageError) as error:
             logger.info("SHARD_MERGER: keeping the parts of merged shard %s for now: %s", merged.stem, error)
             return ()
         if not is_here:
             await asyncio.to_thread(self._files.table.delete, [merged])
-        found = [part for part in parts if part.stem in answer.found]
+        found = [part for part in parts if part.stem in response.found]
         if len(found) < len(parts):
             if len(self._files.table.false_merges) < FALSE_MAX:
                 self._files.table.false_merges.add(merged.sha256)
             logger.warning(
                 "SHARD_MERGER: merged shard %s of %s is missing games from %d shards that it lists; keeping "
                 "those shards: %s",
-                *(merged.stem, ", ".join(nodes), len(parts) - len(found), answer.problem or "they differ"),
+                *(merged.stem, ", ".join(nodes), len(parts) - len(found), response.problem or "they differ"),
             )
         return found
 

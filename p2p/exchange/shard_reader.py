@@ -16,11 +16,11 @@ from managers.jobs.job_environment import DEVICES, ORDER, THREADS
 from managers.jobs.process_group import OOM_SCORE
 from managers.runtime.service import Beat, Service
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.reading import Answer, Question
+from ringrift_core.selfplay.reading import Question, ShardReadResponse
 from ringrift_core.storage import UnreadableError
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay.reader")
-ANSWER_S = 500.0  # on a busy machine; the first time it also compiles the rules
+RESPONSE_S = 500.0  # on a busy machine; the first time it also compiles the rules
 IDLE_S = 60.0  # merged shards come every few minutes, those of guests all the time
 LINE_BYTES_MAX = 1 << 20
 
@@ -38,13 +38,13 @@ class ShardReader:
         self._asked = asyncio.Event()
         self.service = Service(name="SHARD_READER", run=self._end_when_idle)
 
-    async def ask(self, question: Question) -> Answer:
+    async def ask(self, question: Question) -> ShardReadResponse:
         """Have files read; StorageError when the process or the disk fails, which says nothing about the files."""
         async with self._turn:
             self._asked.set()
             try:
-                async with asyncio.timeout(ANSWER_S):
-                    return await self._answer(question)
+                async with asyncio.timeout(RESPONSE_S):
+                    return await self._send_query(question)
             except (OSError, TimeoutError, ValidationError, ValueError) as error:
                 await self._end()
                 raise StorageError(f"cannot read games right now: {str(error)[:200] or 'no answer'}") from error
@@ -70,13 +70,13 @@ class ShardReader:
         finally:
             await self._end()
 
-    async def _answer(self, question: Question) -> Answer:
+    async def _send_query(self, question: Question) -> ShardReadResponse:
         process = self._process = self._process or await self._started()
         assert process.stdin is not None, "it has pipes"
         assert process.stdout is not None, "it has pipes"
         process.stdin.write(question.model_dump_json().encode() + b"\n")
         await process.stdin.drain()
-        response = Answer.model_validate_json(await process.stdout.readline())
+        response = ShardReadResponse.model_validate_json(await process.stdout.readline())
         if response.is_unreadable:
             raise UnreadableError(response.problem)
         return response

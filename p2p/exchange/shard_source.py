@@ -31,7 +31,7 @@ from p2p.exchange.replicas import Holders
 from p2p.exchange.shard_reader import ShardReader
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import Manifest
-from ringrift_core.selfplay.reading import Answer, Question
+from ringrift_core.selfplay.reading import Question, ShardReadResponse
 from ringrift_core.selfplay.suspicion import LOW_COVERAGE, Comparison, Coverage, Suspicion
 
 FALSE_S = 3600.0  # for which a guest is left alone after a shard that is not what it should be
@@ -155,25 +155,25 @@ class ShardSource:
         `path` is that of its arrays, with the manifest beside them.
         """
         said = Manifest.parse(manifest)
-        answer = Answer(problem=self._difference(ref, said))
-        if not answer.problem:
-            answer = await (self._check_merged(guest, ref, path) if ref.parts else self._check(guest, said, path))
-        if answer.is_false:
-            await self._accuse(guest, ref, answer.problem)
-        if answer.problem:
+        result = ShardReadResponse(problem=self._difference(ref, said))
+        if not result.problem:
+            result = await (self._check_merged(guest, ref, path) if ref.parts else self._check(guest, said, path))
+        if result.is_false:
+            await self._accuse(guest, ref, result.problem)
+        if result.problem:
             self._leave_alone(guest, FALSE_S)
             raise FetchError(
                 f"shard {ref.stem} of {guest} was discarded, and its other shards are ignored for an hour: "
-                f"{answer.problem}"
+                f"{result.problem}"
             )
         made = DataCount()  # the games of a merged shard have counted
         if not ref.parts:
-            found = self._compared[guest] + answer.compared
+            found = self._compared[guest] + result.compared
             if wrong := Suspicion().accuses(found):
                 await self._accuse(guest, ref, wrong)
             self._compared[guest] = Suspicion().remembered(found)
             newest_at = min(ref.at, self._node.clock())
-            made = DataCount(games=answer.games, rows=answer.rows, evaluations=answer.evaluations, newest_at=newest_at)
+            made = DataCount(games=result.games, rows=result.rows, evaluations=result.evaluations, newest_at=newest_at)
         self._rejections.pop(guest, None)
         known = self._node.state.learner(ref.game).data.get(guest, DataCount())
         await asyncio.to_thread(self._files.table.guests.add, ref, guest, made, known)
@@ -183,7 +183,7 @@ class ShardSource:
         await asyncio.to_thread(self._files.withdrawn.add, guest, wrong)
         raise FetchError(f"discarded shard {ref.stem} and all other shards from {guest}: {wrong}")
 
-    async def _check(self, guest: str, manifest: Manifest, path: Path) -> Answer:
+    async def _check(self, guest: str, manifest: Manifest, path: Path) -> ShardReadResponse:
         """Replay a shard, and search some of its games again: fewer as the guest's part of the budget runs out."""
         if problem := self._files.requested_selfplay().mismatch(guest, manifest):
             self._reject(guest, manifest.blob.sha256, problem)
@@ -194,19 +194,19 @@ class ShardSource:
         share = self._compared[guest].next_share * budget.level(self._node.clock())
         question = Question(shard=path, replay=True, player=player, share=share, games_max=SCREENED_GAMES,
                             limit_s=SEARCH_S)  # fmt: skip
-        answer = await self._reader.ask(question)
-        self._coverage[guest] = self._coverage[guest].add(answer.games, answer.auditable)
-        budget.spend(answer.searched_s, self._node.clock())
-        return answer
+        result = await self._reader.ask(question)
+        self._coverage[guest] = self._coverage[guest].add(result.games, result.auditable)
+        budget.spend(result.searched_s, self._node.clock())
+        return result
 
-    async def _check_merged(self, guest: str, ref: Ref, path: Path) -> Answer:
+    async def _check_merged(self, guest: str, ref: Ref, path: Path) -> ShardReadResponse:
         parts = await asyncio.to_thread(self._parts_here, ref)
         if len(set(parts)) < len(ref.parts):
             self._reject(guest, ref.sha256, "it was merged from shards that no node has checked")
-        answer = await self._reader.ask(Question(shard=path, replay=True, parts=parts))
-        if not answer.problem and len(answer.found) < len(parts):
-            return Answer(problem="it is missing games from the shards that it was merged from")
-        return answer
+        result = await self._reader.ask(Question(shard=path, replay=True, parts=parts))
+        if not result.problem and len(result.found) < len(parts):
+            return ShardReadResponse(problem="it is missing games from the shards that it was merged from")
+        return result
 
     def _reject(self, guest: str, sha256: str, why: str) -> NoReturn:
         """Never fetch a shard again. An honest guest may have such shards after a long absence."""

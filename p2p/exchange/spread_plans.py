@@ -23,7 +23,7 @@ from p2p.exchange.spread import ORDINARY_MBIT, Spread
 from p2p.net.node_calls import CallError, NodeCalls
 
 ASK_S = 2.0
-ANSWER_BYTES_MAX = 10_000
+RESPONSE_BYTES_MAX = 10_000
 SOURCES_MAX = 8
 LOST_MAX = 64
 PLANS_MAX = 256  # the least recently used ones are forgotten
@@ -39,7 +39,7 @@ class ParentForm(PeerMessage):
     is_ephemeral: bool = False
 
 
-class ParentAnswer(PeerMessage):
+class ChainParentResponse(PeerMessage):
     """The node from which to fetch a file; None if all have failed."""
 
     parent: Name | None
@@ -55,7 +55,7 @@ class SpreadPlans:
         self._speed = speed
         self._plans: OrderedDict[tuple[str, bool, bool], Spread] = OrderedDict()  # by digest and kind of node
 
-    def parent(self, sha256: str, node: str, form: ParentForm) -> ParentAnswer:
+    def parent(self, sha256: str, node: str, form: ParentForm) -> ChainParentResponse:
         """Answer a node."""
         key = sha256, self._state().is_rented(node), form.is_ephemeral
         plan = self._plans.setdefault(key, Spread(form.chunks))
@@ -64,7 +64,9 @@ class SpreadPlans:
             self._plans.popitem(last=False)
         member = self._state().members.get(node)
         can_be_dialled = member is not None and bool(member.addresses)
-        return ParentAnswer(parent=plan.parent(node, form.sources, form.lost, form.mbit if can_be_dialled else 0))
+        return ChainParentResponse(
+            parent=plan.parent(node, form.sources, form.lost, form.mbit if can_be_dialled else 0)
+        )
 
     async def ask(
         self, sha256: str, sources: Sequence[str], chunks: int, lost: Sequence[str], *, is_ephemeral: bool = False
@@ -86,9 +88,9 @@ class SpreadPlans:
             try:
                 content = await self._calls.ask(
                     planner, "POST", f"/blobs/{sha256}/parent", form.model_dump_json().encode(),
-                    timeout_s=ASK_S, bytes_max=ANSWER_BYTES_MAX,
+                    timeout_s=ASK_S, bytes_max=RESPONSE_BYTES_MAX,
                 )  # fmt: skip
-                return ParentAnswer.model_validate_json(content).parent
+                return ChainParentResponse.model_validate_json(content).parent
             except (CallError, ValidationError):
                 continue
         return None

@@ -51,7 +51,7 @@ class Ask(NamedTuple):
     target: str
 
 
-class ProbeAnswer(NamedTuple):
+class PingReqResult(NamedTuple):
     """Answers an `Ask`: whether the probed member answered."""
 
     number: int
@@ -97,13 +97,13 @@ class VersionRange(NamedTuple):
     versions: tuple[Version, ...]
 
 
-Message: TypeAlias = Ping | Ack | Ask | ProbeAnswer | Rumours | Summary | VersionRange
-CODES: dict[type, int] = {Ping: 0, Ack: 1, Ask: 2, ProbeAnswer: 3}  # as in `decode`
+Message: TypeAlias = Ping | Ack | Ask | PingReqResult | Rumours | Summary | VersionRange
+CODES: dict[type, int] = {Ping: 0, Ack: 1, Ask: 2, PingReqResult: 3}  # as in `decode`
 RUMOURS, SUMMARY, VERSIONS = 4, 5, 6
 SHORT_ARRAY, LONG_ARRAY = 0x90, b"\xdc"  # of msgpack: up to 15 items, and up to 65,535 with the number in 2 bytes
 
 
-def encode(message: Ping | Ack | Ask | ProbeAnswer) -> bytes:
+def encode(message: Ping | Ack | Ask | PingReqResult) -> bytes:
     """Encode a message without a list."""
     packed: bytes = msgpack.packb((CODES[type(message)], *message))
     return packed
@@ -165,7 +165,7 @@ def decode(frame: bytes) -> Message:
         case (2, number, target):
             return Ask(natural(number), text(target, NODE_BYTES_MAX))
         case (3, number, reached):
-            return ProbeAnswer(natural(number), flag(reached))
+            return PingReqResult(natural(number), flag(reached))
         case (4, tuple(rumours)):
             return Rumours(tuple(map(_rumour, rumours)))
         case (5, bytes(packed)) if len(packed) == BUCKETS * BUCKET_BYTES:

@@ -31,7 +31,7 @@ from p2p.gossip.frame import (
     Ask,
     Message,
     Ping,
-    ProbeAnswer,
+    PingReqResult,
     Rumour,
     Rumours,
     Summary,
@@ -190,8 +190,8 @@ class Gossip:
                     self._hear(peer, link, rumour)
             case Ask():
                 self._prober.asked(peer, message)
-            case ProbeAnswer():
-                self._prober.answered(peer, message)
+            case PingReqResult():
+                self._prober.handle_ping_req_result(peer, message)
             case Summary():
                 self._comparison.summary(peer, link, message)
             case VersionRange():

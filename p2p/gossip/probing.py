@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from p2p.gossip.frame import Ack, Ask, Ping, ProbeAnswer, encode
+from p2p.gossip.frame import Ack, Ask, Ping, PingReqResult, encode
 from p2p.gossip.links import Links
 
 PROBES_MAX = 256  # under way; questions of others beyond that get no answer
@@ -81,7 +81,7 @@ class Prober:
             return
         if probe.asker is not None:
             self._end(number)
-            self._links.send(probe.asker[0], encode(ProbeAnswer(probe.asker[1], reached=False)))
+            self._links.send(probe.asker[0], encode(PingReqResult(probe.asker[1], reached=False)))
             return
         probe.helpers = dict.fromkeys(self._helpers(probe.target), False)
         for helper in probe.helpers:
@@ -140,18 +140,18 @@ class Prober:
             return
         self._end(ack.number)
         if probe.asker is not None:
-            self._links.send(probe.asker[0], encode(ProbeAnswer(probe.asker[1], reached=True)))
+            self._links.send(probe.asker[0], encode(PingReqResult(probe.asker[1], reached=True)))
             return
         self.change_score(-1)
         self._links.open[peer].measure(self._table.now - probe.sent_at)
 
-    def answered(self, peer: str, answer: ProbeAnswer) -> None:
+    def handle_ping_req_result(self, peer: str, result: PingReqResult) -> None:
         """Process a helper's report whether the target has answered."""
-        probe = self._probes.get(answer.number)
+        probe = self._probes.get(result.number)
         if probe is None or not probe.helpers or peer not in probe.helpers:
             return
-        if answer.reached:
-            self._end(answer.number)
+        if result.reached:
+            self._end(result.number)
             self._links.missed(probe.target)
         else:
             probe.helpers[peer] = True

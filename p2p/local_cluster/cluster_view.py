@@ -23,7 +23,7 @@ class NodeView:
     pid: int | None
     restarts: int
     status: Status | None  # its latest response; None: it is not responding
-    no_answer_reason: str = ""  # why it is not responding
+    silence_reason: str = ""  # why it is not responding
 
     @property
     def is_healthy(self) -> bool:

@@ -230,7 +230,7 @@ class LocalCluster:
             pid=child.pid,
             restarts=0 if service is None else service.restarts,
             status=poller.status,
-            no_answer_reason=poller.no_answer_reason,
+            silence_reason=poller.silence_reason,
         )
 
     def _on_status(self, status: ServiceStatus) -> None:

@@ -13,7 +13,7 @@ from p2p.net.unreached import why_unreached
 POLL_S = 1.0  # between two polls
 TIMEOUT_S = 2.0  # for an answer
 LIMITS = aiohttp.ClientTimeout(total=TIMEOUT_S)
-ANSWER_BYTES_MAX = 1 << 20
+RESPONSE_BYTES_MAX = 1 << 20
 
 
 class StatusPoller:
@@ -24,36 +24,38 @@ class StatusPoller:
         self._name = plan.name
         self._http = http
         self.status: Status | None = None
-        self.no_answer_reason = "not asked yet"
+        self.silence_reason = "not asked yet"
 
     async def poll(self) -> None:
-        """Poll the node; a missing or bad answer is noted in `no_answer_reason` and raises nothing."""
+        """Poll the node; a missing or bad answer is noted in `silence_reason` and raises nothing."""
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 status = Status.model_validate_json(await self._get())
         except TimeoutError:
-            self.status, self.no_answer_reason = None, f"no answer in {TIMEOUT_S:g} s"
+            self.status, self.silence_reason = None, f"no answer in {TIMEOUT_S:g} s"
         except (aiohttp.ClientError, OSError) as error:
-            self.status, self.no_answer_reason = None, f"is not responding ({why_unreached(error)})"
+            self.status, self.silence_reason = None, f"is not responding ({why_unreached(error)})"
         except ValueError as error:  # a ValidationError is one
             kind = "of another version" if isinstance(error, ValidationError) else str(error)
-            self.status, self.no_answer_reason = None, f"its response is unusable ({kind})"
+            self.status, self.silence_reason = None, f"its response is unusable ({kind})"
         else:
             stranger = status.node_id != self._name
             self.status = None if stranger else status
-            self.no_answer_reason = (
+            self.silence_reason = (
                 (f"a different node ({status.node_id}) is responding at this address") if stranger else ""
             )
 
     def forget(self, why: str) -> None:
-        """Drop the status because the process does not run; `why` becomes the reason in `no_answer_reason`."""
-        self.status, self.no_answer_reason = None, why
+        """Drop the status because the process does not run; `why` becomes the reason in `silence_reason`."""
+        self.status, self.silence_reason = None, why
 
     async def _get(self) -> bytes:
         try:
-            answer = await self._http.ask("GET", self._address, "/status", limits=LIMITS, bytes_max=ANSWER_BYTES_MAX)
+            response = await self._http.ask(
+                "GET", self._address, "/status", limits=LIMITS, bytes_max=RESPONSE_BYTES_MAX
+            )
         except TooLargeError:
-            raise ValueError(f"more than {ANSWER_BYTES_MAX >> 20} MiB") from None
-        if answer.status != 200:
-            raise ValueError(f"status {answer.status}")
-        return answer.content
+            raise ValueError(f"more than {RESPONSE_BYTES_MAX >> 20} MiB") from None
+        if response.status != 200:
+            raise ValueError(f"status {response.status}")
+        return response.content

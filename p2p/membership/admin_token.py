@@ -61,7 +61,7 @@ class AdminToken:
         digest = await self._tokens.own_digest()
         for body in changes(self._node.state, self._node.name, digest, leads=self._node.leads):
             try:
-                answer = await self._node.proposer("ADMIN_TOKEN").propose_once(body)
+                result = await self._node.proposer("ADMIN_TOKEN").propose_once(body)
             except StorageError:
                 return  # the next check tries again
-            logger.info("cluster admin token: %s %s", body.kind, answer.reason or "done")
+            logger.info("cluster admin token: %s %s", body.kind, result.reason or "done")

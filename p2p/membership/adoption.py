@@ -43,9 +43,9 @@ async def adopt(
     if consensus.state.seq == 0 and schema > 1:  # a new cluster has no earlier release to go back to
         await founder.propose(Finalize(schema_version=schema))
     if not found:
-        answer = await founder.propose(Found(cluster_id=new_id))
-        if not answer.accepted:
-            raise RingriftError(f"cannot create the cluster: {answer.reason}")
+        result = await founder.propose(Found(cluster_id=new_id))
+        if not result.accepted:
+            raise RingriftError(f"cannot create the cluster: {result.reason}")
         found = consensus.state.cluster_id
         logger.info("founded the cluster %s", found)
     if known is None:

@@ -35,7 +35,7 @@ ROUTE = "/cluster/event"
 WAITING_MAX = 1000  # events that are not passed on yet; further ones stay on this node
 SEND_S = 5.0  # for one member
 AGAIN_S = 1.0  # before the second and last try
-ANSWER_BYTES_MAX = 1024
+RESPONSE_BYTES_MAX = 1024
 NEAR_S = 120.0  # between an event's date and this node's clock: clocks may be 60 s apart, and passing on takes time
 KEPT_EACH = 500  # events of each other node that this one keeps; of all nodes it keeps 4,000
 EACH, ALL = Rate(burst=500.0, per_s=17.0), Rate(burst=5000.0, per_s=200.0)  # events that are taken from other nodes
@@ -146,7 +146,7 @@ class EventSpread:
     async def _send(self, peer: str, content: bytes) -> None:
         for pause_s in (AGAIN_S, None):
             try:
-                await self._calls.ask(peer, "POST", ROUTE, content, timeout_s=SEND_S, bytes_max=ANSWER_BYTES_MAX)
+                await self._calls.ask(peer, "POST", ROUTE, content, timeout_s=SEND_S, bytes_max=RESPONSE_BYTES_MAX)
             except CallError as error:
                 logger.info("an event was not forwarded: %s", error)
             else:

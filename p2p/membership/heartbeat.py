@@ -32,7 +32,7 @@ from p2p.net.node_calls import CallError, CallRefused
 
 BEATS_PER_LEASE = 4
 CALM_PAUSE = 1  # heartbeats that a calm node leaves out after each
-ANSWER_BYTES_MAX = 1 << 19  # with the word on the most nodes and jobs
+RESPONSE_BYTES_MAX = 1 << 19  # with the word on the most nodes and jobs
 CALL_MAX_S = 60.0  # for one request, however long the lease is
 LEAST_S = 0.2  # between two, however often the leader changes
 BAD_BODY = 400  # status with which a leader refuses a report that it cannot read
@@ -45,7 +45,7 @@ UNHEARD = "this node's heartbeats are not reaching the leader"
 logger = logging.getLogger(__name__)
 
 
-class HeartbeatAnswer(StateRecord):
+class HeartbeatResponse(StateRecord):
     """The leader's answer to a heartbeat, with its summary of the cluster."""
 
     epoch: Count
@@ -117,7 +117,7 @@ class Heartbeat:
         self._get_lease_s = lease_s if callable(lease_s) else lambda: lease_s
         self._measured = HeartbeatTimes()
         self._wake = asyncio.Event()
-        self._answer: HeartbeatAnswer | None = None
+        self._response: HeartbeatResponse | None = None
         self._reads_less = ("", 0)  # node and session of the leader that has refused a whole report
         self._reads_gauges = ("", 0)  # the same of the leader that reads the gauges of jobs
         self._reads_extended = ("", 0)  # and of the one that reads the EXTENDED fields
@@ -127,9 +127,9 @@ class Heartbeat:
         consensus.on_snapshot(self._jumped)
 
     @property
-    def answer(self) -> HeartbeatAnswer | None:
+    def answer(self) -> HeartbeatResponse | None:
         """The leader's latest answer; None before the first one, and while this node leads."""
-        return self._answer
+        return self._response
 
     @property
     def _interval_s(self) -> float:
@@ -163,20 +163,20 @@ class Heartbeat:
         """Send one heartbeat, unless this node is the leader or knows of none."""
         leadership = self._consensus.state.roles.get(LEADER)
         if leadership is None or leadership.node == self._node:
-            self._answer, self.trouble, self.refusals = None, "", frozenset()
+            self._response, self.trouble, self.refusals = None, "", frozenset()
             return
         try:
-            answer = await self._asked(leadership)
+            response = await self._asked(leadership)
         except (CallError, ValidationError) as error:
             if isinstance(error, CallRefused):  # it is online nevertheless
                 self._hear(leadership.node, None, self._clocks.monotonic())
             self._failed(str(error) if isinstance(error, CallError) else f"{leadership.node}: its response is invalid")
             self.refusals = error.codes if isinstance(error, CallError) else frozenset()
             return
-        self._answer, self.trouble, self.refusals = answer, "", frozenset()
-        self._hear(leadership.node, answer.word, self._clocks.monotonic())
+        self._response, self.trouble, self.refusals = response, "", frozenset()
+        self._hear(leadership.node, response.word, self._clocks.monotonic())
 
-    async def _asked(self, leader: RoleLease) -> HeartbeatAnswer:
+    async def _asked(self, leader: RoleLease) -> HeartbeatResponse:
         """Send the whole report, or one without the optional fields, which an older leader refuses."""
         life = (leader.node, leader.session)
         if self._reads_less != life:
@@ -189,7 +189,7 @@ class Heartbeat:
                     self._reads_less = life
         return await self._called(life, OPTIONAL)
 
-    async def _called(self, life: tuple[str, int], without: Collection[str] = ()) -> HeartbeatAnswer:
+    async def _called(self, life: tuple[str, int], without: Collection[str] = ()) -> HeartbeatResponse:
         leader, report = life[0], self._report(self._measured)
         if self._reads_extended != life or without:
             without = (*without, *EXTENDED)
@@ -197,19 +197,19 @@ class Heartbeat:
         body = report.model_dump_json(exclude=left_out, exclude_defaults=True).encode()
         wall, began = self._clocks.wall(), self._clocks.monotonic()
         content = await self._calls.ask(
-            leader, "POST", PATH, body, timeout_s=min(self._interval_s, CALL_MAX_S), bytes_max=ANSWER_BYTES_MAX
+            leader, "POST", PATH, body, timeout_s=min(self._interval_s, CALL_MAX_S), bytes_max=RESPONSE_BYTES_MAX
         )
-        answer = HeartbeatAnswer.model_validate_json(content)
-        if excess := excess_of(answer):
+        response = HeartbeatResponse.model_validate_json(content)
+        if excess := excess_of(response):
             raise CallError(leader, excess)
-        if answer.reads_gauges:
+        if response.reads_gauges:
             self._reads_gauges = life
-        if answer.reads_extended:
+        if response.reads_extended:
             self._reads_extended = life
         round_trip_s = self._clocks.monotonic() - began
-        ahead_s = wall + round_trip_s / 2 - answer.wall  # more than a report can say where a clock has no battery
+        ahead_s = wall + round_trip_s / 2 - response.wall  # more than a report can say where a clock has no battery
         self._measured = HeartbeatTimes(round_trip_s, max(-SECONDS_MAX, min(SECONDS_MAX, ahead_s)))
-        return answer
+        return response
 
     def _failed(self, why: str) -> None:
         self._pause = 0

@@ -54,7 +54,7 @@ class TokenRow(StateRecord):
     look: bool = False
 
 
-class TokensAnswer(StateRecord):
+class TokensResponse(StateRecord):
     """Tokens that can be used."""
 
     tokens: tuple[TokenRow, ...]
@@ -100,11 +100,11 @@ def invite(
     return record, HEAD + encode_base64url(content.model_dump_json(exclude_none=True).encode())
 
 
-def invitations(state: ClusterState) -> TokensAnswer:
+def invitations(state: ClusterState) -> TokensResponse:
     """The tokens that can be used."""
     tokens = sorted((state.invitations | state.view_tokens).items(), key=lambda item: item[1].created_at)
     rows = (TokenRow(node=name, until=token.expires_at, look=name in state.view_tokens) for name, token in tokens)
-    return TokensAnswer(tokens=tuple(rows))
+    return TokensResponse(tokens=tuple(rows))
 
 
 def accept(root: Path, token: str, now: float = 0.0, note: Callable[[str], None] = lambda _text: None) -> str:

@@ -44,7 +44,7 @@ from p2p.membership.bootstrap import (
 )
 from p2p.membership.peer_calls import PeerError
 from p2p.net.errors import body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_key import NodeKey
 from p2p.net.unreached import TLS_FAULTS
 from ringrift_core.errors import RingriftError
@@ -52,7 +52,7 @@ from ringrift_core.errors import RingriftError
 TICK_S = 0.25
 EVENTS_MAX = 1024  # pending at most; further proposals are told to retry
 TICKETS_MAX = 64
-ANSWER_S = 8.0  # for a proposal to be kept and answered
+RESPONSE_S = 8.0  # for a proposal to be kept and answered
 HINDERED_S = 5.0  # after a way in has come to nothing
 JOIN_PAUSE_S = 2.0  # between two rounds of requests to join
 SESSIONS_TRIED_MAX = 3  # at one member
@@ -143,13 +143,13 @@ class JoinService:
 
         async def health(_request: web.Request) -> web.Response:
             uptime_s = asyncio.get_running_loop().time() - self._since_s
-            return json_answer(
+            return json_response(
                 JoiningHealth(node_id=self._core.inputs.node, uptime_s=uptime_s, waits_for=self.waits_for)
             )
 
         async def status(_request: web.Request) -> web.Response:
             adopted = self._core.adopted
-            return json_answer(
+            return json_response(
                 JoiningStatus(
                     node_id=self._core.inputs.node,
                     cluster_id=None if adopted is None else adopted.cluster_id,
@@ -159,10 +159,10 @@ class JoinService:
             )
 
         async def who(_request: web.Request) -> web.Response:
-            return json_answer(self._core.card)
+            return json_response(self._core.card)
 
         async def adopt(request: web.Request) -> web.Response:
-            return json_answer(await self.proposed(await body_of(request, Adoption), request.query.get("from", "")))
+            return json_response(await self.proposed(await body_of(request, Adoption), request.query.get("from", "")))
 
         return {
             "GET /health": health,
@@ -181,12 +181,12 @@ class JoinService:
             raise BusyError("too many cluster id proposals are pending on this node; try again later")
         self._ticket += 1
         ticket = self._ticket
-        answer: asyncio.Future[Card] = asyncio.get_running_loop().create_future()
-        self._tickets[ticket] = answer
+        response: asyncio.Future[Card] = asyncio.get_running_loop().create_future()
+        self._tickets[ticket] = response
         try:
             self._events.put_nowait(Asked(adoption, ticket, address))
-            async with asyncio.timeout(ANSWER_S):
-                return await answer
+            async with asyncio.timeout(RESPONSE_S):
+                return await response
         finally:
             self._tickets.pop(ticket, None)
 
@@ -250,8 +250,8 @@ class JoinService:
                         self._spawn(self._ask(effect))
                     case Locate():
                         self._spawn(self._locate())
-                    case SendCard(ticket, card) if (answer := self._tickets.get(ticket)) and not answer.done():
-                        answer.set_result(card)
+                    case SendCard(ticket, card) if (response := self._tickets.get(ticket)) and not response.done():
+                        response.set_result(card)
                     case Enter(entry):
                         entered.set_result(entry)
                     case _:

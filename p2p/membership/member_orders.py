@@ -29,7 +29,7 @@ if TYPE_CHECKING:  # commands import the records of this file, and must start qu
 PAUSE_S_MAX = 365 * 86_400.0
 PAUSE = "/cluster/pause"  # the leader's call to the node that is paused
 CALL_S = 8.0  # a node answers once its machine is free, which takes up to 5 s
-ANSWER_BYTES_MAX = 1 << 14
+RESPONSE_BYTES_MAX = 1 << 14
 JOBS_MAX = 5  # that an answer names
 MB = 1e6
 
@@ -52,7 +52,7 @@ class RemoveForm(StateRecord):
     with_results: bool = False
 
 
-class MemberAnswer(StateRecord):
+class MemberResponse(StateRecord):
     """The progress of an order to a member; unless it is `done`, repeating the request continues it."""
 
     node: Name
@@ -70,7 +70,7 @@ class MemberOrders:
         self._exchange = exchange
         self._calls = calls
 
-    async def drain(self, node: str) -> MemberAnswer:
+    async def drain(self, node: str) -> MemberResponse:
         """Give a node no new jobs, let its jobs finish, and have other nodes copy what only it has."""
         member = self._member(node)
         self._refuse_last_voter(node)
@@ -78,26 +78,26 @@ class MemberOrders:
             await self._do(Drain(node=node))
         waits = [*self._jobs(node), *self._vote(node)] or await self._files(node)
         if waits:
-            return MemberAnswer(node=node, done=False, text=f"{node} is draining", waits=tuple(waits))
+            return MemberResponse(node=node, done=False, text=f"{node} is draining", waits=tuple(waits))
         text = f"{node} is drained: its machine can be switched off{self._meanwhile(node)}"
-        return MemberAnswer(node=node, done=True, text=text)
+        return MemberResponse(node=node, done=True, text=text)
 
-    async def pause(self, node: str, for_s: float | None) -> MemberAnswer:
+    async def pause(self, node: str, for_s: float | None) -> MemberResponse:
         """Have another node give back its jobs, so that its machine is free for its owner."""
         self._member(node)
         return await self._order(node, MachineOrder(paused=True, for_s=for_s))
 
-    async def resume(self, node: str) -> MemberAnswer:
+    async def resume(self, node: str) -> MemberResponse:
         """Give a node jobs again: ends a drain and a pause."""
         member = self._member(node)
         if member.draining:
             await self._do(Drain(node=node, draining=False))
         if (why := self._local.silent.get(node)) is not None:
             text = f"{node} is {why}; it will get jobs again when it is back, unless it is paused"
-            return MemberAnswer(node=node, done=True, text=text)
+            return MemberResponse(node=node, done=True, text=text)
         return await self._order(node, MachineOrder(paused=False))
 
-    async def remove(self, node: str, *, with_results: bool = False) -> MemberAnswer:
+    async def remove(self, node: str, *, with_results: bool = False) -> MemberResponse:
         """Forget a node, with its key; a voter first gives its place to another node, if there is one.
 
         `with_results` also withdraws the games of a guest, which may have left before.
@@ -112,13 +112,13 @@ class MemberOrders:
                 await self._do(Drain(node=node))  # VoterPolicy gives its place to another node then
             elif node in state.voters and not self._substitutes(state):
                 await self._do(SetVoters(voters=self._others(node)))
-            return MemberAnswer(
+            return MemberResponse(
                 node=node, done=False, text=f"{node} is being removed", waits=(f"{node} is handing over its vote",)
             )
         await self._do(Leave(node=node))
-        return MemberAnswer(node=node, done=True, text=f"{node} was removed; its name can be used again")
+        return MemberResponse(node=node, done=True, text=f"{node} was removed; its name can be used again")
 
-    async def _remove_with_results(self, node: str) -> MemberAnswer:
+    async def _remove_with_results(self, node: str) -> MemberResponse:
         state = self._local.state
         if not any(node in learner.data for learner in state.learners.values()):
             self._member(node)
@@ -128,7 +128,7 @@ class MemberOrders:
             await self._do(Leave(node=node))
         await asyncio.to_thread(self._exchange.withdrawn.add, node, "it was removed manually, with its results")
         text = f"{node} was removed; all nodes will delete its games within a few minutes"
-        return MemberAnswer(node=node, done=True, text=text)
+        return MemberResponse(node=node, done=True, text=text)
 
     # ---- parts ----
 
@@ -206,11 +206,11 @@ class MemberOrders:
             [f"other nodes are copying {len(files)} files that exist nowhere else ({size_mb:.1f} MB)"] if files else []
         )
 
-    async def _order(self, node: str, order: MachineOrder) -> MemberAnswer:
+    async def _order(self, node: str, order: MachineOrder) -> MemberResponse:
         body = order.model_dump_json().encode()
         here = f"ringrift-p2p nodes {'pause' if order.paused else 'resume'} {node}"
         try:
-            content = await self._calls.ask(node, "POST", PAUSE, body, timeout_s=CALL_S, bytes_max=ANSWER_BYTES_MAX)
+            content = await self._calls.ask(node, "POST", PAUSE, body, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX)
         except CallRefused as error:
             if error.code != "not_found":
                 raise RequestError(f"{error}; run this on that machine: {here}", 503) from None
@@ -218,10 +218,10 @@ class MemberOrders:
                 raise RequestError(
                     f"{node} runs an earlier version, which cannot pause: drain it instead", 409
                 ) from None
-            return MemberAnswer(node=node, done=True, text=f"{node} is accepting jobs again")
+            return MemberResponse(node=node, done=True, text=f"{node} is accepting jobs again")
         except CallError as error:
             raise RequestError(f"{error}; run this on that machine: {here}", 503) from None
-        return MemberAnswer.model_validate_json(content)
+        return MemberResponse.model_validate_json(content)
 
     async def _do(self, body: Body) -> None:
         result = await self._local.write(body)

@@ -65,7 +65,9 @@ class MembershipWatch:
         leadership = state.roles.get(LEADER)
         voters = {*state.voters, *(() if leadership is None else (leadership.node,))} - {self._node}
         found = await fetch_status(self._calls, sorted(voters))
-        unknown = [node for node, answer in found.items() if isinstance(answer, CallError) and UNKNOWN in answer.codes]
+        unknown = [
+            node for node, response in found.items() if isinstance(response, CallError) and UNKNOWN in response.codes
+        ]
         return 2 * len(unknown) > len(voters)
 
 

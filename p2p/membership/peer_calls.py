@@ -23,11 +23,11 @@ from p2p.net.unreached import TLS_FAULTS, TlsFault, code_of, what_happened
 from ringrift_core.errors import RingriftError
 
 CONNECT_S = 3.0
-ANSWER_S = 5.0  # to a question
+RESPONSE_S = 5.0  # to a question
 PROVE_S = 3.0  # of that, to one address that is tried
 FAULTS_MAX = 1024  # addresses whose TLS fault is remembered
 JOIN_S = 20.0  # a record has to be brought into the log
-ANSWER_BYTES_MAX = 1 << 20
+RESPONSE_BYTES_MAX = 1 << 20
 
 Form = TypeVar("Form", bound=BaseModel)
 
@@ -61,14 +61,14 @@ class PeerCalls:
 
     async def who(self, address: str) -> Card:
         """Request a peer's card: its name and its cluster."""
-        return await self._ask("GET", address, "/cluster/who", None, Card, ANSWER_S)
+        return await self._ask("GET", address, "/cluster/who", None, Card, RESPONSE_S)
 
     async def adopt(self, address: str, adoption: Adoption, own: str) -> Card:
         """Propose a cluster id to a peer; the card in its answer has the id that it has adopted.
 
         `own` is the address by which lists of peers name this node.
         """
-        return await self._ask("POST", address, f"/cluster/adopt?from={quote(own)}", adoption, Card, ANSWER_S)
+        return await self._ask("POST", address, f"/cluster/adopt?from={quote(own)}", adoption, Card, RESPONSE_S)
 
     async def join(self, address: str, form: JoinForm) -> Admitted:
         """Ask a member to admit this node."""
@@ -76,7 +76,7 @@ class PeerCalls:
 
     async def reach(self, address: str, form: ReachForm) -> Reached:
         """Ask a peer at which addresses it reaches this node."""
-        return await self._ask("POST", address, "/cluster/reach", form, Reached, ANSWER_S)
+        return await self._ask("POST", address, "/cluster/reach", form, Reached, RESPONSE_S)
 
     async def prove(self, address: str, form: ProofForm, pin: KeyPin | None = None) -> Proof:
         """Ask the node at an address to sign a nonce, which proves its key."""
@@ -96,22 +96,22 @@ class PeerCalls:
         content = b"" if body is None else body.model_dump_json().encode()
         token = self._credentials.cluster
         try:
-            answer = await self._http.ask(
+            response = await self._http.ask(
                 method,
                 address,
                 path,
                 content,
                 limits=aiohttp.ClientTimeout(total=limit_s, sock_connect=CONNECT_S),
-                bytes_max=ANSWER_BYTES_MAX,
+                bytes_max=RESPONSE_BYTES_MAX,
                 headers={} if token is None else {"Authorization": f"Bearer {token.reveal()}"},
                 pin=pin,
             )
         except (aiohttp.ClientError, OSError, ValueError) as error:
             raise PeerError(f"{address} {what_happened(error, limit_s)}", code_of(error)) from error
-        if answer.status != 200:
-            raise self._refusal(address, answer.status, answer.content)
+        if response.status != 200:
+            raise self._refusal(address, response.status, response.content)
         try:
-            return form.model_validate_json(answer.content)
+            return form.model_validate_json(response.content)
         except ValidationError:
             raise PeerError(f"{address} sent a response that this version does not understand") from None
 

@@ -139,8 +139,8 @@ async def is_at(dialling: Dialling, member: Member, address: str) -> bool:
 
 async def reached_by(questions: Iterable[Awaitable[Reached]]) -> tuple[str, ...] | None:
     """Combine the answers of several nodes, the address that most have reached first; None if no node could try."""
-    answers = await asyncio.gather(*(_or_none(it) for it in questions))
-    tried = [it.addresses for it in answers if it is not None]
+    responses = await asyncio.gather(*(_or_none(it) for it in questions))
+    tried = [it.addresses for it in responses if it is not None]
     return by_votes(tried) if tried else None
 
 

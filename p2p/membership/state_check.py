@@ -27,7 +27,7 @@ PERIOD_S = 15.0  # between two comparisons; and of the state's time, for whose l
 QUIET_S = 5.0  # without a change, until a digest of the present state is taken too
 LARGE_BYTES = 1 << 20  # for states from this size on both are twice as long, from twice this size on four times
 DIGESTS_MAX = 8  # kept
-ANSWER_BYTES_MAX = 4096
+RESPONSE_BYTES_MAX = 4096
 ASK_S = 3.0
 RENEWED_S = 60.0  # at least, between two replacements: the voter that sends the state may be in the wrong itself
 
@@ -87,8 +87,8 @@ class StateCheck:
         asked = others[self._turn % len(others)]
         found = await self._digests_of(asked)
         if any(self._digests.get(version, it) != it for version, it in found.items()):
-            answers = await asyncio.gather(*(self._digests_of(node) for node in others))
-            votes = [*answers, self._digests] if self._node in voters else answers
+            responses = await asyncio.gather(*(self._digests_of(node) for node in others))
+            votes = [*responses, self._digests] if self._node in voters else responses
             if differs_from_most(self._digests, votes, len(voters)):
                 self._renew(now)
         elif self._latest in found:
@@ -134,7 +134,7 @@ class StateCheck:
     async def _digests_of(self, node: str) -> Mapping[int, str]:
         """The digests of another node; none if it does not respond, or runs an earlier release."""
         try:
-            content = await self._calls.ask(node, "GET", DIGESTS_ROUTE, timeout_s=ASK_S, bytes_max=ANSWER_BYTES_MAX)
+            content = await self._calls.ask(node, "GET", DIGESTS_ROUTE, timeout_s=ASK_S, bytes_max=RESPONSE_BYTES_MAX)
             found = StateDigests.model_validate_json(content)
         except (CallError, ValidationError):
             return {}

@@ -49,7 +49,7 @@ class VoterRow(StateRecord):
     trouble: Line  # why it cannot write, or cannot be asked
 
 
-class VotersAnswer(StateRecord):
+class VotersResponse(StateRecord):
     """The voters and the leader, as one node sees them."""
 
     node_id: Name  # who says so
@@ -66,7 +66,7 @@ class VotersAnswer(StateRecord):
 
 def put_together(
     own: VoterReport, others: Mapping[str, VoterReport | CallError], missing_s: dict[str, float]
-) -> VotersAnswer:
+) -> VotersResponse:
     """Combine this node's own status with those of other voters, or the reasons why they could not be asked.
 
     `missing_s` has the voters that this node is not connected to, and for how long. Those that the leader reports as
@@ -78,7 +78,7 @@ def put_together(
     rows = []
     for node in sorted({*own.voters, *own.wanted})[:VOTERS_MAX]:
         found = own if node == own.node else known.get(node)
-        answer = others.get(node)
+        response = others.get(node)
         missing = max(missing_s.get(node, 0.0), silent_s.get(node, 0.0))
         rows.append(
             VoterRow(
@@ -89,10 +89,10 @@ def put_together(
                 epoch=None if found is None else found.epoch,
                 seq=None if found is None else found.seq,
                 version=None if found is None else found.version,
-                trouble=str(answer) if isinstance(answer, CallError) else "" if found is None else found.trouble,
+                trouble=str(response) if isinstance(response, CallError) else "" if found is None else found.trouble,
             )
         )
-    return VotersAnswer(
+    return VotersResponse(
         node_id=own.node,
         cluster_id=own.cluster_id,
         leader_id=own.leader,

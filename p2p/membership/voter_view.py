@@ -16,7 +16,7 @@ from p2p.consensus.consensus_switch import ConsensusSwitch
 from p2p.consensus.following import Calls, FollowingConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.bootstrap import contacts_in
-from p2p.membership.voter_report import VOTERS_MAX, VoterReport, VotersAnswer, put_together
+from p2p.membership.voter_report import VOTERS_MAX, VoterReport, VotersResponse, put_together
 from p2p.net.member_keys import votes
 from p2p.net.node_calls import CallError
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:  # commands import the records of this file, and must start qu
     from managers.local_node import LocalNode
 
 ASK_S = 3.0  # for one node
-ANSWER_BYTES_MAX = 2 << 20  # members that are not heard are named
+RESPONSE_BYTES_MAX = 2 << 20  # members that are not heard are named
 ASKED_MAX = 16  # nodes at once
 REPORT_ROUTE = "/cluster/standing"
 
@@ -121,7 +121,7 @@ class VoterView:
             contacts=contacts_in(state),
         )
 
-    async def answer(self) -> VotersAnswer:
+    async def collect_status(self) -> VotersResponse:
         """The status of all voters, from this node and from those that answer it now."""
         own, now = self.own_report(), self._monotonic()
         others = await fetch_status(self._calls, sorted({*own.voters, *own.wanted} - {self._node.name}))
@@ -144,7 +144,7 @@ async def fetch_status(calls: Calls, nodes: Iterable[str]) -> dict[str, VoterRep
 
 async def _asked(calls: Calls, node: str) -> VoterReport | CallError:
     try:
-        content = await calls.ask(node, "GET", REPORT_ROUTE, timeout_s=ASK_S, bytes_max=ANSWER_BYTES_MAX)
+        content = await calls.ask(node, "GET", REPORT_ROUTE, timeout_s=ASK_S, bytes_max=RESPONSE_BYTES_MAX)
         found = VoterReport.model_validate_json(content)
     except CallError as error:
         return error

@@ -27,7 +27,7 @@ LOOK_TIMEOUT_S = 60.0
 CERTAIN = 2  # looks in a row that must find the same fault
 ASKED_MAX = 3  # members at once; one while nothing is in doubt
 ASK_S = 5.0
-ANSWER_BYTES_MAX = 1 << 14
+RESPONSE_BYTES_MAX = 1 << 14
 
 Keep = Callable[[tuple[str, ...]], Awaitable[None]]
 
@@ -122,7 +122,7 @@ class Whereabouts:
             "/cluster/reach",
             form.model_dump_json().encode(),
             timeout_s=ASK_S,
-            bytes_max=ANSWER_BYTES_MAX,
+            bytes_max=RESPONSE_BYTES_MAX,
         )
         try:
             reached = Reached.model_validate_json(content)

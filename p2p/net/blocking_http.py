@@ -12,14 +12,14 @@ from http.client import HTTPConnection, HTTPResponse
 
 from ringrift_core.errors import RingriftError
 
-ANSWER_BYTES_MAX = 4 << 20
+RESPONSE_BYTES_MAX = 4 << 20
 PART_BYTES = 1 << 16
 
 RequestBody = Mapping[str, object] | bytes | None  # a mapping is sent as JSON
 
 
 @contextmanager
-def answered(
+def open_response(
     connection: HTTPConnection,
     method: str,
     target: str,
@@ -44,9 +44,9 @@ def whole(
     content, deadline = bytearray(), monotonic() + timeout_s
     while part := response.read1(PART_BYTES):
         content += part
-        if len(content) > ANSWER_BYTES_MAX:
+        if len(content) > RESPONSE_BYTES_MAX:
             raise RingriftError(
-                f"{node} responded with more than {ANSWER_BYTES_MAX >> 20} MiB; it is not a RingRift node"
+                f"{node} responded with more than {RESPONSE_BYTES_MAX >> 20} MiB; it is not a RingRift node"
             )
         if monotonic() > deadline:
             raise TimeoutError(f"no complete response within {timeout_s:g} s")

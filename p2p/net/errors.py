@@ -42,7 +42,7 @@ class RequestError(RingriftError):
         self.code = code
 
 
-def error_answer(status: int, message: str, details: Details = (), code: str = "") -> web.Response:
+def error_response(status: int, message: str, details: Details = (), code: str = "") -> web.Response:
     """An error response."""
     plain = dict(details) if isinstance(details, Mapping) else list(details)
     error = {"code": code or CODES.get(status, "error"), "message": message, "details": plain}
@@ -50,31 +50,31 @@ def error_answer(status: int, message: str, details: Details = (), code: str = "
 
 
 @web.middleware
-async def errors_as_answers(request: web.Request, handler: Handler) -> web.StreamResponse:
+async def error_middleware(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Turn every exception into an error response; unexpected ones are logged with their traceback."""
     try:
         return await handler(request)
     except web.HTTPException as error:
-        answer = error_answer(error.status, error.reason)
+        response = error_response(error.status, error.reason)
         if "Allow" in error.headers:
-            answer.headers["Allow"] = error.headers["Allow"]
-        return answer
+            response.headers["Allow"] = error.headers["Allow"]
+        return response
     except RequestError as error:
-        return error_answer(error.status, str(error), error.details, error.code)
+        return error_response(error.status, str(error), error.details, error.code)
     except BusyError as error:
-        return error_answer(503, str(error), code="busy")
+        return error_response(503, str(error), code="busy")
     except NotFinalizedError as error:
-        return error_answer(409, str(error), code="not_finalized")
+        return error_response(409, str(error), code="not_finalized")
     except RulesError as error:
-        return error_answer(400, str(error))
+        return error_response(400, str(error))
     except (StorageError, TimeoutError) as error:
-        return error_answer(503, str(error) or "no answer in time")
+        return error_response(503, str(error) or "no answer in time")
     except Exception as error:
         if isinstance(error, ConnectionError) and _is_gone(request):
             return web.Response(status=CLIENT_GONE)  # nobody receives it; it is for the metrics
         logger.exception("%s %s failed", request.method, request.path)
         known = isinstance(error, RingriftError) and not isinstance(error, InvariantError)
-        return error_answer(500, str(error) if known else "internal error: see logs/coordination.log")
+        return error_response(500, str(error) if known else "internal error: see logs/coordination.log")
 
 
 def _is_gone(request: web.Request) -> bool:

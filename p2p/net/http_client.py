@@ -43,7 +43,7 @@ class TooLargeError(aiohttp.ClientPayloadError):
     """The body of a response has more bytes than the caller allows."""
 
 
-class HttpAnswer(NamedTuple):
+class HttpResponse(NamedTuple):
     """A complete response, also of an error."""
 
     status: int
@@ -222,11 +222,11 @@ class HttpClient:
         bytes_max: int,
         headers: Mapping[str, str] | None = None,
         pin: KeyPin | None = None,
-    ) -> HttpAnswer:
+    ) -> HttpResponse:
         """Send a request and read the response; TooLargeError for a body of more than `bytes_max` bytes."""
-        async with await self.send(method, address, target, body, limits=limits, headers=headers, pin=pin) as answer:
-            content = b"".join([part async for part in bounded(answer, bytes_max)])
-            return HttpAnswer(answer.status, answer.content_type, content)
+        async with await self.send(method, address, target, body, limits=limits, headers=headers, pin=pin) as response:
+            content = b"".join([part async for part in bounded(response, bytes_max)])
+            return HttpResponse(response.status, response.content_type, content)
 
     def _url(self, address: str, target: str) -> URL:
         return URL(f"{'http' if self.tls is None else 'https'}://{address}{target}", encoded=True)
@@ -237,12 +237,12 @@ def _addressed(address: str, headers: Mapping[str, str]) -> Mapping[str, str]:
     return {**headers, "Host": "localhost"} if address.endswith(f":{RELAYED_PORT}") else headers
 
 
-async def bounded(answer: aiohttp.ClientResponse, bytes_max: int) -> AsyncIterator[bytes]:
+async def bounded(response: aiohttp.ClientResponse, bytes_max: int) -> AsyncIterator[bytes]:
     """The parts of a body as they arrive; TooLargeError if they exceed `bytes_max` bytes."""
     left, too_large = bytes_max, TooLargeError(f"more than {bytes_max} bytes")
-    if (answer.content_length or 0) > bytes_max:
+    if (response.content_length or 0) > bytes_max:
         raise too_large
-    async for part in answer.content.iter_chunked(PART_BYTES):
+    async for part in response.content.iter_chunked(PART_BYTES):
         left -= len(part)
         if left < 0:
             raise too_large

@@ -17,12 +17,12 @@ LIMIT_MAX = 1000  # rows in an answer
 LIMIT = 100
 
 
-def json_answer(record: BaseModel, status: int = 200) -> web.Response:
-    """A response with a record as JSON. Serialize large records in a thread instead, and use `serialized_answer`."""
-    return serialized_answer(record.model_dump_json(), status)
+def json_response(record: BaseModel, status: int = 200) -> web.Response:
+    """A response with a record as JSON. Serialize large records in a thread instead, and use `raw_json_response`."""
+    return raw_json_response(record.model_dump_json(), status)
 
 
-def serialized_answer(content: str | bytes, status: int = 200) -> web.Response:
+def raw_json_response(content: str | bytes, status: int = 200) -> web.Response:
     """A response with JSON that is serialized already."""
     return web.Response(body=content, status=status, content_type="application/json")
 

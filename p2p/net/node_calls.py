@@ -6,7 +6,7 @@
     CallError           the base class; `node` is the node that was called
       Unreachable         no connection, or it broke off; the node may have carried out the request or not
       CallRefused         the node answered with an error: status, code, details
-      AnswerTooLarge      the response is larger than the caller allows
+      ResponseTooLargeError      the response is larger than the caller allows
       CallTimedOut        no complete response in time; the node may have carried out the request or not
 
 Addresses: those of a node are tried in order, but first the one that answered last. If an error code shows that another
@@ -91,7 +91,7 @@ class CallTimedOut(CallError):  # noqa: N818
     """No complete response in time."""
 
 
-class AnswerTooLarge(CallError):  # noqa: N818
+class ResponseTooLargeError(CallError):  # noqa: N818
     """The response has more bytes than the caller allows."""
 
 
@@ -199,8 +199,8 @@ class NodeCalls:
 
         `path` includes the query and is sent unchanged. Raises a CallError, as the module docstring lists them.
         """
-        async with self.open(NodeRequest(node, method, path, body, timeout_s=timeout_s)) as answer:
-            return await _whole(node, answer, bytes_max)
+        async with self.open(NodeRequest(node, method, path, body, timeout_s=timeout_s)) as response:
+            return await _whole(node, response, bytes_max)
 
     @asynccontextmanager
     async def fetch_range(
@@ -222,13 +222,13 @@ class NodeCalls:
         """
         headers = {"Range": f"bytes={first}-{stop - 1}"} | ({"Prefer": f"wait={wait_s}"} if wait_s else {})
         headers |= {} if encoding is None else {"Accept-Encoding": encoding.name}
-        async with self.open(NodeRequest(node, "GET", path, b"", headers, timeout_s, silence_s)) as answer:
-            if answer.status != 206:
-                raise CallRefused(node, answer.status, "no_range", "its response is missing the requested range", {})
-            if encoding is not None and answer.headers.get("Content-Encoding") == encoding.name:
-                yield encoding.decode(_bounded(node, answer, stop - first + FRAMING_BYTES_MAX), stop - first)
+        async with self.open(NodeRequest(node, "GET", path, b"", headers, timeout_s, silence_s)) as response:
+            if response.status != 206:
+                raise CallRefused(node, response.status, "no_range", "its response is missing the requested range", {})
+            if encoding is not None and response.headers.get("Content-Encoding") == encoding.name:
+                yield encoding.decode(_bounded(node, response, stop - first + FRAMING_BYTES_MAX), stop - first)
             else:
-                yield _bounded(node, answer, stop - first)
+                yield _bounded(node, response, stop - first)
 
     async def connect(
         self, node: str, target: str, *, timeout_s: float, bytes_max: int
@@ -265,8 +265,8 @@ class NodeCalls:
             text = f"it failed to respond several times and is temporarily skipped ({why})"
             raise Unreachable(node, text, self._met.get(node, frozenset()))
         try:
-            async with limit, _released(await self._dated(call)) as answer:
-                yield answer
+            async with limit, _released(await self._dated(call)) as response:
+                yield response
         except TimeoutError:
             if not limit.expired():
                 raise
@@ -338,7 +338,7 @@ class NodeCalls:
                 failure = Unproven
                 continue
             try:
-                answer = await self._answered(call, address)
+                response = await self._send_to_address(call, address)
             except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
                 reasons += _reason(address, error, reasons)
                 codes.add(code_of(error))
@@ -353,7 +353,7 @@ class NodeCalls:
                 codes |= error.codes
             else:
                 self._remember_way(node, address)
-                return answer
+                return response
         raise failure(node, "; ".join(reasons), frozenset(codes - {""}))
 
     def _ways_to(self, node: str) -> list[str]:
@@ -371,9 +371,9 @@ class NodeCalls:
         if address != good or now >= until_s:
             _remember(self._good, node, (address, now + RELAYED_S if _is_relayed(address) else math.inf))
 
-    async def _answered(self, call: NodeRequest, address: str) -> aiohttp.ClientResponse:
+    async def _send_to_address(self, call: NodeRequest, address: str) -> aiohttp.ClientResponse:
         """The response from one address; CallRefused for an error status, with what the body says."""
-        answer = await self._http.send(
+        response = await self._http.send(
             call.method,
             address,
             call.target,
@@ -383,15 +383,15 @@ class NodeCalls:
             signing=self._signing(call),
             pin=self._find_pin(call.node),
         )
-        if answer.status == 101 or 200 <= answer.status < 300:
-            return answer
+        if response.status == 101 or 200 <= response.status < 300:
+            return response
         try:
-            content = await _whole(call.node, answer, ERROR_BYTES_MAX)
-        except AnswerTooLarge:
+            content = await _whole(call.node, response, ERROR_BYTES_MAX)
+        except ResponseTooLargeError:
             content = b""
         finally:
-            answer.close()
-        raise _refusal(call.node, answer.status, content)
+            response.close()
+        raise _refusal(call.node, response.status, content)
 
     def _signing(self, call: NodeRequest) -> aiohttp.ClientMiddlewareType:
         """A client middleware that signs a request each time it is sent."""
@@ -415,15 +415,15 @@ class NodeCalls:
 
 
 @asynccontextmanager
-async def _released(answer: aiohttp.ClientResponse) -> AsyncIterator[aiohttp.ClientResponse]:
+async def _released(response: aiohttp.ClientResponse) -> AsyncIterator[aiohttp.ClientResponse]:
     """At the end, return the response's connection to the pool, or close it if part of the body is unread."""
     try:
-        yield answer
+        yield response
     finally:
-        if answer.content.at_eof():
-            answer.release()
+        if response.content.at_eof():
+            response.release()
         else:
-            answer.close()
+            response.close()
 
 
 def _is_relayed(address: str) -> bool:
@@ -444,20 +444,20 @@ def _remember(known: OrderedDict[str, T], node: str, value: T) -> None:
         known.popitem(last=False)
 
 
-async def _whole(node: str, answer: aiohttp.ClientResponse, bytes_max: int) -> bytes:
+async def _whole(node: str, response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
     content = bytearray()
-    async for part in _bounded(node, answer, bytes_max):
+    async for part in _bounded(node, response, bytes_max):
         content += part
     return bytes(content)
 
 
-async def _bounded(node: str, answer: aiohttp.ClientResponse, bytes_max: int) -> AsyncIterator[bytes]:
-    """The parts of a body; AnswerTooLarge if they exceed `bytes_max` bytes."""
+async def _bounded(node: str, response: aiohttp.ClientResponse, bytes_max: int) -> AsyncIterator[bytes]:
+    """The parts of a body; ResponseTooLargeError if they exceed `bytes_max` bytes."""
     try:
-        async for part in bounded(answer, bytes_max):
+        async for part in bounded(response, bytes_max):
             yield part
     except TooLargeError as error:
-        raise AnswerTooLarge(node, f"an answer of {error}") from None
+        raise ResponseTooLargeError(node, f"an answer of {error}") from None
     except TimeoutError:
         raise CallTimedOut(node, "its response stalled") from None
     except (aiohttp.ClientError, OSError) as error:

@@ -8,7 +8,7 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
 from config.environment import process_environment, secret_of
-from p2p.net.blocking_http import RequestBody, answered, whole
+from p2p.net.blocking_http import RequestBody, open_response, whole
 from p2p.net.credentials import ADMIN_VARIABLE
 from p2p.net.node_errors import fault_in
 from p2p.net.node_socket import read_record
@@ -101,7 +101,7 @@ def _fetched(connection: _Connection, method: str, path: str, body: RequestBody,
     node, timeout_s = f"the node in {connection.data_dir}", connection.timeout_s
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
     try:
-        with answered(connection, method, path, body, headers) as response:
+        with open_response(connection, method, path, body, headers) as response:
             status, content = response.status, whole(response, node, timeout_s)
     except TimeoutError:
         raise RingriftError(f"{node} (process {connection.pid}) has not responded within {timeout_s:g} s") from None

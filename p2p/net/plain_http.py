@@ -22,6 +22,6 @@ def is_allowed(request: web.BaseRequest) -> bool:
 def refusal() -> web.Response:
     """The error, in the same form as that of every route."""
     error = {"code": CODE, "message": MESSAGE, "details": []}
-    answer = web.json_response({"error": error}, status=400)
-    answer.force_close()
-    return answer
+    response = web.json_response({"error": error}, status=400)
+    response.force_close()
+    return response

@@ -160,10 +160,10 @@ class Relays:
         """Send a request that a relay answers with 101, and take over the connection; CallError."""
         request = NodeRequest(relay, "GET", path, headers=UPGRADE, timeout_s=ASK_S)
         try:
-            async with self._calls[lane].open(request) as answer:
-                if answer.connection is None or answer.connection.transport is None:
+            async with self._calls[lane].open(request) as response:
+                if response.connection is None or response.connection.transport is None:
                     raise Unreachable(relay, "it responded without opening a relay connection")
-                return detached(answer.connection.transport)
+                return detached(response.connection.transport)
         except CallError as error:
             if not (isinstance(error, CallRefused) and error.code == NOT_PARKED):
                 pause_s = OLD_S if isinstance(error, CallRefused) and error.status < 500 else BUSY_S

@@ -19,7 +19,7 @@ from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from p2p.exchange.exchange import Exchange
 from p2p.membership.heartbeat import Heartbeat
-from p2p.membership.member_orders import MachineOrder, MemberAnswer
+from p2p.membership.member_orders import MachineOrder, MemberResponse
 from p2p.membership.membership_watch import MembershipStatus, MembershipWatch, describe_removed_guest, removed_text
 from p2p.membership.peer_calls import ProofCalls
 from p2p.membership.resting import REMOVED_FACT
@@ -82,7 +82,7 @@ class MemberLife:
         member = self._local.state.members.get(self.node)
         return member is not None and member.draining
 
-    async def ordered(self, order: MachineOrder) -> MemberAnswer:
+    async def ordered(self, order: MachineOrder) -> MemberResponse:
         """Pause this node or end its pause; returns when the machine is free, or after FREE_S."""
         pause, node = self._local.machine.pause, self.node
         if order.paused:
@@ -91,12 +91,12 @@ class MemberLife:
             await pause.end(self._kept)
         self._pause_changed()
         if not order.paused:
-            return MemberAnswer(node=node, done=True, text=f"{node} is accepting jobs again")
+            return MemberResponse(node=node, done=True, text=f"{node} is accepting jobs again")
         with suppress(TimeoutError):
             async with asyncio.timeout(FREE_S):
                 await self._until_free()
         busy = tuple(f"{job} must stop" for job in self._busy())
-        return MemberAnswer(node=node, done=not busy, text=f"{node} is {pause.reason}", waits=busy)
+        return MemberResponse(node=node, done=not busy, text=f"{node} is {pause.reason}", waits=busy)
 
     async def hand_over(self, at_once: asyncio.Event) -> None:
         """Give everything to other nodes, because this machine is taken away; ends early when `at_once` is set."""
@@ -200,8 +200,8 @@ class MemberLife:
         with suppress(StorageError):  # the next count decides again
             policy = MemberPolicy(self._local.settings)
             for body in policy.decide(self._local.state, self._local.clock(), silent_s).bodies:
-                answer = await self._local.leader_proposer("MEMBER_POLICY").propose_once(body)
-                logger.info("removed a node that had been silent for a long time: %s %s", body, answer.reason)
+                result = await self._local.leader_proposer("MEMBER_POLICY").propose_once(body)
+                logger.info("removed a node that had been silent for a long time: %s %s", body, result.reason)
 
 
 def _seconds(fact: Json) -> dict[str, float]:

@@ -31,7 +31,7 @@ from managers.runtime.service import Service
 from managers.state.members import LEADER
 from managers.state.schema import FINALIZE_COMMAND
 from managers.state.settings import SettingValues
-from p2p.api.answers import ConfigAnswer
+from p2p.api.answers import ConfigResponse
 from p2p.api.settings_records import ClusterConfig
 from p2p.consensus.following import Calls
 from p2p.net.node_calls import CallError
@@ -144,7 +144,7 @@ class SettingsConflicts:
 
 def parse_config(content: bytes) -> NodeValues:
     """The cluster-wide values in a response of `/config`, of any release; ValidationError if it is none."""
-    response = ConfigAnswer.model_validate_json(content, extra="ignore")
+    response = ConfigResponse.model_validate_json(content, extra="ignore")
     values = _VALUES.validate_python(flatten_cluster_values(response.settings))
     explicit = {key: value for key, value in values.items() if response.provenance.get(key, DEFAULT) != DEFAULT}
     return NodeValues(explicit, values)

@@ -113,15 +113,15 @@ class VoterChecks:
         state, engine = self._consensus.state, self._consensus.engine
         connected = engine.connected if isinstance(engine, RaftConsensus) else ()
         voters = sorted({*state.voters} - {self._node})
-        answers = await fetch_status(self._calls, self._doubtful(voters, connected))
-        if any(isinstance(it, CallError) or it.trouble for it in answers.values()):  # perhaps the trouble is our own
-            answers |= await fetch_status(self._calls, [it for it in voters if it not in answers])
+        responses = await fetch_status(self._calls, self._doubtful(voters, connected))
+        if any(isinstance(it, CallError) or it.trouble for it in responses.values()):  # perhaps the trouble is our own
+            responses |= await fetch_status(self._calls, [it for it in voters if it not in responses])
         ahead_s = self._clocks()
-        ahead_s |= {node: FAR_S for node, it in answers.items() if isinstance(it, CallError) and CLOCK in it.codes}
+        ahead_s |= {node: FAR_S for node, it in responses.items() if isinstance(it, CallError) and CLOCK in it.codes}
         self._is_outvoted = is_outvoted(ahead_s.values())
         if self._is_outvoted:
             return {self._node: SET_CLOCK}
-        found = {node: trouble_of(answer, connected=node in connected) for node, answer in answers.items()}
+        found = {node: trouble_of(response, connected=node in connected) for node, response in responses.items()}
         found |= {node: SET_CLOCK for node, it in ahead_s.items() if abs(it) > SKEW_S}
         return self._outdated_nodes() | {node: text for node, text in found.items() if text}
 
@@ -144,16 +144,16 @@ def is_outvoted(ahead_s: Collection[float]) -> bool:
     )
 
 
-def trouble_of(answer: VoterReport | CallError, *, connected: bool) -> str:
+def trouble_of(response: VoterReport | CallError, *, connected: bool) -> str:
     """What is wrong with a voter that was asked for its health; "" for nothing, or for one that is gone altogether."""
-    if isinstance(answer, VoterReport):
-        return answer.trouble
-    if CLOCK in answer.codes:
+    if isinstance(response, VoterReport):
+        return response.trouble
+    if CLOCK in response.codes:
         return SET_CLOCK
-    if EXPIRED in answer.codes:
+    if EXPIRED in response.codes:
         return "its TLS certificate has expired, or that of its CA: renew it; no restart is needed"
-    if answer.codes & TLS_FAULTS:
-        return f"TLS connections to it fail: {answer}"
+    if response.codes & TLS_FAULTS:
+        return f"TLS connections to it fail: {response}"
     if connected:
         return (
             "its main process is not responding, although its raft process is: it is paused, overloaded or "

@@ -16,7 +16,7 @@ from pydantic import ValidationError
 from managers.rental.costs import BudgetForm, Costs
 from p2p.api.elsewhere import Elsewhere
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from p2p.rental.renting import Renting
 from p2p.rental.traffic_poller import read_own_counters
 
@@ -31,8 +31,8 @@ def costs_handlers(renting: Renting, elsewhere: Elsewhere) -> Handlers:
     async def show(request: web.Request) -> web.Response:
         other = renting.other
         if other is not None and elsewhere.must_ask(request, other):
-            return json_answer(await elsewhere.read(other, "/costs", Costs))
-        return json_answer(renting.costs())
+            return json_response(await elsewhere.read(other, "/costs", Costs))
+        return json_response(renting.costs())
 
     async def order(request: web.Request) -> web.Response:
         form, other = await body_of(request, BudgetForm), renting.other
@@ -51,13 +51,13 @@ def costs_handlers(renting: Renting, elsewhere: Elsewhere) -> Handlers:
             raise RequestError(
                 f"the rental plan has a value that is out of range: {error.errors()[0]['msg']}"
             ) from None
-        return json_answer(renting.costs())
+        return json_response(renting.costs())
 
     async def ledger(_request: web.Request) -> web.Response:
-        return json_answer(renting.ledger)
+        return json_response(renting.ledger)
 
     async def traffic(_request: web.Request) -> web.Response:
-        return json_answer(await asyncio.to_thread(read_own_counters))
+        return json_response(await asyncio.to_thread(read_own_counters))
 
     async def package(request: web.Request) -> web.Response:
         own = renting.package

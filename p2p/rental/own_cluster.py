@@ -99,6 +99,6 @@ class OwnCluster:
         return ""
 
     async def _do(self, body: Body) -> None:
-        answer = await self._node.write(body)
-        if not answer.accepted:
-            raise RingriftError(f"{body.kind} was refused: {answer.reason}")
+        result = await self._node.write(body)
+        if not result.accepted:
+            raise RingriftError(f"{body.kind} was refused: {result.reason}")

@@ -16,8 +16,8 @@ from urllib.parse import urlsplit
 URLS = {"vast": "https://console.vast.ai", "runpod": "https://api.runpod.io/v2"}
 URL = "RENTAL_URL"  # variable with another address of the provider
 KEY = "RENTAL_KEY"  # variable with the key, if it no longer has the provider's name
-ANSWER_S = 30.0
-ANSWER_BYTES = 1 << 16
+TIMEOUT_S = 30.0
+RESPONSE_BYTES = 1 << 16
 IDENTITIES = {  # variables with the id of this machine and the key for it, by provider
     "vast": ("CONTAINER_ID", "CONTAINER_API_KEY"),
     "runpod": ("RUNPOD_POD_ID", "RUNPOD_API_KEY"),
@@ -52,16 +52,16 @@ def end(environment: Mapping[str, str]) -> str:
     faults = []
     for method, path, body in CALLS[provider]:
         connect = HTTPSConnection if url.scheme == "https" else HTTPConnection
-        connection = connect(url.netloc, timeout=ANSWER_S)
+        connection = connect(url.netloc, timeout=TIMEOUT_S)
         content = None if body is None else json.dumps(body)
         try:
             headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json"}
             connection.request(method, url.path + path.format(machine), content, headers)
-            answer = connection.getresponse()
-            refused = b'"success":false' in answer.read(ANSWER_BYTES).replace(b" ", b"")
-            if answer.status in (200, 204) and not refused:
+            response = connection.getresponse()
+            refused = b'"success":false' in response.read(RESPONSE_BYTES).replace(b" ", b"")
+            if response.status in (200, 204) and not refused:
                 return ""
-            faults.append(f"{method}: status {answer.status}")
+            faults.append(f"{method}: status {response.status}")
         except (OSError, HTTPException) as error:
             faults.append(f"{method}: {type(error).__name__}")
         finally:

@@ -29,7 +29,7 @@ from p2p.net.credentials import Token
 from p2p.net.http_client import HttpClient, bounded
 from p2p.net.node_errors import why_no_connection
 
-ANSWER_BYTES_MAX = 8 << 20
+RESPONSE_BYTES_MAX = 8 << 20
 PASSING = frozenset({429, 500, 502, 503, 504})  # statuses after which the same question may be answered
 REFUSALS = frozenset(range(400, 500)) - {408}  # statuses after which nothing was done
 WAITS_S = (2.0, 4.0, 8.0, 16.0)  # before each repetition, longer by a random share of up to 1
@@ -181,11 +181,11 @@ class ProviderCalls:
         try:
             async with await self._http.send(
                 endpoint.method, self._address, target, content, limits=limits, headers=headers, signing=_once()
-            ) as answer:
-                parts = [part async for part in bounded(answer, ANSWER_BYTES_MAX)]
+            ) as response:
+                parts = [part async for part in bounded(response, RESPONSE_BYTES_MAX)]
                 found = b"".join(parts).replace(secret.encode(), b"(key)")
-                logger.debug("%s: status %d", what, answer.status)
-                return Reply(answer.status, found, _break_s(answer.headers))
+                logger.debug("%s: status %d", what, response.status)
+                return Reply(response.status, found, _break_s(response.headers))
         except TimeoutError:
             return ProviderError(f"{what}: no response within {endpoint.limit_s:g} s")
         except (aiohttp.ClientError, OSError, ValueError) as error:

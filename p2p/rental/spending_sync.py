@@ -12,7 +12,7 @@ from managers.rental.spending import BYTES_MAX, Spending, read_spending, write_s
 from managers.runtime.every import periodic
 from p2p.consensus.following import Calls
 from p2p.exchange.node_files import leader_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_calls import CallError
 from p2p.rental.renting import COPY_S, Renting
 
@@ -55,4 +55,4 @@ class SpendingSync:
             return Spending()
 
     async def _serve(self, _request: web.Request) -> web.Response:
-        return json_answer(await asyncio.to_thread(read_spending, self._node.folder))
+        return json_response(await asyncio.to_thread(read_spending, self._node.folder))

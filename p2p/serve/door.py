@@ -14,7 +14,7 @@ from p2p.api.guard import BODY_S, CHALLENGE, NEEDS_TOKEN, NO_CREDENTIAL
 from p2p.api.routes import Route
 from p2p.net.connection_limits import admitted
 from p2p.net.credentials import bearer_of
-from p2p.net.errors import CLIENT_GONE, CODES, Handler, RequestError, errors_as_answers
+from p2p.net.errors import CLIENT_GONE, CODES, Handler, RequestError, error_middleware
 from p2p.net.json_body import read_body
 from p2p.net.peer import is_loopback, peer_of, site_of
 from p2p.net.principals import EVERYBODY, always
@@ -57,19 +57,19 @@ class Door:
     async def middleware(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         """Answer a request, errors included."""
         begun = time.monotonic()
-        answer = await errors_as_answers(request, lambda _: self._checked(request, handler))
-        answer.headers.update(HEADERS.get(answer.status, {}))
+        response = await error_middleware(request, lambda _: self._checked(request, handler))
+        response.headers.update(HEADERS.get(response.status, {}))
         if (origin := request.headers.get("Origin")) is not None and self._is_allowed(origin):
-            answer.headers.update({"Access-Control-Allow-Origin": origin, "Vary": "Origin"})
+            response.headers.update({"Access-Control-Allow-Origin": origin, "Vary": "Origin"})
         if self.is_closing:
-            answer.force_close()
+            response.force_close()
         route = request.path if request.path in self._paths else "other"
-        if route in self._web_game_paths and answer.status >= 400 and answer.status != CLIENT_GONE:
+        if route in self._web_game_paths and response.status >= 400 and response.status != CLIENT_GONE:
             # The game hides failures behind random moves, so its operator may notice them only here.
-            refusal = Refusal(CODES.get(answer.status, answer.reason), answer.status, answer.reason)
+            refusal = Refusal(CODES.get(response.status, response.reason), response.status, response.reason)
             self._refusals.record(refusal, request.method, route, request.remote or "")
-        self._metrics.count(route, answer.status, request.get(CALLER, ""), time.monotonic() - begun)
-        return answer
+        self._metrics.count(route, response.status, request.get(CALLER, ""), time.monotonic() - begun)
+        return response
 
     async def _checked(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         if (origin := request.headers.get("Origin")) is not None and not self._is_allowed(origin):

@@ -10,7 +10,7 @@ from aiohttp import web
 from p2p.api.node_api import mounted
 from p2p.api.server import ALIAS_LIMITS, bound, why_not_bound
 from p2p.net.connection_limits import Acceptor, limited_runner
-from p2p.net.errors import errors_as_answers
+from p2p.net.errors import error_middleware
 from p2p.net.json_answer import Handlers
 from p2p.net.refusal_log import RefusalLog
 
@@ -30,7 +30,7 @@ async def serve_probes(handlers: Handlers, host: str, port: int | None) -> Async
             except OSError as error:
                 logger.warning("port %d cannot be used (%s); choose another --probe-port", port, why_not_bound(error))
             else:
-                app, refusals = web.Application(middlewares=[errors_as_answers]), RefusalLog(time.monotonic)
+                app, refusals = web.Application(middlewares=[error_middleware]), RefusalLog(time.monotonic)
                 app.add_routes(mounted(handlers))
                 runner = limited_runner(app, ALIAS_LIMITS, refusals)
                 await runner.setup()

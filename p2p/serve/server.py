@@ -27,7 +27,7 @@ from managers.runtime.duty import DutyRegistry, DutyStatus
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.runtime.supervisor import Supervisor
-from p2p.api.answers import OpenApiAnswer
+from p2p.api.answers import OpenApiResponse
 from p2p.api.move_api import move_handlers
 from p2p.api.openapi import openapi_json
 from p2p.api.probes import probe_handlers
@@ -36,7 +36,7 @@ from p2p.api.routes import GAME_BYTES_MAX, MOVE_ROUTES, PROBE_ROUTES, get
 from p2p.api.server import bound, why_not_bound
 from p2p.net.connection_limits import Acceptor, limited_runner
 from p2p.net.connection_places import ConnectionLimits
-from p2p.net.json_answer import json_answer, serialized_answer
+from p2p.net.json_answer import json_response, raw_json_response
 from p2p.net.principals import EVERYBODY
 from p2p.net.refusal_log import RefusalLog
 from p2p.net.tls import is_loopback
@@ -85,7 +85,7 @@ ROUTES = (
     *PROBE_ROUTES,
     get("/health", "whether the server is accepting requests; 503 if not", ServeHealth, EVERYBODY),
     get("/metrics", "for Prometheus, as text", None),
-    get("/openapi.json", "a description of this server's routes, in OpenAPI 3.1 format", OpenApiAnswer, EVERYBODY),
+    get("/openapi.json", "a description of this server's routes, in OpenAPI 3.1 format", OpenApiResponse, EVERYBODY),
 )
 
 
@@ -186,7 +186,7 @@ class MoveServer:
             conditions=self._conditions.active,
             duties=self._duties.statuses,
         )
-        return json_answer(health, 200 if health.healthy else 503)
+        return json_response(health, 200 if health.healthy else 503)
 
     def _get_unready_reason(self) -> str:
         if not self._has_started:
@@ -199,7 +199,7 @@ class MoveServer:
         return web.Response(body=self._metrics.text(), headers={"Content-Type": METRICS_TYPE})
 
     async def _description(self, _request: web.Request) -> web.Response:
-        return serialized_answer(self._openapi)
+        return raw_json_response(self._openapi)
 
     def _problems(self) -> list[str]:
         """The conditions as text. A failure to follow is listed at once, before its duty is overdue."""

@@ -25,7 +25,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles
-from ringrift_core.serving.records import ServedPlayersAnswer
+from ringrift_core.serving.records import ServedPlayersResponse
 
 LIST_S = 5.0
 DOWNLOAD_S = 300.0  # for one net
@@ -83,7 +83,7 @@ class NodeSource:
     async def list_champions(self) -> Listing:
         """The champions in the node's state."""
         try:
-            response = ServedPlayersAnswer.model_validate_json(await self._get("/players", LIST_S, PLAYERS_BYTES_MAX))
+            response = ServedPlayersResponse.model_validate_json(await self._get("/players", LIST_S, PLAYERS_BYTES_MAX))
         except ValidationError:
             raise FollowError("it did not respond like a RingRift node", "Check the URL in --follow.") from None
         if response.rules != RULES_DIGEST:

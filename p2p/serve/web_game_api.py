@@ -16,7 +16,7 @@ from p2p.api.move_api import Champion, Champions, cancel_on_disconnect, content_
 from p2p.api.routes import GAME_BYTES_MAX
 from p2p.net.connection_limits import expect_large_body
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, serialized_answer
+from p2p.net.json_answer import Handlers, raw_json_response
 from p2p.net.json_body import read_body
 from p2p.net.refusal_log import Bucket
 from p2p.serve.metrics import ServeMetrics
@@ -159,4 +159,4 @@ def reject_unsupported(path: str) -> None:
 
 
 def _respond(response: responses.Response) -> web.Response:
-    return serialized_answer(msgspec.json.encode(response))
+    return raw_json_response(msgspec.json.encode(response))

@@ -68,7 +68,7 @@ class Human:
             meant = self._meant(line, plies)
             if len(meant) == 1:
                 return meant[0]
-            say(self._console, self._listed(game, meant) if meant else self._answer(game, line, hint))
+            say(self._console, self._listed(game, meant) if meant else self._handle_command(game, line, hint))
         return None
 
     def line(self, prompt: str) -> str | None:
@@ -94,7 +94,7 @@ class Human:
         lines = [f"{number:4}  {describe(game.board, row, ply)}" for number, ply in enumerate(self._menu, 1)]
         return "\n".join(lines) + _more(plies)
 
-    def _answer(self, game: Game, line: str, hint: str) -> str:
+    def _handle_command(self, game: Game, line: str, hint: str) -> str:
         first, rest = [*line.split(maxsplit=1), "", ""][:2]
         word = keyword(first)
         try:

@@ -24,7 +24,7 @@ from ringrift_core.nn.compiled_trunk import CompiledTrunk
 from ringrift_core.nn.device_link import device_name, pack, unpack
 from ringrift_core.nn.net import Inputs, Net
 
-Answer = tuple[npt.NDArray[np.float32], npt.NDArray[np.float32]]
+NetResult = tuple[npt.NDArray[np.float32], npt.NDArray[np.float32]]
 
 
 class CardNet:
@@ -52,7 +52,7 @@ class CardNet:
             self._net.load_state_dict(net.state_dict())
             self._net.freeze()
 
-    def __call__(self, arrays: Mapping[str, npt.NDArray[Any]]) -> Answer:
+    def __call__(self, arrays: Mapping[str, npt.NDArray[Any]]) -> NetResult:
         """Evaluate the arrays of `Encoder.encode`.
 
         Returns logits [legal] and win probabilities [k, players], with seats relative to the mover. Raises
@@ -60,16 +60,16 @@ class CardNet:
         """
         with torch.inference_mode(), self._module.stream(self._stream):
             outputs = self._net(self._send(arrays), trunk=self._trunk)
-            answer = outputs.logits, torch.softmax(outputs.win, 1)
-            self.computed_on = self.computed_on or device_name(answer[0])
-            return self._fetch(*answer)
+            result = outputs.logits, torch.softmax(outputs.win, 1)
+            self.computed_on = self.computed_on or device_name(result[0])
+            return self._fetch(*result)
 
     def _send(self, arrays: Mapping[str, npt.NDArray[Any]]) -> Inputs:
         """Copy arrays to the GPU, without waiting for the end of the copy."""
         block = pack(arrays, pinned=self._pinned).to(self._device, non_blocking=True)
         return Inputs(**unpack(block, arrays))
 
-    def _fetch(self, logits: Tensor, win: Tensor) -> Answer:
+    def _fetch(self, logits: Tensor, win: Tensor) -> NetResult:
         """Copy results from the GPU and wait until they can be read."""
         found = [torch.empty(it.shape, dtype=it.dtype, pin_memory=self._pinned) for it in (logits, win)]
         for here, there in zip(found, (logits, win), strict=True):

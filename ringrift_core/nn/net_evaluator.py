@@ -181,7 +181,7 @@ class NetEvaluator:
         seats = np.arange(positions.players)
         return Evaluation(logits, np.take_along_axis(win, (seats - mover[:, None]) % positions.players, 1))
 
-    def _compute(self, arrays: dict[str, npt.NDArray[Any]]) -> card_net.Answer:
+    def _compute(self, arrays: dict[str, npt.NDArray[Any]]) -> card_net.NetResult:
         """Run the net: logits [legal] and win probabilities [k, players], with seats relative to the mover."""
         if self.device.type != CPU:
             return self._compute_on_gpu(arrays)
@@ -192,7 +192,7 @@ class NetEvaluator:
             self.computed_on = self.computed_on or device_name(outputs.logits)
             return outputs.logits.numpy(), torch.softmax(outputs.win, 1).numpy()
 
-    def _compute_on_gpu(self, arrays: dict[str, npt.NDArray[Any]]) -> card_net.Answer:
+    def _compute_on_gpu(self, arrays: dict[str, npt.NDArray[Any]]) -> card_net.NetResult:
         outputs = self._gpu_net()(arrays)
         # without normalisation nothing bounds the activations, so a check on sample positions is not enough
         if self.dtype == torch.float16 and self.tuned_dtype is not None and not all_finite(*outputs):

@@ -6,12 +6,12 @@ import numpy.typing as npt
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
 
 
-def policy(answer: Evaluation, positions: Positions) -> npt.NDArray[np.float64]:
+def policy(evaluation: Evaluation, positions: Positions) -> npt.NDArray[np.float64]:
     """The probability of each legal decision, [legal]."""
     offsets = positions.legal.offsets
     position = np.repeat(np.arange(len(positions)), np.diff(offsets))
-    highest = np.maximum.reduceat(answer.logits, offsets[:-1]).astype(np.float64)
-    weights = np.exp(answer.logits - highest[position])
+    highest = np.maximum.reduceat(evaluation.logits, offsets[:-1]).astype(np.float64)
+    weights = np.exp(evaluation.logits - highest[position])
     chances: npt.NDArray[np.float64] = weights / np.add.reduceat(weights, offsets[:-1])[position]
     return chances
 

@@ -27,7 +27,7 @@ from ringrift_core.play.against import decided, match_of
 from ringrift_core.play.attempt import lesson_state
 from ringrift_core.play.games_query import GamesQuery
 from ringrift_core.play.lessons import lesson_named
-from ringrift_core.play.records import GamesAnswer, LiveAnswer, PlayEndAnswer, Recording, SeatRow
+from ringrift_core.play.records import GamesResponse, LiveGamesResponse, PlayEndResponse, Recording, SeatRow
 from ringrift_core.play.shelf import Folders, MissingGameError, Shelf
 from ringrift_core.play.studies import MissingStudyError, Studies
 from ringrift_core.play.tables import ConflictError, MissingTableError, Seated, Tables
@@ -59,7 +59,7 @@ class RequestHandler:
         self.studies = Studies(Thinker(np.random.default_rng()))
         self.missing: set[KernelSet] = set()  # kernels that are not compiled yet
 
-    def answer(self, request: dict[str, Any]) -> tuple[int, bytes]:
+    def handle(self, request: dict[str, Any]) -> tuple[int, bytes]:
         """The HTTP status and the JSON of the answer."""
         what = request.pop("do")
         if (needed := NEEDS.get(what, KernelSet.ALL)) is not None and needed in self.missing:
@@ -89,13 +89,13 @@ class RequestHandler:
 
     # ---- recorded games ----
 
-    def do_games(self, after: list[Any] | None, **wanted: Any) -> GamesAnswer:  # noqa: ANN401 - fields of GamesQuery
+    def do_games(self, after: list[Any] | None, **wanted: Any) -> GamesResponse:  # noqa: ANN401 - fields of GamesQuery
         """A page of games."""
         return self._shelf.page(GamesQuery(after=None if after is None else (after[0], after[1]), **wanted))
 
-    def do_live(self) -> LiveAnswer:
+    def do_live(self) -> LiveGamesResponse:
         """The games that jobs play now."""
-        return LiveAnswer(games=self._shelf.live())
+        return LiveGamesResponse(games=self._shelf.live())
 
     def do_game(self, game: str, first: int) -> Recording:
         """One game, with its plies from `first` on."""
@@ -147,7 +147,7 @@ class RequestHandler:
 
     def do_end(self, table: str) -> BaseModel:
         """End a game."""
-        return PlayEndAnswer(ended=self.tables.end(table))
+        return PlayEndResponse(ended=self.tables.end(table))
 
     # ---- learning ----
 
@@ -159,7 +159,7 @@ class RequestHandler:
         """The review or the puzzles of a finished game, as far as they are done; with `plies` the work is begun."""
         if plies is not None:
             self.studies.begin(kind, game, key, plies)
-        return self.studies.answer(kind, game)
+        return self.studies.poll(kind, game)
 
 
 def error(message: str, **more: str) -> bytes:
@@ -172,12 +172,12 @@ def wall() -> float:
     return datetime.now(UTC).timestamp()
 
 
-def serve(room: RequestHandler, requests: BinaryIO, answers: BinaryIO) -> None:
+def serve(room: RequestHandler, requests: BinaryIO, responses: BinaryIO) -> None:
     """Answer requests until the input ends."""
     for line in requests:
-        status, content = room.answer(json.loads(line))
-        answers.write(b"%d %d\n%s" % (status, len(content), content))
-        answers.flush()
+        status, content = room.handle(json.loads(line))
+        responses.write(b"%d %d\n%s" % (status, len(content), content))
+        responses.flush()
 
 
 def end_process(failure: threading.ExceptHookArgs) -> None:
@@ -191,7 +191,7 @@ def main() -> None:
     os.nice(NICE)
     let_waiting_threads_sleep()
     numba.set_num_threads(1)
-    answers = os.fdopen(os.dup(1), "wb")
+    responses = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # so that nothing else gets between the answers
     threading.excepthook = end_process
     room = RequestHandler(json.loads(sys.argv[1]))
@@ -200,7 +200,7 @@ def main() -> None:
         threading.Thread(target=room.compile, daemon=True).start()
     threading.Thread(target=room.tables.run, daemon=True).start()
     threading.Thread(target=room.studies.run, daemon=True).start()
-    serve(room, sys.stdin.buffer, answers)
+    serve(room, sys.stdin.buffer, responses)
     os._exit(0)  # without waiting for a search
 
 

@@ -10,7 +10,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gauntlet_result import FOLDER, read_gauntlet
 from ringrift_core.evaluation.stored_match import StoredGame, StoredMatch, read_match
 from ringrift_core.game.words import describe
-from ringrift_core.play.records import AgainstAnswer, Choice, DecidedPosition, short_name
+from ringrift_core.play.records import Choice, DecidedPosition, DecisivePositionsResponse, short_name
 from ringrift_core.play.tape import Tape, cells_in
 
 POSITIONS_MAX = 3
@@ -40,11 +40,11 @@ def match_of(results: Path, new: str, old: str) -> Path | None:
     return max(found)[1] if found else None
 
 
-def decided(path: Path) -> AgainstAnswer:
+def decided(path: Path) -> DecisivePositionsResponse:
     """The positions of a stored match, those late in a game first, because openings decide least."""
     match = read_match(path)
     found = islice((split for split in sorted(splits_of(match), reverse=True) if _decides(match, split)), POSITIONS_MAX)
-    return AgainstAnswer(positions=tuple(_position(path.stem, match, split) for split in found))
+    return DecisivePositionsResponse(positions=tuple(_position(path.stem, match, split) for split in found))
 
 
 def splits_of(match: StoredMatch) -> Iterator[Split]:

@@ -2,20 +2,20 @@
 
 from ringrift_core.game import Game
 from ringrift_core.game.notation import Position
-from ringrift_core.play.records import HintAnswer
+from ringrift_core.play.records import HintResponse
 from ringrift_core.play.tape import by_seat, searched, turn_along
 from ringrift_core.play.thinker import Snapshot, Thinker
 
 SIMS = 64
 
 
-def hint_in(game: Game, thinker: Thinker, who: str) -> HintAnswer:
+def hint_in(game: Game, thinker: Thinker, who: str) -> HintResponse:
     """What the player `who` finds in a position with a choice."""
     position = Snapshot.of(game)
     found = thinker.choose(position, who, SIMS)
     assert found.findings is not None, "a search was asked for"
     values, plies = by_seat(position.row, found.findings), turn_along(game, found.line or [found.decision])
-    return HintAnswer(
+    return HintResponse(
         values=values,
         searched=searched(Position(position.board, position.row), found.findings),
         says=f"In your place, the computer {'. Then it '.join(ply.says for ply in plies)}. Against itself it would win "

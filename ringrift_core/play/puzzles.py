@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from ringrift_core.game import Game
 from ringrift_core.game.words import question
-from ringrift_core.play.records import Difficulty, Puzzle, PuzzlesAnswer, PuzzleTry
+from ringrift_core.play.records import Difficulty, Puzzle, PuzzlesResponse, PuzzleTry
 from ringrift_core.play.review import Played, Progress, after, choices_of, values_of
 from ringrift_core.play.tables import legal_ply
 from ringrift_core.play.tape import Tape, in_a_row, turn_along
@@ -26,7 +26,7 @@ EASY_PRIOR = 0.4
 HARD_PRIOR = 0.1
 
 
-def puzzles_in(key: str, plies: Sequence[str], thinker: Thinker, note: Progress, sims: int = SIMS) -> PuzzlesAnswer:
+def puzzles_in(key: str, plies: Sequence[str], thinker: Thinker, note: Progress, sims: int = SIMS) -> PuzzlesResponse:
     """The puzzles of a game; RulesError if a ply is not legal."""
     choices = [it for it in choices_of(key, plies)[0] if _is_simple(it.before)][-POSITIONS_MAX:]
     found = thinker.assess([Snapshot.of(it.before) for it in choices], sims // 2)
@@ -43,7 +43,7 @@ def puzzles_in(key: str, plies: Sequence[str], thinker: Thinker, note: Progress,
         if _is_clear(list(chances.values())):
             puzzle = _puzzle(played, chances, first, thinker, sims)
             puzzles[puzzle.difficulty] = puzzle
-    return PuzzlesAnswer(progress=1, puzzles=tuple(puzzles.values()))
+    return PuzzlesResponse(progress=1, puzzles=tuple(puzzles.values()))
 
 
 def chances_in(game: Game, thinker: Thinker, sims: int) -> dict[str, float]:

@@ -63,14 +63,14 @@ class GameRow(GameHead):
     surprise: int | None = None  # 100 minus the winner's lowest chance in percent; None: no chances were recorded
 
 
-class GamesAnswer(PlayRecord):
+class GamesResponse(PlayRecord):
     """Games, newest first; `next` is the cursor of the next page."""
 
     games: tuple[GameRow, ...]
     next: str | None
 
 
-class LiveAnswer(PlayRecord):
+class LiveGamesResponse(PlayRecord):
     """One game of each running job."""
 
     games: tuple[GameRow, ...]
@@ -160,7 +160,7 @@ class PlayState(Recording):
     changes: int  # of the game so far: an answer with fewer is older
 
 
-class HintAnswer(PlayRecord):
+class HintResponse(PlayRecord):
     """What a search finds in the present position."""
 
     values: tuple[float, ...]
@@ -169,7 +169,7 @@ class HintAnswer(PlayRecord):
     plies: tuple[str, ...]  # the same in notation
 
 
-class PlayEndAnswer(PlayRecord):
+class PlayEndResponse(PlayRecord):
     """Whether there was such a game."""
 
     ended: bool
@@ -185,7 +185,7 @@ class PlayerRow(PlayRecord):
     searches: bool = True  # False: `sims` and `seconds` do not change how it plays
 
 
-class PlayersAnswer(PlayRecord):
+class PlayersResponse(PlayRecord):
     """Who can play a configuration here, the champion first."""
 
     players: tuple[PlayerRow, ...]
@@ -201,7 +201,7 @@ class LessonRow(PlayRecord):
     letters: tuple[str, ...]  # the rule applies when a legal ply begins with one of these
 
 
-class LessonsAnswer(PlayRecord):
+class LessonsResponse(PlayRecord):
     """The lessons in their order, and the first game to play after them."""
 
     lessons: tuple[LessonRow, ...]
@@ -236,7 +236,7 @@ class Mistake(PlayRecord):
     better_plies: tuple[PlyRow, ...] = ()  # the turn that `better_says` describes
 
 
-class ReviewAnswer(PlayRecord):
+class ReviewResponse(PlayRecord):
     """The review of a finished game."""
 
     progress: float  # 0 to 1; the other fields are empty before 1
@@ -265,7 +265,7 @@ class Puzzle(PlayRecord):
     tries: tuple[PuzzleTry, ...]
 
 
-class PuzzlesAnswer(PlayRecord):
+class PuzzlesResponse(PlayRecord):
     """The puzzles in a finished game."""
 
     progress: float  # 0 to 1; `puzzles` is empty before 1
@@ -291,7 +291,7 @@ class DecidedPosition(PlayRecord):
     says: str
 
 
-class AgainstAnswer(PlayRecord):
+class DecisivePositionsResponse(PlayRecord):
     """Positions that decided the match of two nets."""
 
     positions: tuple[DecidedPosition, ...]
@@ -313,7 +313,7 @@ def after_cursor(cursor: str) -> tuple[float, str]:
     return float(at), game_id
 
 
-def page_of(rows: Iterable[GameRow], end: str, limit: int) -> GamesAnswer:
+def page_of(rows: Iterable[GameRow], end: str, limit: int) -> GamesResponse:
     """The first `limit` of some rows that are complete up to the cursor `end`; "": no more rows follow."""
     found = sorted(rows, key=order)
     if end:
@@ -321,4 +321,4 @@ def page_of(rows: Iterable[GameRow], end: str, limit: int) -> GamesAnswer:
         found = [row for row in found if order(row) <= (-at, game_id)]
     if len(found) > limit:
         end = cursor_at(found[limit - 1].at, found[limit - 1].id)
-    return GamesAnswer(games=tuple(found[:limit]), next=end or None)
+    return GamesResponse(games=tuple(found[:limit]), next=end or None)

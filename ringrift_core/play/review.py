@@ -13,7 +13,7 @@ from math import log
 from typing import NamedTuple
 
 from ringrift_core.game import Game
-from ringrift_core.play.records import Mistake, PlyRow, ReviewAnswer
+from ringrift_core.play.records import Mistake, PlyRow, ReviewResponse
 from ringrift_core.play.tape import Tape, in_a_row, turn_along
 from ringrift_core.play.thinker import Assessment, Snapshot, Thinker
 
@@ -54,7 +54,7 @@ class Step(NamedTuple):
 
 def review_of(
     key: str, plies: Sequence[str], thinker: Thinker, note: Progress, sims: int | None = None
-) -> ReviewAnswer:
+) -> ReviewResponse:
     """The review of a game; RulesError if a ply is not legal."""
     choices, end = choices_of(key, plies)
     is_small = end.board.cell_count <= SMALL_CELLS
@@ -76,7 +76,7 @@ def review_of(
     for number, by_agent in zip([*(it.number for it in choices), len(plies)], values, strict=True):
         by_seat = tuple(round(by_agent[agent - 1], 3) for agent in end.agent_of_seat)  # as the recording names seats
         curve += [by_seat] * (number + 1 - len(curve))
-    return ReviewAnswer(progress=1, values=tuple(curve), mistakes=tuple(sorted(worst, key=lambda it: it.ply)))
+    return ReviewResponse(progress=1, values=tuple(curve), mistakes=tuple(sorted(worst, key=lambda it: it.ply)))
 
 
 def choices_of(key: str, plies: Sequence[str]) -> tuple[list[Played], Game]:

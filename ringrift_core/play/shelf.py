@@ -23,7 +23,7 @@ from ringrift_core.play.records import (
     RESIGNED,
     GameHead,
     GameRow,
-    GamesAnswer,
+    GamesResponse,
     Recording,
     SeatRow,
     cursor_at,
@@ -77,7 +77,7 @@ class Shelf:
 
     # ---- lists ----
 
-    def page(self, query: GamesQuery) -> GamesAnswer:
+    def page(self, query: GamesQuery) -> GamesResponse:
         """A page of games, newest first; it is short if FILES_READ_MAX files had too few."""
         found: list[GameRow] = []
         end, unread = "", FILES_READ_MAX

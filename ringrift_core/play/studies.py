@@ -9,17 +9,17 @@ from queue import SimpleQueue
 
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.play.puzzles import puzzles_in
-from ringrift_core.play.records import PuzzlesAnswer, ReviewAnswer
+from ringrift_core.play.records import PuzzlesResponse, ReviewResponse
 from ringrift_core.play.review import Progress, review_of
 from ringrift_core.play.tables import BusyError
 from ringrift_core.play.thinker import Thinker
 
-Answer = ReviewAnswer | PuzzlesAnswer
-Work = Callable[[str, Sequence[str], Thinker, Progress], Answer]
+AnalysisResponse = ReviewResponse | PuzzlesResponse
+Work = Callable[[str, Sequence[str], Thinker, Progress], AnalysisResponse]
 
-KINDS: Mapping[str, tuple[Work, type[Answer]]] = {
-    "review": (review_of, ReviewAnswer),
-    "puzzles": (puzzles_in, PuzzlesAnswer),
+KINDS: Mapping[str, tuple[Work, type[AnalysisResponse]]] = {
+    "review": (review_of, ReviewResponse),
+    "puzzles": (puzzles_in, PuzzlesResponse),
 }
 WAITING_MAX = 8
 KEPT_MAX = 256
@@ -36,12 +36,12 @@ class Study:
     work: Work
     key: str
     plies: Sequence[str]
-    answer: Answer
+    response: AnalysisResponse
     trouble: str = ""  # why it has failed
 
     def note(self, progress: float) -> None:
         """Show how far the work is."""
-        self.answer = self.answer.model_copy(update={"progress": round(progress, 2)})
+        self.response = self.response.model_copy(update={"progress": round(progress, 2)})
 
 
 class Studies:
@@ -58,13 +58,13 @@ class Studies:
             return
         if self._waiting.qsize() >= WAITING_MAX:
             raise BusyError("this node is busy analysing other games; try again in a minute")
-        work, answer = KINDS[kind]
-        study = self._studies[kind, game_id] = Study(work, key, plies, answer(progress=0))
+        work, response = KINDS[kind]
+        study = self._studies[kind, game_id] = Study(work, key, plies, response(progress=0))
         self._waiting.put(study)
         if len(self._studies) > KEPT_MAX:
             del self._studies[next(iter(self._studies))]
 
-    def answer(self, kind: str, game_id: str) -> Answer:
+    def poll(self, kind: str, game_id: str) -> AnalysisResponse:
         """A study as far as it is done; StorageError if it has failed, and then it can be begun again."""
         study = self._studies.get((kind, game_id))
         if study is None:
@@ -72,7 +72,7 @@ class Studies:
         if study.trouble:
             del self._studies[kind, game_id]
             raise StorageError(study.trouble)
-        return study.answer
+        return study.response
 
     def run(self) -> None:
         """Compute studies for ever."""
@@ -83,6 +83,6 @@ class Studies:
         """Wait for a study, and compute it."""
         study = self._waiting.get()
         try:
-            study.answer = study.work(study.key, study.plies, self._thinker, study.note)
+            study.response = study.work(study.key, study.plies, self._thinker, study.note)
         except (RingriftError, MemoryError) as error:
             study.trouble = f"the game cannot be analysed: {str(error) or 'not enough memory'}"

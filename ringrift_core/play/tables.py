@@ -18,7 +18,7 @@ from ringrift_core.game.state import Row
 from ringrift_core.game.words import describe, question
 from ringrift_core.play.game_file import FORM, new_id, path_of, prune, write_game
 from ringrift_core.play.hint import hint_in
-from ringrift_core.play.records import RESIGNED, GameHead, GameRow, HintAnswer, LegalPly, PlayState, PlyKind, SeatRow
+from ringrift_core.play.records import RESIGNED, GameHead, GameRow, HintResponse, LegalPly, PlayState, PlyKind, SeatRow
 from ringrift_core.play.tape import PHASES, Tape, cells_in, ending_of, limits_of, shape_of, standing
 from ringrift_core.play.thinker import Snapshot, Thinker
 
@@ -180,7 +180,7 @@ class Tables:
             table.resigned = table.tape.game.player
             return self._changed(table, len(table.tape.plies))
 
-    def hint(self, table_id: str) -> HintAnswer:
+    def hint(self, table_id: str) -> HintResponse:
         """What a search finds in the present position."""
         with self._lock:
             table = self._table_of_person(table_id)

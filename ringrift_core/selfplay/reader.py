@@ -1,6 +1,6 @@
 """`python -m ringrift_core.selfplay.reader` reads shards for a node, which loads no numerical code.
 
-Each line on standard input is a `Question`, each line of output its `Answer`. The process exits when its standard input
+Each line on standard input is a `Question`, each line of output its `ShardReadResponse`. The process exits when its standard input
 closes.
 """
 
@@ -20,7 +20,7 @@ from ringrift_core.players.roster import NamedEvaluator, judge_of
 from ringrift_core.selfplay.check import check_shard
 from ringrift_core.selfplay.columns import IntArray
 from ringrift_core.selfplay.merged_parts import found_parts
-from ringrift_core.selfplay.reading import Answer, Question
+from ringrift_core.selfplay.reading import Question, ShardReadResponse
 from ringrift_core.selfplay.second_search import auditable_samples, compare
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.suspicion import LAST_ROWS, Comparison, Suspicion
@@ -31,34 +31,36 @@ BATCH_GAMES_MAX = 256  # whose samples are in memory at once
 EVALUATIONS_MAX = 10_000  # for one decision: more than any search takes
 
 
-def answer_to(question: Question) -> Answer:
+def handle_request(question: Question) -> ShardReadResponse:
     """Read the files that a question names."""
-    answer = Answer()
+    response = ShardReadResponse()
     if question.replay:
         verdict = check_shard(question.shard)
         if verdict.is_unreadable:
-            return Answer(problem=verdict.reason, is_unreadable=True)
+            return ShardReadResponse(problem=verdict.reason, is_unreadable=True)
         if verdict.fault is not None or verdict.manifest is None:
-            return Answer(problem=verdict.reason.removeprefix(f"{question.shard}: "), is_false=True)
+            return ShardReadResponse(problem=verdict.reason.removeprefix(f"{question.shard}: "), is_false=True)
         counts, head = verdict.manifest.counts, verdict.manifest.head
         judged = head.evaluations if verdict.manifest.searched_by_net else 0
         evaluations = min(judged, EVALUATIONS_MAX * counts.decisions)
-        answer = Answer(games=counts.games, rows=counts.samples, evaluations=evaluations)
+        response = ShardReadResponse(games=counts.games, rows=counts.samples, evaluations=evaluations)
         began = monotonic()
         try:
             compared = searched_again(question) if question.player else Comparison()
             is_auditable = question.player and not verdict.manifest.lacks_takeovers
             auditable = int(auditable_samples(read_shard(question.shard)).sum()) if is_auditable else 0
         except StorageError as error:
-            return Answer(problem=str(error), is_false=not is_read_error(error), is_unreadable=is_read_error(error))
-        answer = answer.model_copy(
+            return ShardReadResponse(
+                problem=str(error), is_false=not is_read_error(error), is_unreadable=is_read_error(error)
+            )
+        response = response.model_copy(
             update={"compared": compared, "auditable": auditable, "searched_s": monotonic() - began}
         )
     try:
         found = found_parts(question.shard, question.parts) if question.parts else []
     except StorageError as error:
-        return Answer(problem=str(error), is_unreadable=is_read_error(error))
-    return answer.model_copy(update={"found": tuple(found)})
+        return ShardReadResponse(problem=str(error), is_unreadable=is_read_error(error))
+    return response.model_copy(update={"found": tuple(found)})
 
 
 def searched_again(question: Question) -> Comparison:
@@ -105,13 +107,13 @@ def main() -> None:
     """Answer requests until the input ends."""
     os.nice(NICE)
     numba.set_num_threads(1)
-    answers = os.fdopen(os.dup(1), "w")
+    responses = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # so that nothing else gets between the answers
     for line in sys.stdin:
         question = Question.model_validate_json(line)
         if question.replay:
             ensure_compiled(KernelSet.FIRST, lambda text: print(text, file=sys.stderr))  # noqa: T201 - for a person
-        print(answer_to(question).model_dump_json(), file=answers, flush=True)
+        print(handle_request(question).model_dump_json(), file=responses, flush=True)
 
 
 if __name__ == "__main__":

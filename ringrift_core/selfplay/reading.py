@@ -27,7 +27,7 @@ class Question(BaseModel):
     parts: tuple[Path, ...] = ()
 
 
-class Answer(BaseModel):
+class ShardReadResponse(BaseModel):
     """What was found; the counts are those of replayed games."""
 
     model_config = ConfigDict(frozen=True)

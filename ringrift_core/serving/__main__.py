@@ -25,7 +25,7 @@ from config.environment import let_waiting_threads_sleep
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
-from ringrift_core.serving.answers import move_answer, position_answer
+from ringrift_core.serving.answers import compute_move, describe_position
 from ringrift_core.serving.judges import Judges
 from ringrift_core.serving.orders import CANCEL, MoveOrder, order_of
 from ringrift_core.serving.records import MoveForm, PositionForm, UnplayableError
@@ -47,9 +47,9 @@ logger = logging.getLogger(__name__)
 class Worker:
     """Answers requests; the caller limits how many are open."""
 
-    def __init__(self, judges: Judges, answers: BinaryIO, clock: Callable[[], float] = monotonic) -> None:
+    def __init__(self, judges: Judges, responses: BinaryIO, clock: Callable[[], float] = monotonic) -> None:
         self._judges = judges
-        self._answers = answers
+        self._responses = responses
         self._clock = clock
         self._searches = Searches(clock)
         self._replays = Replays()
@@ -84,12 +84,12 @@ class Worker:
             self._attempt(number, partial(self._begin, number, task, content))
         for number, result in self._searches.step():
             self._attempt(number, partial(self._continue, number, self._searching.pop(number), result))
-        self._answers.flush()
+        self._responses.flush()
         self._judges.release_retired(self._searches.uses)
 
     def send(self, number: int, status: int, content: bytes) -> None:
         """Write an answer; the next step flushes it."""
-        self._answers.write(b"%d %d %d\n%s" % (number, status, len(content), content))
+        self._responses.write(b"%d %d %d\n%s" % (number, status, len(content), content))
 
     def _cancel(self, number: int) -> None:
         self._new = deque(request for request in self._new if request[0] != number)
@@ -103,19 +103,19 @@ class Worker:
             key = ConfigKey.parse(game.decode())
             return self._judges.load_champion(key, Path(f"canonical_{key}.pth"), net, self._searches.uses)
         if task == "position":
-            return position_answer(self._replays.game(PositionForm.model_validate(json.loads(content))))
+            return describe_position(self._replays.game(PositionForm.model_validate(json.loads(content))))
         if task == "web_game":
             return self._continue(number, run_order(content, self._judges), None)
         order = MoveOrder.model_validate(json.loads(content))  # pydantic's own parser refuses deep nesting
-        answering = move_answer(self._replays.game(order.form), order, self._judges.of(order), task, self._clock)
+        answering = compute_move(self._replays.game(order.form), order, self._judges.of(order), task, self._clock)
         return self._continue(number, answering, None)
 
     def _continue(self, number: int, answering: Answering, result: SearchResult | None) -> Response | None:
         try:
             question = answering.send(result)
         except StopIteration as done:
-            answer: Response = done.value
-            return answer
+            response: Response = done.value
+            return response
         self._searches.add(number, question)
         self._searching[number] = answering
         return None
@@ -123,7 +123,7 @@ class Worker:
     def _attempt(self, number: int, work: Callable[[], Response | None]) -> None:
         """Do some work for a request, and send its answer or its error if there is one."""
         try:
-            answer = work()
+            response = work()
         except UnplayableError as error:
             self._refuse(number, 409, str(error), error.code)
         except RulesError as error:
@@ -136,10 +136,10 @@ class Worker:
             logger.exception("a request failed")
             self._refuse(number, 500, "internal error; see the server log for details")
         else:
-            if isinstance(answer, BaseModel):
-                answer = answer.model_dump_json(by_alias=True).encode()
-            if answer is not None:
-                self.send(number, 200, answer)
+            if isinstance(response, BaseModel):
+                response = response.model_dump_json(by_alias=True).encode()
+            if response is not None:
+                self.send(number, 200, response)
 
     def _refuse(self, number: int, status: int, message: str, code: str = "") -> None:
         self.send(number, status, json.dumps({"message": message[:MESSAGE_CHARS_MAX], "code": code}).encode())
@@ -159,12 +159,12 @@ def main() -> None:
     device, nice, *index = sys.argv[1:]
     os.nice(int(nice))
     let_waiting_threads_sleep()
-    answers = os.fdopen(os.dup(1), "wb")
+    responses = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # so that nothing else gets between the answers
     ensure_compiled(KernelSet.ALL, lambda line: print(line, file=sys.stderr, flush=True))  # noqa: T201
     judges = Judges(device, int(index[0]) if index else 0)
     rehearse(judges)
-    worker = Worker(judges, answers)
+    worker = Worker(judges, responses)
     worker.send(0, 200, b"{}")
     try:
         while True:

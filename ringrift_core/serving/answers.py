@@ -1,6 +1,6 @@
 """Works out the answer to one request.
 
-`move_answer` is a generator: it yields each position that has to be searched and is sent the result, so that the
+`compute_move` is a generator: it yields each position that has to be searched and is sent the result, so that the
 searches of many requests can run side by side. It returns the answer.
 """
 
@@ -28,9 +28,9 @@ from ringrift_core.serving.records import (
     SIMS_MAX,
     ConsideredPly,
     GameResult,
-    MoveAnswer,
+    MoveResponse,
     Ply,
-    PositionAnswer,
+    PositionResponse,
     UnplayableError,
 )
 from ringrift_core.serving.replays import copy_of
@@ -43,16 +43,16 @@ GROWTH_MAX = 8  # of the simulations from one search by time to the next: cached
 DIGITS = 4  # of chances
 
 Clock = Callable[[], float]
-Answering = Generator[Question, SearchResult | None, MoveAnswer]
+Answering = Generator[Question, SearchResult | None, MoveResponse]
 Searching = Generator[Question, SearchResult | None, SearchResult]
 
 
-def position_answer(start: Game) -> PositionAnswer:
+def describe_position(start: Game) -> PositionResponse:
     """Describe the position of a game after its forced plies."""
     game = copy_of(start)
     game.advance()
     legal, row = game.legal_plies(), game.row
-    return PositionAnswer(
+    return PositionResponse(
         **_continuation(game, game.plies),
         game=str(game.config_key),
         board=shape_of(game.board),
@@ -64,7 +64,7 @@ def position_answer(start: Game) -> PositionAnswer:
     )
 
 
-def move_answer(start: Game, order: MoveOrder, judge: NamedEvaluator, task: str, clock: Clock) -> Answering:
+def compute_move(start: Game, order: MoveOrder, judge: NamedEvaluator, task: str, clock: Clock) -> Answering:
     """Choose a ply in the position of `start`; UnplayableError if that game is over."""
     if start.outcome is not None:
         raise UnplayableError("game_over", f"the game is over: seat {start.outcome.winner} has won {ending(start)}")
@@ -72,12 +72,12 @@ def move_answer(start: Game, order: MoveOrder, judge: NamedEvaluator, task: str,
     game.advance()
     if game.outcome is not None:
         values = [float(agent == game.outcome.winner_agent) for agent in sorted(game.agent_of_seat)]
-        return _answer(order, start, game, values, [_forced(start, game, values)], 0)
+        return _build_response(order, start, game, values, [_forced(start, game, values)], 0)
     settings = PUCT_SETTINGS[task] if order.search == PuctSettings.VERSION else SearchSettings()
     search = partial(_searched, game, judge, settings, until=order.until, clock=clock)
     if game.plies:  # the ply is forced, so the chances are those at the next choice; a move needs no search for them
         found = yield from search(order.sims if task == "analysis" else 0)
-        return _answer(order, start, game, found.values, [_forced(start, game, found.values)], found.sims)
+        return _build_response(order, start, game, found.values, [_forced(start, game, found.values)], found.sims)
     found = yield from search(order.sims)
     chosen = _chosen(found, order)
     others = [_considered(start, found, it) for it in _ranked(found, CONSIDERED[task]) if it != chosen]
@@ -87,7 +87,7 @@ def move_answer(start: Game, order: MoveOrder, judge: NamedEvaluator, task: str,
         game.decide_legal(_chosen((yield from search(order.sims)), order))
         game.advance()
     plies = [_considered(start, found, chosen, game), *others][: CONSIDERED[task]]
-    return _answer(order, start, game, found.values, plies, found.sims)
+    return _build_response(order, start, game, found.values, plies, found.sims)
 
 
 def _continuation(game: Game, forced: Iterable[str]) -> dict[str, Any]:
@@ -165,11 +165,11 @@ def _forced(start: Game, game: Game, values: list[float]) -> ConsideredPly:
     return ConsideredPly(text=text, ids=ids, prior=1.0, visits=0, chances=chances, line=tuple(game.plies))
 
 
-def _answer(
+def _build_response(
     order: MoveOrder, start: Game, game: Game, values: list[float], plies: list[ConsideredPly], sims: int
-) -> MoveAnswer:
+) -> MoveResponse:
     chosen = plies[0]
-    return MoveAnswer(
+    return MoveResponse(
         **_continuation(game, game.plies[1:]),
         game=str(start.config_key),
         seat=start.player,

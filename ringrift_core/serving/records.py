@@ -131,7 +131,7 @@ class Continuation(PlayRecord):
     end: GameResult | None
 
 
-class MoveAnswer(Continuation):
+class MoveResponse(Continuation):
     """The chosen ply, and what the search found; the fields of the continuation describe the game after the ply."""
 
     game: str
@@ -146,7 +146,7 @@ class MoveAnswer(Continuation):
     search: int = 1  # its version
 
 
-class PositionAnswer(Continuation):
+class PositionResponse(Continuation):
     """The position after the forced plies, and what may be played in it."""
 
     game: str
@@ -165,7 +165,7 @@ class GamePlayers(PlayRecord):
     levels: tuple[ServedPlayer, ...]  # the weakest first
 
 
-class ServedPlayersAnswer(PlayRecord):
+class ServedPlayersResponse(PlayRecord):
     """The rules of the server, and its players by game."""
 
     rules: str

@@ -55,7 +55,7 @@ class Page:
     def __init__(self, socket: aiohttp.ClientWebSocketResponse) -> None:
         self.errors: list[str] = []
         self._socket = socket
-        self._answers: dict[int, asyncio.Future[dict]] = {}
+        self._responses: dict[int, asyncio.Future[dict]] = {}
         self._number = 0
 
     async def read(self) -> None:
@@ -63,7 +63,7 @@ class Page:
         async for message in self._socket:
             found = json.loads(message.data)
             if "id" in found:
-                answer = self._answers.pop(found["id"])
+                answer = self._responses.pop(found["id"])
                 if not answer.done():
                     answer.set_result(found)
             elif found["method"] == "Runtime.exceptionThrown":
@@ -77,7 +77,7 @@ class Page:
     async def call(self, method: str, **arguments: object) -> dict:
         """Call a method of the protocol."""
         self._number += 1
-        answer = self._answers[self._number] = asyncio.get_running_loop().create_future()
+        answer = self._responses[self._number] = asyncio.get_running_loop().create_future()
         await self._socket.send_json({"id": self._number, "method": method, "params": arguments})
         async with asyncio.timeout(WAIT_S):
             found = await answer

@@ -16,19 +16,19 @@ from ringrift_core.play.attempt import lesson_state
 from ringrift_core.play.game_file import Findings
 from ringrift_core.play.lessons import lesson_named
 from ringrift_core.play.records import (
-    AgainstAnswer,
     Choice,
     DecidedPosition,
+    DecisivePositionsResponse,
     GameHead,
     GameRow,
-    GamesAnswer,
-    LiveAnswer,
-    PlayEndAnswer,
+    GamesResponse,
+    LiveGamesResponse,
+    PlayEndResponse,
     PlayerRow,
-    PlayersAnswer,
-    PuzzlesAnswer,
+    PlayersResponse,
+    PuzzlesResponse,
     Recording,
-    ReviewAnswer,
+    ReviewResponse,
     SeatRow,
 )
 from ringrift_core.play.shelf import Folders, Shelf
@@ -40,7 +40,7 @@ GAMES = ("hex8_2p", "square8_3p", "square8_2p", "hex8_4p", "square19_2p", "hexag
 PLIES_MAX = 160  # of a recorded game; longer ones are cut there
 SEARCHED = 5  # plies that a search claims to have looked at
 ROUTES = ("/games", "/play", "/lessons", "/reviews", "/puzzles")  # how the paths that are answered here begin
-STUDIES = {"reviews": ReviewAnswer, "puzzles": PuzzlesAnswer}
+STUDIES = {"reviews": ReviewResponse, "puzzles": PuzzlesResponse}
 RUNNING = "now"  # the id of the game that is played now
 PLAYERS = (
     PlayerRow(who="champion", name="v14", version=14, elo=1482.0),
@@ -124,7 +124,7 @@ class Played:
         tables = self._tables
         match method, rest:
             case "GET", ["players"]:
-                return PlayersAnswer(players=PLAYERS, games=GAMES)
+                return PlayersResponse(players=PLAYERS, games=GAMES)
             case "GET", [table]:
                 return tables.state(table, since)
             case "POST", ["play"] | []:
@@ -134,7 +134,7 @@ class Played:
             case "POST", [table, ("undo" | "takeback" | "resign" | "hint" | "save") as order]:
                 return getattr(tables, order)(table)
             case "DELETE", [table]:
-                return PlayEndAnswer(ended=tables.end(table))
+                return PlayEndResponse(ended=tables.end(table))
         raise RingriftError(f"there is no {method} {rest}")
 
     def _begin(self, body: dict) -> BaseModel:
@@ -156,9 +156,9 @@ class Played:
             case []:
                 self.queries.append(dict(query))
                 games = [] if is_empty else [game for game in GAMES if query.get("game") in {None, game}]
-                return GamesAnswer(games=tuple(row_of(recording(game)) for game in games), next=None)
+                return GamesResponse(games=tuple(row_of(recording(game)) for game in games), next=None)
             case ["live"]:
-                return LiveAnswer(games=(row_of(running).model_copy(update={"plies": self.running}),))
+                return LiveGamesResponse(games=(row_of(running).model_copy(update={"plies": self.running}),))
             case ["live", _]:
                 return running.model_copy(update={"plies": running.plies[int(query.get("from", "0")) : self.running]})
         return self._recording(rest[0])
@@ -170,11 +170,11 @@ class Played:
         return recording(game) if game in GAMES else self.more.get(name)
 
 
-def decided() -> AgainstAnswer:
+def decided() -> DecisivePositionsResponse:
     """Three positions of a game in which another stack could have moved."""
     game = recording(GAMES[0])
     moves = [(number, ply) for number, ply in enumerate(game.plies) if ply.text.startswith("M") and ply.searched]
-    return AgainstAnswer(
+    return DecisivePositionsResponse(
         positions=tuple(
             DecidedPosition(
                 id=game.id,

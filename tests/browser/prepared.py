@@ -35,21 +35,21 @@ from managers.report.status_records import (
     Step,
 )  # fmt: skip
 from p2p.api.answers import (
-    CallerAnswer,
     ClusterUsageResponse,
-    CurveAnswer,
     CurveRow,
-    EventsAnswer,
-    GateAnswer,
-    JobAnswer,
-    JobLogAnswer,
-    JobsAnswer,
-    LineageAnswer,
+    EventsResponse,
+    GateResponse,
+    JobLogResponse,
+    JobResponse,
+    JobsResponse,
+    LineageResponse,
     LogTailsResponse,
-    ModelsAnswer,
-    NodesAnswer,
+    LossCurveResponse,
+    ModelsResponse,
+    NodesResponse,
     NodeUsageResponse,
     NodeUsageRow,
+    WhoAmIResponse,
 )  # fmt: skip
 from tests.http_door import FakeDoor
 from tests.run_history import build_example_curves
@@ -153,7 +153,7 @@ class Cluster:
     def on_session(self, _name: str, _query: Query) -> BaseModel:
         """Who asks."""
         principal = "admin" if "change" in self.may else "observer" if self.may else "nobody"
-        return CallerAnswer(principal=principal, may=tuple(self.may))
+        return WhoAmIResponse(principal=principal, may=tuple(self.may))
 
     def on_advice(self, _name: str, _query: Query) -> BaseModel:
         """The headline and three troubles."""
@@ -266,7 +266,7 @@ class Cluster:
         """All machines."""
         nodes = tuple(self._node(number) for number in range(self.machines))
         kinds = [cause.kind for node in nodes for cause in node.causes]
-        return NodesAnswer(
+        return NodesResponse(
             nodes=nodes[: int(query.get("limit", "9999"))],
             total=len(nodes),
             causes={kind: kinds.count(kind) for kind in kinds},
@@ -352,7 +352,7 @@ class Cluster:
         if "model" in query:
             found = [it for it in self._ended() if it.net == query["model"]]
         jobs = tuple(it for it in found if all(query.get(name) in {None, getattr(it, name)} for name in FILTERS))
-        return JobsAnswer(jobs=jobs, total=len(jobs))
+        return JobsResponse(jobs=jobs, total=len(jobs))
 
     def _active(self) -> list[JobStatusRow]:
         selfplay = [
@@ -386,7 +386,7 @@ class Cluster:
             return None
         claimed = {"type": "WORK_CLAIMED", "weight": "step", "text": f"{name} was assigned to node-020"}
         event = self._event(1).model_copy(update=claimed)
-        return JobAnswer(
+        return JobResponse(
             **dict(found), priority=1, cores=4, attempts_max=3, losses=1, fence=7, spec={}, outcome=None,
             history=(event,), why="runs on node-020, the fastest that was free",
         )  # fmt: skip
@@ -394,7 +394,7 @@ class Cluster:
     def on_jobs_log(self, _name: str, query: Query) -> BaseModel:
         """A log that does not grow."""
         lines = [f"04:37:{second:02}  step {4000 + second}  loss 2.081" + self.stranger for second in range(60)]
-        return JobLogAnswer(lines=() if "from" in query else tuple(lines), next=4000, ended=False, node="node-020")
+        return JobLogResponse(lines=() if "from" in query else tuple(lines), next=4000, ended=False, node="node-020")
 
     def on_jobs_log_tails(self, _name: str, _query: Query) -> BaseModel:
         """One failed attempt."""
@@ -407,14 +407,14 @@ class Cluster:
         steps = range(10, 4210, 20)
         points = [(step, {"total": 2 + 1.5 / (1 + step / 400), "policy": 1.4, "value": 0.5}) for step in steps]
         rows = tuple(CurveRow(step=step, at=self.now, loss=loss, rows_per_s=1930.0) for step, loss in points)
-        return CurveAnswer(points=rows, steps=6000)
+        return LossCurveResponse(points=rows, steps=6000)
 
     # ---- nets ----
 
     def on_models(self, name: str, _query: Query) -> BaseModel | None:
         """Nets, or one of them."""
         rows = () if self.is_empty else tuple(row for game in GAMES for row in self._nets(game))
-        return next((row for row in rows if row.sha256.startswith(name)), None) if name else ModelsAnswer(models=rows)
+        return next((row for row in rows if row.sha256.startswith(name)), None) if name else ModelsResponse(models=rows)
 
     def _nets(self, game: str) -> list[ModelRow]:
         begins = [self.now - hours * HOUR_S for hours, _, _ in CHAMPIONS[game]]
@@ -438,7 +438,7 @@ class Cluster:
             )
             for who, share, low, high, limit, games in GATE[: 2 if found.version == 1 else None]
         )  # fmt: skip
-        return GateAnswer(
+        return GateResponse(
             sha256=found.sha256, game=found.game, version=found.version, outcome="passed", at=found.at, rows=rows,
             reason="passed all four opponents",
         )  # fmt: skip
@@ -448,7 +448,7 @@ class Cluster:
         found = self.on_models(name, {})
         if not isinstance(found, ModelRow):
             return None
-        return LineageAnswer(
+        return LineageResponse(
             nets=tuple(
                 Ancestor(
                     sha256=digest(found.game, it), version=it, game=found.game, steps=6000, games=48210, rows=1_904_000,
@@ -466,7 +466,7 @@ class Cluster:
         end = 0 if self.is_empty else 40 + self.happened
         some = [self._event(number) for number in range(int(query.get("since", 0)), end)]
         some = [event for event in some if event.type in query.get("types", event.type).split(",")]
-        return EventsAnswer(events=tuple(it for it in some if it.weight in wanted), next=str(end), gap=False)
+        return EventsResponse(events=tuple(it for it in some if it.weight in wanted), next=str(end), gap=False)
 
     def next_event(self) -> EventRow:
         """Let something happen."""

@@ -11,7 +11,7 @@ from aiohttp import web
 from pydantic import BaseModel
 
 from p2p.api.dashboard_api import dashboard_handlers
-from p2p.net.errors import error_answer, errors_as_answers
+from p2p.net.errors import error_middleware, error_response
 from tests.browser.played import ROUTES, Played
 from tests.browser.prepared import Cluster
 
@@ -46,10 +46,10 @@ class Prepared:
         else:
             found = cluster.answer(path, request.query)
         if found is None:
-            return error_answer(503 if cluster.state == "failing" else 404, "this is not known here")
+            return error_response(503 if cluster.state == "failing" else 404, "this is not known here")
         if self.changed is not None:
             other = self.changed(found, path)
-            return error_answer(404, "this has ended") if other is None else web.json_response(other)
+            return error_response(404, "this has ended") if other is None else web.json_response(other)
         return web.Response(text=found.model_dump_json(by_alias=True), content_type="application/json")
 
     async def _stream(self, request: web.Request) -> web.StreamResponse:
@@ -66,7 +66,7 @@ class Prepared:
 async def prepared_server(folder: Path, port: int = 0, *, keep: bool = True) -> AsyncIterator[Prepared]:
     """The server, until the block ends; the folder gets the games that are saved. `keep`: as `dashboard_handlers`."""
     prepared = Prepared(folder)
-    app = web.Application(middlewares=[errors_as_answers])
+    app = web.Application(middlewares=[error_middleware])
     for name, handler in dashboard_handlers(keep=keep).items():
         app.router.add_route(*name.split(), handler)
     app.router.add_route("*", "/{path:.*}", prepared.answer)

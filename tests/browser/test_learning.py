@@ -7,7 +7,7 @@ from ringrift_core.game import Game
 from ringrift_core.play.attempt import Attempt
 from ringrift_core.play.lessons import LESSONS, lesson_named
 from ringrift_core.play.puzzles import try_of
-from ringrift_core.play.records import Mistake, Puzzle, PuzzlesAnswer, ReviewAnswer
+from ringrift_core.play.records import Mistake, Puzzle, PuzzlesResponse, ReviewResponse
 from ringrift_core.play.review import after
 from ringrift_core.play.tables import legal_ply
 from ringrift_core.play.tape import Tape
@@ -144,12 +144,12 @@ def studied(prepared: Prepared) -> None:
         ),
         mistake.model_copy(update={"better_plies": (better.plies[1].model_copy(update={"says": "moves up"}),)}),
     ]
-    prepared.played.studied["/reviews/short"] = ReviewAnswer(progress=1, values=[(0.235, 0.765)] * 7, mistakes=both)
+    prepared.played.studied["/reviews/short"] = ReviewResponse(progress=1, values=[(0.235, 0.765)] * 7, mistakes=both)
     first, move = (it.text for it in recording(GAME).plies[:2])
     game = after(Game.start(GAME), [first])
     tries = [try_of(game, text, 0.95 if text == move else 0.2) for text in game.legal_plies()]
     puzzle = Puzzle(ply=1, seat=1, difficulty="hard", asks="Move.", solution=move, says="runs", tries=tries)
-    prepared.played.studied[f"/puzzles/{name}"] = PuzzlesAnswer(progress=1, puzzles=[puzzle])
+    prepared.played.studied[f"/puzzles/{name}"] = PuzzlesResponse(progress=1, puzzles=[puzzle])
 
 
 def test_a_review_leads_to_the_better_move_a_puzzle_is_solved_and_games_are_filtered():

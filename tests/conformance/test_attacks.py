@@ -18,15 +18,15 @@ from tests.guarded_node import (
     SOON,
     VOTER,
     WORKER,
-    Answer,
     Node,
+    RawResponse,
     bearer,
     guarded_node,
     key_of,
     tokens,
 )
 
-Attack = Callable[[Node], Awaitable[Answer]]
+Attack = Callable[[Node], Awaitable[RawResponse]]
 FAR = {"X-Forwarded-For": "203.0.113.9"}
 ADMIN = bearer(ADMIN_TOKEN)
 REASON = b'{"reason": "x"}'
@@ -55,7 +55,7 @@ async def session(node: Node, token: str = ADMIN_TOKEN) -> dict[str, str]:
     return {"Cookie": answer.headers["Set-Cookie"].partition(";")[0]}
 
 
-async def replayed(node: Node) -> Answer:
+async def replayed(node: Node) -> RawResponse:
     header = node.envelope("GET", "/status")
     first = await node.ask("GET", "/status", FAR | header)
     assert first.status == 200
@@ -63,7 +63,7 @@ async def replayed(node: Node) -> Answer:
     return await node.ask("GET", "/status", FAR | header)
 
 
-async def replayed_after_others(node: Node) -> Answer:
+async def replayed_after_others(node: Node) -> RawResponse:
     old, new = node.envelope("GET", "/status", late_s=3), node.envelope("GET", "/status")
     for header in (new, old):  # another order is fine
         assert (await node.ask("GET", "/status", FAR | header)).status == 200
@@ -71,33 +71,33 @@ async def replayed_after_others(node: Node) -> Answer:
     return await node.ask("GET", "/status", FAR | old)
 
 
-async def other_body(node: Node) -> Answer:
+async def other_body(node: Node) -> RawResponse:
     header = node.envelope("POST", "/admin/halt", b"{}", sender=VOTER)
     return await node.ask("POST", "/admin/halt", FAR | header, b"{ }")
 
 
-async def other_path(node: Node) -> Answer:
+async def other_path(node: Node) -> RawResponse:
     return await node.ask("GET", "/status?peers=full", FAR | node.envelope("GET", "/status"))
 
 
-async def other_method(node: Node) -> Answer:
+async def other_method(node: Node) -> RawResponse:
     return await node.ask("HEAD", "/status", FAR | node.envelope("GET", "/status"))
 
 
-async def expired_session(node: Node) -> Answer:
+async def expired_session(node: Node) -> RawResponse:
     cookie = await session(node)
     node.monotonic_s += TTL_S
     return await node.ask("GET", "/status", cookie)
 
 
-async def ended_session(node: Node) -> Answer:
+async def ended_session(node: Node) -> RawResponse:
     cookie = await session(node)
     origin = {"Origin": f"http://localhost:{node.port}"}
     assert (await node.ask("DELETE", "/session", cookie | origin)).status == 200
     return await node.ask("GET", "/status", cookie)
 
 
-async def broken_off(node: Node) -> Answer:
+async def broken_off(node: Node) -> RawResponse:
     _, writer = await asyncio.open_connection("127.0.0.1", node.port)
     writer.write(HEAD.replace(b"PORT", str(node.port).encode()) + b"Content-Length: 10\r\n\r\n[")
     await writer.drain()
@@ -107,24 +107,24 @@ async def broken_off(node: Node) -> Answer:
     await writer.wait_closed()
     await node.ask("GET", "/health")
     node.reached.clear()
-    return Answer(0, {}, b"")
+    return RawResponse(0, {}, b"")
 
 
 def with_session(method: str, target: str, *headers: dict[str, str], token: str = ADMIN_TOKEN) -> Attack:
     """A request with the cookie of a session."""
 
-    async def attack(node: Node) -> Answer:
+    async def attack(node: Node) -> RawResponse:
         merged = {name: value for header in headers for name, value in header.items()}
         return await node.ask(method, target, merged | await session(node, token))
 
     return attack
 
 
-async def same_host_other_port(node: Node) -> Answer:
+async def same_host_other_port(node: Node) -> RawResponse:
     return await node.ask("POST", "/admin/halt", await session(node) | {"Origin": f"http://localhost:{node.port + 1}"})
 
 
-async def other_scheme(node: Node) -> Answer:
+async def other_scheme(node: Node) -> RawResponse:
     return await node.ask("POST", "/admin/halt", await session(node) | {"Origin": f"https://localhost:{node.port}"})
 
 

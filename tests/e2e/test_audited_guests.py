@@ -17,7 +17,7 @@ from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.names import UNIFORM_DIGEST
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.selfplay.manifest import ShardPart, ShardPlayer
-from ringrift_core.selfplay.reader import answer_to
+from ringrift_core.selfplay.reader import handle_request
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import write_columns
 from ringrift_core.selfplay.suspicion import LAST_ROWS
@@ -40,7 +40,7 @@ def questions(monkeypatch):
 
     async def ask(_reader, question):
         asked.append(question)
-        return answer_to(question)
+        return handle_request(question)
 
     monkeypatch.setattr(ShardReader, "ask", ask)
     return asked

@@ -37,7 +37,7 @@ from p2p.serve.follower import Follower
 from p2p.serve.sources import FollowError, NodeSource
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.manifest import PARTS_MAX
-from ringrift_core.selfplay.reader import answer_to
+from ringrift_core.selfplay.reader import handle_request
 from tests.e2e.exchange_world import World
 from tests.e2e.loop_process import GAME, short_gate, tiny
 from tests.e2e.test_audited_guests import OWNER, A, B, begin, count, play
@@ -245,7 +245,7 @@ async def guest_replication(harness):
 
 async def verification(harness):
     async def read_here(_reader, query):  # a child process would take seconds to start
-        return await asyncio.to_thread(answer_to, query)
+        return await asyncio.to_thread(handle_request, query)
 
     async def audit():
         async with asyncio.TaskGroup() as tasks:

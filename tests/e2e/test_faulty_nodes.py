@@ -23,7 +23,7 @@ from managers.runtime.node_folder import NodeFolder
 from p2p.consensus.store import RaftStore
 from tests.e2e.full_raft import FULL_DISK, HUNG_DISK
 from tests.exchange_files import GAME, content_of, put_shard
-from tests.mesh_cluster import SETTINGS, Answer, Cluster, agreed
+from tests.mesh_cluster import SETTINGS, Cluster, JsonResponse, agreed
 from tests.skips import slow
 
 pytestmark = slow("clusters of real nodes, one after the other")
@@ -55,17 +55,17 @@ def three(cluster: Cluster, worker: str = "", **odd: str) -> None:
     cluster.until(lambda found: agreed(found) and found[0]["voters"] == ["a", "b", "c"])
 
 
-def peer(status: Answer, name: str) -> dict[str, Any]:
+def peer(status: JsonResponse, name: str) -> dict[str, Any]:
     return next(it for it in rows(status, "peers") if it["node_id"] == name)
 
 
-def rows(status: Answer, name: str) -> list[dict[str, Any]]:
+def rows(status: JsonResponse, name: str) -> list[dict[str, Any]]:
     found = status[name]
     assert isinstance(found, list)
     return found
 
 
-def job_of(status: Answer, node: str) -> dict[str, Any]:
+def job_of(status: JsonResponse, node: str) -> dict[str, Any]:
     return next((it for it in rows(status, "jobs") if it["node"] == node), {})
 
 

@@ -7,7 +7,7 @@ from time import monotonic, sleep
 import pytest
 
 from tests.e2e.test_faulty_nodes import COMPUTES
-from tests.mesh_cluster import SETTINGS, WAIT_S, Answer, Cluster, agreed
+from tests.mesh_cluster import SETTINGS, WAIT_S, Cluster, JsonResponse, agreed
 
 
 @pytest.fixture
@@ -32,7 +32,7 @@ def job_with_games(cluster: Cluster) -> str:
         sleep(0.2)
 
 
-def rows(answer: Answer, name: str) -> list[Answer]:
+def rows(answer: JsonResponse, name: str) -> list[JsonResponse]:
     found = answer.get(name, [])
     assert isinstance(found, list)
     return found

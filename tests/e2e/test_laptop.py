@@ -8,7 +8,7 @@ import pytest
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.registry.model_files import digest_of
 from tests.killer.cluster import learning_settings
-from tests.mesh_cluster import Answer
+from tests.mesh_cluster import JsonResponse
 from tests.skips import slow
 from tests.soak.servers import GAME, Servers, crown, require_hosts, servers, voting
 
@@ -64,14 +64,14 @@ def test_a_laptop_behind_nat_trains_a_champion_for_all_and_nothing_is_lost_with_
     assert games(cluster) >= counted
 
 
-def champion(status: Answer) -> str:
+def champion(status: JsonResponse) -> str:
     """The digest of the champion, "" before there is one: only the laptop can have trained it."""
     found = status["games"]
     assert isinstance(found, list)
     return next((it["champion"]["sha256"] for it in found if it["champion"]), "")
 
 
-def knows(status: Answer, sha256: str) -> bool:
+def knows(status: JsonResponse, sha256: str) -> bool:
     """Whether a node knows that the laptop has installed a champion."""
     distribution = status["model_distribution"]
     assert isinstance(distribution, dict)

@@ -56,7 +56,7 @@ class Running:
             content: bytes = answer.read()
             return content.decode()
 
-    def answers(self) -> bool:
+    def responses(self) -> bool:
         assert self.process.poll() is None, self.process.communicate()
         try:
             return bool(self.get("/health"))
@@ -86,7 +86,7 @@ def loop(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Running]:
 
 def test_a_loop_is_run_asked_halted_resumed_and_ended(loop: Running):
     folder = str(loop.folder)
-    wait_until(loop.answers, "the loop to answer", limit_s=WAIT_S)
+    wait_until(loop.responses, "the loop to answer", limit_s=WAIT_S)
     wait_until(loop.plays, "selfplay", limit_s=WAIT_S)
     assert json.loads(loop.get("/health"))["status"] == "ok"
     assert "ringrift_selfplay_jobs_running 1.0" in loop.get("/metrics")
@@ -121,7 +121,7 @@ def test_a_loop_is_run_asked_halted_resumed_and_ended(loop: Running):
 @pytest.mark.parametrize("loop", [False], indirect=True)
 def test_a_halt_outlives_the_loop_and_can_be_said_without_one(loop: Running):
     folder = str(loop.folder)
-    wait_until(loop.answers, "the loop to answer", limit_s=WAIT_S)
+    wait_until(loop.responses, "the loop to answer", limit_s=WAIT_S)
     loop.process.send_signal(signal.SIGINT)
     loop.process.communicate(timeout=END_S)
     assert loop.process.returncode == 130

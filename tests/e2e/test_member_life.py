@@ -8,7 +8,7 @@ import pytest
 
 from p2p.membership.invitation import accept
 from tests.e2e.test_faulty_nodes import COMPUTES, ODD, processes_of
-from tests.mesh_cluster import SETTINGS, WAIT_S, Answer, Cluster, agreed
+from tests.mesh_cluster import SETTINGS, WAIT_S, Cluster, JsonResponse, agreed
 
 JOBS = {"ODD_JOB": "tests.e2e.beating_job"}
 
@@ -22,7 +22,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         made.end()
 
 
-def ordered(cluster: Cluster, at: str, order: str, node: str) -> Answer:
+def ordered(cluster: Cluster, at: str, order: str, node: str) -> JsonResponse:
     """An order to a node, repeated until it is done."""
     until = monotonic() + WAIT_S
     while True:

@@ -57,7 +57,7 @@ class Node:
         assert status == 200, content
         return json.loads(content)
 
-    def answers(self) -> bool:
+    def responses(self) -> bool:
         assert self.process.poll() is None, self.process.communicate()
         try:
             return self.ask("GET", "/health")[0] == 200
@@ -90,7 +90,7 @@ class Node:
 def running(folder: Path) -> Iterator[Node]:
     node = Node(folder)
     try:
-        wait_until(node.answers, "the node to answer", limit_s=WAIT_S)
+        wait_until(node.responses, "the node to answer", limit_s=WAIT_S)
         yield node
         node.process.send_signal(signal.SIGTERM)
         _, err = node.process.communicate(timeout=END_S)

@@ -14,7 +14,7 @@ from managers.report.status_records import Status
 from managers.runtime.node_folder import NodeFolder
 from p2p.client.node_http import NodeHttp
 from ringrift_core.registry.model_files import digest_of
-from tests.mesh_cluster import Answer, Cluster, agreed
+from tests.mesh_cluster import Cluster, JsonResponse, agreed
 from tests.unit.registry.nets import saved_net
 
 COMPUTES = "node.disable_local_tasks=false"
@@ -33,7 +33,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         made.end()
 
 
-def peer(status: Answer, name: str) -> Answer:
+def peer(status: JsonResponse, name: str) -> JsonResponse:
     rows = status["peers"]
     assert isinstance(rows, list)
     return next((it for it in rows if it["node_id"] == name), {})
@@ -56,7 +56,7 @@ def crowned(cluster: Cluster) -> str:
     return net.sha256
 
 
-def ask_over_https(cluster: Cluster, found: Sequence[Answer], monkeypatch: pytest.MonkeyPatch) -> None:
+def ask_over_https(cluster: Cluster, found: Sequence[JsonResponse], monkeypatch: pytest.MonkeyPatch) -> None:
     """A follower hands an order on to the leader; a command and the Python client trust the certificate."""
     follower = next(str(it["node_id"]) for it in found if it["role"] == "follower")
     for order in ("halt", "resume"):

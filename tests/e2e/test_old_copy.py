@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mesh_cluster import Answer, Cluster, agreed
+from tests.mesh_cluster import Cluster, JsonResponse, agreed
 
 NAMES = "abc"
 FORGOT = "its data folder was restored from an old backup"
@@ -26,16 +26,16 @@ def start(cluster: Cluster, name: str) -> None:
     cluster.start(name, NAMES.replace(name, ""))
 
 
-def three(found: Sequence[Answer]) -> bool:
+def three(found: Sequence[JsonResponse]) -> bool:
     return agreed(found) and found[0]["voters"] == [*NAMES]
 
 
-def halted(status: Answer) -> str:
+def halted(status: JsonResponse) -> str:
     halt = status["halt"]
     return str(halt["reason"]) if isinstance(halt, dict) else ""
 
 
-def named(found: Sequence[Answer], trouble: str) -> bool:
+def named(found: Sequence[JsonResponse], trouble: str) -> bool:
     """Whether every node says in its health what is wrong with a node."""
     return all(trouble in str(it["health"]) for it in found)
 

@@ -14,7 +14,7 @@ from managers.state.commands import AddNet, Body, Command, Found, Promote, encod
 from p2p.node.data_folder import opened_state
 from ringrift_core.registry import ModelRegistry
 from tests.commanded import GAME
-from tests.mesh_cluster import Answer, Cluster, agreed
+from tests.mesh_cluster import Cluster, JsonResponse, agreed
 from tests.unit.registry.nets import NOW, saved_net
 
 OLD = "0" * 32
@@ -54,11 +54,11 @@ def crowned(folder: Path) -> str:
     return net.sha256
 
 
-def three(found: Sequence[Answer]) -> bool:
+def three(found: Sequence[JsonResponse]) -> bool:
     return agreed(found) and len(str(found[0]["voters"]).split(",")) == 3
 
 
-def said(found: Answer) -> str:
+def said(found: JsonResponse) -> str:
     return json.dumps(found.get("champions"))
 
 

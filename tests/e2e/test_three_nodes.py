@@ -11,7 +11,7 @@ from time import monotonic, sleep
 
 import pytest
 
-from tests.mesh_cluster import Answer, Cluster, agreed
+from tests.mesh_cluster import Cluster, JsonResponse, agreed
 from tests.typed import typed
 
 NAMED_S = 15.0
@@ -26,7 +26,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         made.end()
 
 
-def three(found: Sequence[Answer]) -> bool:
+def three(found: Sequence[JsonResponse]) -> bool:
     return agreed(found) and found[0]["voters"] == ["a", "b", "c"]
 
 

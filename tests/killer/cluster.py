@@ -32,7 +32,7 @@ from ringrift_core.registry.model_files import digest_of
 from tests.e2e.loop_process import GAME, TINY
 from tests.killer import Line, say
 from tests.killer.processes import Marks
-from tests.mesh_cluster import SETTINGS, Answer, Cluster, at_work
+from tests.mesh_cluster import SETTINGS, Cluster, JsonResponse, at_work
 from tests.soak.cluster_ledger import TYPES, Ledger
 from tests.soak.cluster_node import PLANTED, PROMOTION_S
 from tests.soak.cluster_watch import Watch
@@ -143,7 +143,7 @@ class Killer:
             peers, environment = "", {**environment, **rented_environment(self.cluster, name, HOSTS[name])}
         self.cluster.start(name, peers, environment=environment)
 
-    def status(self, name: str) -> Answer:
+    def status(self, name: str) -> JsonResponse:
         """How a node is; epochs never fall, and nobody else leads in them."""
         found = self.cluster.ask(name)
         epoch = found.get("epoch")
@@ -156,7 +156,7 @@ class Killer:
             self._epochs[name] = max(self._epochs[name], epoch)
         return found
 
-    def together(self, timeout_s: float = UP_S) -> list[Answer]:
+    def together(self, timeout_s: float = UP_S) -> list[JsonResponse]:
         """Wait until all follow one leader and vote; their statuses."""
         until = monotonic() + timeout_s
         names = ("cluster_id", "leader_id", "epoch", "voters")
@@ -327,7 +327,7 @@ class Killer:
                 self.ledger.faults.append(f"{left[1]} has passed at {left[0]}, and nobody promotes it")
         return True
 
-    def _at_rest(self) -> list[Answer]:
+    def _at_rest(self) -> list[JsonResponse]:
         """Wait until nobody has a job, nothing happens any more, and all know the same."""
         until, quiet = monotonic() + REST_S, 0
         before: list[object] = []
@@ -417,7 +417,7 @@ def run(asked: argparse.Namespace) -> Line:
     return {"orders": killer.orders, **figures(killer.kills, killer.ledger)}
 
 
-def figures(kills: Sequence[Kill], ledger: Ledger) -> Answer:
+def figures(kills: Sequence[Kill], ledger: Ledger) -> JsonResponse:
     """What the kills have shown."""
     led = [it for it in kills if it.led]
     times = sorted(it.first_write_s for it in led if it.first_write_s is not None)

@@ -66,14 +66,14 @@ class Life:
     number: int
     pid: int
     orders: int | None  # file to write to
-    answers: int  # file to read from
+    responses: int  # file to read from
     text: bytearray = field(default_factory=bytearray)
 
     def hear(self, timeout_s: float) -> list[dict[str, Any]] | None:
         """The lines of the next moments; None when it has ended."""
-        if not select.select([self.answers], [], [], max(0.0, timeout_s))[0]:
+        if not select.select([self.responses], [], [], max(0.0, timeout_s))[0]:
             return []
-        chunk = os.read(self.answers, 1 << 16)
+        chunk = os.read(self.responses, 1 << 16)
         *lines, rest = (bytes(self.text) + chunk).split(b"\n")
         self.text[:] = rest
         return [json.loads(line) for line in lines] if chunk else None
@@ -93,7 +93,7 @@ class Life:
         """Wait for its end; its exit code. Nothing of it is open here any more."""
         code = exit_code(self.pid)
         self.release()
-        os.close(self.answers)
+        os.close(self.responses)
         return code
 
 

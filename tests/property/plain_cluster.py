@@ -48,12 +48,12 @@ class PlainCluster(PlainExperiments):
         self.revision = 0
         self.settings: Plain = {}
         self.experiments: list[Plain] = []
-        self.answers: dict[str, tuple[int, tuple[bool, int, str | None]]] = {}
+        self.responses: dict[str, tuple[int, tuple[bool, int, str | None]]] = {}
 
     def ask(self, command: asked.Command | None) -> tuple[bool, int, str | None]:
         if command is None or not (1 <= command.version <= self.schema or command.body.kind == "finalize"):
             return False, self.seq, None
-        last, answer = self.answers.get(command.client, (0, (False, 0, None)))
+        last, answer = self.responses.get(command.client, (0, (False, 0, None)))
         if command.sequence == last:
             return answer
         if command.sequence < last:
@@ -70,9 +70,9 @@ class PlainCluster(PlainExperiments):
         except No:
             self.__dict__.update(json.loads(before))
             answer = False, self.seq, None
-        self.answers.pop(command.client, None)
-        self.answers[command.client] = (command.sequence, answer)
-        forget(self.answers, LEAST["clients"])
+        self.responses.pop(command.client, None)
+        self.responses[command.client] = (command.sequence, answer)
+        forget(self.responses, LEAST["clients"])
         return answer
 
     # ---- jobs ----
@@ -604,7 +604,7 @@ def view_of_plain(cluster: PlainCluster) -> Plain:
         "active": list(cluster.active.items()), "finished": list(cluster.finished.items()),
         "tokens": cluster.tokens, "former": cluster.former, "admin_token": cluster.admin_token,
         "members": cluster.members, "roles": cluster.roles, "voters": cluster.voters,
-        "answers": [(client, number, *answer) for client, (number, answer) in cluster.answers.items()],
+        "answers": [(client, number, *answer) for client, (number, answer) in cluster.responses.items()],
     }  # fmt: skip
 
 

@@ -13,7 +13,7 @@ from p2p.gossip.frame import (
     Ack,
     Ask,
     Ping,
-    ProbeAnswer,
+    PingReqResult,
     Rumour,
     Rumours,
     Summary,
@@ -77,7 +77,7 @@ values = st.recursive(
         st.builds(Ping, numbers, digests),
         st.builds(Ack, numbers, digests),
         st.builds(Ask, numbers, names),
-        st.builds(ProbeAnswer, numbers, st.booleans()),
+        st.builds(PingReqResult, numbers, st.booleans()),
     )
 )
 def test_short_messages_come_back(message):

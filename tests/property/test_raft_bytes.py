@@ -7,13 +7,13 @@ from p2p.consensus.base import Base, decode_base
 from p2p.consensus.codec import INTEGER_MAX, MEMBERSHIP, NO_OP, bodies_command, pack
 from p2p.consensus.wire import (
     AppendEntries,
-    CommandAnswer,
     ForwardedCommand,
+    ForwardResponse,
     InstallSnapshot,
     LeadNow,
     NextIndex,
     PreVote,
-    PreVoteAnswer,
+    PreVoteResponse,
     RequestVote,
     Vote,
     WireError,
@@ -50,10 +50,10 @@ messages = st.one_of(
     st.builds(RequestVote, numbers, numbers, numbers),
     st.builds(Vote, numbers),
     st.builds(ForwardedCommand, numbers, bodies.map(bodies_command)),
-    st.builds(CommandAnswer, numbers, numbers, numbers, numbers),
+    st.builds(ForwardResponse, numbers, numbers, numbers, numbers),
     st.builds(LeadNow, numbers),
     st.builds(PreVote, numbers, numbers, numbers),
-    st.builds(PreVoteAnswer, numbers, numbers, st.booleans()),
+    st.builds(PreVoteResponse, numbers, numbers, st.booleans()),
 )
 
 

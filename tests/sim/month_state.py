@@ -16,7 +16,7 @@ from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.report.status import Sight, status_of
 from managers.report.status_records import encode_status
 from managers.state.apply import CLIENTS_MAX
-from managers.state.cluster_state import ClusterState, LatestAnswer, Result
+from managers.state.cluster_state import ClusterState, LatestResponse, Result
 from managers.state.commands import Cancel, Command, encode
 from managers.state.jobs import FINISHED_MAX, Job, Jobs, JobStatus
 from managers.state.learners import NETS_MAX, DataCount, Learner, NetRecord, NetStatus, Reign
@@ -57,7 +57,7 @@ def month_state(machines: int, now: float = NOW) -> ClusterState:
         for it in champions
     ]
     data = dict.fromkeys(names, DataCount(games=10**7, rows=6 * 10**8, newest_at=now))
-    answer = LatestAnswer(sequence=2, result=Result(accepted=True, seq=10**7))
+    answer = LatestResponse(sequence=2, result=Result(accepted=True, seq=10**7))
     return ClusterState(
         seq=10**8,
         now=now,

@@ -23,7 +23,7 @@ from managers.runtime.node_folder import NodeFolder
 from tests.browser.chromium import Page, chromium
 from tests.e2e.loop_process import GAME
 from tests.killer.cluster import learning_settings
-from tests.mesh_cluster import Answer, Cluster, agreed
+from tests.mesh_cluster import Cluster, JsonResponse, agreed
 from tests.tidy import ROOT
 from tests.unit.registry.nets import saved_net
 
@@ -191,14 +191,14 @@ class Visit:
                 if (wide := await self.page.js("document.documentElement.scrollWidth")) != width:
                     self.faults.append(f"{view} is {wide} px wide in a window of {width}")
 
-    def ends(self) -> Answer:
+    def ends(self) -> JsonResponse:
         """All figures and faults."""
         refusals = sorted({it.split("/", 3)[-1] for it in self.page.errors if it.startswith(REFUSED)})
         self.faults += [it for it in self.page.errors if not it.startswith(REFUSED)]
         return {**self.figures, "refused_requests": refusals, "faults": self.faults}
 
 
-def champion(status: Answer) -> dict[str, Any]:
+def champion(status: JsonResponse) -> dict[str, Any]:
     """The champion that a node knows; {} if there is none."""
     champions: Any = status.get("champions") or {}
     games: Any = status.get("games") or ()
@@ -211,12 +211,12 @@ def start(cluster: Cluster, name: str) -> None:
     cluster.start(name, NAMES.replace(name, ""), environment={"PYTHONPATH": path, "RINGRIFT_ADMIN_TOKEN": TOKEN})
 
 
-def three(found: Sequence[Answer]) -> bool:
+def three(found: Sequence[JsonResponse]) -> bool:
     """Whether all are together."""
     return len(found) == len(NAMES) and agreed(found) and found[0]["voters"] == [*NAMES]
 
 
-async def run(folder: Path) -> Answer:
+async def run(folder: Path) -> JsonResponse:
     """The whole visit."""
     cluster = Cluster(folder, NAMES, learning_settings(), ("-m", "tests.soak.cluster_node"))
     try:

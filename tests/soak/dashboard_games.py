@@ -18,7 +18,7 @@ from managers.runtime.node_folder import NodeFolder
 from ringrift_core.game.config_key import ConfigKey
 from tests.browser.chromium import Page, chromium
 from tests.browser.playing import PLY, play_by_keys, play_by_mouse
-from tests.mesh_cluster import SETTINGS, Answer, Cluster
+from tests.mesh_cluster import SETTINGS, Cluster, JsonResponse
 from tests.unit.registry.nets import saved_net
 
 GAMES = (("hex8_2p", "mouse"), ("square8_2p", "mouse"), ("hex8_2p", "keys"), ("hexagonal_3p", "mouse"))
@@ -39,7 +39,7 @@ def crown(cluster: Cluster, game: str) -> None:
     cluster.until(lambda found: net.sha256 in str(found[0]["champions"]))
 
 
-async def play(page: Page, url: str, game: str, by: str) -> Answer:
+async def play(page: Page, url: str, game: str, by: str) -> JsonResponse:
     """One game from its form to its end."""
     for name, value in (("game", game), ("who", "champion"), ("strength", SIMS)):
         await page.js(f"localStorage['ringrift.play.{name}'] = '\"{value}\"'")

@@ -16,7 +16,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from time import monotonic, sleep
 
-from tests.mesh_cluster import Answer
+from tests.mesh_cluster import JsonResponse
 from tests.soak.servers import HEALTHY_S, PORT, Servers, agreed, hindered, hosts, rented_environment, servers
 
 OUTER = 33526  # of the first container's port; the next one has the next
@@ -32,11 +32,11 @@ def drawn(rng: random.Random, seed: int) -> dict[str, str]:
     return {name: rng.choice(kinds) for name in "abcde"[: rng.randint(3, 5)]}
 
 
-def run(folder: Path, seed: int) -> Answer:
+def run(folder: Path, seed: int) -> JsonResponse:
     """One mix."""
     rng = random.Random(seed)
     kinds = drawn(rng, seed)
-    found: Answer = {"seed": seed, "hosts": " ".join(kinds.values())}
+    found: JsonResponse = {"seed": seed, "hosts": " ".join(kinds.values())}
     here = {
         name: f"mapped:{PORT}={OUTER + number}" if kind == "mapped" else kind.replace("spot", "public")
         for number, (name, kind) in enumerate(kinds.items())
@@ -60,12 +60,12 @@ def run(folder: Path, seed: int) -> Answer:
     return {**found, "next_write_s": round(written_s, 1), "ok": found["ok"] and written_s <= WRITTEN_S}
 
 
-def is_well(status: Answer) -> bool:
+def is_well(status: JsonResponse) -> bool:
     """Whether a node can work and has heard of everybody."""
     return "'status': 'ok'" in str(status["health"])
 
 
-def advised(cluster: Servers, began: float) -> Answer:
+def advised(cluster: Servers, began: float) -> JsonResponse:
     """Whether every node says what to change, where nobody can dial anybody."""
     while monotonic() - began < HEALTHY_S:
         if all("--advertise" in (cluster.folder / f"{name}.log").read_text() for name in cluster.processes):

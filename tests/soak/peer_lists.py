@@ -16,7 +16,7 @@ from itertools import permutations
 from pathlib import Path
 from time import monotonic, sleep
 
-from tests.mesh_cluster import Answer, Cluster
+from tests.mesh_cluster import Cluster, JsonResponse
 
 LISTS: Mapping[str, Mapping[str, str]] = {
     "disjoint": {"a": "b", "b": "a", "c": "d", "d": "c"},
@@ -37,7 +37,7 @@ class Watch:
         self.cluster = cluster
         self.ids: dict[str, set[str]] = {}  # that a node has led, or lived in, by node
         self.leaders: dict[tuple[str, int], set[str]] = {}  # by cluster and epoch
-        self.latest: dict[str, Answer] = {}
+        self.latest: dict[str, JsonResponse] = {}
 
     def look(self) -> None:
         """Ask all of them once."""
@@ -83,7 +83,7 @@ class Watch:
         return found
 
 
-def stand(status: Answer) -> tuple[object, ...]:
+def stand(status: JsonResponse) -> tuple[object, ...]:
     """Where a node stands."""
     return tuple(str(status.get(name)) for name in ("cluster_id", "role", "leader_id", "epoch", "voters"))
 
@@ -103,7 +103,7 @@ def orders(names: Sequence[str], every: int) -> list[tuple[str, ...]]:
     return list(permutations(names))[::every]
 
 
-def run(folder: Path, every: int) -> Iterable[Answer]:
+def run(folder: Path, every: int) -> Iterable[JsonResponse]:
     """What came of each list and order."""
     for kind, lists in LISTS.items():
         for number, order in enumerate(orders(sorted(lists), every)):

@@ -19,7 +19,7 @@ from time import monotonic, sleep
 from typing import Any
 
 from tests.killer.cluster import learning_settings
-from tests.mesh_cluster import Answer, Cluster
+from tests.mesh_cluster import Cluster, JsonResponse
 from tests.soak.cluster_node import PLANTED
 from tests.tidy import ROOT
 
@@ -45,7 +45,7 @@ CAUSES = {
 }
 
 
-def named(folder: Path, cause: Cause) -> Answer:
+def named(folder: Path, cause: Cause) -> JsonResponse:
     """Seconds until a node names a cause, and its first sentences."""
     folder.mkdir(parents=True)
     cluster = Cluster(folder, (NODE,), (*learning_settings(), *SOON), ("-m", "tests.soak.cluster_node"))

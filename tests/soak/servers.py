@@ -26,7 +26,7 @@ import pytest
 from managers.runtime.node_folder import NodeFolder
 from p2p.net.node_socket import read_record
 from ringrift_core.registry.model_files import digest_of
-from tests.mesh_cluster import SETTINGS, Answer, Cluster, agreed
+from tests.mesh_cluster import SETTINGS, Cluster, JsonResponse, agreed
 from tests.skips import NEEDS_ROOT, skip_missing
 from tests.unit.registry.nets import saved_net
 
@@ -153,12 +153,12 @@ def servers(folder: Path, kinds: Mapping[str, str] = dict.fromkeys(NAMES, "publi
         made.end()
 
 
-def voting(found: Sequence[Answer]) -> bool:
+def voting(found: Sequence[JsonResponse]) -> bool:
     """Whether all three vote, and all nodes agree."""
     return len(found) >= len(NAMES) and agreed(found) and found[0]["voters"] == [*NAMES]
 
 
-def healthy(found: Sequence[Answer]) -> bool:
+def healthy(found: Sequence[JsonResponse]) -> bool:
     """Whether they also have nothing to complain of."""
     return voting(found) and all("'status': 'ok'" in str(it["health"]) for it in found)
 
@@ -216,7 +216,7 @@ def promote(cluster: Cluster, leader: str, net: Path) -> None:
     assert "number" in cluster.ask(leader, "POST", "/admin/promote", wish)
 
 
-def run(folder: Path, order: Sequence[str], apart_s: float) -> Answer:
+def run(folder: Path, order: Sequence[str], apart_s: float) -> JsonResponse:
     """One order of starts."""
     folder.mkdir(parents=True)
     with servers(folder) as cluster:

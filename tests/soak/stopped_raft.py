@@ -23,7 +23,7 @@ import psutil
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_folder import shards_in
-from tests.mesh_cluster import Answer, Cluster, agreed
+from tests.mesh_cluster import Cluster, JsonResponse, agreed
 from tests.soak.counting_node import COUNTS, JOB, counts_in
 
 NAMES = "abc"
@@ -97,7 +97,7 @@ class Pace:
         return self.busy * self.decisions / self.cpu_s / self.speed
 
     @property
-    def answer(self) -> Answer:
+    def answer(self) -> JsonResponse:
         """As JSON."""
         shown = {
             "decisions_per_s": self.decisions / self.wall_s, "games_per_s": self.games / self.wall_s,
@@ -153,7 +153,7 @@ class Stopped:
                     found.append(process)
         return found
 
-    def jobs(self) -> Mapping[str, Answer]:
+    def jobs(self) -> Mapping[str, JsonResponse]:
         """The jobs that run, by name, with what has happened to them."""
         rows = rows_of(self.cluster.ask("a", path="/jobs?status=active&kind=selfplay"), "jobs")
         details = [self.cluster.ask("a", path=f"/jobs/{row['id']}") for row in rows]
@@ -200,20 +200,20 @@ class Stopped:
         return None
 
 
-def playing(found: Sequence[Answer]) -> bool:
+def playing(found: Sequence[JsonResponse]) -> bool:
     """Whether three vote and each node plays."""
     nodes = {it["node"] for it in rows_of(found[0], "jobs")}
     return agreed(found) and found[0]["voters"] == list(NAMES) and nodes == set(NAMES)
 
 
-def rows_of(answer: Answer, name: str) -> list[Answer]:
+def rows_of(answer: JsonResponse, name: str) -> list[JsonResponse]:
     """A list of an answer; none where it has none."""
     rows = answer.get(name, [])
     assert isinstance(rows, list)
     return rows
 
 
-def run(folder: Path, minutes: float) -> Answer:
+def run(folder: Path, minutes: float) -> JsonResponse:
     """Play, stop the raft processes, let them go on; what came of it."""
     cluster = Cluster(folder, NAMES, SETTINGS, ("-m", "tests.soak.counting_node"))
     stopped = Stopped(cluster)
@@ -256,7 +256,7 @@ def run(folder: Path, minutes: float) -> Answer:
         cluster.end()
 
 
-def judged(stopped: Stopped, before: Pace, during: Pace, after: Pace) -> Answer:
+def judged(stopped: Stopped, before: Pace, during: Pace, after: Pace) -> JsonResponse:
     """How fast it was; slower than it may be is a fault. Others work on this machine: its speed is taken out."""
     otherwise = Pace.both(before, after)
     shares = {"busy": during.busy / otherwise.busy, "pace": during.pace / otherwise.pace}
@@ -271,7 +271,7 @@ def judged(stopped: Stopped, before: Pace, during: Pace, after: Pace) -> Answer:
     }
 
 
-def changed(before: Mapping[str, Answer], after: Mapping[str, Answer]) -> list[str]:
+def changed(before: Mapping[str, JsonResponse], after: Mapping[str, JsonResponse]) -> list[str]:
     """Jobs that were lost, given up or begun anew; the killed one must have failed once."""
     found = []
     for name, it in before.items():

@@ -29,7 +29,7 @@ from typing import Any
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.registry.model_files import digest_of
 from tests.mesh_cluster import SETTINGS as QUIET
-from tests.mesh_cluster import Answer, Cluster, agreed, at_work
+from tests.mesh_cluster import Cluster, JsonResponse, agreed, at_work
 from tests.soak.servers import Servers, hindered
 from tests.tidy import ROOT
 from tests.unit.registry.nets import saved_net
@@ -128,7 +128,7 @@ def source_of(tree: Path) -> Path:
     ).parents[1]
 
 
-def healthy(found: Sequence[Answer]) -> bool:
+def healthy(found: Sequence[JsonResponse]) -> bool:
     """Whether all three vote, agree and report that they are healthy."""
     return (
         len(found) == len(NAMES)
@@ -138,7 +138,7 @@ def healthy(found: Sequence[Answer]) -> bool:
     )
 
 
-def voting(found: Sequence[Answer]) -> bool:
+def voting(found: Sequence[JsonResponse]) -> bool:
     """Whether all three vote, follow one leader and can write; under writes their versions differ.
 
     A node that has just started shows the leader from its log before it reaches anybody.
@@ -193,7 +193,7 @@ def games_played(cluster: Cluster) -> int:
     return sum(json.loads(it.read_bytes())["counts"]["games"] for it in manifests.values())
 
 
-def games_counted(status: Answer) -> int:
+def games_counted(status: JsonResponse) -> int:
     """Games that a node counts."""
     rows: Any = status["games"]
     return sum(it["games"] for it in rows)
@@ -231,7 +231,7 @@ def faults(
             yield f"{name} has event {key} as {found}, it was {row}"
 
 
-def move(cluster: Cluster, tree: Path, planted: Sequence[str]) -> Answer:
+def move(cluster: Cluster, tree: Path, planted: Sequence[str]) -> JsonResponse:
     """Restart all nodes from another tree under writes, the leader last; figures and faults."""
     champion = champions(cluster)
     plays = isinstance(cluster, Servers)
@@ -266,7 +266,7 @@ def move(cluster: Cluster, tree: Path, planted: Sequence[str]) -> Answer:
     }
 
 
-def run(folder: Path, commit: str, *, on_hosts: bool, back: bool, planted: Sequence[str]) -> Iterator[Answer]:
+def run(folder: Path, commit: str, *, on_hosts: bool, back: bool, planted: Sequence[str]) -> Iterator[JsonResponse]:
     """The upgrade, and the downgrade if wished."""
     folder.mkdir(parents=True, exist_ok=True)
     released = released_tree(folder, commit).absolute()

@@ -12,7 +12,7 @@ from managers.report.model_history import Ancestor, GateRow
 from managers.report.model_rows import EloRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow
 from managers.runtime.condition import Condition
-from p2p.api.answers import OpenApiAnswer
+from p2p.api.answers import OpenApiResponse
 from p2p.api.routes import ROUTES, Route
 from p2p.net.principals import Principal
 from ringrift_core.play import records as play
@@ -148,13 +148,13 @@ def _line(route: Route) -> str:
     who = "everybody" if Principal.ANYBODY in route.principals else who
     mark = "*" if route.aliased else ""
     plain = "text" if route.status == 200 else str(route.status)
-    answer = plain if route.answer is None else f"{route.status} {_name(route.answer)}"
+    answer = plain if route.response is None else f"{route.status} {_name(route.response)}"
     answer = "; ".join([answer, *(f"{status} {_name(model)}" for status, model in route.others)])
     return f"| `{route.method} {route.pattern}`{mark} | {who} | {answer} | {route.summary} |"
 
 
 def _name(model: type[BaseModel]) -> str:
-    return "object" if model is OpenApiAnswer else f"`{model.__name__}`"
+    return "object" if model is OpenApiResponse else f"`{model.__name__}`"
 
 
 def _asked(route: Route) -> Iterator[str]:
@@ -173,9 +173,9 @@ def _parts(route: Route) -> Iterator[str]:
 
 
 def _answers() -> Iterator[str]:
-    told = [model for route in ROUTES for model in (route.answer, *(it for _, it in route.others))]
+    told = [model for route in ROUTES for model in (route.response, *(it for _, it in route.others))]
     for model in dict.fromkeys([*told, *ROWS]):
-        if model is None or model is OpenApiAnswer:
+        if model is None or model is OpenApiResponse:
             continue
         if model.__name__ == "Status":
             yield "* `Status`: [its page](../formats/status.md)"

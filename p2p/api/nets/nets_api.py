@@ -15,7 +15,7 @@ from managers.state.commands import AddNet, Body, Judge, LabelNet
 from managers.state.net_labels import choose_free_name, find_named_net, has_label_capacity, normalize_name
 from managers.state.schema import require_schema
 from managers.state.tasks import is_dry_run
-from p2p.api.answers import QueuedAnswer
+from p2p.api.answers import QueuedJobResponse
 from p2p.api.distribution_api import file_of
 from p2p.api.forwarding import DOUBT_S, FORWARDED_BY
 from p2p.api.models_api import list_models, one_model
@@ -27,7 +27,7 @@ from p2p.exchange.download import FetchError
 from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.send_speed import SendSpeed
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 
@@ -58,11 +58,11 @@ class NetsApi:
         if not await self._operations.poll(
             f"add {key} {sha256}", partial(self._admit, body.model_path, key), ADD_WAIT_S
         ):
-            return json_answer(NetTransfer(done=False))
+            return json_response(NetTransfer(done=False))
         if label.name is None and body.default_name is not None:
             label = label.model_copy(update={"name": self._choose_name(label, body.default_name)})
         await self._write_label(label)
-        return json_answer(NetTransfer(done=True, model=await self._find(sha256)))
+        return json_response(NetTransfer(done=True, model=await self._find(sha256)))
 
     async def _admit(self, model_path: str, key: ConfigKey) -> None:
         try:
@@ -87,7 +87,7 @@ class NetsApi:
     async def _label(self, request: web.Request) -> web.Response:
         body, net = await body_of(request, LabelRequest), await self._find(request.match_info["sha256"])
         await self._write_label(self._build_label(net.game, net.sha256, body))
-        return json_answer(await self._find(net.sha256))
+        return json_response(await self._find(net.sha256))
 
     def _build_label(self, game: str, sha256: str, body: LabelRequest) -> LabelNet:
         """Checks the name early, so that a net is not added when its name is then refused."""
@@ -110,12 +110,12 @@ class NetsApi:
             raise RequestError(f"cannot start a gauntlet because {state.halt.by} halted all jobs; resume them", 409)
         for job in state.jobs.of_game(net.game, "gauntlet"):
             if is_dry_run(job.task) and job.task.candidate == net.sha256:
-                return json_answer(QueuedAnswer(job=job.id), 202)
+                return json_response(QueuedJobResponse(job=job.id), 202)
         form = requested_form(settings, body.gauntlet_games).model_copy(update={"dry_run": True})
         seed = seed_of(f"{settings.seed}/dry run/{net.sha256}", state.seq)
         result = await self._write(Judge(game=net.game, candidate=net.sha256, seed=seed, form=form))
         assert result.job is not None, "an accepted Judge queues a job"
-        return json_answer(QueuedAnswer(job=result.job), 202)
+        return json_response(QueuedJobResponse(job=result.job), 202)
 
     async def _find(self, prefix: str) -> ModelRow:
         """Bypasses the cache of `GET /models`, because the net may just have been added or changed."""
@@ -130,7 +130,7 @@ class NetsApi:
     async def _fetch(self, request: web.Request) -> web.Response:
         net = await self._find(request.match_info["sha256"])
         done = await self._wait_for_file(net, POLL_S)
-        return json_answer(NetTransfer(done=done, model=net if done else None))
+        return json_response(NetTransfer(done=done, model=net if done else None))
 
     async def _download(self, request: web.Request) -> web.StreamResponse:
         net = await self._find(request.match_info["sha256"])

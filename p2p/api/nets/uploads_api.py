@@ -20,7 +20,7 @@ from p2p.api.nets.records import UploadRequest, UploadStatus
 from p2p.api.node_facade import NodeFacade
 from p2p.exchange.retention import GB
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer, number_of
+from p2p.net.json_answer import Handlers, json_response, number_of
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_files import SIZE_MAX, digest_of
@@ -98,6 +98,6 @@ class UploadsApi:
     async def _respond(self, upload: Upload, status: int = 200) -> web.Response:
         build = partial(UploadStatus, id=upload.id, received_bytes=upload.received_bytes)
         if upload.net is None:
-            return json_answer(build(), status)
+            return json_response(build(), status)
         version = await asyncio.to_thread(self._node.registry.find, upload.net)
-        return json_answer(build(done=True, game=str(version.key), model_path=version_path(upload.net)), status)
+        return json_response(build(done=True, game=str(version.key), model_path=version_path(upload.net)), status)

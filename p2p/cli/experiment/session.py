@@ -20,7 +20,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.experiments import ExperimentStatus
 from p2p.api.settings_records import ConfigResult
 from p2p.cli.config_view import result_lines
-from p2p.cli.node_target import NodeTarget, answer, choose_node
+from p2p.cli.node_target import NodeTarget, call_node, choose_node
 from p2p.cli.table import Table
 from p2p.client.experiments import ExperimentClient
 from p2p.client.nets import NetClient
@@ -37,7 +37,7 @@ class Session:
 
     def __init__(self, node: NodeTarget, *, as_json: bool, is_temporary: bool) -> None:
         self._node, self._as_json, self._is_temporary = node, as_json, is_temporary
-        self.client = ExperimentClient(lambda method, path, body: answer(node, path, method, body))
+        self.client = ExperimentClient(lambda method, path, body: call_node(node, path, method, body))
 
     def start(self, request: ExperimentRequest, *, wait: bool) -> None:
         """Upload the nets that are files here, start the experiment and print its plan."""
@@ -77,7 +77,7 @@ class Session:
     def print_list(self) -> None:
         """Print all experiments."""
         if self._as_json:
-            typer.echo(answer(self._node, "/experiments"))
+            typer.echo(call_node(self._node, "/experiments"))
             return
         table = Table("id", "game", "name", "status", "result")
         for report in self.client.list():

@@ -121,9 +121,9 @@ def differences(key: ConfigKey, net: Net, device: torch.device) -> dict[str, flo
     expected = NetEvaluator(net).evaluate(positions)
     found = {}
     for name, dtype in GPU_PRECISIONS.items():
-        answer = NetEvaluator(net, device, dtype, COMPARED).evaluate(positions)
-        policies = np.abs(policy(answer, positions) - policy(expected, positions)).max()
-        found[name] = float(max(policies, np.abs(answer.values - expected.values).max()))
+        actual = NetEvaluator(net, device, dtype, COMPARED).evaluate(positions)
+        policies = np.abs(policy(actual, positions) - policy(expected, positions)).max()
+        found[name] = float(max(policies, np.abs(actual.values - expected.values).max()))
     return found
 
 

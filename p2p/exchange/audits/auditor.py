@@ -20,7 +20,7 @@ from p2p.exchange.audits.guest_shards import GuestShards
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import check_manifest
 from p2p.exchange.node_files import NodeFiles
-from p2p.exchange.shard_reader import ANSWER_S, ShardReader
+from p2p.exchange.shard_reader import RESPONSE_S, ShardReader
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, Manifest
@@ -29,7 +29,7 @@ from ringrift_core.selfplay.suspicion import LAST_ROWS, Comparison, Suspicion
 from ringrift_core.storage import make_folder, write_whole
 
 DOWNLOAD_S = 120.0
-AUDIT_S = ANSWER_S  # for everything, however slow a search turns out to be
+AUDIT_S = RESPONSE_S  # for everything, however slow a search turns out to be
 SHARDS_MAX = 64  # of one audit
 
 
@@ -96,14 +96,14 @@ class Auditor:
             await asyncio.to_thread(_store_shard, path, arrays, content)
             question = Question(shard=path, replay=True, player=player, share=1.0, games_max=games,
                                 limit_s=deadline - monotonic())  # fmt: skip
-            answer = await reader.ask(question)
+            response = await reader.ask(question)
         finally:
             await asyncio.to_thread(remove_shard, path)
-        if answer.is_false:
-            return AuditResult(invalid=answer.problem, shard=ref.sha256)
-        is_skipped = answer.auditable and not answer.compared.rows
+        if response.is_false:
+            return AuditResult(invalid=response.problem, shard=ref.sha256)
+        is_skipped = response.auditable and not response.compared.rows
         error = f"{self._node.name} cannot load the net of its games" if is_skipped else ""
-        return AuditResult(compared=answer.compared, games=answer.games, auditable=answer.auditable, error=error)
+        return AuditResult(compared=response.compared, games=response.games, auditable=response.auditable, error=error)
 
     async def _download(self, guest: str, sha256: str, bytes_max: int) -> bytes:
         path = f"/blobs/{sha256}"

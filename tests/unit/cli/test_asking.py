@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from config.environment import DEFAULT_URL, ConfigError
-from p2p.cli.node_target import NodeTarget, answer, choose_node
+from p2p.cli.node_target import NodeTarget, call_node, choose_node
 from p2p.client.node_http import NodeHttp
 from p2p.net.node_errors import NO_PATH, NodeUnreachable
 from p2p.net.node_socket import socket_name, write_record
@@ -56,17 +56,17 @@ def test_where_no_node_answers_it_is_said_what_to_do(tmp_path: Path):
     with pytest.raises(
         NodeUnreachable, match=r"Connection refused.*start one with `ringrift-p2p`, or use another --url"
     ):
-        answer(choose_node("http://127.0.0.1:1", None, {}), "/status")
+        call_node(choose_node("http://127.0.0.1:1", None, {}), "/status")
     with pytest.raises(
         NodeUnreachable,
         match=(f"no node is running in {tmp_path}; check --data-dir, or start one: ringrift-p2p --data-dir"),
     ):
-        answer(NodeTarget(data_dir=tmp_path), "/status")
+        call_node(NodeTarget(data_dir=tmp_path), "/status")
 
 
 def test_the_token_is_the_one_of_the_environment():
     with RecordedNode({"GET /jobs": {"jobs": []}}) as node:
-        assert answer(choose_node(node.url, None, {"RINGRIFT_ADMIN_TOKEN": "a-token"}), "/jobs") == b'{"jobs": []}'
+        assert call_node(choose_node(node.url, None, {"RINGRIFT_ADMIN_TOKEN": "a-token"}), "/jobs") == b'{"jobs": []}'
         assert node.asked[-1].headers["Authorization"] == "Bearer a-token"
     with pytest.raises(ConfigError, match="RINGRIFT_ADMIN_TOKEN is not a valid token"):
         choose_node("http://a:1", None, {"RINGRIFT_ADMIN_TOKEN": "two words"})
@@ -83,7 +83,7 @@ def test_a_refusal_is_said_in_the_words_of_the_node():
         RecordedNode({"GET /a": (409, REFUSED)}) as node,
         pytest.raises(RingriftError, match="not yours; ask the admin"),
     ):
-        answer(choose_node(node.url, None, {}), "/a")
+        call_node(choose_node(node.url, None, {}), "/a")
 
 
 def test_a_path_that_a_node_does_not_know_is_one_of_another_version():
@@ -94,6 +94,6 @@ def test_a_path_that_a_node_does_not_know_is_one_of_another_version():
     ask(answering(FakeDoor()), use)
     with RecordedNode() as node:
         with pytest.raises(RingriftError, match="has no route /d: it runs another version of RingRift"):
-            answer(choose_node(node.url, None, {}), "/d?x=1")
+            call_node(choose_node(node.url, None, {}), "/d?x=1")
         with pytest.raises(RingriftError, match="has no route /status/d: remove /status from its URL"):
-            answer(choose_node(f"{node.url}/status", None, {}), "/d?x=1")
+            call_node(choose_node(f"{node.url}/status", None, {}), "/d?x=1")

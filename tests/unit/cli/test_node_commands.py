@@ -16,7 +16,7 @@ from managers.report.condition_rows import CauseRow
 from managers.report.model_rows import ModelRow
 from managers.report.status import Sight, status_of
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, encode_status
-from p2p.api.answers import ConfigAnswer, DaemonAnswer, DaemonsAnswer, JobsAnswer, ModelsAnswer, NodesAnswer
+from p2p.api.answers import ConfigResponse, DaemonResponse, DaemonsResponse, JobsResponse, ModelsResponse, NodesResponse
 from p2p.cli.config_view import setting_lines
 from p2p.cli.main import app as ringrift
 from p2p.cli.node import app
@@ -24,7 +24,7 @@ from p2p.cli.node import main as node_main
 from p2p.cli.node_questions import show_live
 from p2p.cli.options import peers_of
 from p2p.membership.addresses import own_addresses, strangers
-from p2p.membership.voter_report import VoterRow, VotersAnswer
+from p2p.membership.voter_report import VoterRow, VotersResponse
 from p2p.net.node_errors import NodeUnreachable
 from ringrift_core.errors import RingriftError
 from tests.commanded import GAME, alone
@@ -46,7 +46,7 @@ def encoded(record: BaseModel) -> bytes:
 
 
 JOBS = encoded(
-    JobsAnswer(
+    JobsResponse(
         jobs=(
             JobStatusRow(
                 id="selfplay-1", kind="selfplay", game=GAME, status="running", node="here", queued_at=1, started_at=2,
@@ -57,7 +57,7 @@ JOBS = encoded(
     )
 )  # fmt: skip
 NODES = encoded(
-    NodesAnswer(
+    NodesResponse(
         nodes=(
             NodeRow(
                 node_id="here", self=True, session=1, cores=8, gpus=2, memory_bytes=64 * GIB, alive=True,
@@ -79,7 +79,7 @@ NODES = encoded(
     )
 )  # fmt: skip
 VOTERS = encoded(
-    VotersAnswer(
+    VotersResponse(
         node_id="a", cluster_id="0" * 32, leader_id="a", term=4, epoch=9, seq=12, version=30, trouble="",
         waits_for="for b: no node can take its place",
         voters=(
@@ -94,7 +94,7 @@ VOTERS = encoded(
     )
 )  # fmt: skip
 MODELS = encoded(
-    ModelsAnswer(
+    ModelsResponse(
         models=(
             ModelRow(
                 game=GAME, version=4, sha256="ab" * 32, status="promoted", role="champion", elo=1432.4, elo_margin=20,
@@ -235,7 +235,7 @@ def test_what_is_no_node_is_not_printed_as_an_answer():
 
 def test_a_setting_that_there_is_not_is_named_with_the_nearest():
     with pytest.raises(ConfigError, match=r"did you mean training\.steps"):
-        setting_lines(ConfigAnswer.model_validate(CONFIG), "training.step")
+        setting_lines(ConfigResponse.model_validate(CONFIG), "training.step")
 
 
 def test_events_are_asked_page_by_page_from_where_the_last_one_ended():
@@ -255,9 +255,9 @@ def test_events_are_asked_page_by_page_from_where_the_last_one_ended():
 
 
 def test_daemons_are_shown_and_told():
-    restarted = DaemonAnswer(name="STATUS_BOARD", **{**dict(DAEMON), "state": "starting"})
+    restarted = DaemonResponse(name="STATUS_BOARD", **{**dict(DAEMON), "state": "starting"})
     answers = {
-        "GET /admin/daemons": encoded(DaemonsAnswer(daemons={"STATUS_BOARD": DAEMON})),
+        "GET /admin/daemons": encoded(DaemonsResponse(daemons={"STATUS_BOARD": DAEMON})),
         "POST /admin/daemons/STATUS_BOARD/restart": encoded(restarted),
     }
     with RecordedNode(answers) as node:
@@ -344,6 +344,6 @@ def test_watching_into_a_pipe_prints_each_status_as_it_comes(monkeypatch, capsys
             raise KeyboardInterrupt
         return str(len(printed)).encode()
 
-    monkeypatch.setattr("p2p.cli.node_questions.answer", answer)
+    monkeypatch.setattr("p2p.cli.node_questions.call_node", answer)
     show_live(None, bytes.decode, 0.0, as_json=False)
     assert printed == ["", "1", "2"]

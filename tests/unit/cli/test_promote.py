@@ -33,7 +33,7 @@ from p2p.api.promotion_forms import RollbackSection
 from p2p.cli.main import app
 from p2p.client import promotion_client as promotion_orders
 from p2p.client.promotion_client import PromotionClient
-from p2p.net.errors import RequestError, errors_as_answers
+from p2p.net.errors import RequestError, error_middleware
 from p2p.net.node_client import NotRunning
 from p2p.net.node_errors import NodeUnreachable
 from p2p.net.node_socket import make_socket_path, write_record
@@ -336,7 +336,7 @@ def beside_a_loop(root: Path, ask: Callable[[Pipeline], Awaitable[Any]], *, serv
                 consensus,
                 launcher,
             )
-            application = web.Application(middlewares=[errors_as_answers])
+            application = web.Application(middlewares=[error_middleware])
             application.add_routes(mounted(promotion_handlers(facade_of(pipeline))))
             runner = web.AppRunner(application)
             await runner.setup()

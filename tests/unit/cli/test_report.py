@@ -56,25 +56,25 @@ def test_a_large_cluster_keeps_its_views_and_leaves_out_the_rest():
     views = {"advice", "models", "jobs", "nodes", "events"}
     large = Recorder(prepared(cluster), 10**9)
     record_views(large, cluster.on_status("", {}))
-    room_bytes = sum(len(route) + len(large.answers[route]) for route in views) + 2000
+    room_bytes = sum(len(route) + len(large.responses[route]) for route in views) + 2000
     small = Recorder(prepared(cluster), room_bytes)
     record_views(small, cluster.on_status("", {}))
-    assert views <= small.answers.keys() < large.answers.keys()
+    assert views <= small.responses.keys() < large.responses.keys()
     assert (large.left_out, small.left_out > 0) == (0, True)
-    assert sum(len(route) + len(content) for route, content in small.answers.items()) <= room_bytes
+    assert sum(len(route) + len(content) for route, content in small.responses.items()) <= room_bytes
 
 
 def test_the_room_is_that_in_the_page():
     recorder = Recorder(lambda _: b"", 100)
     assert recorder.keep("a", b'"%s"' % (b"<" * 10))
     assert not recorder.keep("b", b'"%s"' % (b"<" * 10))
-    assert len(page_of(1.0, recorder.answers)) - len(page_of(1.0, {})) <= 100
+    assert len(page_of(1.0, recorder.responses)) - len(page_of(1.0, {})) <= 100
 
 
 def test_slow_nodes_are_not_asked_for_ever():
     recorder = Recorder(lambda _: b"{}", 1000, iter((0.0, 100.0, 200.0)).__next__)
     assert recorder.take(NodeSettings, "a") is None
-    assert (recorder.answers, recorder.left_out) == ({}, 1)
+    assert (recorder.responses, recorder.left_out) == ({}, 1)
 
 
 def test_no_text_can_end_the_element_in_which_it_stands():
@@ -93,7 +93,7 @@ def test_nothing_is_written_if_the_node_ends_meanwhile(tmp_path: Path, monkeypat
             raise NodeUnreachable("it has ended")
         return ask(path)
 
-    monkeypatch.setattr(command, "answer", answer)
+    monkeypatch.setattr(command, "call_node", answer)
     with pytest.raises(NodeUnreachable):
         report(tmp_path / "run.html", "http://127.0.0.1:1")
     assert list(tmp_path.iterdir()) == []

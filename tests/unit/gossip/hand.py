@@ -34,7 +34,7 @@ class Table:
             known.put(Member(record(name), Status.ALIVE, self.now))
         keys = Keys(lambda it: signature(own, it), lambda node, content, signed: signature(node, content) == signed)
         self.core = Gossip(record(own, reach=reach), keys, self.now, random.Random(1), LAN, known)
-        self.answers = True  # whether peers answer pings
+        self.responses = True  # whether peers answer pings
         if connected:
             for name in self.core.neighbours:
                 self.step(Connected(name))

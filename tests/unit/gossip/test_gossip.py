@@ -14,7 +14,7 @@ from p2p.gossip.events import (
     Superseded,
     Tick,
 )
-from p2p.gossip.frame import Ack, Ask, Ping, ProbeAnswer, encode
+from p2p.gossip.frame import Ack, Ask, Ping, PingReqResult, encode
 from p2p.gossip.member import Description, Health, Identity, Reach, Status
 from p2p.gossip.profile import LAN
 from tests.unit.gossip.hand import Table, changes, record, rumour, sent, told
@@ -84,7 +84,7 @@ def test_who_does_not_answer_is_suspect_and_then_dead():
             if isinstance(message, Ping) and peer != mute:
                 table.step(Received(peer, encode(Ack(message.number, message.digest))))
             elif isinstance(message, Ask):
-                table.step(Received(peer, encode(ProbeAnswer(message.number, reached=False))))
+                table.step(Received(peer, encode(PingReqResult(message.number, reached=False))))
         if accused_at is None and table.status(mute) is Status.SUSPECT:
             accused_at = table.now
             table.tell(table.core.neighbours[1], rumour(record(mute), Status.SUSPECT, 1, 2, 3, whole=False))
@@ -109,7 +109,7 @@ def test_others_are_asked_before_a_member_is_suspected():
     asked = sent(table.wait(0.6), Ask)
     assert {(peer, it.target) for peer, it in asked if it.target == "a"} == {("b", "a"), ("c", "a")}
     number = next(it.number for _, it in asked if it.target == "a")
-    table.step(Received("b", encode(ProbeAnswer(number, reached=True))))
+    table.step(Received("b", encode(PingReqResult(number, reached=True))))
     table.wait(0.3)
     assert table.status("a") is Status.ALIVE
 
@@ -117,11 +117,11 @@ def test_others_are_asked_before_a_member_is_suspected():
 def test_a_node_probes_for_others():
     table = Table("own", ["a", "b", "c"])
     ((_, ping),) = sent(table.step(Received("a", encode(Ask(3, "b")))), Ping)
-    assert sent(table.step(Received("b", encode(Ack(ping.number, 0)))), ProbeAnswer) == [
-        ("a", ProbeAnswer(3, reached=True))
+    assert sent(table.step(Received("b", encode(Ack(ping.number, 0)))), PingReqResult) == [
+        ("a", PingReqResult(3, reached=True))
     ]
     table.step(Received("a", encode(Ask(4, "c"))))
-    assert ("a", ProbeAnswer(4, reached=False)) in sent(table.wait(0.5), ProbeAnswer)
+    assert ("a", PingReqResult(4, reached=False)) in sent(table.wait(0.5), PingReqResult)
 
 
 def test_a_verdict_of_another_node_is_evidence_and_no_order():

@@ -17,7 +17,7 @@ def room_in(folder: Path) -> RequestHandler:
 
 
 def asked(room: RequestHandler, what: str, **arguments: object) -> tuple[int, dict[str, Any]]:
-    status, content = room.answer({"do": what, **arguments})
+    status, content = room.handle({"do": what, **arguments})
     return status, json.loads(content)
 
 

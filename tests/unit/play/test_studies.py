@@ -71,9 +71,9 @@ def test_studies_wait_in_a_bounded_queue_and_one_that_fails_can_be_begun_again()
         studies.begin("review", str(number), GAME, ["P 9,9 1"])
     with pytest.raises(BusyError):
         studies.begin("puzzles", "0", GAME, [])
-    assert studies.answer("review", "0").progress == 0
+    assert studies.poll("review", "0").progress == 0
     studies.compute_next()
     with pytest.raises(StorageError, match="cannot be analysed"):
-        studies.answer("review", "0")
+        studies.poll("review", "0")
     with pytest.raises(MissingStudyError):
-        studies.answer("review", "0")
+        studies.poll("review", "0")

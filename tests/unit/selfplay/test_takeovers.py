@@ -11,7 +11,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.selfplay.manifest import KEYS, Manifest, ShardPlayer
-from ringrift_core.selfplay.reader import answer_to
+from ringrift_core.selfplay.reader import handle_request
 from ringrift_core.selfplay.reading import Question
 from ringrift_core.selfplay.second_search import SIMS_MAX, auditable_samples
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
@@ -40,7 +40,7 @@ def games():
 
 
 def audit(folder, games, head=NET_HEAD, **limits):
-    return answer_to(
+    return handle_request(
         Question(shard=write_shard(folder, games, head), replay=True, player="heuristic", share=1, **limits)
     )
 

@@ -39,7 +39,7 @@ class Asked:
     def __init__(self, device: str = "cpu") -> None:
         self._ticks, self._numbers, self._out = count(), count(1), io.BytesIO()
         self.worker = Worker(Judges(device), self._out, self.now)
-        self.answers: dict[int, tuple[int, dict]] = {}
+        self.responses: dict[int, tuple[int, dict]] = {}
 
     def now(self) -> float:
         return TICK_S * next(self._ticks)
@@ -56,7 +56,7 @@ class Asked:
         return self.send(task, order.model_dump_json().encode())
 
     def answer(self, number: int, status: int = 200) -> dict:
-        while number not in self.answers:
+        while number not in self.responses:
             assert self.worker.is_busy, "the request was lost"
             self.worker.step()
             written = io.BytesIO(self._out.getvalue())
@@ -64,9 +64,9 @@ class Asked:
             self._out.truncate()
             while head := written.readline():
                 answered, code, size = map(int, head.split())
-                self.answers[answered] = code, json.loads(written.read(size))
-        assert self.answers[number][0] == status, self.answers[number]
-        return self.answers[number][1]
+                self.responses[answered] = code, json.loads(written.read(size))
+        assert self.responses[number][0] == status, self.responses[number]
+        return self.responses[number][1]
 
     def move(self, status: int = 200, **form) -> dict:
         return self.answer(self.order(**form), status)
@@ -159,7 +159,7 @@ def test_long_searches_hold_up_no_others(asked: Asked, monkeypatch: pytest.Monke
     long = [asked.order(game=GAME, sims=2000) for _ in range(3)]
     assert asked.move(game=GAME, plies=OPENING, sims=8)["sims"] == 8
     assert asked.move(game=GAME, plies=OPENING, sims=2000, ms=10)["sims"] == 0  # no slot was free in time
-    assert not asked.answers.keys() & long
+    assert not asked.responses.keys() & long
 
 
 def test_a_search_ends_with_the_champion_that_began_it(asked: Asked, tmp_path: Path):
@@ -170,7 +170,7 @@ def test_a_search_ends_with_the_champion_that_began_it(asked: Asked, tmp_path: P
     old = ServedPlayer(**asked.load(expert_net(KEY)))
     begun = asked.order(champion=old, game=GAME, sims=40)
     new = ServedPlayer(**asked.load(tmp_path / "new.pth"))
-    assert begun not in asked.answers
+    assert begun not in asked.responses
     assert asked.move(champion=new, game=GAME, sims=0)["chances"] == [1, 0]
     assert asked.answer(begun)["chances"] == pytest.approx(asked.move(game=GAME, sims=40)["chances"], abs=1e-3)
     assert "cannot load the champion" in asked.move(503, champion=old, game=GAME)["message"]
@@ -240,7 +240,7 @@ def test_workers_take_the_gpus_in_turn(monkeypatch, device, indices):
 def test_bad_input_is_refused_with_its_reason_while_others_are_searched(asked: Asked, form, status, message):
     other = asked.order(game=GAME, sims=4)
     assert message in asked.move(status, **form)["message"]
-    assert other not in asked.answers
+    assert other not in asked.responses
     assert asked.answer(other)["sims"] == 4
 
 
@@ -259,7 +259,7 @@ def test_cancelled_searches_stop_and_do_not_affect_the_next(asked: Asked, monkey
         asked.worker.step()
     asked.worker.receive(b"%d cancel 0\n%d cancel 0\n" % (running, queued))
     assert asked.answer(remaining) == expected
-    assert (asked.answers[running][0], asked.answers[queued][0], asked.worker.is_busy) == (499, 499, False)
+    assert (asked.responses[running][0], asked.responses[queued][0], asked.worker.is_busy) == (499, 499, False)
 
 
 @pytest.mark.parametrize(("form", "version"), [({}, 2), ({"search": 1}, 1), ({"level": "advanced"}, 1)])

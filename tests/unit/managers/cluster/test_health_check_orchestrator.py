@@ -24,7 +24,7 @@ class FakeProbe:
     """Other nodes; an error in place of an answer is raised."""
 
     def __init__(self, **answers: Health | Exception) -> None:
-        self.answers = answers
+        self.responses = answers
         self.asked: list[str] = []
         self.together = self.most = 0
 
@@ -35,7 +35,7 @@ class FakeProbe:
         self.most = max(self.most, self.together)
         await asyncio.sleep(0)
         self.together -= 1
-        answer = self.answers[node]
+        answer = self.responses[node]
         if isinstance(answer, Exception):
             raise answer
         return answer
@@ -55,7 +55,13 @@ def checks_of(probe: FakeProbe | None = None, own: OwnCondition | None = None, c
     clock = clock or Clock()
     sight = own or OwnCondition(Health(status="ok"), FINE)
     return HealthCheckOrchestrator(
-        "me", lambda: sight, lambda: {"me", *probe.answers}, probe, CircuitBreaker(clock=clock), clock, monotonic=clock
+        "me",
+        lambda: sight,
+        lambda: {"me", *probe.responses},
+        probe,
+        CircuitBreaker(clock=clock),
+        clock,
+        monotonic=clock,
     )
 
 
@@ -149,14 +155,14 @@ def test_a_node_that_has_not_answered_three_times_is_left_alone_for_five_minutes
     assert asyncio.run(look()) == ("unknown", ("probe: next check in 200 s: failed 3 times, last error: no way",))
     assert len(probe.asked) == 3
     clock.now += 200
-    probe.answers["b"] = OK
+    probe.responses["b"] = OK
     assert [asyncio.run(look())[0] for _ in range(2)] == ["healthy", "healthy"]
 
 
 def test_all_are_looked_at_by_name_and_not_all_at_once():
     probe = FakeProbe(**{f"n{number:03}": OK for number in range(PROBES_MAX + 9)})
     found = asyncio.run(checks_of(probe).check_all())
-    assert [it.node for it in found] == sorted([*probe.answers, "me"])
+    assert [it.node for it in found] == sorted([*probe.responses, "me"])
     assert {it.status for it in found} == {"healthy"}
     assert probe.most == PROBES_MAX
 

@@ -11,7 +11,7 @@ from managers.cluster.versions import PRESENT
 from managers.jobs.job_progress import JobProgress, progress_of
 from managers.state.commands import Expire, Join, TakeRole
 from managers.state.members import LEADER
-from p2p.membership.heartbeat import ANSWER_BYTES_MAX, HeartbeatAnswer
+from p2p.membership.heartbeat import RESPONSE_BYTES_MAX, HeartbeatResponse
 from tests.commanded import GAME, Commanded, digest, selfplay
 from tests.unit.managers.cluster.test_silence import Heard
 from tests.unit.managers.test_pipeline import Leading, pipeline_of
@@ -101,8 +101,8 @@ def test_the_longest_word_fits_an_answer():
         unfit={f"{number:03}".ljust(200, "n"): long for number in range(256)},
         jobs={f"{number:03}".ljust(200, "n"): JobProgress(progress=long[:200], silent_s=1.5) for number in range(100)},
     )
-    content = HeartbeatAnswer(epoch=1, wall=1.0, known=True, word=word).model_dump_json().encode()
-    assert len(content) < ANSWER_BYTES_MAX
+    content = HeartbeatResponse(epoch=1, wall=1.0, known=True, word=word).model_dump_json().encode()
+    assert len(content) < RESPONSE_BYTES_MAX
 
 
 def test_people_are_told_of_a_silence_before_the_job_is_ended():

@@ -418,7 +418,7 @@ def test_closing_waits_for_a_hung_disk_only_so_long(path: Path, monkeypatch: pyt
 
 
 def test_a_disk_that_hangs_is_waited_for_only_so_long(path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(state_manager, "ANSWER_S", 0.02)
+    monkeypatch.setattr(state_manager, "CALL_TIMEOUT_S", 0.02)
     hang = Hang(monkeypatch)
 
     async def work(state: StateManager) -> None:

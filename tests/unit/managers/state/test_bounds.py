@@ -11,7 +11,7 @@ from managers.state.commands import Command, CountData, Join
 from managers.state.learners import DataCount, Learner
 from managers.state.tasks import GauntletOutcome
 from managers.state.untrue import untrue_outcomes, untrue_records
-from p2p.membership.heartbeat import HeartbeatAnswer
+from p2p.membership.heartbeat import HeartbeatResponse
 from p2p.net.command_rights import RIGHTS
 from tests.commanded import GAME, Commanded, digest, gauntlet_outcome, training_outcome
 
@@ -64,7 +64,7 @@ def unbounded(schema: object, name: str = "") -> Iterator[str]:
     yield from unbounded([schema.get(key) for key in ("items", "additionalProperties")], f"{name}[]")
 
 
-@pytest.mark.parametrize("form", [*RIGHTS, NodeReport, HeartbeatAnswer, Command.model_fields["epoch"].annotation])
+@pytest.mark.parametrize("form", [*RIGHTS, NodeReport, HeartbeatResponse, Command.model_fields["epoch"].annotation])
 def test_every_number_and_list_that_a_member_writes_has_an_end(form: type):
     known = {name.rpartition(".")[2] for name in BOUNDS} | {"wins"}
     assert {*unbounded(TypeAdapter(form).json_schema(), "epoch")} <= known

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from pydantic import BaseModel, ValidationError
 
 from managers.state import commands as asked
-from managers.state.cluster_state import ClusterState, LatestAnswer, Result, StateTransition
+from managers.state.cluster_state import ClusterState, LatestResponse, Result, StateTransition
 from managers.state.commands import Command, decode, encode
 from managers.state.experiments import Arm
 from managers.state.jobs import Job
@@ -212,7 +212,7 @@ def test_the_round_trip_saw_every_field(full: ClusterState):
             if getattr(record, name) != field.get_default(call_default_factory=True, validated_data={}):
                 other.add((type(record).__name__, name))
     assert known - other == NEVER_OTHER
-    assert {type(it) for it in records_in(full)} >= {Job, NetRecord, SeenBlocks, Learner, LatestAnswer, Result}
+    assert {type(it) for it in records_in(full)} >= {Job, NetRecord, SeenBlocks, Learner, LatestResponse, Result}
     assert StateTransition not in {type(it) for it in records_in(full)}
 
 

@@ -13,7 +13,7 @@ from managers.report.status_records import DaemonRow, NodeRow, Status
 from p2p.api import advice_api
 from p2p.api.advice_api import advice_handlers, merged
 from p2p.net.errors import Handler, RequestError
-from p2p.net.json_answer import serialized_answer
+from p2p.net.json_answer import raw_json_response
 from tests.http_door import Client, FakeDoor, answering, ask
 from tests.prepared_status import board, status
 from tests.unit.managers.deciders.test_child_jobs import SharedRun
@@ -24,16 +24,16 @@ async def no_leader(_request: web.Request) -> web.StreamResponse:
 
 
 async def old_leader(_request: web.Request) -> web.StreamResponse:
-    return serialized_answer("{}", 404)
+    return raw_json_response("{}", 404)
 
 
 async def slow_leader(_request: web.Request) -> web.StreamResponse:
     await asyncio.sleep(60)
-    return serialized_answer("{}")
+    return raw_json_response("{}")
 
 
 async def other_leader(_request: web.Request) -> web.StreamResponse:
-    return serialized_answer(b'{"form": "of a later version"}')
+    return raw_json_response(b'{"form": "of a later version"}')
 
 
 def down(node: str) -> Status:
@@ -66,7 +66,7 @@ def test_the_headline_and_the_advice_are_those_of_the_status():
 
 def test_the_leader_is_asked_first():
     async def leader(_request: web.Request) -> web.StreamResponse:
-        return serialized_answer(advice(down("gpu-9")).model_dump_json().encode())
+        return raw_json_response(advice(down("gpu-9")).model_dump_json().encode())
 
     found = Advice.model_validate(asked(lambda _own: leader))
     assert found.headline == advice(down("gpu-9")).headline

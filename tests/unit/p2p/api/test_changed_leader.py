@@ -25,7 +25,7 @@ from managers.state.machine import StateMachine
 from p2p.api.node_api import mounted
 from p2p.api.promotion_api import promotion_handlers
 from p2p.client.promotion_client import PromotionClient
-from p2p.net.errors import RequestError, errors_as_answers
+from p2p.net.errors import RequestError, error_middleware
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.admission import admit
 from tests.commanded import KEY, START
@@ -62,7 +62,7 @@ async def node(name: str, root: Path, shared: Consensus, world: Gated) -> AsyncI
     run = NodeRun(OwnRecord(session=1), lambda: START, EventRouter(name, "1", lambda: START))
     pipeline = lone_pipeline(settings, folder, run, seat, LocalLauncher(folder.jobs, folder.logs), duty=EVALUATION)
     pipeline.promotions._read = world.read
-    app = Application(middlewares=[errors_as_answers])
+    app = Application(middlewares=[error_middleware])
     app.add_routes(mounted(promotion_handlers(facade_of(pipeline))))
     services = [asyncio.create_task(it.run(lambda: None)) for it in pipeline._services() if it.name in AT_WORK]
     try:

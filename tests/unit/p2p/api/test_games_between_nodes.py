@@ -11,7 +11,7 @@ from typing import Any
 from aiohttp import ClientSession
 
 from managers.files.ref import Ref
-from managers.jobs.play_process import PlayAnswer
+from managers.jobs.play_process import PlayResponse
 from p2p.api.games_api import Games
 from p2p.net.node_calls import NodeCalls
 from ringrift_core.game import Game
@@ -31,8 +31,8 @@ class InThisProcess:
 
     room: RequestHandler
 
-    async def ask(self, what: str, **arguments: object) -> PlayAnswer:
-        return PlayAnswer(*self.room.answer(json.loads(json.dumps({"do": what, **arguments}))))
+    async def ask(self, what: str, **arguments: object) -> PlayResponse:
+        return PlayResponse(*self.room.handle(json.loads(json.dumps({"do": what, **arguments}))))
 
 
 @dataclass

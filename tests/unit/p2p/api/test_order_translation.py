@@ -78,7 +78,7 @@ def test_a_version_of_this_node_travels_as_its_digest(tmp_path: Path, nets: list
             model_id=GAME, success=True, from_version=7, from_sha256=nets[1].sha256, to_version=8,
             to_sha256=nets[0].sha256, canonical_path="/of/the/leader",
         )  # fmt: skip
-        answer = RollbackResult.model_validate_json(await translation.answer(result.model_dump_json().encode()))
+        answer = RollbackResult.model_validate_json(await translation.response(result.model_dump_json().encode()))
         assert (answer.from_version, answer.to_version, answer.canonical_path) == (2, 1, None)
 
     asked(tmp_path, nets, ask)
@@ -102,7 +102,7 @@ def test_answers_name_the_files_of_the_node_that_was_asked(tmp_path: Path, nets:
         error = f"net {sha256[:16]} was discarded: /leader/incoming/{sha256}.pth: damaged"
         result = PromotionResult(game=GAME, promoted=True, sha256=sha256, canonical_path="/of/the/leader")
         ticket = Ticket(number=1, request=order, error=error, result=result)
-        answer = Ticket.model_validate_json(await translation.answer(ticket.model_dump_json().encode()))
+        answer = Ticket.model_validate_json(await translation.response(ticket.model_dump_json().encode()))
         assert answer.error == f"net {sha256[:16]} was discarded: {tmp_path / MINE}: damaged"
         assert answer.result is not None
         assert (answer.result.canonical_path, answer.result.remark) == (None, NOT_HERE_YET)

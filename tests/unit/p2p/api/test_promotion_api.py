@@ -25,7 +25,7 @@ from managers.state.proposer import Proposer
 from p2p.api.distribution_api import distribution_handlers
 from p2p.api.node_api import mounted
 from p2p.api.promotion_api import promotion_handlers
-from p2p.net.errors import errors_as_answers
+from p2p.net.errors import error_middleware
 from ringrift_core.players.names import expert_net
 from ringrift_core.registry.admission import admit
 from ringrift_core.registry.model_files import digest_of
@@ -71,7 +71,7 @@ def asked(
                 await proposer.propose(
                     Promote(game=GAME, candidate=net.sha256, expected=expected, how="manual", reason="test")
                 )
-            app = Application(middlewares=[errors_as_answers])
+            app = Application(middlewares=[error_middleware])
             app.add_routes(
                 mounted({**promotion_handlers(facade_of(pipeline)), **distribution_handlers(facade_of(pipeline))})
             )

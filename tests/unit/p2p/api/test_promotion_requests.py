@@ -94,9 +94,9 @@ def test_a_follower_shows_the_path_that_it_was_sent(tmp_path, nets):
         translations = follower(pipeline)[1]
         forwarded = Request(**await told(translations["POST /admin/promote"], FORCED))
         ticket = Ticket(number=number_of(nets[1].sha256), request=forwarded).model_dump()
-        single = await translations["GET /admin/promote/{number}"].answer(json.dumps(ticket).encode())
+        single = await translations["GET /admin/promote/{number}"].response(json.dumps(ticket).encode())
         listing = json.dumps({"requests": [ticket], "last_evaluation": None}).encode()
-        listed = json.loads(await translations["GET /admin/promote"].answer(listing))["requests"]
+        listed = json.loads(await translations["GET /admin/promote"].response(listing))["requests"]
         assert listed == [json.loads(single)] == [ticket | {"request": FORCED}]
 
     asked(tmp_path, nets, scenario, serving=False)

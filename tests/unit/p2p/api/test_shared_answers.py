@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from p2p.api.shared_answers import SharedAnswers
+from p2p.api.shared_answers import SingleFlightCache
 from tests.virtual_time import run_virtual
 
 
@@ -12,7 +12,7 @@ def test_who_asks_the_same_within_a_moment_gets_the_same_answer():
     made: list[str] = []
 
     async def main() -> None:
-        shared = SharedAnswers[int](1.0)
+        shared = SingleFlightCache[int](1.0)
 
         async def ask(question: str, at: float) -> int:
             async def make() -> int:
@@ -33,7 +33,7 @@ def test_who_asks_the_same_within_a_moment_gets_the_same_answer():
 
 def test_a_client_that_goes_takes_no_answer_from_the_others():
     async def main() -> None:
-        shared = SharedAnswers[int](1.0)
+        shared = SingleFlightCache[int](1.0)
 
         async def make() -> int:
             await asyncio.sleep(1.0)
@@ -55,7 +55,7 @@ def test_an_error_is_shared_and_forgotten():
         raise ValueError("no")
 
     async def main() -> None:
-        shared = SharedAnswers[int](1.0)
+        shared = SingleFlightCache[int](1.0)
         for _ in range(2):
             with pytest.raises(ValueError, match="no"):
                 await shared.get("a", make)

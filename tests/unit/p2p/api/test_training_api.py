@@ -12,7 +12,7 @@ from managers.state.learners import DataCount
 from managers.state.tasks import TrainingTask
 from p2p.api.node_api import mounted
 from p2p.api.training_api import training_handlers
-from p2p.net.errors import errors_as_answers
+from p2p.net.errors import error_middleware
 from tests.lone_node import facade_of
 from tests.node_parts import resting_node
 
@@ -23,7 +23,7 @@ def test_a_training_is_queued_before_it_is_due_and_only_once(tmp_path: Path):
     async def run() -> None:
         async with resting_node(Settings(node={"data_dir": tmp_path, "node_id": "here"})) as node:
             pipeline = node.pipeline
-            app = Application(middlewares=[errors_as_answers])
+            app = Application(middlewares=[error_middleware])
             app.add_routes(mounted(training_handlers(facade_of(pipeline))))
             async with TestClient(TestServer(app)) as client:
                 none = await client.post("/admin/train", json=HEX8)

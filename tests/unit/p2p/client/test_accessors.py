@@ -17,7 +17,7 @@ from managers.report.status import Sight, status_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
 from managers.state.ports import BusyError
-from p2p.api.answers import NodesAnswer
+from p2p.api.answers import NodesResponse
 from p2p.client import (
     NodeRefusal,
     PromotionController,
@@ -65,7 +65,7 @@ def node(monkeypatch: pytest.MonkeyPatch):
 
 
 def test_a_net_is_judged_by_a_request_whose_result_is_waited_for(node: RecordedNode):
-    node.answers = {
+    node.responses = {
         "POST /admin/promote": (202, TICKET), "GET /admin/promote/3": [{**TICKET, "progress": "working"}, DONE]
     }  # fmt: skip
     result = asyncio.run(PromotionController().evaluate_and_promote(*WISH))
@@ -88,7 +88,7 @@ def test_an_evaluation_plays_here_and_promotes_nothing(node: RecordedNode, monke
 
 
 def test_a_forced_promotion_says_why(node: RecordedNode):
-    node.answers = {"POST /admin/promote": (202, DONE)}
+    node.responses = {"POST /admin/promote": (202, DONE)}
     assert asyncio.run(PromotionController.get_instance().force("x.pth", "hex8", 2, "a smoke test")) == PASSED
     assert {"force": True, "reason": "a smoke test"}.items() <= node.asked[0].body.items()
 
@@ -101,26 +101,26 @@ def test_a_forced_promotion_says_why(node: RecordedNode):
     ],
 )  # fmt: skip
 def test_a_wish_that_is_refused_raises_what_it_raises_inside_a_node(node: RecordedNode, answer, error):
-    node.answers = {"POST /admin/promote": answer}
+    node.responses = {"POST /admin/promote": answer}
     with pytest.raises(error, match="this file does not exist"):
         asyncio.run(PromotionController().evaluate_and_promote(*WISH))
 
 
 def test_a_request_without_a_result_is_an_error_in_the_words_of_the_node(node: RecordedNode):
-    node.answers = {"POST /admin/promote": (202, {**TICKET, "progress": "done", "error": "no net at all"})}
+    node.responses = {"POST /admin/promote": (202, {**TICKET, "progress": "done", "error": "no net at all"})}
     with pytest.raises(RingriftError, match="no net at all"):
         asyncio.run(PromotionController().evaluate_and_promote(*WISH))
 
 
 def test_the_last_evaluation_is_that_of_the_node(node: RecordedNode):
     answers = [{"requests": [], "last_evaluation": result} for result in (DONE["result"], None)]
-    node.answers = {"GET /admin/promote": answers}
+    node.responses = {"GET /admin/promote": answers}
     assert PromotionController.get_instance().last_evaluation == PASSED
     assert PromotionController.get_instance().last_evaluation is None
 
 
 def test_a_promotion_as_a_step_says_how_long_it_took(node: RecordedNode):
-    node.answers = {"POST /admin/promote": (202, DONE)}
+    node.responses = {"POST /admin/promote": (202, DONE)}
     times = iter([10.0, 12.5])
     action = asyncio.run(p2p.client.trigger_promotion("x.pth", "hex8", 2, monotonic=lambda: next(times)))
     assert (action.success, action.duration_seconds, action.error) == (True, 2.5, None)
@@ -137,7 +137,7 @@ def job(status: str, ended_at: float | None) -> dict[str, object]:
 
 def test_a_training_as_a_step_waits_for_its_end(node: RecordedNode, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(pipeline_actions, "ASK_S", 0.0)
-    node.answers = {
+    node.responses = {
         "POST /admin/train": (202, {"job": "training-7"}),
         "GET /jobs/training-7": [job("running", None), job("succeeded", 5.0), job("failed", 9.0)],
     }
@@ -150,7 +150,7 @@ def test_a_training_as_a_step_waits_for_its_end(node: RecordedNode, monkeypatch:
 
 def test_a_sync_as_a_step_says_what_was_wrong(node: RecordedNode):
     answer = {"done": True, "files": 2, "nodes": ["b"], "problems": []}
-    node.answers = {"POST /admin/sync": [answer, {**answer, "problems": ["no room"]}, {**answer, "done": False}]}
+    node.responses = {"POST /admin/sync": [answer, {**answer, "problems": ["no room"]}, {**answer, "done": False}]}
     results = [asyncio.run(p2p.client.trigger_data_sync("hex8", 2, iteration=1)) for _ in range(3)]
     assert [(it.success, it.error) for it in results] == [
         (True, None), (False, "no room"), (False, "the node is still fetching files"),
@@ -159,7 +159,7 @@ def test_a_sync_as_a_step_says_what_was_wrong(node: RecordedNode):
 
 def test_the_plan_of_a_sync_is_that_of_the_node(node: RecordedNode):
     file = {"kind": "net", "game": "hex8_2p", "name": A, "size_bytes": None, "nodes": ["b"]}
-    node.answers = {
+    node.responses = {
         "GET /admin/sync": {"files": [file], "total": 1},
         "POST /admin/sync": {"done": True, "files": 1, "nodes": ["b"], "problems": []},
     }
@@ -173,7 +173,7 @@ def test_the_plan_of_a_sync_is_that_of_the_node(node: RecordedNode):
 
 def test_a_champion_is_taken_back(node: RecordedNode):
     back = {"model_id": "square8_2p", "success": True, "from_version": 4, "to_version": 3, "reason": "Manual override"}
-    node.answers = {"POST /admin/rollback": [back, (409, MISSING)]}
+    node.responses = {"POST /admin/rollback": [back, (409, MISSING)]}
     result = RollbackManager().rollback_model("square8_2p", to_version=3, reason="Manual override")
     assert (result.success, result.to_version) == (True, 3)
     assert node.asked[0].body == {"model_id": "square8_2p", "to_version": 3, "reason": "Manual override"}
@@ -189,7 +189,7 @@ def test_the_history_of_rollbacks_is_that_of_one_model_or_of_all(node: RecordedN
         )
         for day, game in ((3, "square8_2p"), (2, "hex8_2p"), (1, "square8_2p"))
     ]  # fmt: skip
-    node.answers = {"GET /admin/rollback": {"rollbacks": [json.loads(event.model_dump_json()) for event in events]}}
+    node.responses = {"GET /admin/rollback": {"rollbacks": [json.loads(event.model_dump_json()) for event in events]}}
     manager = RollbackManager()
     assert manager.get_rollback_history() == tuple(events)
     assert manager.get_rollback_history(model_id="square8_2p", limit=10) == (events[0], events[2])
@@ -197,7 +197,7 @@ def test_the_history_of_rollbacks_is_that_of_one_model_or_of_all(node: RecordedN
 
 
 def test_whether_to_roll_back_and_baselines_are_matters_of_the_node(node: RecordedNode):
-    node.answers = {
+    node.responses = {
         "GET /admin/rollback/square8_2p": {"model_id": "square8_2p", "should_rollback": True, "reason": "weak"},
         "POST /admin/rollback/square8_2p/baseline": {"model_id": "square8_2p", "metrics": {"elo": 1850}},
     }
@@ -211,7 +211,7 @@ def test_thresholds_that_an_older_node_would_ignore_are_refused_with_the_setting
         "enabled": True, "settling_seconds": 120, "elo_drop_threshold": 50, "elo_drop_window_hours": 24,
         "win_rate_drop_threshold": 0.1, "error_rate_threshold": 0.05, "min_games_for_evaluation": 50,
     }  # fmt: skip
-    node.answers = {
+    node.responses = {
         "GET /config": {"settings": {"rollback": theirs}, "provenance": {}},
         "GET /admin/rollback/square8_2p": {"should_rollback": False, "reason": "well"},
     }
@@ -237,7 +237,7 @@ def daemon(state: str) -> dict[str, object]:
 
 def test_daemons_are_started_stopped_and_asked_for(node: RecordedNode):
     states = {"JOB_REAPER": daemon("running"), "ROLLBACK": daemon("stopped"), "CURRICULUM": daemon("failed")}
-    node.answers = {"GET /status": {**STATUS, "daemons": states}} | {
+    node.responses = {"GET /status": {**STATUS, "daemons": states}} | {
         f"POST /admin/daemons/{name}/{order}": {"name": name, **state}
         for name, state in states.items()
         for order in ("start", "stop", "restart")
@@ -257,14 +257,14 @@ def test_daemons_are_started_stopped_and_asked_for(node: RecordedNode):
 
 
 def test_auto_sync_is_the_daemon_that_brings_shards(node: RecordedNode):
-    node.answers = {"POST /admin/daemons/SHARD_SYNC/restart": {"name": "SHARD_SYNC", **daemon("running")}}
+    node.responses = {"POST /admin/daemons/SHARD_SYNC/restart": {"name": "SHARD_SYNC", **daemon("running")}}
     asyncio.run(get_daemon_manager().restart(DaemonType.AUTO_SYNC))
     assert len(node.asked) == 1
 
 
 def test_an_adapter_starts_its_daemon_when_it_is_down(node: RecordedNode):
     states = [{**STATUS, "daemons": {"DISTILLATION": daemon(state)}} for state in ("running", "failed")]
-    node.answers = {
+    node.responses = {
         "GET /status": states, "POST /admin/daemons/DISTILLATION/start": {"name": "DISTILLATION", **daemon("running")}
     }  # fmt: skip
     adapter = get_daemon_adapter(DaemonType.DISTILLATION)
@@ -282,7 +282,7 @@ def test_an_adapter_starts_its_daemon_when_it_is_down(node: RecordedNode):
 
 def test_loops_are_asked_for_by_the_documents_names(node: RecordedNode):
     reaper = {"daemon": "JOB_REAPER", "interval_s": 60, "last_run_at": None, "state": "running"}
-    node.answers = {"GET /status": {**STATUS, "loops": {"JobReaperLoop": reaper}}}
+    node.responses = {"GET /status": {**STATUS, "loops": {"JobReaperLoop": reaper}}}
     assert get_loop_manager().get_loop_status("JobReaperLoop").interval_s == 60
     with pytest.raises(RulesError, match="choose one of JobReaperLoop"):
         get_loop_manager().get_loop_status("NoSuchLoop")
@@ -298,7 +298,7 @@ def test_loops_are_asked_for_by_the_documents_names(node: RecordedNode):
     ],
 )
 def test_the_health_of_the_node_that_is_asked(node: RecordedNode, answer, status, reasons):
-    node.answers = {"GET /health": (answer[0], {"node_id": "n1", "uptime_s": 5, **answer[1]})}
+    node.responses = {"GET /health": (answer[0], {"node_id": "n1", "uptime_s": 5, **answer[1]})}
     health = asyncio.run(get_health_check_orchestrator().check_node_health("n1"))
     assert (health.node, health.status, health.reasons) == ("n1", status, reasons)
 
@@ -308,8 +308,8 @@ def test_of_other_nodes_it_is_known_what_gossip_tells(node: RecordedNode):
     for name in ("n2", "n3", "n5", "n6", "n7"):
         cluster.do(Join(node=name, session=1, cores=1))
     seen = Seen(health={"n5": "ok", "n6": "degraded: paused", "n7": "failing: services"})
-    nodes = NodesAnswer(nodes=tuple(node_rows(cluster.state, "n1", {"n3": "silent for 60 s"}, PRESENT, seen)))
-    node.answers = {
+    nodes = NodesResponse(nodes=tuple(node_rows(cluster.state, "n1", {"n3": "silent for 60 s"}, PRESENT, seen)))
+    node.responses = {
         "GET /health": {"node_id": "n1", "status": "ok", "uptime_s": 5}, "GET /nodes": nodes.model_dump_json().encode()
     }  # fmt: skip
     checks = get_health_check_orchestrator()
@@ -332,12 +332,12 @@ def test_where_the_champion_is_and_waiting_for_it(node: RecordedNode, monkeypatc
         "model_distribution": {A: {"nodes": ["n1"], "missing": ["n2"]}},
     }  # fmt: skip
     whole = {**half, "model_distribution": {A: {"nodes": ["n1", "n2"], "missing": []}}}
-    node.answers = {"GET /status": [half, half, whole]}
+    node.responses = {"GET /status": [half, half, whole]}
     assert p2p.client.check_model_availability("canonical_hex8_2p.pth") == {"n1": True, "n2": False}
     asyncio.run(p2p.client.wait_for_model_distribution("canonical_hex8_2p.pth", timeout=300))
     assert len(node.asked) == 3
     half["model_distribution"][A]["awaited"] = {"n2": {"share": 0.4, "problem": ""}}
-    node.answers = {"GET /status": half}
+    node.responses = {"GET /status": half}
     times = iter([0.0, 301.0])
     with pytest.raises(TimeoutError, match=r"missing on n2 \(40% downloaded\)"):
         asyncio.run(
@@ -347,7 +347,7 @@ def test_where_the_champion_is_and_waiting_for_it(node: RecordedNode, monkeypatc
 
 def test_a_dead_node_is_not_waited_for(node: RecordedNode):
     where = {A: {"nodes": ["n1", "n2"], "missing": ["n3"]}}
-    node.answers = {
+    node.responses = {
         "GET /status": {
             **STATUS, "node_id": "n1", "alive_peers": ["n2"], "champions": {"hex8_2p": CHAMPION},
             "model_distribution": where,
@@ -358,12 +358,12 @@ def test_a_dead_node_is_not_waited_for(node: RecordedNode):
 
 
 def test_without_a_champion_nothing_is_anywhere(node: RecordedNode):
-    node.answers = {"GET /status": STATUS}
+    node.responses = {"GET /status": STATUS}
     for model, words in (("canonical_hex8_2p.pth", "no champion"), ("my_model.pth", "not a production net")):
         with pytest.raises(RulesError, match=words):
             p2p.client.check_model_availability(model)
 
 
 def test_the_status_comes_as_it_is(node: RecordedNode):
-    node.answers = {"GET /status": {"node_id": "n1", "jobs": []}}
+    node.responses = {"GET /status": {"node_id": "n1", "jobs": []}}
     assert p2p.client.status() == {"node_id": "n1", "jobs": []}

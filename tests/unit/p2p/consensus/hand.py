@@ -7,7 +7,7 @@ from p2p.consensus.codec import BODIES, LogEntry, pack
 from p2p.consensus.effects import Applied, Effect, ProposalFailed, RaftRole, Send, SnapshotInstalled, VoterStatus
 from p2p.consensus.raft import Raft, RaftLimits
 from p2p.consensus.store import RaftStore
-from p2p.consensus.wire import AppendEntries, Message, PreVote, PreVoteAnswer, RequestVote, Vote, decode, encode
+from p2p.consensus.wire import AppendEntries, Message, PreVote, PreVoteResponse, RequestVote, Vote, decode, encode
 from tests.sim.faulty_files import Disk, Faults, FaultyFiles
 
 
@@ -65,7 +65,7 @@ class Hand:
         self.tick(1.6)
         asked = next(it for it in self.sent() if isinstance(it, PreVote))
         for friend in friends:
-            self.hear(friend, PreVoteAnswer(asked.round, 0, granted=True))
+            self.hear(friend, PreVoteResponse(asked.round, 0, granted=True))
         term = max(it.term for it in self.sent() if isinstance(it, RequestVote))
         for friend in friends:
             self.hear(friend, Vote(term))

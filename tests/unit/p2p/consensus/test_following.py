@@ -41,7 +41,7 @@ from ringrift_core.errors import StorageError
 SOON_S = 10.0
 TIMING = FollowTiming(wait_s=2.0, least_s=0.0, pause_min_s=0.001, pause_max_s=0.01, begin_s=SOON_S, behind_s=0.05)
 SLOW_BYTES_S = 125_000  # 1 Mbit/s
-SMALL = FeedSettings(records_max=5, answer_bytes_max=300)
+SMALL = FeedSettings(records_max=5, response_bytes_max=300)
 
 
 @dataclass
@@ -248,7 +248,7 @@ def test_a_dump_comes_in_parts_and_records_in_answers_that_fit():
 
 def test_at_1_mbit_per_second_a_part_of_a_dump_comes_before_the_follower_gives_up():
     timing = FollowTiming()
-    assert FeedSettings().answer_bytes_max / SLOW_BYTES_S < min(timing.begin_s, timing.wait_s + timing.slack_s)
+    assert FeedSettings().response_bytes_max / SLOW_BYTES_S < min(timing.begin_s, timing.wait_s + timing.slack_s)
 
 
 def test_who_has_fallen_behind_what_is_kept_gets_a_dump():
@@ -284,7 +284,7 @@ def test_the_same_bytes_serve_all_who_wait_for_a_version_and_too_many_are_refuse
 
 def test_an_answer_is_made_anew_for_a_new_version_and_holds_what_fits():
     async def run() -> None:
-        async with voters("v1", settings=FeedSettings(answer_bytes_max=700)) as found:
+        async with voters("v1", settings=FeedSettings(response_bytes_max=700)) as found:
             feed, version, counts = found.feeds["v1"], found.consensus.version, []
             for number in range(5):
                 await found.do(joining(number))

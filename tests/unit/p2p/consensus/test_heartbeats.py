@@ -1,7 +1,7 @@
 """Which heartbeats an idle leader sends, and what a follower does with them."""
 
 from p2p.consensus.heartbeats import Heartbeats
-from p2p.consensus.wire import AppendEntries, IdleHeartbeat, LeaderAlive, NextIndex, PreVote, PreVoteAnswer
+from p2p.consensus.wire import AppendEntries, IdleHeartbeat, LeaderAlive, NextIndex, PreVote, PreVoteResponse
 from tests.unit.p2p.consensus.hand import Hand, entry
 
 BASE = (3, 0)
@@ -16,7 +16,7 @@ def cycle(beats: Heartbeats, now: float, message: AppendEntries = BEAT, silent: 
         if (found := beats.to_send(peer, message, GROUP, now)) is not None:
             got.append(peer + ("." if isinstance(found, IdleHeartbeat) else ""))
             if peer != silent:
-                beats.note_answer(peer)
+                beats.record_response(peer)
     return got
 
 
@@ -71,7 +71,7 @@ def test_what_others_tell_puts_off_an_election_while_the_leader_is_known():
         hand.tick(0.5)
         hand.hear("c", LeaderAlive(1))
     assert not [it for it in hand.sent() if isinstance(it, PreVote)]
-    assert hand.hear("c", PreVote(7, 3, 0)) == [PreVoteAnswer(7, 1, granted=False)]
+    assert hand.hear("c", PreVote(7, 3, 0)) == [PreVoteResponse(7, 1, granted=False)]
     hand.raft.disconnected("b")
     for _ in range(4):
         hand.tick(0.5)

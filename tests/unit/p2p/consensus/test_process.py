@@ -18,7 +18,6 @@ from p2p.consensus.effects import (
     VoterStatus,
 )
 from p2p.consensus.pipe import (
-    Answered,
     Begin,
     ControlAlive,
     GroupAction,
@@ -33,6 +32,7 @@ from p2p.consensus.pipe import (
     SnapshotPart,
     StopRaft,
     ToControl,
+    VoterChangeResponse,
 )
 from p2p.consensus.process import VoterRunner, first_of
 from p2p.consensus.timing import LAN, WAN
@@ -156,7 +156,7 @@ def test_what_the_control_process_says_is_done():
         ("transfer", None),
     ]
     assert it.links.told == [("set_peers", peers)]
-    assert it.pipe.said == [Answered(7, ""), Answered(8, ""), Answered(9, "")]
+    assert it.pipe.said == [VoterChangeResponse(7, ""), VoterChangeResponse(8, ""), VoterChangeResponse(9, "")]
     assert it.shell._due.is_set()
 
 
@@ -165,9 +165,9 @@ def test_what_cannot_be_is_answered_with_a_reason():
     it.raft.error = RulesError("not the leader")
     it.shell.take(GroupChangeRequest(7, GroupAction.ADD, "c"))
     it.shell.take(Propose(8, b"x"))
-    assert it.pipe.said == [Answered(7, "not the leader"), ProposalFailed(8, "not the leader", maybe=False)]
+    assert it.pipe.said == [VoterChangeResponse(7, "not the leader"), ProposalFailed(8, "not the leader", maybe=False)]
     it.shell.take(GroupChangeRequest(9, GroupAction.ADD, None))
-    assert it.pipe.said[-1] == Answered(9, "no node was named")
+    assert it.pipe.said[-1] == VoterChangeResponse(9, "no node was named")
 
 
 @pytest.mark.parametrize("message", [StopRaft(), Begin("c", "a", "k", "s", (), "lan", founded=False)])

@@ -12,14 +12,14 @@ from p2p.consensus.raft import JOURNAL_BYTES_MAX, Raft, RaftLimits
 from p2p.consensus.store import RaftStore
 from p2p.consensus.wire import (
     AppendEntries,
-    CommandAnswer,
     ForwardedCommand,
+    ForwardResponse,
     InstallSnapshot,
     LeadNow,
     Message,
     NextIndex,
     PreVote,
-    PreVoteAnswer,
+    PreVoteResponse,
     RequestVote,
     Vote,
     WireError,
@@ -92,11 +92,11 @@ def test_nobody_is_told_a_higher_term_before_a_majority_would_vote():
     asked = [it for it in hand.sent() if isinstance(it, PreVote)]
     assert len(asked) == 2  # both others
     assert hand.standing().term == 0
-    hand.hear("d", PreVoteAnswer(asked[0].round, 9, granted=True))  # no voter
-    hand.hear("b", PreVoteAnswer(asked[0].round - 1, 9, granted=True))  # an earlier round
-    hand.hear("b", PreVoteAnswer(asked[0].round, 9, granted=False))
+    hand.hear("d", PreVoteResponse(asked[0].round, 9, granted=True))  # no voter
+    hand.hear("b", PreVoteResponse(asked[0].round - 1, 9, granted=True))  # an earlier round
+    hand.hear("b", PreVoteResponse(asked[0].round, 9, granted=False))
     assert hand.standing().term == 0
-    hand.hear("b", PreVoteAnswer(asked[0].round, 9, granted=True))
+    hand.hear("b", PreVoteResponse(asked[0].round, 9, granted=True))
     assert hand.standing().term == 10
     assert hand.standing().role is RaftRole.CANDIDATE
 
@@ -105,11 +105,11 @@ def test_who_hears_a_leader_would_vote_for_nobody_else():
     hand = Hand()
     hand.append(1, BASE)
     asked = PreVote(7, 3, 0)
-    assert hand.hear("c", asked) == [PreVoteAnswer(7, 1, granted=False)]
+    assert hand.hear("c", asked) == [PreVoteResponse(7, 1, granted=False)]
     hand.tick(0.75)
-    assert hand.hear("c", asked) == [PreVoteAnswer(7, 1, granted=True)]
-    assert hand.hear("c", PreVote(8, 2, 9)) == [PreVoteAnswer(8, 1, granted=True)]
-    assert hand.hear("c", PreVote(9, 2, 0)) == [PreVoteAnswer(9, 1, granted=False)]
+    assert hand.hear("c", asked) == [PreVoteResponse(7, 1, granted=True)]
+    assert hand.hear("c", PreVote(8, 2, 9)) == [PreVoteResponse(8, 1, granted=True)]
+    assert hand.hear("c", PreVote(9, 2, 0)) == [PreVoteResponse(9, 1, granted=False)]
 
 
 def test_a_vote_counts_once_and_from_a_voter_only():
@@ -117,7 +117,7 @@ def test_a_vote_counts_once_and_from_a_voter_only():
     hand.tick(1.6)
     asked = next(it for it in hand.sent() if isinstance(it, PreVote))
     for friend in ("b", "c"):
-        hand.hear(friend, PreVoteAnswer(asked.round, 0, granted=True))
+        hand.hear(friend, PreVoteResponse(asked.round, 0, granted=True))
     hand.hear("b", Vote(1), Vote(1))
     hand.hear("d", Vote(1))
     assert hand.standing().role is RaftRole.CANDIDATE
@@ -139,7 +139,7 @@ def test_an_answer_to_another_term_commits_nothing():
 
 
 def test_counting_answers_to_another_term_is_found(monkeypatch):
-    monkeypatch.setattr(Raft, "_take_answer", lambda raft, peer, message: raft._deliver(peer, message))
+    monkeypatch.setattr(Raft, "_handle_append_response", lambda raft, peer, message: raft._deliver(peer, message))
     with pytest.raises((AssertionError, KeyError)):
         test_an_answer_to_another_term_commits_nothing()
 
@@ -313,7 +313,7 @@ def test_a_follower_sends_the_leader_what_it_is_asked_for():
     hand.tick()
     commands = [it for it in hand.sent() if isinstance(it, ForwardedCommand)]
     assert len(commands) == 1
-    hand.hear("b", CommandAnswer(commands[0].number, 0, 4, 1))
+    hand.hear("b", ForwardResponse(commands[0].number, 0, 4, 1))
     hand.append(1, BASE, (commands[0].command, 4, 1), commit=4)
     assert hand.applied == [b"one", b"two"]
     assert hand.refused == []

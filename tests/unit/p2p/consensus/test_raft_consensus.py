@@ -21,7 +21,6 @@ from p2p.consensus.effects import (
     VoterStatus,
 )
 from p2p.consensus.pipe import (
-    Answered,
     BasePart,
     Begin,
     ControlAlive,
@@ -37,6 +36,7 @@ from p2p.consensus.pipe import (
     SnapshotPart,
     ToControl,
     ToRaft,
+    VoterChangeResponse,
 )
 from p2p.consensus.raft_consensus import RaftConsensus, Voter
 from p2p.consensus.requests import TAG_BYTES
@@ -380,7 +380,7 @@ def test_wishes_have_an_answer_or_a_reason(children, monkeypatch):
             task = asyncio.create_task(call())
             asked = await child.asked(GroupChangeRequest, count)
             assert (asked.action, asked.node) == (wish, node)
-            child.tell(Answered(asked.number, reason))
+            child.tell(VoterChangeResponse(asked.number, reason))
             if reason:
                 with pytest.raises(RulesError, match=reason):
                     await task

@@ -298,7 +298,7 @@ def test_a_peer_that_answers_is_found_with_its_time():
         assert (found.connects, found.health, found.trouble) == (True, "halted", "")
         assert found.ahead_s is not None
         assert abs(found.ahead_s) < 5
-        node.answers = {"GET /health": b"<html>"}
+        node.responses = {"GET /health": b"<html>"}
         (found,) = peers_found([address], lambda: NOW)
         assert "not a valid RingRift response" in found.trouble
     (found,) = peers_found([address], lambda: NOW)

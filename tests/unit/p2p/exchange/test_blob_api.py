@@ -13,7 +13,7 @@ from aiohttp.test_utils import TestClient, TestServer
 from p2p.exchange.refs import ChunkList, ManifestPage
 from p2p.net.connection_limits import limited_runner
 from p2p.net.connection_places import ConnectionLimits
-from p2p.net.errors import errors_as_answers
+from p2p.net.errors import error_middleware
 from p2p.net.node_calls import CallRefused, NodeCalls, NodeRequest
 from p2p.net.refusal_log import RefusalLog
 from tests.exchange_files import GAME, Holder, content_of, put_shard
@@ -133,7 +133,7 @@ def test_a_peer_that_drops_a_download_leaves_nothing_in_the_log(holder: Holder, 
             ended.set()
 
     async def test() -> None:
-        app = web.Application(middlewares=[errors_as_answers])
+        app = web.Application(middlewares=[error_middleware])
         app.router.add_get("/blobs/{sha256}", sent_late)
         runner = limited_runner(app, ConnectionLimits(), RefusalLog(time.monotonic))  # no TestServer: that one cancels
         await runner.setup()
@@ -158,7 +158,7 @@ def test_a_broken_connection_to_somebody_else_is_a_fault_of_ours(caplog: pytest.
         raise ConnectionResetError
 
     async def test() -> int:
-        app = web.Application(middlewares=[errors_as_answers])
+        app = web.Application(middlewares=[error_middleware])
         app.router.add_get("/", broken)
         async with TestClient(TestServer(app)) as client, client.get("/") as answer:
             return answer.status

@@ -89,13 +89,13 @@ class World:
                 case Ask(address, adoption):
                     self.ask(name, address, adoption)
                 case SendCard(ticket, card):
-                    self.answers[ticket] = card
+                    self.responses[ticket] = card
                 case Locate():
                     self.step(name, Located(name not in self.hidden))
                 case Enter(entry):
                     self.enter(name, entry)
 
-    answers: dict[int, Card] = field(default_factory=dict)
+    responses: dict[int, Card] = field(default_factory=dict)
     tickets: int = 0
 
     def ask(self, name: str, at: str, adoption: Adoption | None) -> None:
@@ -123,7 +123,7 @@ class World:
         self.tickets += 1
         ticket = self.tickets
         self.step(address, Asked(adoption, ticket, f"{name}:1"))
-        return self.answers.pop(ticket, None)
+        return self.responses.pop(ticket, None)
 
     def enter(self, name: str, entry: Entry) -> None:
         del self.lives[name]

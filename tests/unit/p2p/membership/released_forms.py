@@ -63,7 +63,7 @@ class LeaderWord(Released):
     jobs: dict[str, Word] = {}
 
 
-class Answer(Released):
+class ReleasedResponse(Released):
     """What a released node reads."""
 
     epoch: int

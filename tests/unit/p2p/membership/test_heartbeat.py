@@ -22,11 +22,11 @@ from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from managers.state.settings import ClusterSettings
 from p2p.api.heartbeat_api import heartbeat_handlers
-from p2p.membership.heartbeat import BAD_BODY, PATH, Clocks, Heartbeat, HeartbeatAnswer, HeartbeatTimes
+from p2p.membership.heartbeat import BAD_BODY, PATH, Clocks, Heartbeat, HeartbeatResponse, HeartbeatTimes
 from p2p.net.node_calls import CallRefused, Unreachable
 from tests.lone_node import StandIn
 from tests.mesh_nodes import WALL, Mesh
-from tests.unit.p2p.membership.released_forms import Answer, Report
+from tests.unit.p2p.membership.released_forms import ReleasedResponse, Report
 from tests.virtual_time import run_virtual
 
 SOON_S = 10.0
@@ -93,7 +93,7 @@ class Cluster:
         await asyncio.sleep(0.5)
         is_new = node not in self.released | self.without_gauges
         return (
-            HeartbeatAnswer(
+            HeartbeatResponse(
                 epoch=1, wall=self.wall, known=True, reads_gauges=is_new, reads_extended=node in self.extended
             )
             .model_dump_json()
@@ -309,8 +309,8 @@ def test_gauges_go_only_to_nodes_that_ask_for_them():
             return [await calls.ask("v", "POST", it, content, timeout_s=60.0, bytes_max=4096) for it in paths]
 
     for_released, for_present = asyncio.run(body())
-    assert Answer.model_validate_json(for_released).word.jobs["j"].progress == "step 3 of 9"
-    answer = HeartbeatAnswer.model_validate_json(for_present)
+    assert ReleasedResponse.model_validate_json(for_released).word.jobs["j"].progress == "step 3 of 9"
+    answer = HeartbeatResponse.model_validate_json(for_present)
     assert (answer.word, answer.reads_gauges) == (summary, True)
 
 
@@ -318,8 +318,8 @@ def test_a_released_node_reads_the_answer_and_is_read():
     word = LeaderSummary(
         silent_s={"c": 1.0}, unfit={"c": "disk"}, jobs={"j": JobProgress(progress="3 games", silent_s=1.0)}
     )
-    answer = HeartbeatAnswer(epoch=1, wall=WALL, known=True, word=word)
-    assert Answer.model_validate_json(answer.model_dump_json()).word.jobs["j"].progress == "3 games"
+    answer = HeartbeatResponse(epoch=1, wall=WALL, known=True, word=word)
+    assert ReleasedResponse.model_validate_json(answer.model_dump_json()).word.jobs["j"].progress == "3 games"
     versions = {"ringrift": "1", "protocol": 2, "rules": "r", "python": "3.11"}
     report = Report.model_validate({"session": 1, "versions": versions, "jobs": [{"job": "j", "fence": 1}]})
     assert NodeReport.model_validate_json(report.model_dump_json()).gpus is None
@@ -375,7 +375,7 @@ def test_the_leader_takes_reports_of_members_in_their_session(session: int, know
                 await tell()
             assert refused.value.status == BAD_BODY, "it leaves out the optional part then"
             content = good
-            answer = HeartbeatAnswer.model_validate_json(await tell())
+            answer = HeartbeatResponse.model_validate_json(await tell())
             assert (answer.wall, answer.known, answer.word.silent_s) == (WALL, known, {"u": 31.0})
             twins[0] = True
             with pytest.raises(CallRefused, match="another process is running as w"):

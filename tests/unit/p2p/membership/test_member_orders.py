@@ -14,7 +14,7 @@ from managers.state.cluster_state import Result
 from managers.state.commands import Body, Complete, CountData, SetVoters, TakeRole
 from managers.state.learners import DataCount
 from managers.state.members import LEADER
-from p2p.membership.member_orders import MemberAnswer, MemberOrders
+from p2p.membership.member_orders import MemberOrders, MemberResponse
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallRefused, Unreachable
 from tests.commanded import GAME, Commanded, training, training_outcome
@@ -60,7 +60,7 @@ class Leader:
         if self.refusal:
             raise CallRefused(node, 404, self.refusal, "no", {})
         self.told.append((node, json.loads(body)))
-        return MemberAnswer(node=node, done=True, text="so be it").model_dump_json().encode()
+        return MemberResponse(node=node, done=True, text="so be it").model_dump_json().encode()
 
     def policy(self) -> None:
         """One pass of what chooses the voters, and of what changes their group."""

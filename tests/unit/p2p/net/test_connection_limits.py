@@ -20,7 +20,7 @@ from p2p.net.connection_limits import (
     limited_runner,
 )
 from p2p.net.connection_places import ConnectionLimits
-from p2p.net.errors import errors_as_answers
+from p2p.net.errors import error_middleware
 from p2p.net.principals import Principal
 from p2p.net.refusal_log import RefusalLog
 from p2p.net.tls import server_context
@@ -231,7 +231,7 @@ def test_an_error_of_the_block_stays_what_it_is():
 def test_whoever_reaches_the_unix_socket_is_admin_unless_it_is_forwarded(tmp_path: Path):
     async def run() -> None:
         node = Node(tokens())
-        app = web.Application(middlewares=[errors_as_answers, guard(node.gate())])
+        app = web.Application(middlewares=[error_middleware, guard(node.gate())])
         app.add_routes([web.post("/admin/halt", node.handle)])
         runner = web.AppRunner(app, access_log=None)
         await runner.setup()

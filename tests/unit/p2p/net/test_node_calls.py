@@ -13,11 +13,11 @@ from p2p.net.envelope import HEADER
 from p2p.net.errors import Handler
 from p2p.net.node_calls import (
     OFFSET_MAX_S,
-    AnswerTooLarge,
     CallError,
     CallRefused,
     CallTimedOut,
     NodeCalls,
+    ResponseTooLargeError,
     Unreachable,
 )
 from tests.mesh_nodes import WALL, Mesh
@@ -212,7 +212,7 @@ def test_an_answer_is_read_up_to_the_bound_only():
     async def test(calls: NodeCalls) -> None:
         size = len(await ask(calls))
         assert len(await ask(calls, bytes_max=size)) == size
-        with pytest.raises(AnswerTooLarge):
+        with pytest.raises(ResponseTooLargeError):
             await ask(calls, bytes_max=size - 1)
 
     run(mesh(), test)
@@ -280,7 +280,7 @@ async def nonsense(_request: web.Request) -> web.StreamResponse:
     [
         (redirect, CallRefused),
         (silent, CallTimedOut),
-        (endless, AnswerTooLarge),
+        (endless, ResponseTooLargeError),
         (trickling, CallTimedOut),
         (broken_off, Unreachable),
         (nonsense, CallRefused),
@@ -384,7 +384,7 @@ def test_a_part_is_no_longer_than_what_was_asked():
         app = web.Application()
         app.add_routes([web.get("/blob", ranged)])
         async with made.raw("b", app), made.calls("a") as calls:
-            with pytest.raises(AnswerTooLarge):
+            with pytest.raises(ResponseTooLargeError):
                 async with calls.fetch_range("b", "/blob", 2, 6, timeout_s=5.0, silence_s=1.0) as parts:
                     assert [part async for part in parts]
 

@@ -27,7 +27,7 @@ class Node:
         self.now = 100.0
         self.leads = True
         self.gossiped: set[str] = set()
-        self.answers: dict[str, Exception] = {}
+        self.responses: dict[str, Exception] = {}
         self.engine = FakeRaft(connected)
         self.sightings = Sightings()
         observed = SimpleNamespace(observations=lambda: dict.fromkeys(self.gossiped, SimpleNamespace(is_heard=True)))
@@ -42,7 +42,7 @@ class Node:
         self.checks = VoterChecks(*given, lambda: self.now)
 
     async def ask(self, node: str, *_: object, **__: object) -> bytes:
-        raise self.answers.get(node, CallTimedOut(node, "no complete response within 3 s"))
+        raise self.responses.get(node, CallTimedOut(node, "no complete response within 3 s"))
 
     def hear(self, *nodes: str, ahead_s: float = 0.0) -> None:
         for node in nodes:
@@ -133,7 +133,7 @@ def test_a_leader_with_another_time_than_most_hands_over_and_says_so():
 def test_a_leader_whose_calls_most_voters_refuse_for_their_date_hands_over():
     node = Node()
     assert node.judged("b", "c")
-    node.answers = {it: CallRefused(it, 401, "clock_off", "the clocks differ by 2000 s", {}) for it in "bc"}
+    node.responses = {it: CallRefused(it, 401, "clock_off", "the clocks differ by 2000 s", {}) for it in "bc"}
     assert node.looked() == {"a": SET_CLOCK}
     assert not node.judged("b", "c")
     assert not node.judged(leads=False)
@@ -144,7 +144,7 @@ def test_the_leader_tells_a_hung_voter_from_one_with_a_wrong_clock_and_from_one_
     node = Node("b")
     assert node.looked().keys() == {"b"}
     assert node.looked()["b"].startswith(HUNG)
-    node.answers["b"] = CallRefused("b", 401, "clock_off", "its clock and ours are 1000 s apart", {})
+    node.responses["b"] = CallRefused("b", 401, "clock_off", "its clock and ours are 1000 s apart", {})
     assert node.looked() == {"b": SET_CLOCK}
 
 

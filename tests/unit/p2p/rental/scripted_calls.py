@@ -12,12 +12,12 @@ class ScriptedCalls:
 
     def __init__(self, *answers: tuple[Endpoint, int, Any]) -> None:
         """`answers`: endpoint, status, and content as JSON or bytes."""
-        self._answers = deque(answers)
+        self._responses = deque(answers)
         self.asked: list[tuple[Endpoint, tuple[str, ...], Any]] = []  # with the ids, and the query or the body
 
     async def ask(self, endpoint: Endpoint, *ids: str, query: Any = None, body: Any = None) -> Reply:
         self.asked.append((endpoint, ids, dict(query) if body is None and query is not None else body))
-        expected, status, content = self._answers.popleft()
+        expected, status, content = self._responses.popleft()
         assert expected == endpoint
         return Reply(status, content if isinstance(content, bytes) else json.dumps(content).encode())
 

@@ -21,13 +21,13 @@ class Provider:
     """Gives one answer after the other, the last one again and again."""
 
     def __init__(self, *answers):
-        self.answers = [*answers]
+        self.responses = [*answers]
         self.calls: list[tuple[float, str, str]] = []  # time, method with path and query, credential
         self.now = 100.0
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
         self.calls.append((self.now, f"{request.method} {request.raw_path}", request.headers["Authorization"]))
-        answer = self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
+        answer = self.responses.pop(0) if len(self.responses) > 1 else self.responses[0]
         if answer == "cut":
             request.transport.abort()
         if answer == "hang":
@@ -124,7 +124,7 @@ def test_retry_after_is_obeyed_also_by_the_next_caller():
 
 
 def test_answers_are_bounded(monkeypatch):
-    monkeypatch.setattr(provider_calls, "ANSWER_BYTES_MAX", 1000)
+    monkeypatch.setattr(provider_calls, "RESPONSE_BYTES_MAX", 1000)
     with pytest.raises(ProviderError, match="more than 1000 bytes"):
         Provider(status(200, "x" * 1001)).use(lambda calls: calls.ask(RENT, "1"))
 

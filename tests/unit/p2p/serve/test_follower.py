@@ -12,7 +12,7 @@ from aiohttp.test_utils import TestServer
 from yarl import URL
 
 from managers.jobs.move_workers import ChampionFile
-from managers.jobs.play_process import PlayAnswer
+from managers.jobs.play_process import PlayResponse
 from managers.log.local_consensus import LocalConsensus
 from managers.runtime.condition import Condition, ConditionRegistry
 from managers.runtime.duty import DutyRegistry
@@ -40,10 +40,10 @@ MOVE = {"game": GAME, "sims": 2}
 class Workers:
     """Loads every net but b"bad"."""
 
-    async def load(self, file: ChampionFile) -> PlayAnswer:
+    async def load(self, file: ChampionFile) -> PlayResponse:
         if file.content == b"bad":
-            return PlayAnswer(503, b'{"message": "its outputs are not finite", "code": ""}')
-        return PlayAnswer(200, json.dumps({"name": "champion", "sha256": file.sha256}).encode())
+            return PlayResponse(503, b'{"message": "its outputs are not finite", "code": ""}')
+        return PlayResponse(200, json.dumps({"name": "champion", "sha256": file.sha256}).encode())
 
 
 class Server:
