@@ -104,14 +104,14 @@ def _settings(model: type[Section], prefix: str) -> Iterator[Setting]:
         if isinstance(below, type) and issubclass(below, Section):
             yield from _settings(below, f"{prefix}{name}.")
             continue
-        form = schema["properties"][name]
+        spec = schema["properties"][name]
         default = "" if field.default is PydanticUndefined else yaml_text(field.default)
-        forms = form.get("anyOf", [form])
-        words = [it.get("enum", [it["const"]] if "const" in it else []) for it in forms]
-        types = frozenset(str(it.get("type")) for it, fixed in zip(forms, words, strict=True) if not fixed)
+        variants = spec.get("anyOf", [spec])
+        words = [it.get("enum", [it["const"]] if "const" in it else []) for it in variants]
+        types = frozenset(str(it.get("type")) for it, fixed in zip(variants, words, strict=True) if not fixed)
         choices = tuple(word for fixed in words for word in fixed)
-        whole = {**form, "$defs": schema.get("$defs", {})}
-        yield Setting(f"{prefix}{name}", _allowed(form), default, field.description or "", types, choices, whole)
+        whole = {**spec, "$defs": schema.get("$defs", {})}
+        yield Setting(f"{prefix}{name}", _allowed(spec), default, field.description or "", types, choices, whole)
 
 
 def _sections(model: type[Section], prefix: str) -> Iterator[tuple[str, str]]:
@@ -122,29 +122,29 @@ def _sections(model: type[Section], prefix: str) -> Iterator[tuple[str, str]]:
             yield from _sections(below, f"{prefix}{name}.")
 
 
-def _allowed(form: dict[str, Any]) -> str:
+def _allowed(spec: dict[str, Any]) -> str:
     """The values that a JSON schema allows, in words."""
-    if "allowed" in form:
-        return str(form["allowed"])
-    if "anyOf" in form:
-        return " or ".join("null" if choice.get("type") == "null" else _allowed(choice) for choice in form["anyOf"])
-    if "const" in form:
-        return str(form["const"])
-    if "enum" in form:
-        *others, last = form["enum"]
+    if "allowed" in spec:
+        return str(spec["allowed"])
+    if "anyOf" in spec:
+        return " or ".join("null" if choice.get("type") == "null" else _allowed(choice) for choice in spec["anyOf"])
+    if "const" in spec:
+        return str(spec["const"])
+    if "enum" in spec:
+        *others, last = spec["enum"]
         return f"{', '.join(others)} or {last}"
-    if form["type"] in NUMBERS:
-        return f"{NUMBERS[form['type']]}{_range(form)}"
-    if form["type"] == "boolean":
+    if spec["type"] in NUMBERS:
+        return f"{NUMBERS[spec['type']]}{_range(spec)}"
+    if spec["type"] == "boolean":
         return "true or false"
-    assert form.get("format") == "path", form
+    assert spec.get("format") == "path", spec
     return "a folder"
 
 
-def _range(form: dict[str, Any]) -> str:
-    low, high = form.get("minimum"), form.get("maximum")
+def _range(spec: dict[str, Any]) -> str:
+    low, high = spec.get("minimum"), spec.get("maximum")
     if low is not None and high is not None:
         return f" from {yaml_text(low)} to {yaml_text(high)}"
-    start = f"above {yaml_text(form['exclusiveMinimum'])}" if low is None else f"of at least {yaml_text(low)}"
-    end = f"below {yaml_text(form['exclusiveMaximum'])}" if high is None else f"at most {yaml_text(high)}"
+    start = f"above {yaml_text(spec['exclusiveMinimum'])}" if low is None else f"of at least {yaml_text(low)}"
+    end = f"below {yaml_text(spec['exclusiveMaximum'])}" if high is None else f"at most {yaml_text(high)}"
     return f" {start} and {end}"

@@ -63,9 +63,9 @@ def connect(target: str | Path, busy_s: float = BUSY_S) -> sqlite3.Connection:
 class Database:
     """Read and write transactions on one file; there is nothing to close."""
 
-    def __init__(self, path: Path, form: DatabaseFormat) -> None:
+    def __init__(self, path: Path, file_format: DatabaseFormat) -> None:
         self.path = path
-        self._form = form
+        self._format = file_format
 
     @contextmanager
     def read(self) -> Iterator[sqlite3.Connection]:
@@ -75,7 +75,7 @@ class Database:
                 opened = self._open()
             else:
                 opened = connect(":memory:")
-                opened.executescript(self._form.schema)
+                opened.executescript(self._format.schema)
             with closing(opened) as connection:
                 connection.execute("BEGIN")
                 yield connection
@@ -97,7 +97,7 @@ class Database:
 
     def _open(self) -> sqlite3.Connection:
         if self.path.stat().st_size == 0:
-            raise StorageError(f"{self.path} is damaged (the file is empty); {self._form.damaged}")
+            raise StorageError(f"{self.path} is damaged (the file is empty); {self._format.damaged}")
         uri = f"file:{quote(str(self.path))}?mode=rw"
         connection = connect(uri)
         try:
@@ -111,11 +111,11 @@ class Database:
     def _refuse_foreign(self, connection: sqlite3.Connection) -> None:
         (owner,) = connection.execute("PRAGMA application_id").fetchone()
         (version,) = connection.execute("PRAGMA user_version").fetchone()
-        if owner != self._form.application_id:
-            raise StorageError(f"{self.path} belongs to another program; {self._form.damaged}")
-        if version != self._form.version:
+        if owner != self._format.application_id:
+            raise StorageError(f"{self.path} belongs to another program; {self._format.damaged}")
+        if version != self._format.version:
             raise StorageError(
-                f"{self.path} has format version {version}, but this program reads version {self._form.version}: "
+                f"{self.path} has format version {version}, but this program reads version {self._format.version}: "
                 "use the program that wrote it"
             )
 
@@ -135,7 +135,7 @@ class Database:
             with self._errors():
                 with closing(connect(aside)) as connection:
                     connection.execute("PRAGMA journal_mode = WAL")
-                    connection.executescript(self._form.schema)
+                    connection.executescript(self._format.schema)
                 with suppress(FileExistsError):
                     os.link(aside, self.path)
         finally:
@@ -144,7 +144,7 @@ class Database:
                     part.unlink(missing_ok=True)
 
     def _errors(self) -> AbstractContextManager[None]:
-        return storage_errors(self.path, self._form.name, self._form.damaged)
+        return storage_errors(self.path, self._format.name, self._format.damaged)
 
 
 @contextmanager

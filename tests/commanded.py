@@ -23,7 +23,7 @@ from managers.state.tasks import (
     CanaryBlocks,
     CanaryOutcome,
     CanaryTask,
-    GateForm,
+    GateOptions,
     GauntletOutcome,
     GauntletRow,
     GauntletTask,
@@ -45,7 +45,7 @@ HEURISTIC = f"{0xABC:064x}"  # the digest of the frozen player
 NODE = "here"  # the node of `alone()`
 START = 1_000_000.0  # seconds: the clock of a new cluster
 INVITED_PREFIX = "guest.00"
-GATE = GateForm()
+GATE = GateOptions()
 ROWS = 1000  # that a training knows of unless a test says so
 TRAINING_TICKS, GAUNTLET_TICKS = 60, 120  # how long these jobs take unless a test says so
 
@@ -191,7 +191,9 @@ class Commanded:
         self.running(job)
         return job
 
-    def queued_training(self, game: str = GAME, *, gate: GateForm | None = GATE, rows_made: int | None = None) -> str:
+    def queued_training(
+        self, game: str = GAME, *, gate: GateOptions | None = GATE, rows_made: int | None = None
+    ) -> str:
         """A new training of the current net; by default over the rows that were counted, if there are any."""
         learner = self.learner(game)
         task = training(game, learner.current, gate, rows_made or ROWS)
@@ -204,7 +206,7 @@ class Commanded:
         net: str,
         game: str = GAME,
         *,
-        gate: GateForm | None = None,
+        gate: GateOptions | None = None,
         rows_made: int | None = None,
         samples: int = 25_600,
         took_s: float | None = None,
@@ -283,7 +285,7 @@ def selfplay_outcome() -> SelfplayOutcome:
 
 
 def training(
-    game: str = GAME, parent: str | None = None, gate: GateForm | None = None, rows_made: int = ROWS
+    game: str = GAME, parent: str | None = None, gate: GateOptions | None = None, rows_made: int = ROWS
 ) -> TrainingTask:
     """A training over so many rows."""
     return TrainingTask(

@@ -14,7 +14,7 @@ from aiohttp import web
 
 from config.node_section import NodeSettings
 from p2p.api.access import names_of
-from p2p.api.forms import EmptyForm
+from p2p.api.forms import EmptyBody
 from p2p.api.guard import PRINCIPAL, SENDER, Gate, guard
 from p2p.api.node_api import mounted
 from p2p.api.session_api import session_handlers
@@ -96,7 +96,7 @@ class Node:
 
     async def handle(self, request: web.Request) -> web.Response:
         if request.method == "POST":
-            await body_of(request, EmptyForm)
+            await body_of(request, EmptyBody)
         self.reached.append((request.method, request.path, request[PRINCIPAL], request.get(SENDER)))
         return web.json_response({"principal": request[PRINCIPAL]})
 

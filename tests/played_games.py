@@ -97,9 +97,9 @@ def tampered(folder: Path, path: Path, head: dict[str, Any] | None = None, **col
 def edited_manifest(path: Path, edit: Callable[[dict[str, Any]], object]) -> Path:
     """Change the manifest of a shard in place."""
     manifest = path.with_suffix(".json")
-    form = json.loads(manifest.read_text())
-    edit(form)
-    manifest.write_text(json.dumps(form))
+    fields = json.loads(manifest.read_text())
+    edit(fields)
+    manifest.write_text(json.dumps(fields))
     return path
 
 

@@ -6,7 +6,7 @@ from managers.rental.spending import Spending
 from managers.report.learning_curves import build_learning_curves
 from managers.state.commands import Complete
 from managers.state.run_history import LossSample
-from managers.state.tasks import AgentRating, GateForm
+from managers.state.tasks import AgentRating, GateOptions
 from tests.commanded import GAME, Commanded, digest, gauntlet_outcome, training, training_outcome
 
 STEPS, BATCH, RUN_S = 1600, 256, 600
@@ -19,7 +19,7 @@ def compute_losses(progress):
 
 def train_with_curve(cluster, number, *, is_rated=False, learning_rate=0.002, steps=STEPS):
     """`steps` is what the trainer claims."""
-    task = training(gate=GateForm() if is_rated else None)
+    task = training(gate=GateOptions() if is_rated else None)
     job = cluster.queued(task.model_copy(update={"steps": STEPS, "batch": BATCH, "learning_rate": learning_rate}))
     curve = [
         LossSample(

@@ -21,13 +21,13 @@ def curriculum_weights(state: ClusterState, settings: Settings, now: float) -> M
 
 def curriculum_weight(learner: Learner, settings: Settings, now: float) -> float:
     """The weight of one configuration; a net counts from the first rebalancing after it was made."""
-    form, weight = settings.curriculum, 1.0
-    if not form.adaptive:
+    curriculum, weight = settings.curriculum, 1.0
+    if not curriculum.adaptive:
         return weight
-    settled = now - now % form.rebalance_seconds
+    settled = now - now % curriculum.rebalance_seconds
     for net in learner.nets.values():
         if net.at > settled or net.status not in GOOD | BAD:
             continue
-        aim = form.weight_max if net.status in GOOD else form.weight_min
-        weight += form.ema_alpha * (aim - weight)
+        aim = curriculum.weight_max if net.status in GOOD else curriculum.weight_min
+        weight += curriculum.ema_alpha * (aim - weight)
     return weight

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from config.schema import Settings
 from managers.deciders.decision import Decision, pause_after_failures, waiting
 from managers.deciders.gauntlet_pace import rest_s, share_of_time
-from managers.deciders.training_coordinator import gate_form
+from managers.deciders.training_coordinator import gate_options
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body, Cancel, Judge
@@ -59,7 +59,7 @@ class FeedbackLoopController:
             why = f"the next gauntlet starts in {rest:.0f} s, because gauntlets may use only {share:.0%} of the time"
             return Decision(waits=(waiting(learner.game, "gauntlet", why),))
         seed = seed_of(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
-        body = Judge(game=learner.game, candidate=net.sha256, seed=seed, form=gate_form(self._settings))
+        body = Judge(game=learner.game, candidate=net.sha256, seed=seed, form=gate_options(self._settings))
         why = (
             "the champion has changed" if stale else "its gauntlet failed verification" if refuted else net_reason(net)
         )

@@ -42,14 +42,14 @@ class RollbackManager:
     def __init__(self, settings: Settings, withdrawn: Withdrawn = dict) -> None:
         self._settings = settings
         self._withdrawn = withdrawn
-        form = settings.rollback
+        limits = settings.rollback
         self.thresholds = RollbackThresholds(
-            elo_drop_threshold=form.elo_drop_threshold,
-            elo_drop_window_hours=form.elo_drop_window_hours,
-            win_rate_drop_threshold=form.win_rate_drop_threshold,
-            error_rate_threshold=form.error_rate_threshold,
-            min_games_for_evaluation=form.min_games_for_evaluation,
-            settling_seconds=form.settling_seconds,
+            elo_drop_threshold=limits.elo_drop_threshold,
+            elo_drop_window_hours=limits.elo_drop_window_hours,
+            win_rate_drop_threshold=limits.win_rate_drop_threshold,
+            error_rate_threshold=limits.error_rate_threshold,
+            min_games_for_evaluation=limits.min_games_for_evaluation,
+            settling_seconds=limits.settling_seconds,
         )
         self._policy = RollbackPolicy(self.thresholds)
 

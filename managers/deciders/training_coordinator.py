@@ -29,7 +29,7 @@ from managers.state.commands import Enqueue
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.schema import NotFinalizedError
-from managers.state.tasks import GateForm, RivalTask, TrainingTask
+from managers.state.tasks import GateOptions, RivalTask, TrainingTask
 from ringrift_core.errors import RulesError
 from ringrift_core.training.budget import steps_of_run
 from ringrift_core.training.window_size import WINDOW_MIN, window_rows
@@ -120,7 +120,7 @@ class TrainingCoordinator:
             run = self._pace.run_size(state, game, run_cost(game, parent, *sizes), has_gpu=has_gpu)
         require_known_size(state, sizes.size)
         seed = seed_of(f"{self._settings.seed}/training/{game}", len(learner.nets))
-        gate = gate_form(self._settings) if self._judges_each else None
+        gate = gate_options(self._settings) if self._judges_each else None
         task = _fit_schema(state, self.build_task(learner, parent, sizes.size, run, seed))
         is_paced = parent is not None and training.steps == "auto"
         if state.schema_version >= 2 and (is_paced or not has_gpu):
@@ -275,10 +275,10 @@ def import_warmup(learner: Learner, net: NetRecord) -> float:
     return 1.0
 
 
-def gate_form(settings: Settings) -> GateForm:
+def gate_options(settings: Settings) -> GateOptions:
     """The thresholds, games and priority of a candidate's gauntlet, from the settings."""
     evaluation, promotion = settings.evaluation, settings.promotion
-    return GateForm(
+    return GateOptions(
         games=evaluation.games,
         games_max=evaluation.games_max,
         random=promotion.random_win_rate,

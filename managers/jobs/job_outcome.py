@@ -84,16 +84,16 @@ def _outcome(job: Job, done: dict[str, object]) -> JobOutcome:
             return SelfplayOutcome.model_validate({"games": done["written_games"], "rows": done["written_samples"]})
         case TrainingTask():
             names = ("size_bytes", "arch", "version", "samples_total", "rows", "evaluations", "steps")
-            form = {name: done[name] for name in names}
-            return TrainingOutcome.model_validate({**form, "candidate": done["sha256"], "losses": done["validation"]})
+            fields = {name: done[name] for name in names}
+            return TrainingOutcome.model_validate({**fields, "candidate": done["sha256"], "losses": done["validation"]})
         case RivalTask():
             return RivalOutcome.model_validate({"steps": done["steps"]})
         case HelperTask():
             raise ValueError("a helper runs until it is stopped")
         case GauntletTask():
-            form = {name: done[name] for name in ("result", "verdict", "reason")}
+            fields = {name: done[name] for name in ("result", "verdict", "reason")}
             rows = [GauntletRow.model_validate(_only(row, GauntletRow)) for row in _list(done["rows"])]
-            return GauntletOutcome.model_validate({**form, "rows": rows, "ratings": _ratings(done)})
+            return GauntletOutcome.model_validate({**fields, "rows": rows, "ratings": _ratings(done)})
         case PartTask():
             return PartOutcome.model_validate({name: done[name] for name in ("sha256", "games")})
         case TrialTask():

@@ -13,7 +13,7 @@ from itertools import islice
 from managers.deciders.promotion_controller import PromotionController, passed_nets, present_state
 from managers.promotion.model_installer import ModelInstaller
 from managers.promotion.net_intake import NetIntake
-from managers.promotion.promotion_result import PromotionResult, last_evaluation, requested_form
+from managers.promotion.promotion_result import PromotionResult, last_evaluation, manual_gate_options
 from managers.promotion.promotion_ticket import Progress, Request, Ticket, net_of, number_of, ticket_of
 from managers.promotion.request_log import RequestLog
 from managers.runtime.service import Beat
@@ -254,7 +254,9 @@ class ManualPromotion:
         if any(isinstance(task, GauntletTask) and task.candidate == net.sha256 for task in playing):
             return ""
         seed = seed_of(f"{settings.seed}/gauntlet/{net.sha256}", state.seq)
-        return Judge(game=game, candidate=net.sha256, seed=seed, form=requested_form(settings, request.gauntlet_games))
+        return Judge(
+            game=game, candidate=net.sha256, seed=seed, form=manual_gate_options(settings, request.gauntlet_games)
+        )
 
     # ---- tickets ----
 

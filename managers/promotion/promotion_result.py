@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from config.schema import Settings
-from managers.deciders.training_coordinator import gate_form
+from managers.deciders.training_coordinator import gate_options
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
@@ -14,7 +14,7 @@ from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.ratings import rating_of
 from managers.state.record import Digest, Elo, Game, SearchVersion, StateRecord, Stem, Text
 from managers.state.schema import since
-from managers.state.tasks import GateForm, GauntletOutcome, GauntletRow, GauntletTask, OpponentResult, Share
+from managers.state.tasks import GateOptions, GauntletOutcome, GauntletRow, GauntletTask, OpponentResult, Share
 from managers.state.wording import net_reason
 
 REQUESTED_PRIORITY = 90  # of a gauntlet that a person waits for: above those of the loop
@@ -117,7 +117,7 @@ class GatePlan(StateRecord):
     champion: Digest | None
     anchors: tuple[Digest, ...]
     candidate_number: Annotated[int, Field(ge=1)]
-    form: GateForm
+    form: GateOptions
     search: SearchVersion = since(2, 1)
 
     def job(self, candidate: str, seed: int) -> Job:
@@ -130,20 +130,20 @@ class GatePlan(StateRecord):
 
 def gate_plan(learner: Learner, settings: Settings, games: int | None, search: int) -> GatePlan:
     """The gauntlet that the command `Judge` would queue now."""
-    form = requested_form(settings, games)
+    options = manual_gate_options(settings, games)
     return GatePlan(
         game=learner.game,
         champion=learner.champion,
-        anchors=learner.anchors(form.anchors_max),
+        anchors=learner.anchors(options.anchors_max),
         candidate_number=learner.judged + 1,
-        form=form,
+        form=options,
         search=search,
     )
 
 
-def requested_form(settings: Settings, games: int | None) -> GateForm:
+def manual_gate_options(settings: Settings, games: int | None) -> GateOptions:
     """The form of a gauntlet that a person requests; `games` is the minimum per opponent, by default the setting."""
-    form = gate_form(settings)
-    most = form.games_max if games is None or form.games_max is None else max(form.games_max, games)
-    changes = {"games": form.games if games is None else games, "games_max": most}
-    return form.model_copy(update={**changes, "asked": True, "priority": REQUESTED_PRIORITY})
+    options = gate_options(settings)
+    most = options.games_max if games is None or options.games_max is None else max(options.games_max, games)
+    changes = {"games": options.games if games is None else games, "games_max": most}
+    return options.model_copy(update={**changes, "asked": True, "priority": REQUESTED_PRIORITY})

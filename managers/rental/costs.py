@@ -59,7 +59,7 @@ class Costs(StateRecord):
     useful_nodes: Count | None = None  # how many of the plan's machines the cluster can use now; null: not known
 
 
-class BudgetForm(StateRecord):
+class BudgetRequest(StateRecord):
     """How much may be spent, and on which machines; what is left out stays as it is."""
 
     budget_dollars: Dollars | None = None  # for everything that this cluster has ever rented
@@ -82,11 +82,13 @@ def is_proven_empty(ledger: Ledger, providers: Iterable[str], proof_s: float) ->
     )
 
 
-def ordered(ledger: Ledger, form: BudgetForm, now: float) -> Ledger:
+def ordered(ledger: Ledger, request: BudgetRequest, now: float) -> Ledger:
     """The ledger after a user's request."""
-    changes = {name: value for name in RentalPlan.model_fields if (value := getattr(form, name)) is not None}
+    changes = {name: value for name in RentalPlan.model_fields if (value := getattr(request, name)) is not None}
     plan = RentalPlan.model_validate({**dict(ledger.plan), **changes})
-    return ledger.model_copy(update={"plan": plan, "end_all_at": now if form.end_all else 0.0, "exhausted_budget": 0.0})
+    return ledger.model_copy(
+        update={"plan": plan, "end_all_at": now if request.end_all else 0.0, "exhausted_budget": 0.0}
+    )
 
 
 def costs_of(ledger: Ledger, waits: str, would_rent: Sequence[Choice], now: float, *, nothing_left: bool) -> Costs:

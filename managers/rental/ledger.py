@@ -163,9 +163,9 @@ class Ledger(StateRecord):
 
     @field_validator("form")
     @classmethod
-    def _migrate(cls, form: str) -> str:
+    def _migrate(cls, version: str) -> str:
         """Version 2 only adds fields; the next listing supplies the traffic prices of running machines."""
-        return FORMAT if form == FORMAT_1 else form
+        return FORMAT if version == FORMAT_1 else version
 
     @property
     def listing_s(self) -> float:

@@ -11,7 +11,7 @@ from managers.cluster.size import SMALL_MAX
 from managers.deciders.net_traffic import installs_champions
 from managers.deciders.node_selector import NodeSelector
 from managers.deciders.sync_strategy import get_selected_strategy
-from managers.deciders.training_coordinator import gate_form
+from managers.deciders.training_coordinator import gate_options
 from managers.promotion.promotion_result import last_evaluation
 from managers.promotion.promotion_ticket import Ticket, tickets_in
 from managers.report.status_records import (
@@ -144,6 +144,6 @@ def waiting_net(learner: Learner) -> str | None:
 
 def thresholds(settings: Settings, game: str) -> dict[str, float]:
     """Shares of first places that a candidate must exceed, for the number of players of this configuration."""
-    form, players = gate_form(settings), ConfigKey.parse(game).players
-    shares = {"random": form.random, "heuristic": form.heuristic, "previous": form.champion}
+    gate, players = gate_options(settings), ConfigKey.parse(game).players
+    shares = {"random": gate.random, "heuristic": gate.heuristic, "previous": gate.champion}
     return {name: share_at(share, players) if 0 < share < 1 else share for name, share in shares.items()}

@@ -10,7 +10,7 @@ from managers.report.model_history import thresholds_of
 from managers.report.status_records import GameStatus, JobStatusRow
 from managers.state.cluster_state import ClusterState
 from managers.state.record import StateRecord
-from managers.state.tasks import GateForm, GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
+from managers.state.tasks import GateOptions, GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
 
 POINTS_MAX = 120  # a page asks for them every few seconds
 RESULTS_MAX = 60  # the latest training runs, and the latest gauntlets
@@ -83,7 +83,7 @@ class Sampler:
         self.samples = (*self.samples, sample)
 
 
-def curves_of(state: ClusterState, game: str, samples: tuple[Sample, ...], gate: GateForm) -> Curves:
+def curves_of(state: ClusterState, game: str, samples: tuple[Sample, ...], gate: GateOptions) -> Curves:
     """The curves of a configuration; looks through all finished jobs, so call it in a thread."""
     found = list(_results(state, game))
     return Curves(

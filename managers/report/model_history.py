@@ -10,7 +10,14 @@ from managers.state.jobs import Job
 from managers.state.learners import NetRecord
 from managers.state.line import Line
 from managers.state.record import StateRecord
-from managers.state.tasks import GateForm, GauntletOutcome, GauntletTask, OpponentResult, TrainingOutcome, TrainingTask
+from managers.state.tasks import (
+    GateOptions,
+    GauntletOutcome,
+    GauntletTask,
+    OpponentResult,
+    TrainingOutcome,
+    TrainingTask,
+)
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet
 from ringrift_core.evaluation.thresholds import OpponentRole, Thresholds, gate_rows
@@ -101,10 +108,10 @@ def gate_of_file(folder: NodeFolder, game: str, stem: str) -> GateReport:
     )
 
 
-def thresholds_of(game: str, form: GateForm) -> dict[str, float]:
+def thresholds_of(game: str, gate: GateOptions) -> dict[str, float]:
     """The share of first places that a candidate must exceed, by opponent; {} for an invalid gate."""
     try:
-        thresholds = Thresholds(random=form.random, heuristic=form.heuristic, champion=form.champion)
+        thresholds = Thresholds(random=gate.random, heuristic=gate.heuristic, champion=gate.champion)
         rows = gate_rows(ConfigKey.parse(game).players, thresholds)
     except RulesError:
         return {}

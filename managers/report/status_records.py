@@ -24,7 +24,7 @@ from managers.state.members import Halt
 from managers.state.record import StateRecord
 from managers.state.tasks import OpponentResult
 
-FORM = "ringrift.status/2"
+STATUS_FORMAT = "ringrift.status/2"
 STATUS_BYTES_MAX = 256 << 10
 CANDIDATES_MAX = 5  # of a configuration, the latest
 JOBS_MAX = 100
@@ -281,7 +281,7 @@ class GpuEfficiencyStatus(GpuEfficiency):
 class Status(StateRecord):
     """The whole status of a node."""
 
-    form: str = FORM
+    form: str = STATUS_FORMAT
     running: bool  # False: read from the folder, no node works there
     node_id: str
     role: str  # leader or follower; none: not running, or without a leader

@@ -38,7 +38,7 @@ from managers.state.tasks import (
     CanaryOutcome,
     CanaryTask,
     ChildTask,
-    GateForm,
+    GateOptions,
     GauntletOutcome,
     GauntletTask,
     PartTask,
@@ -248,10 +248,10 @@ def _trained(change: WorkingState, learner: Learner, job: Job, task: TrainingTas
         _judge_next(change, job.game, outcome.candidate, task.gate, seed_of(job.id, change.seq))
 
 
-def _judge_next(change: WorkingState, game: str, candidate: str, form: GateForm, seed: int) -> None:
-    learner, task = learn.gauntlet_of(change.state.learner(game), candidate, form, seed, change.state.search_version)
+def _judge_next(change: WorkingState, game: str, candidate: str, gate: GateOptions, seed: int) -> None:
+    learner, task = learn.gauntlet_of(change.state.learner(game), candidate, gate, seed, change.state.search_version)
     change.learner(learner)
-    change.queue(task, form.priority, 1, form.attempts_max)
+    change.queue(task, gate.priority, 1, gate.attempts_max)
 
 
 def _fail(change: WorkingState, body: asked.Fail) -> None:

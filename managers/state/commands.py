@@ -32,7 +32,7 @@ from managers.state.record import (
 from managers.state.run_history import LossCurve
 from managers.state.schema import SCHEMA_NEWEST, since
 from managers.state.settings import KEYS_MAX, ChangeSource, SettingKey, SettingValues
-from managers.state.tasks import GateForm, JobOutcome, Task
+from managers.state.tasks import GateOptions, JobOutcome, Task
 from managers.state.tokens import Expiry, GuestName, GuestOrigin, TokenDigest
 
 VERSION = 1  # of a command that names none; a version is that of the schema in which the command is encoded
@@ -294,7 +294,7 @@ class Judge(StateRecord):
     game: Game
     candidate: Digest
     seed: Annotated[int, Field(ge=0, lt=1 << 62)]
-    form: GateForm
+    form: GateOptions
 
 
 class AddNet(StateRecord):

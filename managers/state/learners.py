@@ -36,7 +36,7 @@ from managers.state.tasks import (
     CanaryBlocks,
     CanaryOutcome,
     CanaryTask,
-    GateForm,
+    GateOptions,
     GauntletOutcome,
     GauntletTask,
     TrainingOutcome,
@@ -322,7 +322,7 @@ def add_candidate(learner: Learner, made: TrainingOutcome, *, parent: str | None
 
 
 def gauntlet_of(
-    learner: Learner, candidate: str, form: GateForm, seed: int, search: int
+    learner: Learner, candidate: str, gate: GateOptions, seed: int, search: int
 ) -> tuple[Learner, GauntletTask]:
     """Make the task of this reign's next gauntlet, for a known candidate, and count it."""
     net = known_net(learner, candidate)
@@ -332,13 +332,13 @@ def gauntlet_of(
         game=learner.game,
         candidate=candidate,
         champion=learner.champion,
-        anchors=learner.anchors(form.anchors_max),
+        anchors=learner.anchors(gate.anchors_max),
         candidate_number=learner.judged + 1,
         seed=seed,
-        form=form,
+        form=gate,
         search=search,
     )
-    if form.dry_run:
+    if gate.dry_run:
         return learner, task
     waiting = net.model_copy(update={"status": NetStatus.CANDIDATE, "reason": "", "aborted": None})
     return with_net(learner, waiting).model_copy(update={"judged": learner.judged + 1}), task

@@ -48,7 +48,7 @@ class SelfplayTask(StateRecord):
     target_weight: Annotated[float, Field(gt=0, le=1000)] | None = since(2, None)
 
 
-class GateForm(StateRecord):
+class GateOptions(StateRecord):
     """How a candidate's gauntlet is played. After a training run with a form the state itself queues the gauntlet."""
 
     games: Annotated[int, Field(ge=1)] | None = None  # minimum per opponent
@@ -87,7 +87,7 @@ class TrainingTask(Hyperparameters, TrainingRun):
     root_share: Share = 0.2  # released versions read a command without it this way
     save_every: Annotated[int, Field(ge=1)] = 200
     precision: Literal["auto", "fp32", "bf16"] = "auto"
-    gate: GateForm | None = None
+    gate: GateOptions | None = None
     rival_size: Name | None = since(2, None)  # of a larger net that competes with `size` in this run
     sized_for: Literal["gpu", "cpu"] | None = since(2, None)  # None: its steps do not depend on the device
     net_version: NetVersion = since(2, 1)  # of a new net, or to which an older parent is converted
@@ -140,7 +140,7 @@ class GauntletTask(StateRecord):
     anchors: tuple[Digest, ...] = ()
     candidate_number: Annotated[int, Field(ge=1)]
     seed: Seed
-    form: GateForm
+    form: GateOptions
     search: SearchVersion = since(2, 1)
 
 

@@ -12,7 +12,7 @@ from managers.report.status import daemon_row
 from managers.state.cluster_state import Result
 from managers.state.commands import HaltAll, ResumeAll
 from p2p.api.answers import CommandResponse, DaemonResponse, DaemonsResponse
-from p2p.api.forms import NO_REASON, EmptyForm, HaltForm
+from p2p.api.forms import NO_REASON, EmptyBody, HaltRequest
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response
@@ -26,11 +26,11 @@ def admin_handlers(node: NodeFacade) -> Handlers:
     """The handlers, by route."""
 
     async def halt(request: web.Request) -> web.Response:
-        form = await body_of(request, HaltForm)
-        return command_response(await node.local.write(HaltAll(by=ADMIN, reason=form.reason.strip() or NO_REASON)))
+        body = await body_of(request, HaltRequest)
+        return command_response(await node.local.write(HaltAll(by=ADMIN, reason=body.reason.strip() or NO_REASON)))
 
     async def resume(request: web.Request) -> web.Response:
-        await body_of(request, EmptyForm)
+        await body_of(request, EmptyBody)
         return command_response(await node.local.write(ResumeAll(by=ADMIN)))
 
     async def daemons(_request: web.Request) -> web.Response:
@@ -39,7 +39,7 @@ def admin_handlers(node: NodeFacade) -> Handlers:
         )
 
     async def order(request: web.Request) -> web.Response:
-        await body_of(request, EmptyForm)
+        await body_of(request, EmptyBody)
         name, action = request.match_info["name"], request.match_info["action"]
         if action not in ACTIONS:
             raise RequestError(f"unknown order {action}; use {', '.join(ACTIONS)}", 404)

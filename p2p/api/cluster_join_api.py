@@ -8,7 +8,7 @@ POST /cluster/join     takes a record signed by the new node; gives what it need
 from aiohttp import web
 
 from p2p.api.guard import PEER, RequestRefused
-from p2p.membership.admission import Admission, AdmissionRefused, JoinForm
+from p2p.membership.admission import Admission, AdmissionRefused, JoinRequest
 from p2p.membership.bootstrap import Adoption
 from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_response
@@ -26,10 +26,10 @@ def cluster_join_handlers(admission: Admission) -> Handlers:
         return json_response(admission.card())
 
     async def join(request: web.Request) -> web.Response:
-        form = await body_of(request, JoinForm)
+        body = await body_of(request, JoinRequest)
         try:
             return json_response(
-                await admission.admit(form, request[PEER].address, parse_schema_header(request.headers))
+                await admission.admit(body, request[PEER].address, parse_schema_header(request.headers))
             )
         except AdmissionRefused as error:
             raise RequestRefused(error.refusal) from None

@@ -7,7 +7,7 @@ POST /cluster/reach    takes a node's public key and port; gives the addresses a
 from aiohttp import web
 
 from p2p.api.guard import PEER
-from p2p.membership.reach import SELF, ProofForm, ReachForm, ReachTrials, proof_of
+from p2p.membership.reach import SELF, DialBackRequest, KeyProofRequest, ReachTrials, proof_of
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_key import NodeKey
@@ -17,13 +17,13 @@ def cluster_reach_handlers(key: NodeKey, trials: ReachTrials) -> Handlers:
     """The handlers, by route."""
 
     async def proof(request: web.Request) -> web.Response:
-        form = await body_of(request, ProofForm)
-        if form.nonce.startswith(SELF):
+        body = await body_of(request, KeyProofRequest)
+        if body.nonce.startswith(SELF):
             raise RequestError("this node received its own request: the address points back to it", 409, code="itself")
-        return json_response(proof_of(key, form))
+        return json_response(proof_of(key, body))
 
     async def reach(request: web.Request) -> web.Response:
-        form = await body_of(request, ReachForm)
-        return json_response(await trials.reached(form, request[PEER].address))
+        body = await body_of(request, DialBackRequest)
+        return json_response(await trials.reached(body, request[PEER].address))
 
     return {"POST /cluster/proof": proof, "POST /cluster/reach": reach}

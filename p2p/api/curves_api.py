@@ -5,7 +5,7 @@ from functools import partial
 
 from aiohttp import web
 
-from managers.deciders.training_coordinator import gate_form
+from managers.deciders.training_coordinator import gate_options
 from managers.rental.spending import read_spending
 from managers.report.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
 from managers.report.curves import curves_of
@@ -23,7 +23,7 @@ def curves_handlers(source: NodeFacade) -> Handlers:
     async def curves(request: web.Request) -> web.Response:
         game = game_of(request) or list_cluster_games(source.state, source.settings)[0]
         samples = source.board.samples(game)
-        return await made(partial(curves_of, source.state, game, samples, gate_form(source.settings)))
+        return await made(partial(curves_of, source.state, game, samples, gate_options(source.settings)))
 
     def load(request: web.Request) -> LearningCurves:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))

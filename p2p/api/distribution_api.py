@@ -20,7 +20,7 @@ from managers.state.commands import SetSyncStrategy
 from managers.state.learners import Learner, SyncOverride
 from managers.state.schema import require_schema
 from p2p.api.answers import DistributionResponse
-from p2p.api.forms import DistributeForm
+from p2p.api.forms import DistributeRequest
 from p2p.api.forwarding import FORWARDED_BY
 from p2p.api.node_facade import NodeFacade
 from p2p.api.promotion_api import submitted
@@ -37,40 +37,40 @@ def distribution_handlers(node: NodeFacade) -> Handlers:
     """The handler that distributes a champion's file, by its route."""
 
     async def distribute(request: web.Request) -> web.Response:
-        form = await body_of(request, DistributeForm)
-        path, sha256 = await file_of(node, form.model_path)
-        learner = learner_of(node, form, path, sha256)
-        if sha256 != learner.champion and not form.force:
+        body = await body_of(request, DistributeRequest)
+        path, sha256 = await file_of(node, body.model_path)
+        learner = learner_of(node, body, path, sha256)
+        if sha256 != learner.champion and not body.force:
             raise RequestError(_refusal(learner, path, sha256), 409)
-        await _select_strategy(node, form, learner, sha256)
+        await _select_strategy(node, body, learner, sha256)
         if sha256 == learner.champion:
             return _where(node, node.state.learner(learner.game))
-        reason = form.reason.strip() or BY_HAND
+        reason = body.reason.strip() or BY_HAND
         key = ConfigKey.parse(learner.game)
         if any(reign.sha256 == sha256 for reign in learner.reigns):
-            node.intake.remember_holder(form.model_path, request.headers.get(FORWARDED_BY))
-            await node.intake.admit(form.model_path, key)  # its file may have been deleted here
+            node.intake.remember_holder(body.model_path, request.headers.get(FORWARDED_BY))
+            await node.intake.admit(body.model_path, key)  # its file may have been deleted here
             result = await node.rollback.rollback_model(learner.game, None, reason, sha256)
             if not result.success:
                 raise RequestError(result.failure_reason or "it was refused", 409)
             return json_response(result)
-        return await submitted(node, Request.of(key, form.model_path, force=True, reason=reason), request)
+        return await submitted(node, Request.of(key, body.model_path, force=True, reason=reason), request)
 
     return {"POST /admin/distribute-model": distribute}
 
 
-def require_strategy_support(node: NodeFacade, form: DistributeForm) -> None:
+def require_strategy_support(node: NodeFacade, body: DistributeRequest) -> None:
     """NotFinalizedError if the request names a strategy while older nodes may still be members."""
-    if form.strategy is not None:
+    if body.strategy is not None:
         require_schema(node.state.schema_version, SetSyncStrategy.SINCE, "selecting a sync strategy for one net")
 
 
-async def _select_strategy(node: NodeFacade, form: DistributeForm, learner: Learner, sha256: str) -> None:
+async def _select_strategy(node: NodeFacade, body: DistributeRequest, learner: Learner, sha256: str) -> None:
     """Store the requested strategy; a client that polls with the same request writes nothing."""
-    require_strategy_support(node, form)
-    if form.strategy is None or learner.sync_override == SyncOverride(sha256=sha256, strategy=form.strategy):
+    require_strategy_support(node, body)
+    if body.strategy is None or learner.sync_override == SyncOverride(sha256=sha256, strategy=body.strategy):
         return
-    result = await node.local.write(SetSyncStrategy(game=learner.game, sha256=sha256, strategy=form.strategy))
+    result = await node.local.write(SetSyncStrategy(game=learner.game, sha256=sha256, strategy=body.strategy))
     if not result.accepted:
         raise RequestError(f"the sync strategy was not stored: {result.reason}; try again", 409)
 
@@ -83,15 +83,15 @@ async def file_of(node: NodeFacade, model_path: str, key: ConfigKey | None = Non
         raise RequestError(str(error), 404) from error
 
 
-def learner_of(node: NodeFacade, form: DistributeForm, path: Path, sha256: str) -> Learner:
+def learner_of(node: NodeFacade, body: DistributeRequest, path: Path, sha256: str) -> Learner:
     """The state of the configuration that a net is for; RequestError if that cannot be determined."""
     state = node.state
-    if form.board_type is not None and form.num_players is not None:
-        return state.learner(str(ConfigKey(form.board_type, form.num_players)))
+    if body.board_type is not None and body.num_players is not None:
+        return state.learner(str(ConfigKey(body.board_type, body.num_players)))
     for learner in state.learners.values():
         if sha256 in learner.nets:
             return learner
-    name = Path(form.model_path).name if path.stem == sha256 else path.name  # a converted net is named by its digest
+    name = Path(body.model_path).name if path.stem == sha256 else path.name  # a converted net is named by its digest
     stem = name.partition(".")[0]
     for head in HEADS:
         if stem.startswith(head):

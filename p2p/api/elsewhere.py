@@ -44,10 +44,10 @@ class Elsewhere:
         except CallError as error:
             raise RequestError(f"{node} has this information, but cannot be reached: {error}", 503) from None
 
-    async def read(self, node: str, path: str, form: type[ResponseT], timeout_s: float = ASK_S) -> ResponseT:
+    async def read(self, node: str, path: str, schema: type[ResponseT], timeout_s: float = ASK_S) -> ResponseT:
         """The same as a record; fields that only newer nodes send are ignored."""
         content = await self.ask(node, path, timeout_s)
         try:
-            return form.model_validate_json(content, extra="ignore")
+            return schema.model_validate_json(content, extra="ignore")
         except ValidationError:
             raise RequestError(f"{node} sent a response that this version does not understand", 503) from None

@@ -19,7 +19,7 @@ from managers.events.outcomes import Weight
 from p2p.api.answers import EventsResponse, PublishEventResponse
 from p2p.api.cluster_api import game_of
 from p2p.api.event_stream import EventStreams
-from p2p.api.forms import EventForm
+from p2p.api.forms import PublishEventRequest
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, get_query, json_response, limit_of, number_of, raw_json_response
 
@@ -43,8 +43,8 @@ def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStr
         return raw_json_response(await asyncio.to_thread(page_json, page))
 
     async def publish(request: web.Request) -> web.Response:
-        form = await body_of(request, EventForm)
-        event = router.publish(form.type, form.payload, form.source).event
+        body = await body_of(request, PublishEventRequest)
+        event = router.publish(body.type, body.payload, body.source).event
         return json_response(PublishEventResponse(type=event.type.value, event_id=event.event_id), 202)
 
     return {"GET /events": events, "POST /events": publish}

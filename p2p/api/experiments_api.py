@@ -23,7 +23,7 @@ from managers.state.commands import AdoptVariant, Body, EndExperiment, StartExpe
 from managers.state.experiments import Experiment, ExperimentStatus
 from managers.state.schema import require_schema
 from managers.state.settings import ChangeSource
-from p2p.api.forms import EmptyForm
+from p2p.api.forms import EmptyBody
 from p2p.api.node_facade import NodeFacade
 from p2p.api.settings_api import SettingsApi
 from p2p.api.settings_records import WriteRequest
@@ -76,7 +76,7 @@ class ExperimentsApi:
         return json_response(report)
 
     async def _cancel(self, request: web.Request) -> web.Response:
-        await body_of(request, EmptyForm)
+        await body_of(request, EmptyBody)
         await self._write(EndExperiment(experiment=self._find(request).id, status=ExperimentStatus.CANCELLED))
         return await self._show(request)
 
@@ -91,7 +91,7 @@ class ExperimentsApi:
         )
 
     async def _undo(self, request: web.Request) -> web.Response:
-        await body_of(request, EmptyForm)
+        await body_of(request, EmptyBody)
         experiment = self._find(request)
         if experiment.adopted is None or (await self._report(experiment)).adopted is None:
             raise RequestError(f"nothing to undo: no adopted settings of experiment {experiment.id} are in force", 409)

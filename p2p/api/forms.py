@@ -15,7 +15,7 @@ from ringrift_core.evaluation.record import Label
 NO_REASON = "no reason given"
 
 
-class HaltForm(BaseModel):
+class HaltRequest(BaseModel):
     """The body of `POST /admin/halt`."""
 
     model_config = ConfigDict(extra="forbid", strict=True)
@@ -23,17 +23,17 @@ class HaltForm(BaseModel):
     reason: str = Field(default=NO_REASON, max_length=1000)
 
 
-class CancelForm(HaltForm):
+class CancelJobRequest(HaltRequest):
     """The body of `POST /admin/jobs/{id}/cancel`."""
 
 
-class EmptyForm(BaseModel):
+class EmptyBody(BaseModel):
     """A body without fields."""
 
     model_config = ConfigDict(extra="forbid")
 
 
-class SessionForm(BaseModel):
+class LoginRequest(BaseModel):
     """The body of `POST /session`."""
 
     model_config = ConfigDict(extra="forbid", strict=True, hide_input_in_errors=True)
@@ -41,7 +41,7 @@ class SessionForm(BaseModel):
     token: str = Field(max_length=CHARS_MAX, repr=False)
 
 
-class EventForm(BaseModel):
+class PublishEventRequest(BaseModel):
     """An event to be published."""
 
     model_config = ConfigDict(extra="forbid", strict=True)
@@ -51,7 +51,7 @@ class EventForm(BaseModel):
     source: Label | None = None  # None: this node
 
 
-class DistributeForm(StateRecord):
+class DistributeRequest(StateRecord):
     """The net that all nodes should install as the canonical file of its configuration."""
 
     model_path: ModelPath
@@ -62,7 +62,7 @@ class DistributeForm(StateRecord):
     strategy: SyncStrategyName | None = None  # for this net, instead of `exchange.strategy`
 
 
-class TrainForm(StateRecord):
+class TrainRequest(StateRecord):
     """The configuration to train a net of, and the size to which the net grows."""
 
     board_type: str
@@ -71,13 +71,13 @@ class TrainForm(StateRecord):
     node: Name | None = None  # None: the leader chooses
 
 
-class SyncForm(StateRecord):
+class SyncRequest(StateRecord):
     """What to fetch from other nodes."""
 
     what: Literal["games", "models", "all"] = "all"
 
 
-class BaselineForm(StateRecord):
+class BaselineRequest(StateRecord):
     """Metrics of the production net at the time of its promotion."""
 
     metrics: dict[str, object] = Field(max_length=100)

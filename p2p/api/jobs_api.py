@@ -20,7 +20,7 @@ from managers.state.tasks import TrainingOutcome, TrainingTask
 from p2p.api.answers import CurveRow, JobResponse, JobsResponse, LossCurveResponse
 from p2p.api.cluster_api import digits_of, game_of, in_thread, made, one_of
 from p2p.api.elsewhere import Elsewhere
-from p2p.api.forms import NO_REASON, CancelForm
+from p2p.api.forms import NO_REASON, CancelJobRequest
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, get_query, json_response, limit_of
@@ -63,8 +63,8 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere) -> Handlers:
             return json_response(replicated)
 
     async def cancel(request: web.Request) -> web.Response:
-        found, form = known_job(source, request), await body_of(request, CancelForm)
-        result = await source.local.write(Cancel(job=found.id, reason=form.reason.strip() or NO_REASON))
+        found, body = known_job(source, request), await body_of(request, CancelJobRequest)
+        result = await source.local.write(Cancel(job=found.id, reason=body.reason.strip() or NO_REASON))
         if not result.accepted:
             raise RequestError(result.reason, 409)
         ended = source.state.jobs.get(found.id) or found

@@ -7,9 +7,9 @@ import orjson
 from aiohttp import web
 
 from managers.jobs.play_process import PlayProcess
-from p2p.api.forms import EmptyForm
+from p2p.api.forms import EmptyBody
 from p2p.api.games_api import Games, found_in
-from p2p.api.play_forms import LessonForm
+from p2p.api.play_forms import LessonRequest
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.play.lessons import FIRST_OPPONENT, GAME, LESSONS
@@ -43,13 +43,13 @@ class LearningApi:
         return json_response(COURSE)
 
     async def _lesson(self, request: web.Request) -> web.Response:
-        form = await body_of(request, LessonForm)
-        response = await self._play.ask("lesson", lesson=request.match_info["id"], plies=form.plies)
+        body = await body_of(request, LessonRequest)
+        response = await self._play.ask("lesson", lesson=request.match_info["id"], plies=body.plies)
         return raw_json_response(found_in(response))
 
     async def _study(self, kind: str, request: web.Request) -> web.Response:
         """Only the first request for a game fetches it, perhaps from another node."""
-        await body_of(request, EmptyForm)
+        await body_of(request, EmptyBody)
         game = request.match_info["id"]
         response = await self._play.ask("study", kind=kind, game=game)
         if response.status == 404:

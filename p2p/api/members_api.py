@@ -14,8 +14,8 @@ from typing import Protocol
 
 from aiohttp import web
 
-from p2p.api.forms import EmptyForm
-from p2p.membership.member_orders import MachineOrder, MemberOrders, MemberResponse, PauseForm, RemoveForm
+from p2p.api.forms import EmptyBody
+from p2p.membership.member_orders import MachineOrder, MemberOrders, MemberResponse, PauseRequest, RemoveMemberRequest
 from p2p.net.errors import Handler, body_of
 from p2p.net.json_answer import Handlers, json_response
 
@@ -41,20 +41,20 @@ def member_handlers(orders: MemberOrders, own: OwnNode) -> Handlers:
     """The handlers, by route."""
 
     async def drain(request: web.Request) -> web.Response:
-        await body_of(request, EmptyForm)
+        await body_of(request, EmptyBody)
         return json_response(await orders.drain(request.match_info["node"]))
 
     async def pause(request: web.Request) -> web.Response:
-        form = await body_of(request, PauseForm)
-        return json_response(await orders.pause(request.match_info["node"], form.for_s))
+        body = await body_of(request, PauseRequest)
+        return json_response(await orders.pause(request.match_info["node"], body.for_s))
 
     async def resume(request: web.Request) -> web.Response:
-        await body_of(request, EmptyForm)
+        await body_of(request, EmptyBody)
         return json_response(await orders.resume(request.match_info["node"]))
 
     async def remove(request: web.Request) -> web.Response:
-        form = await body_of(request, RemoveForm)
-        return json_response(await orders.remove(request.match_info["node"], with_results=form.with_results))
+        body = await body_of(request, RemoveMemberRequest)
+        return json_response(await orders.remove(request.match_info["node"], with_results=body.with_results))
 
     async def ordered(request: web.Request) -> web.Response:
         return json_response(await own.ordered(await body_of(request, MachineOrder)))
@@ -74,13 +74,13 @@ def own_first(handlers: Handlers, own: OwnNode) -> Handlers:
     async def pause(request: web.Request) -> web.StreamResponse:
         if request.match_info["node"] != own.node:
             return await handlers[PAUSE](request)
-        form = await body_of(request, PauseForm)
-        return json_response(await own.ordered(MachineOrder(paused=True, for_s=form.for_s)))
+        body = await body_of(request, PauseRequest)
+        return json_response(await own.ordered(MachineOrder(paused=True, for_s=body.for_s)))
 
     async def resume(request: web.Request) -> web.StreamResponse:
         if request.match_info["node"] != own.node:
             return await handlers[RESUME](request)
-        await body_of(request, EmptyForm)
+        await body_of(request, EmptyBody)
         response = await own.ordered(MachineOrder(paused=False))
         return await handlers[RESUME](request) if own.draining else json_response(response)
 

@@ -24,7 +24,13 @@ from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.serving.orders import Task, may_be_for_champion, order_of, players_of
-from ringrift_core.serving.records import MoveForm, PositionForm, ServedPlayer, ServedPlayersResponse, UnplayableError
+from ringrift_core.serving.records import (
+    MoveRequest,
+    PositionRequest,
+    ServedPlayer,
+    ServedPlayersResponse,
+    UnplayableError,
+)
 
 DISCONNECT_POLL_S = 0.1
 OPENING_PLIES = 8  # by which games are told apart
@@ -59,20 +65,20 @@ def move_handlers(workers: MoveWorkers, champions: Champions) -> Handlers:
     """The handlers, by route."""
 
     async def move(task: Task, request: web.Request) -> web.Response:
-        now, form = time.monotonic(), await body_of(request, MoveForm)
-        champion = await champions.champion(str(form.key)) if may_be_for_champion(form) else None
+        now, body = time.monotonic(), await body_of(request, MoveRequest)
+        champion = await champions.champion(str(body.key)) if may_be_for_champion(body) else None
         try:
-            order = order_of(form, task, champion and champion.player, now)
+            order = order_of(body, task, champion and champion.player, now)
         except UnplayableError as error:
             raise RequestError(str(error), 409, code=error.code) from None
         async with cancel_on_disconnect(request):
-            response = await workers.ask(task, json_of(order), champion and champion.file, game_number(form))
+            response = await workers.ask(task, json_of(order), champion and champion.file, game_number(body))
         return raw_json_response(content_of(response))
 
     async def position(request: web.Request) -> web.Response:
-        form = await body_of(request, PositionForm)
+        body = await body_of(request, PositionRequest)
         async with cancel_on_disconnect(request):
-            response = await workers.ask("position", json_of(form), game=game_number(form))
+            response = await workers.ask("position", json_of(body), game=game_number(body))
         return raw_json_response(content_of(response))
 
     async def players(_request: web.Request) -> web.Response:
@@ -119,9 +125,9 @@ async def cancel_on_disconnect(request: web.Request) -> AsyncIterator[None]:
         timer.cancel()
 
 
-def game_number(form: PositionForm) -> int:
+def game_number(body: PositionRequest) -> int:
     """A number that stays the same after the opening of a game, and differs between most games."""
-    plies = form.plies if form.record is None else form.record.get("plies")
+    plies = body.plies if body.record is None else body.record.get("plies")
     return hash(str(plies[:OPENING_PLIES])) if isinstance(plies, list) else 0
 
 

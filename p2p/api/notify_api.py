@@ -6,7 +6,7 @@ POST /cluster/notifications  exchanges notification logs with another node
 
 from aiohttp import web
 
-from p2p.api.forms import EmptyForm
+from p2p.api.forms import EmptyBody
 from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_response
 from p2p.notify.notifier import Notifier
@@ -17,7 +17,7 @@ def notify_handlers(notifier: Notifier) -> Handlers:
     """The handlers, by route."""
 
     async def send_test(request: web.Request) -> web.Response:
-        await body_of(request, EmptyForm)
+        await body_of(request, EmptyBody)
         return json_response(await notifier.send_test())
 
     async def exchange_logs(request: web.Request) -> web.Response:

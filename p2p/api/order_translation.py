@@ -20,14 +20,14 @@ from managers.promotion.promotion_ticket import Ticket, number_of
 from managers.promotion.version_numbers import VersionNumbers
 from p2p.api.answers import PromotionsResponse
 from p2p.api.distribution_api import file_of, learner_of, require_strategy_support
-from p2p.api.forms import DistributeForm
+from p2p.api.forms import DistributeRequest
 from p2p.api.forwarding import Translation
 from p2p.api.nets.records import AddNetRequest
 from p2p.api.node_facade import NodeFacade
 from p2p.api.promotion_api import require_model
-from p2p.api.promotion_forms import PromoteForm, RollbackSection
+from p2p.api.promotion_forms import PromoteRequest, RollbackSection
 from p2p.exchange.catalogue import Catalogue
-from p2p.net.errors import parse_form
+from p2p.net.errors import parse_json_body
 from ringrift_core.game.config_key import ConfigKey
 
 INSTALL_S = 3.0  # for a champion to be installed here after the leader has it
@@ -37,7 +37,7 @@ EARLIER = (
     "or send the request to it directly (`ringrift-p2p status` shows the leader)"
 )
 SIGNS_OF_EARLIER = (b".pth: there is no such file", b"to_sha256")  # in refusals of a leader that knows no digests
-Form = TypeVar("Form", bound=BaseModel)
+ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
 class OrderTranslation:
@@ -63,26 +63,26 @@ class OrderTranslation:
     # ---- orders ----
 
     async def _promotion(self, content: bytes) -> bytes:
-        form = parse_form(content, PromoteForm, lenient=True)
-        if form.dry_run:
-            await require_model(self._node, form)
+        body = parse_json_body(content, PromoteRequest, lenient=True)
+        if body.dry_run:
+            await require_model(self._node, body)
             return content
-        path, sha256 = await file_of(self._node, form.model_path, form.key)
-        self._node.promotion.log.remember_path(number_of(sha256), form.model_path)
+        path, sha256 = await file_of(self._node, body.model_path, body.key)
+        self._node.promotion.log.remember_path(number_of(sha256), body.model_path)
         return changed(content, {"model_path": self._offered(path, sha256)})
 
     async def _addition(self, content: bytes) -> bytes:
-        body = parse_form(content, AddNetRequest, lenient=True)
+        body = parse_json_body(content, AddNetRequest, lenient=True)
         path, sha256 = await file_of(self._node, body.model_path, ConfigKey.parse_typed(body.game))
         return changed(content, {"model_path": self._offered(path, sha256)})
 
     async def _distribution(self, content: bytes) -> bytes:
-        form = parse_form(content, DistributeForm, lenient=True)
-        require_strategy_support(self._node, form)  # an older leader would only report an unknown field
-        path, sha256 = await file_of(self._node, form.model_path)
-        key = ConfigKey.parse(learner_of(self._node, form, path, sha256).game)
-        if form.force:
-            self._node.promotion.log.remember_path(number_of(sha256), form.model_path)
+        body = parse_json_body(content, DistributeRequest, lenient=True)
+        require_strategy_support(self._node, body)  # an older leader would only report an unknown field
+        path, sha256 = await file_of(self._node, body.model_path)
+        key = ConfigKey.parse(learner_of(self._node, body, path, sha256).game)
+        if body.force:
+            self._node.promotion.log.remember_path(number_of(sha256), body.model_path)
         game = {"board_type": key.board_type, "num_players": key.players}
         return changed(content, {"model_path": self._offered(path, sha256), **game})
 
@@ -92,9 +92,9 @@ class OrderTranslation:
         return version_path(sha256)
 
     async def _rollback(self, content: bytes) -> bytes:
-        form = parse_form(content, RollbackSection, lenient=True)
-        numbers = await self._numbers(str(ConfigKey.parse(form.game)))
-        return changed(content, {"to_version": None, "to_sha256": numbers.select(form.to_version, form.to_sha256)})
+        body = parse_json_body(content, RollbackSection, lenient=True)
+        numbers = await self._numbers(str(ConfigKey.parse(body.game)))
+        return changed(content, {"to_version": None, "to_sha256": numbers.select(body.to_version, body.to_sha256)})
 
     async def _numbers(self, game: str) -> VersionNumbers:
         return await asyncio.to_thread(VersionNumbers, self._node.state.learner(game), self._installer.registry)
@@ -149,9 +149,9 @@ def changed(content: bytes, changes: Mapping[str, object]) -> bytes:
     return json.dumps({name: value for name, value in fields.items() if value is not None}).encode()
 
 
-def read(content: bytes, form: type[Form]) -> Form | None:
+def read(content: bytes, schema: type[ResponseT]) -> ResponseT | None:
     """Parse a response; None if it has another form, as a node of another version may send."""
     try:
-        return form.model_validate_json(content)
+        return schema.model_validate_json(content)
     except ValidationError:
         return None

@@ -13,11 +13,11 @@ from aiohttp import web
 from managers.jobs.play_process import PlayProcess
 from managers.report.model_rows import ModelRow, model_rows
 from p2p.api.cluster_api import game_of, in_thread
-from p2p.api.forms import EmptyForm
+from p2p.api.forms import EmptyBody
 from p2p.api.games_api import Games, first_of, found_in
 from p2p.api.models_api import one_model
 from p2p.api.node_facade import NodeFacade
-from p2p.api.play_forms import PlayForm, PlyForm, SeatForm, StartForm
+from p2p.api.play_forms import NewGameRequest, PlyRequest, RecordedPositionRef, SeatPlayerSpec
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.errors import RingriftError
@@ -53,11 +53,11 @@ class PlayApi:
         }
 
     async def _begin(self, request: web.Request) -> web.Response:
-        form = await body_of(request, PlayForm)
-        key = ConfigKey.parse(form.game)
-        if len(form.seats) != key.players:
-            raise RequestError(f"{key} has {key.players} seats, not {len(form.seats)}")
-        agents = [await self._seated(seat, key) for seat in form.seats]
+        body = await body_of(request, NewGameRequest)
+        key = ConfigKey.parse(body.game)
+        if len(body.seats) != key.players:
+            raise RequestError(f"{key} has {key.players} seats, not {len(body.seats)}")
+        agents = [await self._seated(seat, key) for seat in body.seats]
         champion = self._node.state.learner(str(key)).champion
         path = None if champion is None else self._node.folder.net(champion)
         has_champion = path is not None and await asyncio.to_thread(path.exists)
@@ -65,12 +65,12 @@ class PlayApi:
             "begin",
             game=str(key),
             agents=agents,
-            plies=[] if form.from_ is None else await self._plies(form.from_, key),
+            plies=[] if body.from_ is None else await self._plies(body.from_, key),
             hints_by=str(path) if has_champion else EXPERT,
         )
         return raw_json_response(found_in(response))
 
-    async def _plies(self, start: StartForm, key: ConfigKey) -> list[str]:
+    async def _plies(self, start: RecordedPositionRef, key: ConfigKey) -> list[str]:
         """The plies of a recorded game before the position from which to play."""
         recording = await asyncio.to_thread(orjson.loads, await self._games.recording(start.id))
         if recording["game"] != str(key):
@@ -79,7 +79,7 @@ class PlayApi:
             raise RequestError(f"{start.id} has {len(recording['plies'])} plies, not {start.ply}")
         return [ply["text"] for ply in recording["plies"][: start.ply]]
 
-    async def _seated(self, seat: SeatForm, key: ConfigKey) -> dict[str, object]:
+    async def _seated(self, seat: SeatPlayerSpec, key: ConfigKey) -> dict[str, object]:
         """A player as the child process takes it."""
         if seat.who == PERSON:
             return {"who": PERSON, "row": SeatRow(name=PERSON).model_dump()}
@@ -152,12 +152,12 @@ class PlayApi:
         return raw_json_response(found_in(response))
 
     async def _ply(self, request: web.Request) -> web.Response:
-        form = await body_of(request, PlyForm)
-        return raw_json_response(found_in(await self._play.ask("ply", table=request.match_info["id"], text=form.text)))
+        body = await body_of(request, PlyRequest)
+        return raw_json_response(found_in(await self._play.ask("ply", table=request.match_info["id"], text=body.text)))
 
     async def _order(self, request: web.Request) -> web.Response:
         """Do what the last part of the path names."""
-        await body_of(request, EmptyForm)
+        await body_of(request, EmptyBody)
         what = request.path.rpartition("/")[2]
         return raw_json_response(found_in(await self._play.ask(what, table=request.match_info["id"])))
 

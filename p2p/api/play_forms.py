@@ -10,7 +10,7 @@ SIMS_MAX = 2000  # on the largest board such a search takes 90 MB and a minute
 SECONDS_MAX = 30.0  # other games on this node wait meanwhile
 
 
-class SeatForm(StateRecord):
+class SeatPlayerSpec(StateRecord):
     """Who plays for a seat."""
 
     who: Annotated[str, Field(min_length=1, max_length=64)]  # person, champion, expert, a digest or a built-in player
@@ -24,28 +24,28 @@ class SeatForm(StateRecord):
         return self
 
 
-class StartForm(StateRecord):
+class RecordedPositionRef(StateRecord):
     """A position of a recorded game."""
 
     id: Annotated[str, Field(max_length=128)]
     ply: Annotated[int, Field(ge=0, lt=1 << 20)]  # plies that are played already
 
 
-class PlayForm(StateRecord):
+class NewGameRequest(StateRecord):
     """A new game."""
 
     game: str
-    seats: Annotated[tuple[SeatForm, ...], Field(min_length=2, max_length=4)]
-    from_: Annotated[StartForm | None, Field(alias="from")] = None
+    seats: Annotated[tuple[SeatPlayerSpec, ...], Field(min_length=2, max_length=4)]
+    from_: Annotated[RecordedPositionRef | None, Field(alias="from")] = None
 
 
-class LessonForm(StateRecord):
+class LessonRequest(StateRecord):
     """The plies that a learner has chosen since the start of a lesson."""
 
     plies: Annotated[tuple[Annotated[str, Field(max_length=1000)], ...], Field(max_length=16)] = ()
 
 
-class PlyForm(StateRecord):
+class PlyRequest(StateRecord):
     """A ply in notation."""
 
     text: Annotated[str, Field(max_length=10_000)]

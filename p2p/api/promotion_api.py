@@ -29,10 +29,10 @@ from p2p.api.answers import (
     RollbacksResponse,
     ShouldRollbackResponse,
 )
-from p2p.api.forms import BaselineForm
+from p2p.api.forms import BaselineRequest
 from p2p.api.forwarding import FORWARDED_BY
 from p2p.api.node_facade import NodeFacade
-from p2p.api.promotion_forms import BY_HAND, PromoteForm, RollbackSection
+from p2p.api.promotion_forms import BY_HAND, PromoteRequest, RollbackSection
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, get_query, json_response
 from ringrift_core.errors import StorageError
@@ -51,14 +51,14 @@ def promotion_handlers(node: NodeFacade) -> Handlers:
 
 def _promotions(node: NodeFacade) -> Handlers:
     async def promote(request: web.Request) -> web.Response:
-        form = await body_of(request, PromoteForm)
-        if form.dry_run:
+        body = await body_of(request, PromoteRequest)
+        if body.dry_run:
             if FORWARDED_BY not in request.headers:  # the file is on the node that the user has called
-                await require_model(node, form)
-            learner = node.state.learner(str(form.key))
-            plan = gate_plan(learner, node.settings, form.gauntlet_games, node.state.search_version)
+                await require_model(node, body)
+            learner = node.state.learner(str(body.key))
+            plan = gate_plan(learner, node.settings, body.gauntlet_games, node.state.search_version)
             return json_response(GatePlanResponse(dry_run=True, plan=plan))
-        promotion = Request.model_validate(form.model_dump(exclude={"dry_run"}))
+        promotion = Request.model_validate(body.model_dump(exclude={"dry_run"}))
         return await submitted(node, promotion, request)
 
     async def requests(_request: web.Request) -> web.Response:
@@ -80,15 +80,15 @@ def _promotions(node: NodeFacade) -> Handlers:
     }
 
 
-async def require_model(node: NodeFacade, form: PromoteForm) -> None:
+async def require_model(node: NodeFacade, body: PromoteRequest) -> None:
     """RequestError if a dry run names a net that is neither on this node nor known to the cluster."""
-    if not form.model_path:
+    if not body.model_path:
         return
     try:
-        path, sha256 = await node.intake.locate(form.model_path, form.key)
+        path, sha256 = await node.intake.locate(body.model_path, body.key)
     except StorageError as error:
         raise RequestError(str(error), 404) from error
-    if sha256 not in node.state.learner(str(form.key)).nets and not await asyncio.to_thread(path.exists):
+    if sha256 not in node.state.learner(str(body.key)).nets and not await asyncio.to_thread(path.exists):
         raise RequestError(f"{path}: this file does not exist", 404)
 
 
@@ -116,9 +116,9 @@ def _parse_thresholds(request: web.Request, defaults: RollbackThresholds) -> Rol
 
 def _rollbacks(node: NodeFacade) -> Handlers:
     async def rollback(request: web.Request) -> web.Response:
-        form = await body_of(request, RollbackSection)
-        game = str(ConfigKey.parse(form.game))
-        result = await node.rollback.rollback_model(game, form.to_version, form.reason, form.to_sha256)
+        body = await body_of(request, RollbackSection)
+        game = str(ConfigKey.parse(body.game))
+        result = await node.rollback.rollback_model(game, body.to_version, body.reason, body.to_sha256)
         if not result.success:
             raise RequestError(result.failure_reason or "it was refused", 409)
         return json_response(result)
@@ -136,9 +136,9 @@ def _rollbacks(node: NodeFacade) -> Handlers:
 
     async def baseline(request: web.Request) -> web.Response:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
-        form = await body_of(request, BaselineForm)
-        await node.rollback.set_baseline(game, form.metrics)
-        return json_response(BaselineResponse(model_id=game, metrics=form.metrics))
+        body = await body_of(request, BaselineRequest)
+        await node.rollback.set_baseline(game, body.metrics)
+        return json_response(BaselineResponse(model_id=game, metrics=body.metrics))
 
     return {
         "POST /admin/rollback": rollback,

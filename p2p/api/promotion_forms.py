@@ -15,7 +15,7 @@ DIGITS_MIN = 8  # of a digest; shorter numbers are versions
 BY_HAND = "asked for over HTTP"
 
 
-class PromoteForm(Request):
+class PromoteRequest(Request):
     """The body of `POST /admin/promote`; a dry run needs no model."""
 
     model_path: ModelPath = ""

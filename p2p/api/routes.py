@@ -19,7 +19,7 @@ from managers.files.ref import Ref
 from managers.jobs.log_tail_store import UPLOAD_BYTES_MAX, LogTailUpload
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.promotion_ticket import Ticket
-from managers.rental.costs import BudgetForm, Costs
+from managers.rental.costs import BudgetRequest, Costs
 from managers.rental.ledger import Ledger
 from managers.rental.spending import Spending
 from managers.rental.traffic import TrafficCounters
@@ -31,23 +31,23 @@ from managers.report.status_records import Status
 from managers.state.commands import Command
 from p2p.api import answers, forms, scheduling_records, settings_records
 from p2p.api.nets import records as nets
-from p2p.api.play_forms import LessonForm, PlayForm, PlyForm
+from p2p.api.play_forms import LessonRequest, NewGameRequest, PlyRequest
 from p2p.api.probes import ProbeResponse
-from p2p.api.promotion_forms import PromoteForm, RollbackSection
+from p2p.api.promotion_forms import PromoteRequest, RollbackSection
 from p2p.consensus.following import Proposed
 from p2p.exchange.audits.guest_shards import ShardListing
 from p2p.exchange.audits.policy import AuditPolicy
 from p2p.exchange.group_invitation import GroupInvitation
 from p2p.exchange.refs import ChunkList, ManifestPage, RunRef
 from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
-from p2p.exchange.spread_plans import ChainParentResponse, ParentForm
-from p2p.membership.admission import Admitted, JoinForm
+from p2p.exchange.spread_plans import ChainParentRequest, ChainParentResponse
+from p2p.membership.admission import Admitted, JoinRequest
 from p2p.membership.bootstrap import Adoption, Card
 from p2p.membership.event_seal import SharedEvent
 from p2p.membership.heartbeat import HeartbeatResponse
-from p2p.membership.invitation import TokenForm, TokensResponse
-from p2p.membership.member_orders import MachineOrder, MemberResponse, PauseForm
-from p2p.membership.reach import Proof, ProofForm, Reached, ReachForm
+from p2p.membership.invitation import CreateTokensRequest, TokensResponse
+from p2p.membership.member_orders import MachineOrder, MemberResponse, PauseRequest
+from p2p.membership.reach import DialBackRequest, KeyProofRequest, Proof, Reached
 from p2p.membership.state_check import StateDigests
 from p2p.membership.upgrade_status import FinalizeRequest, FinalizeResponse, SupportedSchema, UpgradeStatus
 from p2p.membership.voter_report import VoterReport, VotersResponse
@@ -231,30 +231,30 @@ GAME_ROUTES = (
     Route("POST", "/play", READERS, "start a game on this node, optionally from a position of a recorded one; `who` is "
           "`person`, `champion`, "
     "`expert`, a digest, a built-in player or a level such as `level:beginner`",
-          play.PlayState, PlayForm),
+          play.PlayState, NewGameRequest),
     get("/play/{id}", "a game in progress; repeat the request while `thinking` is true", play.PlayState, READERS,
         PLIES),
-    Route("POST", "/play/{id}/ply", READERS, "play one of the legal plies", play.PlayState, PlyForm),
+    Route("POST", "/play/{id}/ply", READERS, "play one of the legal plies", play.PlayState, PlyRequest),
     Route("POST", "/play/{id}/undo", READERS, "undo the last choice in the current turn", play.PlayState,
-          forms.EmptyForm),
+          forms.EmptyBody),
     Route("POST", "/play/{id}/takeback", READERS, "undo the human player's last turn and "
     "all later moves", play.PlayState,
-          forms.EmptyForm),
+          forms.EmptyBody),
     Route("POST", "/play/{id}/resign", READERS, "resign the game for the person whose turn it is", play.PlayState,
-          forms.EmptyForm),
+          forms.EmptyBody),
     Route("POST", "/play/{id}/hint", READERS, "search the current position for the best plies", play.HintResponse,
-          forms.EmptyForm),
+          forms.EmptyBody),
     Route("POST", "/play/{id}/save", READERS, "save a finished game, so that /games lists it", play.GameRow,
-          forms.EmptyForm),
+          forms.EmptyBody),
     Route("DELETE", "/play/{id}", READERS, "end a game", play.PlayEndResponse),
     get("/lessons", "the lessons, with the rules that they teach", play.LessonsResponse),
     Route("POST", "/lessons/{id}", READERS, "a lesson's state after the given plies, and whether they solve it",
         play.LessonState,
-          LessonForm),
+          LessonRequest),
     Route("POST", "/reviews/{id}", READERS, "win chances and the worst mistakes in a finished game; repeat the "
-        "request until `progress` is 1", play.ReviewResponse, forms.EmptyForm),
+        "request until `progress` is 1", play.ReviewResponse, forms.EmptyBody),
     Route("POST", "/puzzles/{id}", READERS, "the puzzles in a finished game; repeat the request until `progress` is 1",
-          play.PuzzlesResponse, forms.EmptyForm),
+          play.PuzzlesResponse, forms.EmptyBody),
 )  # fmt: skip
 
 NET_ROUTES = (
@@ -264,7 +264,7 @@ NET_ROUTES = (
           queries=(Query("offset", "position of these bytes in the file", number=True),),
           body_bytes_max=nets.CHUNK_BYTES_MAX, binary=True),
     post("/admin/uploads/{id}/complete", "validate the file, which is deleted if it is invalid; repeat until `done`",
-         forms.EmptyForm, nets.UploadStatus, forwarded=False),
+         forms.EmptyBody, nets.UploadStatus, forwarded=False),
     Route("DELETE", "/admin/uploads/{id}", ADMINS, "cancel an upload", nets.UploadStatus),
     post("/admin/models", "add a net on this node to the cluster, without testing it; repeat until `done`",
          nets.AddNetRequest, nets.NetTransfer),
@@ -272,18 +272,18 @@ NET_ROUTES = (
     post("/admin/models/{sha256}/dry-run", "queue a gauntlet that promotes nothing", nets.DryRunRequest,
          answers.QueuedJobResponse, status=202),
     without_guests(Route("POST", "/models/{sha256}/fetch", READERS, "copy a net to this node, so that its download "
-                         "starts at once; repeat until `done`", nets.NetTransfer, forms.EmptyForm)),
+                         "starts at once; repeat until `done`", nets.NetTransfer, forms.EmptyBody)),
     without_guests(get("/models/{sha256}/file", "download any net that an online node has; accepts a byte Range", None,
                        READERS)),
 )  # fmt: skip
 
 MOVE_ROUTES = (  # `ringrift serve` has them too
     Route("POST", "/move", READERS, "the move of a net or a difficulty level in a position", serving.MoveResponse,
-          serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),
+          serving.MoveRequest, body_bytes_max=GAME_BYTES_MAX),
     Route("POST", "/analysis", READERS, "like /move, but with a longer search and with all plies that were considered",
-          serving.MoveResponse, serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),
+          serving.MoveResponse, serving.MoveRequest, body_bytes_max=GAME_BYTES_MAX),
     Route("POST", "/position", READERS, "the board, the legal plies or the result after the given plies",
-          serving.PositionResponse, serving.PositionForm, body_bytes_max=GAME_BYTES_MAX),
+          serving.PositionResponse, serving.PositionRequest, body_bytes_max=GAME_BYTES_MAX),
     get("/players", "the champion and the levels of each game, with their Elo", serving.ServedPlayersResponse, READERS),
 )  # fmt: skip
 
@@ -314,7 +314,7 @@ ROUTES = (
         queries=(Query("previous", "1: only failed, lost and earlier attempts", number=True),)),
     get("/jobs/{id}/curve", "losses and speed of a training run, at most 500 points", answers.LossCurveResponse),
     post("/admin/jobs/{id}/cancel", "cancel a job; `why` says what is kept and what the cluster does next",
-         forms.CancelForm, answers.JobResponse),
+         forms.CancelJobRequest, answers.JobResponse),
     get("/models", "nets of all configurations", answers.ModelsResponse, queries=GAME),
     get("/models/{sha256}", "one net, by 8 or more digits of its digest", ModelRow),
     get("/models/{sha256}/gate", "the latest gauntlet of a net; 404 with the reason if it has no result",
@@ -342,9 +342,9 @@ ROUTES = (
         FETCHERS),
     get("/blobs/{sha256}/chunks", "the digests of a file's chunks", ChunkList, FETCHERS, CHUNKS),
     Route("POST", "/blobs/{sha256}/parent", NODES,
-          "which node the caller should fetch a file from when many nodes are fetching it", ChainParentResponse, ParentForm),
+          "which node the caller should fetch a file from when many nodes are fetching it", ChainParentResponse, ChainParentRequest),
     Route("POST", "/session", EVERYBODY, "exchange a token for a session cookie", answers.LoginResponse,
-          forms.SessionForm),
+          forms.LoginRequest),
     Route("DELETE", "/session", EVERYBODY, "end the session", answers.LogoutResponse),
     get("/session", "the caller's identity and permissions", answers.WhoAmIResponse, EVERYBODY),
     get("/curves", "games, loss and win rate against the heuristic over time", Curves,
@@ -354,37 +354,37 @@ ROUTES = (
     without_guests(get("/curves/{game}/tensorboard", "the learning curves as a TensorBoard event file", None)),
     get("/advice", "a one-sentence cluster summary, and the current problems with their cost and remedy, most costly "
         "first", Advice),
-    post("/events", "publish an event on all nodes", forms.EventForm, answers.PublishEventResponse, status=202,
+    post("/events", "publish an event on all nodes", forms.PublishEventRequest, answers.PublishEventResponse, status=202,
          forwarded=False),
     get("/admin/promote", "promotion requests, and the latest evaluation", answers.PromotionsResponse, WATCHERS,
         forwarded=True),
     get("/admin/promote/{number}", "one promotion request and its result", Ticket, WATCHERS, forwarded=True),
     post("/admin/promote", "test a net and promote it if it passes; with `dry_run`, only report which "
     "games would be played",
-         PromoteForm, Ticket, status=202, others=((200, answers.GatePlanResponse),)),
+         PromoteRequest, Ticket, status=202, others=((200, answers.GatePlanResponse),)),
     post("/admin/distribute-model", "which nodes have the champion's net; with `force`, make another net the champion "
-        "(a rollback for a former champion, otherwise a promotion)", forms.DistributeForm, answers.DistributionResponse,
+        "(a rollback for a former champion, otherwise a promotion)", forms.DistributeRequest, answers.DistributionResponse,
          others=((200, RollbackResult), (202, Ticket))),
     get("/admin/rollback", "rollbacks, newest first", answers.RollbacksResponse, WATCHERS),
     get("/admin/rollback/{game}", "whether the champion should be rolled back", answers.ShouldRollbackResponse, WATCHERS,
         THRESHOLDS),
     post("/admin/rollback", "restore a former champion", RollbackSection, RollbackResult),
-    post("/admin/rollback/{game}/baseline", "record the production net's metrics as its baseline", forms.BaselineForm,
+    post("/admin/rollback/{game}/baseline", "record the production net's metrics as its baseline", forms.BaselineRequest,
          answers.BaselineResponse, forwarded=False),
     post("/admin/train", "train a configuration's net now, or grow it to a larger `size`; with `node`, only there",
-         forms.TrainForm, answers.QueuedJobResponse, status=202),
+         forms.TrainRequest, answers.QueuedJobResponse, status=202),
     post("/admin/selfplay", "play a number of selfplay games on a node; default: on the best one",
          scheduling_records.SelfplayRequest, answers.QueuedJobResponse, status=202),
     get("/admin/scheduling", "the nodes ranked for a job, with their selfplay targets and next configuration",
         scheduling_records.SchedulingResponse, WATCHERS, (*GAME, Query("kind", "selfplay (default) or training")),
         forwarded=True),
-    post("/admin/jobs/cleanup", "delete this node's folders of finished jobs, except the latest 50", forms.EmptyForm,
+    post("/admin/jobs/cleanup", "delete this node's folders of finished jobs, except the latest 50", forms.EmptyBody,
          scheduling_records.CleanupResponse, forwarded=False),
     post("/admin/export", "collect the replay window from all nodes as NPZ shards in this node's `exports/GAME`",
          scheduling_records.ExportRequest, scheduling_records.ExportResponse, forwarded=False),
     get("/admin/sync", "the files that this node plans to fetch from other nodes", answers.SyncPlanResponse, WATCHERS),
     post("/admin/sync", "fetch this node's missing files from other nodes now: `games`, `models` or `all`",
-         forms.SyncForm, answers.SyncResponse, forwarded=False),
+         forms.SyncRequest, answers.SyncResponse, forwarded=False),
     get("/admin/state", "the replicated state as it is stored, for backups; not for other programs", None, WATCHERS),
     post("/admin/config", "set and unset cluster-wide settings in one step; an invalid value changes nothing",
          settings_records.ConfigRequest, settings_records.ConfigResult),
@@ -395,44 +395,44 @@ ROUTES = (
     without_guests(get("/experiments", "the experiments, newest first", ExperimentList)),
     without_guests(get("/experiments/{id}", "an experiment's plan, progress, cost and verdict", ExperimentReport)),
     post("/admin/experiments", "start an experiment, or only plan it", ExperimentRequest, ExperimentReport),
-    post("/admin/experiments/{id}/cancel", "end an experiment without a verdict", forms.EmptyForm, ExperimentReport),
+    post("/admin/experiments/{id}/cancel", "end an experiment without a verdict", forms.EmptyBody, ExperimentReport),
     post("/admin/experiments/{id}/adopt", "apply a variant's settings", AdoptRequest, settings_records.ConfigResult),
-    post("/admin/experiments/{id}/undo", "revert an adoption", forms.EmptyForm, settings_records.ConfigResult),
-    post("/admin/halt", "stop all jobs and start no new ones", forms.HaltForm, answers.CommandResponse),
-    post("/admin/resume", "allow jobs again after a halt", forms.EmptyForm, answers.CommandResponse),
-    post("/admin/notify/test", "post a test message to this node's notification URLs", forms.EmptyForm, DeliveryReport,
+    post("/admin/experiments/{id}/undo", "revert an adoption", forms.EmptyBody, settings_records.ConfigResult),
+    post("/admin/halt", "stop all jobs and start no new ones", forms.HaltRequest, answers.CommandResponse),
+    post("/admin/resume", "allow jobs again after a halt", forms.EmptyBody, answers.CommandResponse),
+    post("/admin/notify/test", "post a test message to this node's notification URLs", forms.EmptyBody, DeliveryReport,
          forwarded=False),
     get("/upgrade", "the cluster's state schema, and which members support the newest one", UpgradeStatus),
     post("/admin/upgrade/finalize", "switch to the newest state schema, which cannot be undone; 409 names the members "
          "that are too old or offline", FinalizeRequest, FinalizeResponse),
     post("/admin/nodes/{node}/drain", "drain a node: assign it no new jobs, let its jobs finish, and copy the files "
          "that exist nowhere else to other nodes; repeat until `done`, then the machine can be switched off",
-         forms.EmptyForm, MemberResponse),
+         forms.EmptyBody, MemberResponse),
     post("/admin/nodes/{node}/pause", "pause a node so that its owner can use its GPUs and cores; a node "
-    "can pause itself without a leader", PauseForm, MemberResponse),
-    post("/admin/nodes/{node}/resume", "resume a drained or paused node", forms.EmptyForm, MemberResponse),
+    "can pause itself without a leader", PauseRequest, MemberResponse),
+    post("/admin/nodes/{node}/resume", "resume a drained or paused node", forms.EmptyBody, MemberResponse),
     post("/admin/nodes/{node}/remove", "remove a node and its key; a voter first hands its vote to another node; "
-        "repeat until `done`", forms.EmptyForm, MemberResponse),
+        "repeat until `done`", forms.EmptyBody, MemberResponse),
     get("/admin/tokens", "tokens of nodes that have not joined yet, and view-only tokens", TokensResponse, WATCHERS,
         forwarded=True),
     post("/admin/tokens", "create tokens that each let one guest machine join, or, with `look`, view-only dashboard "
-        "tokens; to revoke one, remove its node", TokenForm, TokensResponse),
+        "tokens; to revoke one, remove its node", CreateTokensRequest, TokensResponse),
     get("/package/{digest}", "the source archive that rented machines install, by its SHA-256", None, EVERYBODY),
     without_guests(get("/costs", "rented machines, their cost, and their output per dollar", Costs)),
     post("/admin/budget", "set the budget for rented machines, and which ones to rent; `end_all` destroys them all",
-         BudgetForm, Costs, forwarded=False),
+         BudgetRequest, Costs, forwarded=False),
     get("/admin/daemons", "the services running on this node", answers.DaemonsResponse, WATCHERS),
-    post("/admin/daemons/{name}/{action}", "start, stop or restart a service", forms.EmptyForm, answers.DaemonResponse,
+    post("/admin/daemons/{name}/{action}", "start, stop or restart a service", forms.EmptyBody, answers.DaemonResponse,
          forwarded=False),
     get("/cluster/who", "the node's identity, and the cluster it belongs to or is waiting to join", Card, READERS),
     Route("POST", "/cluster/adopt", WATCHERS, "accept the id of a new cluster, if this node has accepted none yet",
           Card, Adoption, queries=FROM),
     Route("POST", "/cluster/join", WATCHERS, "join the cluster, using a member record signed with the new node's key",
-          Admitted, JoinForm),
+          Admitted, JoinRequest),
     Route("POST", "/cluster/reach", READERS, "test which addresses this node can reach the caller at",
-          Reached, ReachForm),
+          Reached, DialBackRequest),
     Route("POST", "/cluster/proof", EVERYBODY, "prove this node's identity by signing the caller's nonce "
-    "with its key", Proof, ProofForm),
+    "with its key", Proof, KeyProofRequest),
     Route("POST", "/cluster/heartbeat", NODES, "send a node's status to the leader; the response summarizes the "
           "cluster",
           HeartbeatResponse, NodeReport),

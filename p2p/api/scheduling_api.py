@@ -15,7 +15,7 @@ from managers.state.jobs import Job
 from managers.state.schema import require_schema
 from p2p.api.answers import QueuedJobResponse
 from p2p.api.cluster_api import game_of, one_of
-from p2p.api.forms import EmptyForm
+from p2p.api.forms import EmptyBody
 from p2p.api.node_facade import NodeFacade
 from p2p.api.scheduling_records import CleanupResponse, NodeSchedule, SchedulingResponse, SelfplayRequest
 from p2p.net.errors import RequestError, body_of
@@ -42,7 +42,7 @@ def scheduling_handlers(node: NodeFacade) -> Handlers:
         return json_response(_describe_schedule(node, command))
 
     async def cleanup(request: web.Request) -> web.Response:
-        await body_of(request, EmptyForm)
+        await body_of(request, EmptyBody)
         member = node.state.members.get(node.local.name)
         if member is None or member.session != node.local.session:  # its state may still lack active jobs
             raise RequestError("this node is still joining the cluster; try again", 503)

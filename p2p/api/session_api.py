@@ -10,7 +10,7 @@ from collections.abc import Callable
 from aiohttp import web
 
 from p2p.api.answers import LoginResponse, LogoutResponse, WhoAmIResponse
-from p2p.api.forms import SessionForm
+from p2p.api.forms import LoginRequest
 from p2p.api.guard import PEER, Gate, by_token, caller_of, cookie_path, session_cookie
 from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_response
@@ -25,8 +25,8 @@ def session_handlers(gate: Gate, chance: Callable[[int], bytes]) -> Handlers:
     """The handlers, by route; `chance` returns a given number of random bytes, like `secrets.token_bytes`."""
 
     async def begin(request: web.Request) -> web.Response:
-        form = await body_of(request, SessionForm)
-        grant = await by_token(gate, form.token)
+        body = await body_of(request, LoginRequest)
+        grant = await by_token(gate, body.token)
         name = gate.sessions.begin(grant, chance(NAME_BYTES), gate.monotonic())
         response = json_response(LoginResponse(principal=grant.principal.value))
         response.set_cookie(

@@ -4,7 +4,7 @@ from aiohttp import web
 
 from p2p.api.guard import SENDER
 from p2p.exchange.blob_api import digest_in
-from p2p.exchange.spread_plans import ParentForm, SpreadPlans
+from p2p.exchange.spread_plans import ChainParentRequest, SpreadPlans
 from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_response
 
@@ -13,7 +13,7 @@ def spread_handlers(plans: SpreadPlans) -> Handlers:
     """The handler, by route."""
 
     async def parent(request: web.Request) -> web.Response:
-        form = await body_of(request, ParentForm)
-        return json_response(plans.parent(digest_in(request), request[SENDER], form))
+        body = await body_of(request, ChainParentRequest)
+        return json_response(plans.parent(digest_in(request), request[SENDER], body))
 
     return {"POST /blobs/{sha256}/parent": parent}

@@ -9,7 +9,7 @@ import asyncio
 from aiohttp import web
 
 from p2p.api.answers import SyncPlanResponse, SyncResponse
-from p2p.api.forms import SyncForm
+from p2p.api.forms import SyncRequest
 from p2p.exchange.exchange import Exchange
 from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_response
@@ -26,7 +26,7 @@ def sync_handlers(exchange: Exchange) -> Handlers:
         return json_response(SyncPlanResponse(files=files[:PLANNED_MAX], total=len(files)))
 
     async def sync(request: web.Request) -> web.Response:
-        what = (await body_of(request, SyncForm)).what
+        what = (await body_of(request, SyncRequest)).what
         passes = [it.passes for it in exchange.keepers if what in {"all", it.what}]
         before, done = sum(it.fetched for it in passes), True
         for it in passes:

@@ -11,7 +11,7 @@ from aiohttp import web
 from managers.state.commands import AddViewToken
 from p2p.api.node_facade import NodeFacade
 from p2p.membership.bootstrap import contacts_in
-from p2p.membership.invitation import TokenForm, TokenRow, TokensResponse, invitations, invite
+from p2p.membership.invitation import CreateTokensRequest, TokenRow, TokensResponse, invitations, invite
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.view_token import make_view_token
@@ -23,17 +23,17 @@ def token_handlers(leader: NodeFacade) -> Handlers:
     """The handlers, by route."""
 
     async def create(request: web.Request) -> web.Response:
-        form, rows = await body_of(request, TokenForm), []
-        contacts, until = contacts_in(leader.state)[:CONTACTS_MAX], leader.clock() + form.for_s
-        if not (contacts or form.look):
+        body, rows = await body_of(request, CreateTokensRequest), []
+        contacts, until = contacts_in(leader.state)[:CONTACTS_MAX], leader.clock() + body.for_s
+        if not (contacts or body.look):
             raise RequestError("no other machine can reach this cluster: start its nodes with --host", 409)
-        for _ in range(form.uses):
-            record, token = make_view_token(until) if form.look else invite(leader.state, contacts, until)
+        for _ in range(body.uses):
+            record, token = make_view_token(until) if body.look else invite(leader.state, contacts, until)
             result = await leader.local.write(record)
             if not result.accepted:
                 raise RequestError(f"no token was created: {result.reason}", 409)
             name = record.name if isinstance(record, AddViewToken) else record.node
-            rows.append(TokenRow(node=name, until=float(record.expires_at), token=token, look=form.look))
+            rows.append(TokenRow(node=name, until=float(record.expires_at), token=token, look=body.look))
         return json_response(TokensResponse(tokens=tuple(rows)))
 
     async def show(_request: web.Request) -> web.Response:

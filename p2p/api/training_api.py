@@ -2,7 +2,7 @@
 
 from aiohttp import web
 
-from p2p.api.forms import TrainForm
+from p2p.api.forms import TrainRequest
 from p2p.api.node_facade import NodeFacade
 from p2p.api.scheduling_api import enqueue, pin_job
 from p2p.net.errors import RequestError, body_of
@@ -14,12 +14,12 @@ def training_handlers(node: NodeFacade) -> Handlers:
     """The handler, by route."""
 
     async def train(request: web.Request) -> web.Response:
-        form = await body_of(request, TrainForm)
-        game, state = str(ConfigKey(form.board_type, form.num_players)), node.state
+        body = await body_of(request, TrainRequest)
+        game, state = str(ConfigKey(body.board_type, body.num_players)), node.state
         running = next((it for it in state.jobs.active.values() if (it.kind, it.game) == ("training", game)), None)
         if running is not None:
             raise RequestError(f"training job {running.id} is in progress; try again when it has finished", 409)
-        command = node.build_training(game, form.size, form.node)
-        return await enqueue(node, command if form.node is None else pin_job(node, command, form.node))
+        command = node.build_training(game, body.size, body.node)
+        return await enqueue(node, command if body.node is None else pin_job(node, command, body.node))
 
     return {"POST /admin/train": train}

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from managers.runtime.condition import Condition
     from p2p.doctor.facts import SettingsFacts
 
-FORM = "ringrift.doctor/1"
-GPU_FORM = "ringrift.doctor.gpu/1"
+JSON_FORMAT = "ringrift.doctor/1"
+GPU_JSON_FORMAT = "ringrift.doctor.gpu/1"
 FAILED, NO_GPU = 1, 2  # exit codes
 
 
@@ -63,7 +63,7 @@ def doctor(
     failed = any(it.severity is Severity.CRITICAL for it in findings)
     if as_json:
         rows = [render_result(finding) for finding in findings]
-        typer.echo(json.dumps({"form": FORM, "ok": not failed, "findings": rows}))
+        typer.echo(json.dumps({"form": JSON_FORMAT, "ok": not failed, "findings": rows}))
     else:
         typer.echo("\n".join(report(findings)))
     raise typer.Exit(FAILED if failed else 0)
@@ -106,7 +106,9 @@ def measure_gpus(settings: "Settings", sources: "SettingsFacts", game: str, size
     passed = all(finding.severity is not Severity.CRITICAL for finding in findings)
     if as_json:
         rows = [render_result(finding) for finding in findings]
-        typer.echo(json.dumps({"form": GPU_FORM, "ok": passed, "findings": rows, "measured": found.model_dump()}))
+        typer.echo(
+            json.dumps({"form": GPU_JSON_FORMAT, "ok": passed, "findings": rows, "measured": found.model_dump()})
+        )
     else:
         typer.echo("\n".join(report(findings)))
     return NO_GPU if not has_usable_gpu(found) else 0 if passed else FAILED

@@ -4,13 +4,13 @@ import re
 
 import typer
 
-FORM = re.compile(r"(?:(\d{1,5})d)?(?:(\d{1,5})h)?(?:(\d{1,5})m)?(?:(\d{1,6})s)?", re.ASCII)
+DURATION_PATTERN = re.compile(r"(?:(\d{1,5})d)?(?:(\d{1,5})h)?(?:(\d{1,5})m)?(?:(\d{1,6})s)?", re.ASCII)
 UNITS_S = (86_400, 3600, 60, 1)
 
 
 def seconds_of(text: str) -> float:
     """The seconds of a duration; BadParameter if it is none, or 0."""
-    found = FORM.fullmatch(text)
+    found = DURATION_PATTERN.fullmatch(text)
     seconds = (
         0
         if found is None

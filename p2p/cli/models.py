@@ -50,8 +50,8 @@ def list_models(
         if game is None:
             raise typer.BadParameter("--grow requires --game, such as --game hex8_2p")
         key = ConfigKey.parse(game)
-        form = {"board_type": key.board_type, "num_players": key.players, "size": grow}
-        content = call_node(node, "/admin/train", "POST", form)
+        body = {"board_type": key.board_type, "num_players": key.players, "size": grow}
+        content = call_node(node, "/admin/train", "POST", body)
         typer.echo(
             content
             if as_json

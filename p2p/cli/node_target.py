@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 TOKEN = "RINGRIFT_ADMIN_TOKEN"  # noqa: S105 - the name of the variable
 
-Form = TypeVar("Form", bound="BaseModel")
+ResponseT = TypeVar("ResponseT", bound="BaseModel")
 UrlOption = Annotated[
     str | None,
     typer.Option(
@@ -96,7 +96,7 @@ def call_node(node: NodeTarget, path: str, method: str = "GET", body: Mapping[st
         raise
 
 
-def read(form: type[Form], content: bytes) -> Form:
+def read(schema: type[ResponseT], content: bytes) -> ResponseT:
     """Parse an answer as the record that nodes make it from; RingriftError if it has another form.
 
     Fields that only newer nodes send are ignored.
@@ -104,7 +104,7 @@ def read(form: type[Form], content: bytes) -> Form:
     from pydantic import ValidationError
 
     try:
-        return form.model_validate_json(content, extra="ignore")
+        return schema.model_validate_json(content, extra="ignore")
     except ValidationError as error:
         where = ".".join(map(str, error.errors(include_input=False)[0]["loc"])) or "form"
         raise RingriftError(

@@ -46,7 +46,7 @@ JOBS_MAX = 24  # with history and log
 KINDS = ("training", "gauntlet")  # jobs that are more than one of many
 ASKING_S = 60.0  # after which nothing more is asked: nodes that do not answer take long
 
-Form = TypeVar("Form", bound=BaseModel)
+ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
 class Recorder:
@@ -63,14 +63,14 @@ class Recorder:
         self._monotonic = monotonic
         self._end = monotonic() + ASKING_S
 
-    def take(self, form: type[Form], route: str, query: str = "") -> Form | None:
+    def take(self, schema: type[ResponseT], route: str, query: str = "") -> ResponseT | None:
         """Request and keep a response. None if the node refuses, which is kept too, or if space or time has run out."""
         if self._monotonic() > self._end:
             self.left_out += 1
             return None
         try:
             content = self.ask(f"/{route}{query}")
-            found = read(form, content)
+            found = read(schema, content)
         except NodeUnreachable:
             raise
         except RingriftError as error:

@@ -7,7 +7,7 @@ from urllib.parse import parse_qs, urlsplit
 from pydantic import BaseModel
 
 from config.schema import Settings
-from managers.deciders.training_coordinator import gate_form
+from managers.deciders.training_coordinator import gate_options
 from managers.rental.spending import Spending, read_spending
 from managers.report.advice import advice
 from managers.report.curves import curves_of
@@ -64,7 +64,7 @@ class StoredNode:
                 return (
                     build_learning_curves(self.state, game_in_path[0], self.spending)
                     if game_in_path
-                    else curves_of(self.state, query["game"], (), gate_form(self.settings))
+                    else curves_of(self.state, query["game"], (), gate_options(self.settings))
                 )
             case ["models"]:
                 return ModelsResponse(models=self.models)

@@ -39,7 +39,7 @@ class NodeAnswer(BaseModel):
     model_config = ConfigDict(frozen=True, extra="ignore")
 
 
-Form = TypeVar("Form", bound=BaseModel)
+ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
 @dataclass(frozen=True)
@@ -72,11 +72,11 @@ class NodeHttp:
     def get(
         self,
         path: str,
-        form: type[Form],
+        form: type[ResponseT],
         query: Mapping[str, str | int] | None = None,
         *,
         fine: tuple[int, ...] = (),
-    ) -> Form:
+    ) -> ResponseT:
         """Send a GET request and parse the response; the statuses in `fine` count as success too.
 
         NodeUnreachable if no node answers, RulesError for status 400, NodeRefusal for other errors, RingriftError if
@@ -84,7 +84,7 @@ class NodeHttp:
         """
         return self._read(self.ask("GET", _with(path, query), fine=fine), form)
 
-    def post(self, path: str, form: type[Form], body: Mapping[str, object]) -> Form:
+    def post(self, path: str, form: type[ResponseT], body: Mapping[str, object]) -> ResponseT:
         """Send a POST request and parse the response; errors as `get`."""
         return self._read(self.ask("POST", path, body), form)
 
@@ -141,9 +141,9 @@ class NodeHttp:
                 f"no node is responding at {self.url} ({words}); start one with `ringrift-p2p`, or {self.url_advice}"
             ) from error
 
-    def _read(self, content: bytes, form: type[Form]) -> Form:
+    def _read(self, content: bytes, schema: type[ResponseT]) -> ResponseT:
         try:
-            return form.model_validate_json(content, extra="ignore")
+            return schema.model_validate_json(content, extra="ignore")
         except ValidationError as error:
             first = error.errors(include_url=False, include_input=False)[0]
             where = f"{'.'.join(map(str, first['loc'])) or 'answer'}: {first['msg']}"

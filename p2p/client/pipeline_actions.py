@@ -75,8 +75,8 @@ async def trigger_training(
     """Train a net now, whether or not enough new games have arrived; NodeRefusal if a training run is under way."""
     del iteration
     began = monotonic()
-    form = {"board_type": board_type, "num_players": num_players}
-    queued = await asyncio.to_thread(node_http().post, "/admin/train", QueuedJobResponse, form)
+    body = {"board_type": board_type, "num_players": num_players}
+    queued = await asyncio.to_thread(node_http().post, "/admin/train", QueuedJobResponse, body)
     while True:
         job = await asyncio.to_thread(fetch_job, queued.job)
         if job.ended_at is not None:

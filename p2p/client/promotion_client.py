@@ -37,7 +37,7 @@ NOT_FOUND, UNAVAILABLE = 404, 503  # HTTP status of an unknown request, and whil
 ORDER_S = 60.0  # for an answer: the leader may have to write the order and to install a net first
 
 ShowMessage = Callable[[str], None]  # prints a message
-Form = TypeVar("Form", bound=BaseModel)
+ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
 class AskNode(Protocol):
@@ -163,8 +163,8 @@ class PromotionClient:
             await asyncio.sleep(ASK_S)
 
 
-def _read(response: object, form: type[Form]) -> Form:
+def _read(response: object, schema: type[ResponseT]) -> ResponseT:
     try:
-        return form.model_validate(response, extra="ignore")
+        return schema.model_validate(response, extra="ignore")
     except ValidationError as error:
         raise RingriftError("the running loop uses a different version of RingRift; restart it") from error

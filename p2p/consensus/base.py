@@ -41,8 +41,8 @@ class Base:
 
 def base_of(values: object) -> Base:
     """Build a base from plain values; ValueError when they are invalid."""
-    form, version, dump, before, last, voters = listed(values, 6)
-    if form != FORMAT:
+    format_version, version, dump, before, last, voters = listed(values, 6)
+    if format_version != FORMAT:
         raise ValueError("the Raft log's base snapshot has an unknown format")
     first, second = entry(before), entry(last)
     if second[1] != first[1] + 1 or second[2] < first[2]:

@@ -221,8 +221,8 @@ class RaftStore:
         return pack([FORMAT, base, self._entries, *astuple(self._meta)])
 
     def _read_image(self, values: object) -> None:
-        form, base, items, *meta = listed(values, 7)
-        _known(form)
+        format_version, base, items, *meta = listed(values, 7)
+        _known(format_version)
         self._base = None if base is None else base_of(base)
         self._entries = list(entries(items, _index_before(items), 0))
         if self._base is not None and self._entries[:2] != [self._base.before, self._base.last]:
@@ -231,8 +231,8 @@ class RaftStore:
 
     def _read_change(self, values: object, *, lost: bool) -> None:
         """Apply a change from the log; `lost` says that a snapshot existed which cannot be read."""
-        form, cut, *rest = listed(values)
-        _known(form)
+        format_version, cut, *rest = listed(values)
+        _known(format_version)
         start = integer(cut)
         if not rest:
             # This record announces a snapshot of the entries from `start` on. If it was never written, the entries read
@@ -360,8 +360,8 @@ def _joined(records: Collection[bytes]) -> Iterator[bytes]:
             parts = []
 
 
-def _known(form: object) -> None:
-    if form != FORMAT:
+def _known(format_version: object) -> None:
+    if format_version != FORMAT:
         raise ValueError("written by another version of this program")
 
 

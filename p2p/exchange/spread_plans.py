@@ -29,7 +29,7 @@ LOST_MAX = 64
 PLANS_MAX = 256  # the least recently used ones are forgotten
 
 
-class ParentForm(PeerMessage):
+class ChainParentRequest(PeerMessage):
     """A node's question from whom it should fetch a file."""
 
     chunks: Annotated[int, Field(ge=1, le=CHUNKS_MAX)]  # of the file
@@ -55,24 +55,24 @@ class SpreadPlans:
         self._speed = speed
         self._plans: OrderedDict[tuple[str, bool, bool], Spread] = OrderedDict()  # by digest and kind of node
 
-    def parent(self, sha256: str, node: str, form: ParentForm) -> ChainParentResponse:
+    def parent(self, sha256: str, node: str, request: ChainParentRequest) -> ChainParentResponse:
         """Answer a node."""
-        key = sha256, self._state().is_rented(node), form.is_ephemeral
-        plan = self._plans.setdefault(key, Spread(form.chunks))
+        key = sha256, self._state().is_rented(node), request.is_ephemeral
+        plan = self._plans.setdefault(key, Spread(request.chunks))
         self._plans.move_to_end(key)
         while len(self._plans) > PLANS_MAX:
             self._plans.popitem(last=False)
         member = self._state().members.get(node)
         can_be_dialled = member is not None and bool(member.addresses)
         return ChainParentResponse(
-            parent=plan.parent(node, form.sources, form.lost, form.mbit if can_be_dialled else 0)
+            parent=plan.parent(node, request.sources, request.lost, request.mbit if can_be_dialled else 0)
         )
 
     async def ask(
         self, sha256: str, sources: Sequence[str], chunks: int, lost: Sequence[str], *, is_ephemeral: bool = False
     ) -> str | None:
         """Return the node from which to fetch a file; None if nobody has a plan for it."""
-        form = ParentForm(
+        request = ChainParentRequest(
             chunks=chunks,
             sources=tuple(sources[:SOURCES_MAX]),
             lost=tuple(lost[-LOST_MAX:]),
@@ -82,12 +82,12 @@ class SpreadPlans:
         leadership = self._state().roles.get(LEADER)
         for planner in dict.fromkeys([*([leadership.node] if leadership else []), *sources]):
             if planner == self._node:
-                return self.parent(sha256, self._node, form).parent
+                return self.parent(sha256, self._node, request).parent
             if planner in lost:
                 continue
             try:
                 content = await self._calls.ask(
-                    planner, "POST", f"/blobs/{sha256}/parent", form.model_dump_json().encode(),
+                    planner, "POST", f"/blobs/{sha256}/parent", request.model_dump_json().encode(),
                     timeout_s=ASK_S, bytes_max=RESPONSE_BYTES_MAX,
                 )  # fmt: skip
                 return ChainParentResponse.model_validate_json(content).parent

@@ -19,7 +19,7 @@ from ringrift_core.storage import UnreadableError, exists, make_folder, read_bou
 
 BYTES_MAX = 1 << 20
 LET_GO_S = 600.0  # for the leader to drain an accused guest; one that gets jobs after that was restored by a person
-FORM = TypeAdapter[dict[str, Withdrawal]](Withdrawals)
+FILE_ADAPTER = TypeAdapter[dict[str, Withdrawal]](Withdrawals)
 
 logger = logging.getLogger(__name__)
 
@@ -68,7 +68,7 @@ class WithdrawnGuests:
                 return
             try:
                 make_folder(self._path.parent)
-                write_whole(self._path, FORM.dump_json(dict(self.known), indent=1))
+                write_whole(self._path, FILE_ADAPTER.dump_json(dict(self.known), indent=1))
             except StorageError as error:  # the other nodes remember it, too
                 logger.warning("cannot save the list of guests whose games are no longer used: %s", error)
 
@@ -82,7 +82,7 @@ class WithdrawnGuests:
     def _read(self) -> Mapping[str, Withdrawal]:
         self._is_unread = False
         try:
-            return FORM.validate_json(read_bounded(self._path, BYTES_MAX)) if exists(self._path) else {}
+            return FILE_ADAPTER.validate_json(read_bounded(self._path, BYTES_MAX)) if exists(self._path) else {}
         except (StorageError, ValidationError) as error:
             self._is_unread = isinstance(error, UnreadableError)
             logger.warning(

@@ -43,7 +43,7 @@ MEMBERS_LISTED_MAX = 256
 TEMPORARY = frozenset({"clock_off", "too_many_wishes", "too_many_members", "not_voter", "busy", "unavailable"})
 
 
-class JoinForm(StateRecord):
+class JoinRequest(StateRecord):
     """A signed request of a node to become a member."""
 
     record: Annotated[str, Field(max_length=RECORD_CHARS_MAX)]  # a `join` as JSON, as it is signed
@@ -84,14 +84,14 @@ class AdmissionRefused(RingriftError):  # noqa: N818 - the literature's word
         self.refusal = refusal
 
 
-def sealed(record: Join, audience: str, key: NodeKey, *, now: float, nonce: bytes) -> JoinForm:
+def sealed(record: Join, audience: str, key: NodeKey, *, now: float, nonce: bytes) -> JoinRequest:
     """Sign a request to join, addressed to the member `audience`, at unix time `now`.
 
     `nonce` is 12 random bytes, never used twice.
     """
     if len(nonce) != NONCE_BYTES:
         raise ValueError(f"a nonce must have {NONCE_BYTES} bytes, not {len(nonce)}")
-    open_one = JoinForm(
+    open_one = JoinRequest(
         record=record.model_dump_json(),
         audience=audience,
         timestamp=f"{now:.6f}",
@@ -121,14 +121,14 @@ class Admission:
         name, state = self._node.name, self._node.state
         return Card(node=name, life=self._life, cluster_id=state.cluster_id or None, contacts=contacts_in(state))
 
-    async def admit(self, form: JoinForm, address: str, schema: int = SCHEMA_NEWEST) -> Admitted:
+    async def admit(self, request: JoinRequest, address: str, schema: int = SCHEMA_NEWEST) -> Admitted:
         """Check a request that came from `address` and add the node to the cluster; AdmissionRefused if that fails.
 
         `schema` is the newest state schema that the node supports.
         """
-        if (refusal := self._checked(form, address)) is not None:
+        if (refusal := self._checked(request, address)) is not None:
             raise AdmissionRefused(refusal)
-        record = Join.model_validate_json(form.record)
+        record = Join.model_validate_json(request.record)
         self._require_schema(record.node, schema)
         result = await self._node.proposer("ADMISSION").propose_once(record)
         if not result.accepted:
@@ -150,26 +150,26 @@ class Admission:
 
     # ---- checks ----
 
-    def _checked(self, form: JoinForm, address: str) -> Refusal | None:
+    def _checked(self, request: JoinRequest, address: str) -> Refusal | None:
         if not self._budget.take(address, self._monotonic()):
             return Refusal("too_many_wishes", 503, "too many join requests; try again later")
         if not self._voters.is_voter:
             return Refusal("not_voter", 409, f"{self._node.name} is not a voter: ask one of the contacts that it lists")
         try:
-            record = Join.model_validate_json(form.record)
-            signature, key = decode_base64url(form.signature), decode_base64url(record.public_key)
-            nonce = decode_base64url(form.nonce)
+            record = Join.model_validate_json(request.record)
+            signature, key = decode_base64url(request.signature), decode_base64url(record.public_key)
+            nonce = decode_base64url(request.nonce)
         except (ValidationError, ValueError):
             return Refusal("bad_record", 400, "the request is missing a member record or a signature")
-        if not key or len(nonce) != NONCE_BYTES or not verify(key, _signed(form), signature):
+        if not key or len(nonce) != NONCE_BYTES or not verify(key, _signed(request), signature):
             return Refusal("bad_signature", 401, f"the record of {record.node} is not signed with its key")
-        if form.audience != self._node.name:
+        if request.audience != self._node.name:
             return Refusal(
-                "other_audience", 401, f"this node is {self._node.name}, but the request is for {form.audience}"
+                "other_audience", 401, f"this node is {self._node.name}, but the request is for {request.audience}"
             )
         if excess := excess_of(record):
             return Refusal(OUT_OF_BOUNDS, 403, f"the record of {record.node} is implausible: {excess}")
-        return self._late(form) or _protocol(record) or self._against(record)
+        return self._late(request) or _protocol(record) or self._against(record)
 
     def _require_schema(self, node: str, schema: int) -> None:
         """Refuse a node that is too old. Other voters send it on to the leader, whose `/advice` should name it."""
@@ -178,18 +178,18 @@ class Admission:
             self._node.membership.schemas.record(state, node, schema, self._monotonic())
             raise AdmissionRefused(refusal if self._node.leads else Refusal("refused", 409, refusal.message))
 
-    def _late(self, form: JoinForm) -> Refusal | None:
-        now, at = self._wall(), float(form.timestamp)
+    def _late(self, request: JoinRequest) -> Refusal | None:
+        now, at = self._wall(), float(request.timestamp)
         while self._nonces and next(iter(self._nonces.values())) < now - SKEW_S:
             self._nonces.popitem(last=False)
         if abs(at - now) > SKEW_S:
             text = f"the clocks differ by {at - now:+.0f} s; synchronize both with a time server"
             return Refusal("clock_off", 401, text, {"server_time": now})
-        if form.nonce in self._nonces:
+        if request.nonce in self._nonces:
             return Refusal("replayed", 401, "this request was already received and is rejected as a replay")
         if len(self._nonces) >= NONCES_MAX:
             return Refusal("too_many_wishes", 503, "too many join requests; try again later")
-        self._nonces[form.nonce] = at + SKEW_S  # by the sender's clock it is valid for this long
+        self._nonces[request.nonce] = at + SKEW_S  # by the sender's clock it is valid for this long
         return None
 
     def _against(self, record: Join) -> Refusal | None:
@@ -242,8 +242,8 @@ def _cards(state: ClusterState) -> list[MemberCard]:
     ]
 
 
-def _signed(form: JoinForm) -> bytes:
+def _signed(request: JoinRequest) -> bytes:
     """The domain and every field, each after its length in four bytes."""
-    texts = (form.audience, form.timestamp, form.nonce)
-    fields = (DOMAIN, hashlib.sha256(form.record.encode()).digest(), *(text.encode() for text in texts))
+    texts = (request.audience, request.timestamp, request.nonce)
+    fields = (DOMAIN, hashlib.sha256(request.record.encode()).digest(), *(text.encode() for text in texts))
     return b"".join(struct.pack(">I", len(it)) + it for it in fields)

@@ -37,7 +37,7 @@ FOR_S_MAX = 365 * 86_400.0
 USES_MAX = 100
 
 
-class TokenForm(StateRecord):
+class CreateTokensRequest(StateRecord):
     """How many tokens to make, for how long they can be used, and whether to look or each for one node to join."""
 
     for_s: Annotated[float, Field(ge=FOR_S_MIN, le=FOR_S_MAX)] = 86_400.0

@@ -20,7 +20,7 @@ from managers.state.codec import is_listed_as_guest
 from managers.state.commands import Join
 from managers.state.ports import BusyError
 from managers.state.record import StateRecord
-from p2p.membership.admission import TEMPORARY, Admitted, JoinForm, sealed
+from p2p.membership.admission import TEMPORARY, Admitted, JoinRequest, sealed
 from p2p.membership.bootstrap import (
     CONTACTS_MAX,
     Adoption,
@@ -72,7 +72,7 @@ class Peers(Protocol):
     async def adopt(self, address: str, adoption: Adoption, own: str) -> Card:
         """Propose a cluster id to a peer; `own` is the address by which lists of peers name this node."""
 
-    async def join(self, address: str, form: JoinForm) -> Admitted:
+    async def join(self, address: str, request: JoinRequest) -> Admitted:
         """Ask a member to admit this node."""
 
 
@@ -314,9 +314,9 @@ class JoinService:
         session, newcomer = self._newcomer.session, self._newcomer
         for _ in range(SESSIONS_TRIED_MAX):
             record = await newcomer.record(session)
-            form = sealed(record, contact.node, newcomer.key, now=newcomer.wall(), nonce=newcomer.nonce())
+            request = sealed(record, contact.node, newcomer.key, now=newcomer.wall(), nonce=newcomer.nonce())
             try:
-                admitted = await self._peers.join(contact.address, form)
+                admitted = await self._peers.join(contact.address, request)
             except PeerError as error:
                 known = error.details.get("session")
                 if error.code != "old_session" or not isinstance(known, int | float):

@@ -34,19 +34,19 @@ JOBS_MAX = 5  # that an answer names
 MB = 1e6
 
 
-class PauseForm(StateRecord):
+class PauseRequest(StateRecord):
     """How long a machine belongs to its owner; null: until it is resumed."""
 
     for_s: Annotated[float, Field(gt=0, le=PAUSE_S_MAX)] | None = None
 
 
-class MachineOrder(PauseForm):
+class MachineOrder(PauseRequest):
     """The leader's order to a node: to pause, or to end its pause."""
 
     paused: bool
 
 
-class RemoveForm(StateRecord):
+class RemoveMemberRequest(StateRecord):
     """Whether the games of a removed guest are no longer used."""
 
     with_results: bool = False

@@ -12,9 +12,9 @@ import aiohttp
 from pydantic import BaseModel, ValidationError
 
 from managers.state.line import one_line
-from p2p.membership.admission import Admitted, JoinForm
+from p2p.membership.admission import Admitted, JoinRequest
 from p2p.membership.bootstrap import Adoption, Card
-from p2p.membership.reach import Proof, ProofForm, Reached, ReachForm
+from p2p.membership.reach import DialBackRequest, KeyProofRequest, Proof, Reached
 from p2p.net.credentials import CLUSTER_VARIABLE, Credentials
 from p2p.net.http_client import HttpClient
 from p2p.net.key_pins import FindPin, KeyPin, no_pin
@@ -29,7 +29,7 @@ FAULTS_MAX = 1024  # addresses whose TLS fault is remembered
 JOIN_S = 20.0  # a record has to be brought into the log
 RESPONSE_BYTES_MAX = 1 << 20
 
-Form = TypeVar("Form", bound=BaseModel)
+Model = TypeVar("Model", bound=BaseModel)
 
 
 class PeerError(RingriftError):
@@ -70,17 +70,17 @@ class PeerCalls:
         """
         return await self._ask("POST", address, f"/cluster/adopt?from={quote(own)}", adoption, Card, RESPONSE_S)
 
-    async def join(self, address: str, form: JoinForm) -> Admitted:
+    async def join(self, address: str, request: JoinRequest) -> Admitted:
         """Ask a member to admit this node."""
-        return await self._ask("POST", address, "/cluster/join", form, Admitted, JOIN_S)
+        return await self._ask("POST", address, "/cluster/join", request, Admitted, JOIN_S)
 
-    async def reach(self, address: str, form: ReachForm) -> Reached:
+    async def reach(self, address: str, request: DialBackRequest) -> Reached:
         """Ask a peer at which addresses it reaches this node."""
-        return await self._ask("POST", address, "/cluster/reach", form, Reached, RESPONSE_S)
+        return await self._ask("POST", address, "/cluster/reach", request, Reached, RESPONSE_S)
 
-    async def prove(self, address: str, form: ProofForm, pin: KeyPin | None = None) -> Proof:
+    async def prove(self, address: str, request: KeyProofRequest, pin: KeyPin | None = None) -> Proof:
         """Ask the node at an address to sign a nonce, which proves its key."""
-        return await self._ask("POST", address, "/cluster/proof", form, Proof, self._prove_s, pin=pin)
+        return await self._ask("POST", address, "/cluster/proof", request, Proof, self._prove_s, pin=pin)
 
     async def _ask(
         self,
@@ -88,11 +88,11 @@ class PeerCalls:
         address: str,
         path: str,
         body: BaseModel | None,
-        form: type[Form],
+        model: type[Model],
         limit_s: float,
         *,
         pin: KeyPin | None = None,
-    ) -> Form:
+    ) -> Model:
         content = b"" if body is None else body.model_dump_json().encode()
         token = self._credentials.cluster
         try:
@@ -111,7 +111,7 @@ class PeerCalls:
         if response.status != 200:
             raise self._refusal(address, response.status, response.content)
         try:
-            return form.model_validate_json(response.content)
+            return model.model_validate_json(response.content)
         except ValidationError:
             raise PeerError(f"{address} sent a response that this version does not understand") from None
 
@@ -140,12 +140,12 @@ class ProofCalls:
         self._tls_faults: dict[str, TlsFault] = {}  # of the latest attempts, by address
         self._prove_s = prove_s
 
-    async def prove(self, address: str, form: ProofForm, public_key: str = "") -> Proof:
+    async def prove(self, address: str, request: KeyProofRequest, public_key: str = "") -> Proof:
         """Ask the node at an address to sign a nonce; PeerError without a valid answer."""
         async with PeerCalls(None, self._tls, self._prove_s) as calls:
             self._tls_faults.pop(address, None)
             try:
-                return await calls.prove(address, form, self._find_pin(public_key))
+                return await calls.prove(address, request, self._find_pin(public_key))
             except PeerError as error:
                 if error.code in TLS_FAULTS:
                     self._tls_faults[address] = TlsFault(error.code, str(error))

@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from managers.state.members import Member
 from managers.state.ports import StateSource
-from p2p.membership.reach import NONCE_BYTES, Dialling, ProofForm, proves
+from p2p.membership.reach import NONCE_BYTES, Dialling, KeyProofRequest, proves
 from ringrift_core.errors import RingriftError
 
 TOGETHER_MAX = 16  # addresses that are asked at once
@@ -55,9 +55,9 @@ class PeerFinder:
         await asyncio.gather(*(ask(address) for address in unknown))
 
     async def _at(self, address: str, wanted: Sequence[Member]) -> Member | None:
-        form = ProofForm(nonce=secrets.token_hex(NONCE_BYTES))
+        request = KeyProofRequest(nonce=secrets.token_hex(NONCE_BYTES))
         try:
-            proof = await self._dialling.prove(address, form)
+            proof = await self._dialling.prove(address, request)
         except RingriftError:
             return None
-        return next((it for it in wanted if it.public_key and proves(it.public_key, form, proof)), None)
+        return next((it for it in wanted if it.public_key and proves(it.public_key, request, proof)), None)

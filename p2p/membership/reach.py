@@ -34,7 +34,7 @@ ALL = Rate(burst=100.0, per_s=5.0)
 Nonce = Annotated[str, Field(pattern="^[0-9a-f]{32}$")]
 
 
-class ReachForm(StateRecord):
+class DialBackRequest(StateRecord):
     """A node's request to try at which addresses it can be reached."""
 
     public_key: Annotated[PublicKey, Field(min_length=1)]
@@ -48,7 +48,7 @@ class Reached(StateRecord):
     addresses: Annotated[tuple[Address, ...], Field(max_length=NAMED_MAX + 1)]
 
 
-class ProofForm(StateRecord):
+class KeyProofRequest(StateRecord):
     """A nonce to be signed."""
 
     nonce: Nonce
@@ -63,31 +63,31 @@ class Proof(StateRecord):
 class Dialling(Protocol):
     """Calls by address without a credential (peer_calls.py)."""
 
-    async def prove(self, address: str, form: ProofForm, public_key: str = "") -> Proof:
+    async def prove(self, address: str, request: KeyProofRequest, public_key: str = "") -> Proof:
         """Ask the node at an address, which should have this key, to sign a nonce; PeerError without a valid answer."""
 
 
-def proof_of(key: NodeKey, form: ProofForm) -> Proof:
+def proof_of(key: NodeKey, request: KeyProofRequest) -> Proof:
     """Sign a nonce with the node's key."""
-    return Proof(signature=encode_base64url(key.sign(_signed(form.nonce))))
+    return Proof(signature=encode_base64url(key.sign(_signed(request.nonce))))
 
 
-def proves(public_key: str, form: ProofForm, proof: Proof) -> bool:
+def proves(public_key: str, request: KeyProofRequest, proof: Proof) -> bool:
     """Whether a proof is the signature of this nonce by this key."""
     try:
-        return verify(decode_base64url(public_key), _signed(form.nonce), decode_base64url(proof.signature))
+        return verify(decode_base64url(public_key), _signed(request.nonce), decode_base64url(proof.signature))
     except ValueError:
         return False
 
 
-def candidates(form: ReachForm, caller: str, known: Collection[str]) -> tuple[str, ...]:
+def candidates(request: DialBackRequest, caller: str, known: Collection[str]) -> tuple[str, ...]:
     """The addresses to try for a request that comes from the host `caller`; `known` are those that may be dialled."""
-    named = [it for it in form.addresses if it in known or _same_host(it, caller)]
+    named = [it for it in request.addresses if it in known or _same_host(it, caller)]
     try:
         host = ipaddress.ip_address(caller)
     except ValueError:  # the Unix socket has no host
         return tuple(named)
-    there = f"[{host}]:{form.port}" if host.version == 6 else f"{host}:{form.port}"
+    there = f"[{host}]:{request.port}" if host.version == 6 else f"{host}:{request.port}"
     return tuple(dict.fromkeys([*named, there]))
 
 
@@ -103,12 +103,12 @@ class ReachTrials:
         self._monotonic = monotonic
         self._budget = SiteBudget(SITE, ALL, monotonic())
 
-    async def reached(self, form: ReachForm, caller: str) -> Reached:
+    async def reached(self, request: DialBackRequest, caller: str) -> Reached:
         """The addresses at which the caller answers with its key; BusyError when it has asked too often."""
         if not self._budget.take(caller, self._monotonic()):
             raise BusyError("too many address checks; try again later")
-        tried = candidates(form, caller, {*self._known(form.public_key)})
-        return Reached(addresses=await answering(self._dialling, form.public_key, tried))
+        tried = candidates(request, caller, {*self._known(request.public_key)})
+        return Reached(addresses=await answering(self._dialling, request.public_key, tried))
 
 
 async def answering(
@@ -117,9 +117,9 @@ async def answering(
     """The addresses at which the node with a key answers now; all are tried at once, with nonces that begin so."""
 
     async def answers(address: str) -> bool:
-        form = ProofForm(nonce=first_digits + secrets.token_hex(NONCE_BYTES)[len(first_digits) :])
+        request = KeyProofRequest(nonce=first_digits + secrets.token_hex(NONCE_BYTES)[len(first_digits) :])
         try:
-            return proves(public_key, form, await dialling.prove(address, form, public_key))
+            return proves(public_key, request, await dialling.prove(address, request, public_key))
         except RingriftError:
             return False
 
@@ -130,9 +130,9 @@ async def answering(
 
 async def is_at(dialling: Dialling, member: Member, address: str) -> bool:
     """Whether a member answers at an address with its key, or a node of 0.1.0, which signs no nonces."""
-    form = ProofForm(nonce=secrets.token_hex(NONCE_BYTES))
+    request = KeyProofRequest(nonce=secrets.token_hex(NONCE_BYTES))
     try:
-        return proves(member.public_key, form, await dialling.prove(address, form, member.public_key))
+        return proves(member.public_key, request, await dialling.prove(address, request, member.public_key))
     except RingriftError as error:
         return getattr(error, "code", "") in SIGNS_NOTHING and not member.is_guest
 

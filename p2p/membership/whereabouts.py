@@ -17,7 +17,7 @@ from managers.runtime.condition_type import ConditionType
 from managers.state.ports import StateSource
 from p2p.consensus.following import Calls
 from p2p.membership.addresses import names_of
-from p2p.membership.reach import NAMED_MAX, Reached, ReachForm, reached_by
+from p2p.membership.reach import NAMED_MAX, DialBackRequest, Reached, reached_by
 from p2p.net.node_calls import CallError
 from p2p.net.relays import Relays
 
@@ -75,8 +75,8 @@ class Whereabouts:
             self._pause = max(0, self._pause - 1)
             return
         names = tuple(dict.fromkeys((*own.addresses, *names_of(self._node, ()))))[:NAMED_MAX]
-        form = ReachForm(public_key=self._public_key, port=self._node.port, addresses=names)
-        reached = await reached_by(self._asked(member, form) for member in self._some(others))
+        request = DialBackRequest(public_key=self._public_key, port=self._node.port, addresses=names)
+        reached = await reached_by(self._asked(member, request) for member in self._some(others))
         self._is_sure = bool(set(reached or ()) & set(own.addresses))
         if reached is None:  # they begin, or are of a version that cannot try: they are asked less and less often
             self._silence = self._pause = min(SURE_LOOKS, self._silence + 1)
@@ -115,12 +115,12 @@ class Whereabouts:
         self._turn += count
         return some
 
-    async def _asked(self, member: str, form: ReachForm) -> Reached:
+    async def _asked(self, member: str, request: DialBackRequest) -> Reached:
         content = await self._calls.ask(
             member,
             "POST",
             "/cluster/reach",
-            form.model_dump_json().encode(),
+            request.model_dump_json().encode(),
             timeout_s=ASK_S,
             bytes_max=RESPONSE_BYTES_MAX,
         )

@@ -26,7 +26,7 @@ CODES = {
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 Details = tuple[str, ...] | Mapping[str, str | float]
-Form = TypeVar("Form", bound=BaseModel)
+Model = TypeVar("Model", bound=BaseModel)
 
 logger = logging.getLogger(__name__)
 
@@ -82,18 +82,18 @@ def _is_gone(request: web.Request) -> bool:
     return request.transport is None or request.transport.is_closing()
 
 
-async def body_of(request: web.Request, form: type[Form]) -> Form:
+async def body_of(request: web.Request, model: type[Model]) -> Model:
     """Parse the JSON body of a request, of any content type; an empty body counts as {}. RequestError if invalid."""
-    return parse_form(await request.read(), form, lenient=not request.path.startswith(NODE_PATHS))
+    return parse_json_body(await request.read(), model, lenient=not request.path.startswith(NODE_PATHS))
 
 
-def parse_form(content: bytes, form: type[Form], *, lenient: bool = False) -> Form:
+def parse_json_body(content: bytes, model: type[Model], *, lenient: bool = False) -> Model:
     """Parse a JSON body that was read already, with `lenient` as people send it; errors as `body_of`."""
     try:
         fields = json.loads(content or b"{}")
         if lenient:
-            fields = normalize_fields({} if fields is None else fields, form)
-        return form.model_validate(fields)
+            fields = normalize_fields({} if fields is None else fields, model)
+        return model.model_validate(fields)
     except ValidationError as error:
         faults = error.errors(include_url=False, include_input=False)[:DETAILS_MAX]
         details = tuple(f"{'.'.join(map(str, it['loc'])) or 'body'}: {it['msg']}" for it in faults)

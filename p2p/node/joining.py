@@ -46,7 +46,7 @@ from p2p.membership.kept import (
 )
 from p2p.membership.membership_watch import UNKNOWN, describe_removed_guest
 from p2p.membership.peer_calls import PeerCalls, ProofCalls
-from p2p.membership.reach import ReachForm, ReachTrials, reached_by
+from p2p.membership.reach import DialBackRequest, ReachTrials, reached_by
 from p2p.membership.resting import FOLLOWS_FACT
 from p2p.membership.whereabouts import unreachable_condition
 from p2p.net.envelope import NONCE_BYTES
@@ -212,16 +212,16 @@ async def _newcomer(arrival: Arrival, peers: PeerCalls, note: Callable[[str], No
         await keep_contacts(facts, found, session)
 
     async def locate(own: Iterable[str], answering: Sequence[str]) -> bool:
-        form = ReachForm(public_key=key.text, port=node.port or 1, addresses=names_of(node, own))
+        request = DialBackRequest(public_key=key.text, port=node.port or 1, addresses=names_of(node, own))
         asked, reached = answering[:ASKED_MAX] if node.port else (), None
         for pause_s in PAUSES_S:  # a peer may be too busy to try at first
             await asyncio.sleep(pause_s)
-            reached = await reached_by(peers.reach(address, form) for address in asked)
+            reached = await reached_by(peers.reach(address, request) for address in asked)
             if reached or not asked or chosen(node) is not None:
                 break
         await keep_reached(facts, reached)
         if reached == ():
-            note(unreachable_condition(node, form.addresses).summary)
+            note(unreachable_condition(node, request.addresses).summary)
         return reached != ()
 
     return Newcomer(

@@ -133,9 +133,9 @@ def champion_game(
 def game_of_net(path: Path, default: ConfigKey) -> ConfigKey:
     """The game of the net in a file; `default` if it cannot be read, which the promotion then reports."""
     with suppress(RingriftError):
-        form = comment_of(read_bounded(path, SIZE_MAX))
-        if form is not None:
-            return describe(path, form).key
+        header = comment_of(read_bounded(path, SIZE_MAX))
+        if header is not None:
+            return describe(path, header).key
         from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
 
         return load_checkpoint(path).net.key

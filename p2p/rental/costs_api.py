@@ -13,7 +13,7 @@ import hmac
 from aiohttp import web
 from pydantic import ValidationError
 
-from managers.rental.costs import BudgetForm, Costs
+from managers.rental.costs import BudgetRequest, Costs
 from p2p.api.elsewhere import Elsewhere
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response
@@ -35,7 +35,7 @@ def costs_handlers(renting: Renting, elsewhere: Elsewhere) -> Handlers:
         return json_response(renting.costs())
 
     async def order(request: web.Request) -> web.Response:
-        form, other = await body_of(request, BudgetForm), renting.other
+        budget, other = await body_of(request, BudgetRequest), renting.other
         if other is not None:
             raise RequestError(
                 f"{other} rents the machines for this cluster: send the request there",
@@ -46,7 +46,7 @@ def costs_handlers(renting: Renting, elsewhere: Elsewhere) -> Handlers:
         if not renting.can_rent:
             raise RequestError(NO_KEY, 409, code="no_key")
         try:
-            await renting.obey(form)
+            await renting.obey(budget)
         except ValidationError as error:
             raise RequestError(
                 f"the rental plan has a value that is out of range: {error.errors()[0]['msg']}"

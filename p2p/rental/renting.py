@@ -16,7 +16,7 @@ from pydantic import ValidationError
 
 from config.rental import MachineRequest, RentalSettings
 from managers.local_node import LocalNode
-from managers.rental.costs import BudgetForm, Costs, costs_of, is_proven_empty, ordered
+from managers.rental.costs import BudgetRequest, Costs, costs_of, is_proven_empty, ordered
 from managers.rental.duties import find_upkeep_error
 from managers.rental.ledger import Ledger
 from managers.rental.life_cycle import RoleGrant, taken_over
@@ -273,7 +273,7 @@ class Renting:
             )
         yield from self.renter.conditions()
 
-    async def obey(self, form: BudgetForm) -> None:
+    async def obey(self, request: BudgetRequest) -> None:
         """Carry out a person's order; it is on the disk when this returns. StorageError if that is impossible."""
         if self.renter is None:
             await self._rent()
@@ -281,7 +281,7 @@ class Renting:
             raise StorageError(
                 "this node cannot rent machines right now: the cluster has not assigned the renter role to any node"
             )
-        self.renter.ledger = ordered(self.renter.ledger, form, self._node.clock())
+        self.renter.ledger = ordered(self.renter.ledger, request, self._node.clock())
         await self.renter.store()
         self._read_error = ""
         self._wake()

@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from ringrift_core.evaluation.curve import json_form, learning_curve, text_table
+from ringrift_core.evaluation.curve import curve_to_json, learning_curve, text_table
 from ringrift_core.evaluation.curve_svg import svg_curve
 from ringrift_core.evaluation.leaderboard import read_tally
 from ringrift_core.game.config_key import ConfigKey
@@ -20,5 +20,5 @@ def curve(results: list[Path], svg: str | None, game: str | None, *, as_json: bo
         make_folder(path.parent)
         write_whole(path, svg_curve(found).encode())
     if as_json:
-        return json.dumps(json_form(found))
+        return json.dumps(curve_to_json(found))
     return text_table(found) + (f"\npicture: {svg}" if svg else "")

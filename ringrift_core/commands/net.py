@@ -59,7 +59,7 @@ def new_net(
 def show_net(path: Path, *, as_json: bool) -> str:
     """Describe a checkpoint by its head, as text or as JSON."""
     checkpoint = load_checkpoint(path)
-    form = {
+    summary = {
         "config_key": str(checkpoint.net.key),
         "arch": checkpoint.net.arch.name,
         "weights": weights_of(str(checkpoint.net.key), checkpoint.net.arch.name, checkpoint.net.arch.version),
@@ -68,8 +68,8 @@ def show_net(path: Path, *, as_json: bool) -> str:
         **asdict(checkpoint.head),
     }
     if as_json:
-        return json.dumps(form)
-    return "\n".join(f"{name:12} {value}" for name, value in form.items())
+        return json.dumps(summary)
+    return "\n".join(f"{name:12} {value}" for name, value in summary.items())
 
 
 def export(path: Path, source: Path | None, game: str | None) -> str:

@@ -58,21 +58,21 @@ def _row(path: Path) -> dict[str, Any]:
         return {"name": path.stem, "error": str(error)}
     if not path.exists():
         return {"name": path.stem, "error": f"{path}: this file does not exist"}
-    form = _form(manifest)
+    fields = _manifest_to_dict(manifest)
     return {
         "name": path.stem,
-        "game": form["config_key"],
+        "game": fields["config_key"],
         "games": manifest.counts.games,
         "samples": manifest.counts.samples,
         "players": ",".join(sorted({player.name for player in manifest.head.players})),
         "bytes": manifest.blob.size_bytes,
-        "created": form["created_at"],
+        "created": fields["created_at"],
     }
 
 
-def _form(manifest: Manifest) -> dict[str, Any]:
-    form: dict[str, Any] = json.loads(manifest.dump())
-    return form
+def _manifest_to_dict(manifest: Manifest) -> dict[str, Any]:
+    fields: dict[str, Any] = json.loads(manifest.dump())
+    return fields
 
 
 # ---- check ----
@@ -90,7 +90,7 @@ def check_shards(paths: list[Path], now_s: float, write: Write, *, move: bool, a
         if move and verdict.fault is not None and not verdict.is_unreadable:
             moved[verdict.path] = str(quarantine(verdict.path, verdict.reason))
     report = {
-        "shards": [{**_verdict_form(verdict), "quarantined": moved.get(verdict.path)} for verdict in verdicts],
+        "shards": [{**_verdict_to_dict(verdict), "quarantined": moved.get(verdict.path)} for verdict in verdicts],
         "leftovers": [str(path) for check in checks for path in check.leftovers],
         "wrong": sum(verdict.fault is not None for verdict in verdicts),
     }
@@ -110,7 +110,7 @@ def _check(path: Path, now_s: float) -> FolderCheck:
     return FolderCheck((check_shard(path),), ())
 
 
-def _verdict_form(verdict: Verdict) -> dict[str, Any]:
+def _verdict_to_dict(verdict: Verdict) -> dict[str, Any]:
     return {
         "path": str(verdict.path),
         "fault": None if verdict.fault is None else verdict.fault.value,
@@ -158,14 +158,14 @@ def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -
     refuse_older_data([path])
     shard = read_shard(path)
     if number is None:
-        text = json.dumps(_form(shard.manifest), indent=None if as_json else 1)
+        text = json.dumps(_manifest_to_dict(shard.manifest), indent=None if as_json else 1)
         write(text)
         return
     if not 0 <= number < len(shard):
         raise StorageError(f"{path}: no such game; the shard has {len(shard)} games, numbered 0 to {len(shard) - 1}")
     game, before, choices = _shown_choices(shard, number)
     assert game.outcome is not None
-    form = {
+    fields = {
         "shard": shard.manifest.stem,
         "game": number,
         "id": shard.game_ids()[number],
@@ -177,7 +177,7 @@ def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -
         "outcome": asdict(game.outcome),
         "hash": f"{game.hash():016x}",
     }
-    write(json.dumps(form) if as_json else _game_text(form))
+    write(json.dumps(fields) if as_json else _game_text(fields))
 
 
 def _shown_choices(shard: Shard, number: int) -> tuple[Game, list[str], list[ShownChoice]]:
@@ -208,16 +208,16 @@ def _shown_choices(shard: Shard, number: int) -> tuple[Game, list[str], list[Sho
     return game, before, choices
 
 
-def _game_text(form: dict[str, Any]) -> str:
-    head = f"{form['config_key']}, game {form['game']} of {form['shard']}, id {form['id']}"
-    players = ", ".join(f"agent {i} {name}" for i, name in enumerate(form["players"], 1))
-    lines = [head, players, f"{'':>4} {'; '.join(form['forced_before'])}".rstrip()]
-    for choice in form["choices"]:
+def _game_text(fields: dict[str, Any]) -> str:
+    head = f"{fields['config_key']}, game {fields['game']} of {fields['shard']}, id {fields['id']}"
+    players = ", ".join(f"agent {i} {name}" for i, name in enumerate(fields["players"], 1))
+    lines = [head, players, f"{'':>4} {'; '.join(fields['forced_before'])}".rstrip()]
+    for choice in fields["choices"]:
         marks = " ".join(choice["flags"])
         targets = "  ".join(f"{action}:{share:.2f}" for action, share in choice["targets"])
         plies = "; ".join(choice["plies"]) or "(decision within a ply)"
         note = f"  [{marks}{' | ' if targets else ''}{targets}]" if marks else ""
         lines.append(f"{choice['choice']:>4} seat {choice['seat']} {choice['id']:>5}  {plies}{note}")
-    outcome = form["outcome"]
-    lines.append(f"agent {outcome['winner_agent']} won by {outcome['reason']}; hash {form['hash']}")
+    outcome = fields["outcome"]
+    lines.append(f"agent {outcome['winner_agent']} won by {outcome['reason']}; hash {fields['hash']}")
     return "\n".join(line for line in lines if line)

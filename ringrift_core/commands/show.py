@@ -6,10 +6,10 @@ from ringrift_core.errors import InvalidArgumentError, RulesError, StorageError
 from ringrift_core.evaluation.stored_match import read_match
 from ringrift_core.game import Game
 from ringrift_core.game.record import GameRecord, read_records
-from ringrift_core.play.game_file import FORM, read_game
+from ringrift_core.play.game_file import GAME_FORMAT, read_game
 from ringrift_core.play.tape import Tape
 
-MATCH_FORM = "ringrift.match/1"
+MATCH_FORMAT = "ringrift.match/1"
 
 
 def show(target: str, svg: str | None) -> str:
@@ -56,9 +56,9 @@ def find_record(path: Path, game_id: str | None) -> GameRecord:
     """The game of a file with this id (in a match: number), or its first; StorageError lists the ids otherwise."""
     ids = []
     for _, record in read_records(path):
-        if record.get("form") == MATCH_FORM:
+        if record.get("form") == MATCH_FORMAT:
             return match_record(path, game_id or "0")
-        if record.get("form") == FORM:
+        if record.get("form") == GAME_FORMAT:
             return recorded_game(path)
         if game_id is None or str(record.get("id")) == game_id:
             return record

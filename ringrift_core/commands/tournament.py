@@ -8,7 +8,13 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.commands.play import agent_names
-from ringrift_core.evaluation.leaderboard import NAME_COLUMNS_MAX, json_form, leaderboard, read_tally, text_table
+from ringrift_core.evaluation.leaderboard import (
+    NAME_COLUMNS_MAX,
+    leaderboard,
+    leaderboard_to_json,
+    read_tally,
+    text_table,
+)
 from ringrift_core.evaluation.record import printable
 from ringrift_core.evaluation.tournament import Tournament, play_tournament
 from ringrift_core.game.config_key import ConfigKey
@@ -77,4 +83,4 @@ def newest_nets(models: Path, game: str) -> tuple[str, ...]:
 def standings(game: str, out: Path, *, as_json: bool) -> str:
     """The leaderboard of all stored games; StorageError if there are none."""
     board = leaderboard(read_tally([out], ConfigKey.parse(game)))
-    return json.dumps(json_form(board)) if as_json else text_table(board)
+    return json.dumps(leaderboard_to_json(board)) if as_json else text_table(board)

@@ -165,7 +165,7 @@ def _baselines(ratings: Ratings) -> tuple[tuple[str, float], ...]:
     return tuple((yardstick.name, elo[yardstick.agent]) for yardstick in YARDSTICKS if yardstick.agent in elo)
 
 
-def json_form(curve: Curve) -> dict[str, object]:
+def curve_to_json(curve: Curve) -> dict[str, object]:
     """The learning curve as `ringrift curve --json` prints it (docs/reference/cli.md)."""
     return {
         "game": str(curve.tally.key),

@@ -77,7 +77,7 @@ def leaderboard(tally: Tally) -> Leaderboard:
     return Leaderboard(ratings, rows, check(ratings))
 
 
-def json_form(board: Leaderboard) -> dict[str, object]:
+def leaderboard_to_json(board: Leaderboard) -> dict[str, object]:
     """The leaderboard as `ringrift tournament --json` prints it (docs/reference/cli.md)."""
     tally, fit = board.tally, board.consistency
     return {

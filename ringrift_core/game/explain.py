@@ -11,7 +11,7 @@ from ringrift_core.game.state import PHASE_NAMES, rings_at
 NEARBY = 6  # legal plies named in an error message
 CELL = r"(-?[0-9]{1,4},-?[0-9]{1,4})"
 CELLS = rf"{CELL}(?: {CELL})*"
-FORMS = {
+PLY_PATTERNS = {
     "P": rf"{CELL} ([0-9]{{1,4}})",
     "M": rf"{CELL}>{CELL}",
     "C": rf"{CELL}\*{CELL}>{CELL}",
@@ -71,10 +71,10 @@ def _reason(position: Position, legal: Collection[str], text: str) -> str:
     letter, _, rest = text.partition(" ")
     if not legal:
         return "the game is over"
-    if letter not in FORMS:
+    if letter not in PLY_PATTERNS:
         return f"no move begins with {letter!r}; available now: {', '.join(ply_letters(legal))}"
-    form = re.fullmatch(FORMS[letter], rest)
-    if form is None:
+    parsed = re.fullmatch(PLY_PATTERNS[letter], rest)
+    if parsed is None:
         return f"invalid notation; to {MEANINGS[letter]}"
     try:
         cells = [position.board.parse_cell(word) for word in re.findall(CELL, rest)]

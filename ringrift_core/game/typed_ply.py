@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable
 
-from ringrift_core.game.explain import CELL, FORMS
+from ringrift_core.game.explain import CELL, PLY_PATTERNS
 from ringrift_core.typed_text import plain_text
 
 SPACED_SIGN = re.compile(r" ?([,>*]|->) ?|(?<=@) ")
@@ -20,7 +20,7 @@ def normalise_ply(text: str) -> str:
     """
     text = SPACED_SIGN.sub(lambda found: (found[1] or "")[-1:], JOINED.sub(r"\1 ", plain_text(text)))
     kind, *words = text.split(" ")
-    if kind.upper() in FORMS:
+    if kind.upper() in PLY_PATTERNS:
         kind = kind.upper()
     if kind in CELL_LISTS and len(words) > 1:
         cells = [word for word in words if re.fullmatch(CELL, word)]

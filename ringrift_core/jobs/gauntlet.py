@@ -96,7 +96,7 @@ def run_gauntlet(spec: GauntletSpec, emit: Emit, stopped: Callable[[], bool]) ->
             "candidate": result.candidate.sha256,
             "verdict": result.verdict.value,
             "reason": result.reason,
-            "rows": [row_form(row) for row in result.rows],
+            "rows": [matchup_to_dict(row) for row in result.rows],
             "parts": helpers.parts_used,
             "ratings": report_ratings(tally, spec.search),
         }
@@ -124,14 +124,14 @@ def settings_of(spec: GauntletSpec) -> GauntletSettings:
 
 def identity(spec: GauntletSpec, candidate: Agent, opponents: list[GauntletOpponent]) -> bytes:
     """Identifies the job, wherever its files are; saved chunks of a job with another identity are discarded."""
-    form = {
+    fields = {
         "spec": spec.model_dump(mode="json", exclude=PLACES),
         "agents": [candidate.identity.id, *(f"{one.role} {one.agent.identity.id}" for one in opponents)],
         "book": Book.of(spec.game, BOOK_BY_SEARCH[spec.search]).record.sha256,
         "rules_digest": Game.RULES_DIGEST,
         "chunk_games": CHUNK_GAMES,
     }
-    return json.dumps(form, sort_keys=True).encode()
+    return json.dumps(fields, sort_keys=True).encode()
 
 
 class _HelperReports:
@@ -254,7 +254,7 @@ def progress(row: RowProgress) -> dict[str, object]:
     }
 
 
-def row_form(row: GauntletRow) -> dict[str, object]:
+def matchup_to_dict(row: GauntletRow) -> dict[str, object]:
     """The fields of a finished row that go into the report."""
     names = ("opponent", "games", "wins", "share", "low", "high", "outcome", "blocks", "match")
     return {"sha256": row.agent.sha256, **row.model_dump(mode="json", include=set(names))}

@@ -340,14 +340,14 @@ class Run:
         settings = self._spec.model_dump(mode="json", exclude={*CHANGEABLE_FIELDS, "net_version"})
         if self._net.arch.version > 1:  # earlier releases can continue a run without this field
             settings["net_version"] = self._net.arch.version
-        form = {
+        fields = {
             "form": "ringrift.run/1",
             "spec": settings,
             "parent": None if self._parent is None else self._parent.sha256,
             "window": self._window.sha256,
         }
         path = self._spec.out / RUN
-        content = (json.dumps(form, indent=1) + "\n").encode()
+        content = (json.dumps(fields, indent=1) + "\n").encode()
         if self._rank.writes and not path.exists():
             write_whole(path, content)
             sync_folder(path.parent)
@@ -446,9 +446,9 @@ def past_of(parent: Checkpoint | None) -> Past:
     return Past(count_in(data, "rows_total"), count_in(data, "evaluations"))
 
 
-def count_in(form: Mapping[str, object], name: str) -> int:
+def count_in(fields: Mapping[str, object], name: str) -> int:
     """A number that the file of a net states; 0 where it states none."""
-    value = form.get(name)
+    value = fields.get(name)
     return max(0, value) if type(value) is int else 0
 
 

@@ -30,8 +30,8 @@ from ringrift_core.nn.checkpoint_head import (
     NetDescription,
     comment_of,
     describe,
+    description_to_dict,
     find_version,
-    form_of,
     raw_comment,
     with_comment,
 )
@@ -97,12 +97,12 @@ def save_checkpoint(path: Path, net: Net, head: CheckpointHead) -> str:
 def encode_checkpoint(path: Path, net: Net, head: CheckpointHead) -> bytes:
     """The content that `save_checkpoint` writes; errors name `path`."""
     content = io.BytesIO()
-    form = form_of(NetDescription(net.key, net.arch.name, head, net.arch.version))
-    describe(path, form)
+    stored = description_to_dict(NetDescription(net.key, net.arch.name, head, net.arch.version))
+    describe(path, stored)
     _refuse_infinite(path, net)
     weights = {name: tensor.detach().float().cpu() for name, tensor in net.state_dict().items()}
-    torch.save({**form, "state_dict": weights}, content)
-    return with_comment(content.getvalue(), form)
+    torch.save({**stored, "state_dict": weights}, content)
+    return with_comment(content.getvalue(), stored)
 
 
 def load_checkpoint(path: Path, key: ConfigKey | None = None) -> Checkpoint:
@@ -123,22 +123,22 @@ def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -
         raise StorageError(describe_older_data(path, CHECKPOINT))
     with _allocating(path):
         header = parse_safetensors_header(content)
-        form = (
+        stored = (
             parse_container(path, content, *FORMATS.values())
             if header is None
             else _parse_export(path, content, *header)
         )
-        description = describe(path, form, key)
+        description = describe(path, stored, key)
         if header is None:
-            _refuse_other_comment(path, form, content)
-        _refuse_weights(path, form)
+            _refuse_other_comment(path, stored, content)
+        _refuse_weights(path, stored)
         if WEIGHT_BYTES * weights_of(str(description.key), description.arch) > len(content) + MISSING_BYTES_MAX:
             raise StorageError(f"{path}: its weights are invalid: too few for a net of size {description.arch}")
         with torch.random.fork_rng(devices=[]):  # the new net draws random weights; the caller's generator is unchanged
             net = Net(description.key, description.arch, description.net_version)
-        _load_weights(path, net, form["state_dict"])
+        _load_weights(path, net, stored["state_dict"])
         _refuse_infinite(path, net)
-    is_standard = header is None and form["state_dict"].keys() == net.state_dict().keys()
+    is_standard = header is None and stored["state_dict"].keys() == net.state_dict().keys()
     return Checkpoint(net.eval(), description.head, hashlib.sha256(content).hexdigest(), is_standard)
 
 
@@ -148,7 +148,7 @@ def parse_container(path: Path, content: bytes, *formats: str) -> dict[str, Any]
     _check_archive(path, content, name)
     try:
         with _allocating(path):
-            form = torch.load(io.BytesIO(content), map_location="cpu", weights_only=True)
+            stored = torch.load(io.BytesIO(content), map_location="cpu", weights_only=True)
     except UnpicklingError:
         raise StorageError(
             f"{path}: not loaded: it contains Python objects other than tensors and plain values, such as a whole model"
@@ -156,9 +156,9 @@ def parse_container(path: Path, content: bytes, *formats: str) -> dict[str, Any]
     except DAMAGE as error:
         reason = str(error).splitlines()[0] if str(error) else type(error).__name__
         raise StorageError(f"{path}: damaged, or not a file in the format {name} ({reason})") from None
-    if not isinstance(form, dict) or form.get("format") not in formats:
-        raise StorageError(f"{path}: not a file in the format {name}: {_identify_content(form)}")
-    return form
+    if not isinstance(stored, dict) or stored.get("format") not in formats:
+        raise StorageError(f"{path}: not a file in the format {name}: {_identify_content(stored)}")
+    return stored
 
 
 @contextmanager
@@ -193,14 +193,14 @@ def _check_archive(path: Path, content: bytes, name: str) -> None:
         raise StorageError(f"{path}: damaged, or not a file in the format {name} ({damage})")
 
 
-def _identify_content(form: object) -> str:
+def _identify_content(stored: object) -> str:
     """What a PyTorch file holds instead of the expected format."""
-    if not isinstance(form, dict):
-        return f"it contains a value of type {type(form).__name__}"
-    if isinstance(mark := form.get("format"), str):
+    if not isinstance(stored, dict):
+        return f"it contains a value of type {type(stored).__name__}"
+    if isinstance(mark := stored.get("format"), str):
         hint = ", the state of a training run; use the run's candidate.pth" if "train-state" in mark else ""
         return f"its format is {mark[:80]!r}{hint}"
-    for weights in (form, *form.values()):
+    for weights in (stored, *stored.values()):
         if isinstance(weights, dict) and weights and all(map(torch.is_tensor, weights.values())):
             return (
                 "it has bare weights (a state_dict) without the fields that name the game and the size; "
@@ -227,19 +227,19 @@ def _parse_export(path: Path, content: bytes, header: dict[str, Any], offset: in
     return {**metadata, **asdict(head), "format": FORMATS[version], "state_dict": weights}
 
 
-def _refuse_other_comment(path: Path, form: dict[str, Any], content: bytes) -> None:
+def _refuse_other_comment(path: Path, stored: dict[str, Any], content: bytes) -> None:
     """Once a node has read the file whole, others believe its comment."""
     if raw_comment(content) is None:
         raise StorageError(f"{path}: damaged: the end of the ZIP archive is missing")
     comment = comment_of(content)
-    if comment is not None and comment != json.loads(json.dumps({name: form[name] for name in FIELDS})):
+    if comment is not None and comment != json.loads(json.dumps({name: stored[name] for name in FIELDS})):
         raise StorageError(f"{path}: damaged: its ZIP comment describes a different net")
 
 
-def _refuse_weights(path: Path, form: dict[str, Any]) -> None:
-    if "state_dict" not in form:
+def _refuse_weights(path: Path, stored: dict[str, Any]) -> None:
+    if "state_dict" not in stored:
         raise StorageError(f"{path}: 'state_dict' is missing")
-    weights = form["state_dict"]
+    weights = stored["state_dict"]
     if not isinstance(weights, dict):
         raise StorageError(f"{path}: its weights are invalid: they are not a mapping")
     for name, weight in weights.items():

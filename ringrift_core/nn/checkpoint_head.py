@@ -60,7 +60,7 @@ class NetDescription:
     net_version: int
 
 
-def form_of(description: NetDescription) -> dict[str, Any]:
+def description_to_dict(description: NetDescription) -> dict[str, Any]:
     """The fields of a checkpoint, without the weights."""
     return {
         "format": FORMATS[description.net_version],
@@ -72,18 +72,18 @@ def form_of(description: NetDescription) -> dict[str, Any]:
     }
 
 
-def describe(path: Path, form: Mapping[str, Any], key: ConfigKey | None = None) -> NetDescription:
+def describe(path: Path, fields: Mapping[str, Any], key: ConfigKey | None = None) -> NetDescription:
     """Check the fields of a checkpoint; StorageError when they are not a net for these rules, or not for `key`."""
     for name in FIELDS:
-        if name not in form:
+        if name not in fields:
             raise StorageError(f"{path}: {name!r} is missing")
     for name, kinds in HEAD_TYPES.items():
-        if type(form[name]) not in kinds or not _is_plain(form[name], DEPTH_MAX):
+        if type(fields[name]) not in kinds or not _is_plain(fields[name], DEPTH_MAX):
             raise StorageError(f"{path}: {name!r} is of the wrong type or contains something other than plain values")
-    version = find_version(FORMATS, form["format"]) or max(FORMATS)
-    _refuse_foreign(path, form, key, version)
-    head = CheckpointHead(**{name: form[name] for name in HEAD_FIELDS})
-    return NetDescription(ConfigKey.parse(form["config_key"]), normalize_size(form["arch"]), head, version)
+    version = find_version(FORMATS, fields["format"]) or max(FORMATS)
+    _refuse_foreign(path, fields, key, version)
+    head = CheckpointHead(**{name: fields[name] for name in HEAD_FIELDS})
+    return NetDescription(ConfigKey.parse(fields["config_key"]), normalize_size(fields["arch"]), head, version)
 
 
 def find_version(formats: Mapping[int, str], mark: object) -> int | None:
@@ -91,9 +91,9 @@ def find_version(formats: Mapping[int, str], mark: object) -> int | None:
     return next((version for version, name in formats.items() if name == mark), None)
 
 
-def with_comment(content: bytes, form: Mapping[str, Any]) -> bytes:
+def with_comment(content: bytes, fields: Mapping[str, Any]) -> bytes:
     """Add the fields to a container that has no comment yet; a container stays as it is when they are too long."""
-    comment = json.dumps({name: form[name] for name in FIELDS}).encode()
+    comment = json.dumps({name: fields[name] for name in FIELDS}).encode()
     if len(comment) > COMMENT_MAX or not content.endswith(b"\0\0") or content[-END_BYTES:][:4] != END:
         return content
     return content[:-2] + struct.pack("<H", len(comment)) + comment
@@ -111,10 +111,10 @@ def raw_comment(content: bytes) -> bytes | None:
 def comment_of(content: bytes) -> dict[str, Any] | None:
     """Return the fields in the comment of a container, not checked yet; None when it has none or another comment."""
     try:
-        form = json.loads(raw_comment(content) or b"")
+        fields = json.loads(raw_comment(content) or b"")
     except (ValueError, RecursionError):
         return None
-    return form if isinstance(form, dict) else None
+    return fields if isinstance(fields, dict) else None
 
 
 def _is_plain(value: object, depth: int) -> bool:
@@ -129,20 +129,20 @@ def _is_plain(value: object, depth: int) -> bool:
     return value is None or isinstance(value, str | int)
 
 
-def _refuse_foreign(path: Path, form: Mapping[str, Any], key: ConfigKey | None, version: int) -> None:
+def _refuse_foreign(path: Path, fields: Mapping[str, Any], key: ConfigKey | None, version: int) -> None:
     expected = {"format": FORMATS[version], "encoder": ENCODERS[version], "rules_digest": RULES_DIGEST}
     if key is not None:
         expected["config_key"] = str(key)
     for name, value in expected.items():
-        if form[name] != value:
-            raise StorageError(f"{path}: incompatible net: its {name} is {form[name]!r}, but it must be {value!r}")
+        if fields[name] != value:
+            raise StorageError(f"{path}: incompatible net: its {name} is {fields[name]!r}, but it must be {value!r}")
     try:
-        normalize_size(form["arch"])
+        normalize_size(fields["arch"])
     except (ValueError, TypeError):
         raise StorageError(
-            f"{path}: unknown net size: its arch is {form['arch']!r}; the known sizes are {SIZE_CHOICES}"
+            f"{path}: unknown net size: its arch is {fields['arch']!r}; the known sizes are {SIZE_CHOICES}"
         ) from None
     try:
-        ConfigKey.parse(form["config_key"])
+        ConfigKey.parse(fields["config_key"])
     except (RulesError, TypeError):
-        raise StorageError(f"{path}: its config_key {form['config_key']!r} is not a known game") from None
+        raise StorageError(f"{path}: its config_key {fields['config_key']!r} is not a known game") from None

@@ -144,10 +144,10 @@ def _take(lock: TextIO | None) -> bool:
 def _read(path: Path, question: str) -> StoredChoice | None:
     """The stored choice if the file is valid and answers this question, else None."""
     try:
-        form = json.loads(read_bounded(path, FILE_BYTES_MAX))
+        entry = json.loads(read_bounded(path, FILE_BYTES_MAX))
     except (StorageError, ValueError, RecursionError):
         return None
-    match form:
+    match entry:
         case {"form": stored_format} if stored_format != FORMAT:
             return None
         case {"question": str(asked), "choice": [str(precision), int(batch), float(rate), int(threads), *more]}:
@@ -156,7 +156,7 @@ def _read(path: Path, question: str) -> StoredChoice | None:
             choice = RunSettings(precision, batch, rate, threads, compiled=more == [True])
         case _:
             return None
-    match form:
+    match entry:
         case {"measured_at": float(measured_at), "valid_s": float(valid_s)} if 0 <= valid_s <= VALID_S_MAX:
             return StoredChoice(choice, measured_at, valid_s)
     return StoredChoice(choice)  # of a version that stored no times, or of a training run
@@ -164,11 +164,11 @@ def _read(path: Path, question: str) -> StoredChoice | None:
 
 def _write(path: Path, question: str, found: StoredChoice) -> None:
     """Store a choice, if the folder can be written to."""
-    form: dict[str, object] = {"form": FORMAT, "question": question, "choice": astuple(found.choice)}
+    entry: dict[str, object] = {"form": FORMAT, "question": question, "choice": astuple(found.choice)}
     if found.valid_s:
-        form |= {"measured_at": found.measured_at, "valid_s": found.valid_s}
+        entry |= {"measured_at": found.measured_at, "valid_s": found.valid_s}
     try:
         make_folder(path.parent)
-        write_whole(path, json.dumps(form, indent=1).encode())
+        write_whole(path, json.dumps(entry, indent=1).encode())
     except StorageError:
         pass

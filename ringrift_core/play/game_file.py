@@ -27,7 +27,7 @@ PACKED_BYTES_MAX = 1 << 24
 UNPACKED_BYTES_MAX = 1 << 26
 TOP_MAX = 8  # decisions of a search that are kept, most visits first
 KINDS: tuple[Kind, ...] = get_args(Kind)
-FORM: Literal["ringrift.game/1"] = "ringrift.game/1"
+GAME_FORMAT: Literal["ringrift.game/1"] = "ringrift.game/1"
 LIVE = "live"  # subfolder with the games that jobs play now
 
 ActionId = Annotated[int, Field(ge=0, lt=1 << 16)]
@@ -53,7 +53,7 @@ class GameEnd(FrozenModel):
 class GameFile(FrozenModel):
     """A recorded game. Agent i is the one that began on seat i."""
 
-    form: Literal["ringrift.game/1"] = FORM
+    form: Literal["ringrift.game/1"] = GAME_FORMAT
     config_key: GameName
     rules_digest: str = RULES_DIGEST
     kind: Kind
@@ -82,12 +82,12 @@ def path_of(folder: Path, kind: str, game: str, game_id: str) -> Path:
     return folder / kind / f"{game}-{game_id}{SUFFIX}"
 
 
-def write_game(path: Path, form: Mapping[str, object]) -> None:
-    """Write a game, whole or not at all; `form` has the fields of GameFile. StorageError when the disk fails."""
+def write_game(path: Path, fields: Mapping[str, object]) -> None:
+    """Write a game, whole or not at all; `fields` has the fields of GameFile. StorageError when the disk fails."""
     make_folder(path.parent)
     aside = path.with_name(f"{TEMPORARY}{path.stem}")  # without the suffix, so that no reader takes it for a game
     try:
-        aside.write_bytes(gzip.compress(orjson.dumps(form, option=orjson.OPT_NON_STR_KEYS), 3, mtime=0))
+        aside.write_bytes(gzip.compress(orjson.dumps(fields, option=orjson.OPT_NON_STR_KEYS), 3, mtime=0))
         aside.replace(path)
     except OSError as error:
         raise StorageError(f"{path}: cannot be written ({error.strerror})") from error

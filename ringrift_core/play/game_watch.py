@@ -11,7 +11,7 @@ from time import monotonic
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.play.game_file import FORM, LIVE, new_id, path_of, prune, write_game
+from ringrift_core.play.game_file import GAME_FORMAT, LIVE, new_id, path_of, prune, write_game
 from ringrift_core.play.records import Kind, SeatRow
 from ringrift_core.search.findings import RootFindings
 
@@ -60,7 +60,7 @@ class GameWatch:
         self._show(end)
         path = path_of(self._folder, self._kind, self._game, self._id)
         with suppress(StorageError):
-            write_game(path, self._form(end))
+            write_game(path, self._to_dict(end))
             prune(path.parent, self._bytes_max)
 
     def close(self) -> None:
@@ -73,14 +73,14 @@ class GameWatch:
     def _show(self, end: dict[str, object] | None) -> None:
         path = path_of(self._folder, LIVE, self._game, self._id)
         with suppress(StorageError):
-            write_game(path, self._form(end))
+            write_game(path, self._to_dict(end))
         if self._shown != path:
             self.close()
             self._shown = path
 
-    def _form(self, end: dict[str, object] | None) -> dict[str, object]:
+    def _to_dict(self, end: dict[str, object] | None) -> dict[str, object]:
         return {
-            "form": FORM,
+            "form": GAME_FORMAT,
             "config_key": self._game,
             "rules_digest": RULES_DIGEST,
             "kind": self._kind,

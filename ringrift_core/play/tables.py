@@ -16,7 +16,7 @@ from ringrift_core.game import Board
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state import Row
 from ringrift_core.game.words import describe, question
-from ringrift_core.play.game_file import FORM, new_id, path_of, prune, write_game
+from ringrift_core.play.game_file import GAME_FORMAT, new_id, path_of, prune, write_game
 from ringrift_core.play.hint import hint_in
 from ringrift_core.play.records import RESIGNED, GameHead, GameRow, HintResponse, LegalPly, PlayState, PlyKind, SeatRow
 from ringrift_core.play.tape import PHASES, Tape, cells_in, ending_of, limits_of, shape_of, standing
@@ -196,7 +196,7 @@ class Tables:
             if table.saved is None:
                 name = new_id()
                 path = path_of(self._folder, PERSON, str(table.tape.game.config_key), name)
-                write_game(path, form_of(table))
+                write_game(path, session_to_game_file(table))
                 prune(path.parent, self._bytes_max)
                 head = self._head(table).model_copy(update={"id": f"{name}~{self._node}"})
                 table.saved = GameRow(**dict(head), plies=len(table.tape.plies))
@@ -307,13 +307,13 @@ class Tables:
         )
 
 
-def form_of(table: Table) -> dict[str, object]:
+def session_to_game_file(table: Table) -> dict[str, object]:
     """A finished game as its file has it."""
     assert table.end is not None, "only finished games are saved"
     tape, (winner, reason) = table.tape, table.end
     findings = {number: it.findings.model_dump() for number, it in enumerate(tape.made) if it.findings is not None}
     return {
-        "form": FORM,
+        "form": GAME_FORMAT,
         "config_key": str(tape.game.config_key),
         "rules_digest": RULES_DIGEST,
         "kind": PERSON,

@@ -37,7 +37,7 @@ DAMAGED = (
     "move it elsewhere (with its -wal and -shm files) and call ModelRegistry.repair() to rebuild the index from "
     "the version files"
 )
-FORM = DatabaseFormat("index of a registry", APPLICATION_ID, SCHEMA_VERSION, TABLES, DAMAGED)
+DATABASE_FORMAT = DatabaseFormat("index of a registry", APPLICATION_ID, SCHEMA_VERSION, TABLES, DAMAGED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +55,7 @@ class RegistryIndex:
     """The registry's SQLite file; it is reopened for each `read` and `write`, so there is nothing to close."""
 
     def __init__(self, path: Path) -> None:
-        self._database = Database(path, FORM)
+        self._database = Database(path, DATABASE_FORMAT)
 
     @property
     def path(self) -> Path:

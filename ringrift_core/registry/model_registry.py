@@ -111,10 +111,10 @@ class ModelRegistry:
                 raise InvalidArgumentError(f"{path} contains a net for {known.key}, not {key}")
             self._store(sha256, content, path, moves=moves)
             return known
-        form = comment_of(content) if is_read(sha256) else None
-        if form is None:
+        metadata = comment_of(content) if is_read(sha256) else None
+        if metadata is None:
             return None
-        described = describe(path, form, key)
+        described = describe(path, metadata, key)
         make_folder(self._files.root)
         with self._index.write() as rows:
             self._store(sha256, content, path, moves=moves)

@@ -221,8 +221,8 @@ class _Unpacking:
 def _header(dtype: np.dtype[np.generic], shape: tuple[int, ...]) -> bytes:
     """The header of an array file of this type and shape; headers read are compared with it, never parsed."""
     stream = io.BytesIO()
-    form = {"descr": np.lib.format.dtype_to_descr(dtype), "fortran_order": False, "shape": shape}
-    np.lib.format.write_array_header_1_0(stream, form)
+    header = {"descr": np.lib.format.dtype_to_descr(dtype), "fortran_order": False, "shape": shape}
+    np.lib.format.write_array_header_1_0(stream, header)
     return stream.getvalue()
 
 

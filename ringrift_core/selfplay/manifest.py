@@ -33,7 +33,7 @@ ARRAYS = ".npz"
 MANIFEST = ".json"
 QUARANTINE = "quarantine"  # folder for shards that were found to be faulty
 DIGEST = re.compile("[0-9a-f]{64}")
-TIME_FORM = "%Y-%m-%dT%H:%M:%SZ"
+TIME_FORMAT = "%Y-%m-%dT%H:%M:%SZ"
 KEYS = frozenset(
     [
         *("schema", "version", "blob", "config_key", "swap", "rules_digest"),
@@ -118,7 +118,7 @@ class Manifest:
         players = [asdict(player) for player in head.players]
         if self.takeovers is not None:
             players[0]["takeovers"] = self.takeovers  # earlier releases refuse unknown keys at the top level
-        form = {
+        data = {
             "schema": SCHEMA,
             "version": MERGED_VERSION if self.parts else VERSION,
             "blob": asdict(self.blob),
@@ -129,14 +129,14 @@ class Manifest:
             "search": dict(head.search),
             "seed": head.seed,
             "host": head.host,
-            "created_at": head.created_at.astimezone(UTC).strftime(TIME_FORM),
+            "created_at": head.created_at.astimezone(UTC).strftime(TIME_FORMAT),
             "evaluations": head.evaluations,
             "counts": asdict(self.counts),
         }
         if self.parts:
-            form["parts"] = [asdict(part) for part in self.parts]
+            data["parts"] = [asdict(part) for part in self.parts]
         try:
-            text = json.dumps(form, indent=1, allow_nan=False)
+            text = json.dumps(data, indent=1, allow_nan=False)
         except (TypeError, ValueError) as error:
             raise InvariantError(f"the search settings are not a JSON object: {error}") from error
         content = (text + "\n").encode()
@@ -150,20 +150,20 @@ class Manifest:
     def parse(content: bytes) -> "Manifest":
         """Read the JSON form; StorageError names what is wrong with it."""
         try:
-            form = json.loads(content, parse_constant=_no_constant)
+            data = json.loads(content, parse_constant=_no_constant)
         except (ValueError, RecursionError) as error:
             raise StorageError(f"manifest: not JSON: {error}") from None
-        if not isinstance(form, dict) or form.get("schema") != SCHEMA:
+        if not isinstance(data, dict) or data.get("schema") != SCHEMA:
             raise StorageError(f"manifest: not a shard manifest: its schema is not {SCHEMA!r}")
-        version = form.get("version")
+        version = data.get("version")
         if type(version) is not int or version not in {VERSION, MERGED_VERSION}:
             raise StorageError(
                 f"manifest: unsupported version {version!r}; this program reads versions {VERSION} and {MERGED_VERSION}"
             )
         keys = KEYS if version == VERSION else KEYS | {"parts"}
-        if set(form) != keys:
-            raise StorageError(f"manifest: missing or unknown keys: {', '.join(sorted(set(form) ^ keys))}")
-        reader = _ManifestReader(form)
+        if set(data) != keys:
+            raise StorageError(f"manifest: missing or unknown keys: {', '.join(sorted(set(data) ^ keys))}")
+        reader = _ManifestReader(data)
         counts = Counts(
             games=reader.number(GAMES_MAX, "counts", "games"),
             plies=reader.number(GAMES_MAX << 15, "counts", "plies"),
@@ -188,21 +188,21 @@ class Manifest:
 class _ManifestReader:
     """Typed access to a JSON object; a StorageError names the key of a wrong value."""
 
-    form: dict[str, Any] = field(repr=False)
+    data: dict[str, Any] = field(repr=False)
 
     def head(self) -> ShardHead:
         text = self.text("config_key")
         if text not in map(str, CONFIG_KEYS):
             raise StorageError(f"manifest: config_key: unknown game {text[:40]!r}")
         key = ConfigKey.parse(text)
-        swap = self.form["swap"]
+        swap = self.data["swap"]
         if type(swap) is not bool or (swap and key.players != 2):
             raise StorageError("manifest: swap: must be true or false, and true only with two players")
-        search = self.form["search"]
+        search = self.data["search"]
         if not isinstance(search, dict):
             raise StorageError("manifest: search: must be an object")
         try:
-            created = datetime.strptime(self.text("created_at"), TIME_FORM).replace(tzinfo=UTC)
+            created = datetime.strptime(self.text("created_at"), TIME_FORMAT).replace(tzinfo=UTC)
         except ValueError:
             raise StorageError("manifest: created_at: must be a time such as 2026-01-31T12:00:00Z") from None
         return ShardHead(
@@ -217,7 +217,7 @@ class _ManifestReader:
         )
 
     def players(self) -> tuple[ShardPlayer, ...]:
-        table = self.form["players"]
+        table = self.data["players"]
         if not isinstance(table, list) or not 0 < len(table) <= PLAYERS_MAX:
             raise StorageError(f"manifest: players: must be a list of 1 to {PLAYERS_MAX} entries")
         readers = [_ManifestReader({"players": entry}) for entry in table]
@@ -227,7 +227,7 @@ class _ManifestReader:
 
     def takeovers(self, counts: Counts) -> tuple[int, ...] | None:
         """Where the first player took over each game; call it after `players`."""
-        takeovers = self.form["players"][0].get("takeovers")
+        takeovers = self.data["players"][0].get("takeovers")
         if takeovers is None:
             return None
         if not isinstance(takeovers, list) or len(takeovers) != counts.games:
@@ -238,7 +238,7 @@ class _ManifestReader:
 
     def parts(self, counts: Counts) -> tuple[ShardPart, ...]:
         """The parts of a merged shard, which together have its `counts`."""
-        table = self.form["parts"]
+        table = self.data["parts"]
         if not isinstance(table, list) or not 1 < len(table) <= PARTS_MAX:
             raise StorageError(f"manifest: parts: must be a list of 2 to {PARTS_MAX} entries")
         parts = tuple(map(_part, table))
@@ -247,7 +247,7 @@ class _ManifestReader:
         return parts
 
     def value(self, *path: str) -> object:
-        value: object = self.form
+        value: object = self.data
         for key in path:
             if not isinstance(value, dict) or key not in value:
                 raise StorageError(f"manifest: {'.'.join(path)}: missing")

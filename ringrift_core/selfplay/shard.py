@@ -106,14 +106,14 @@ def write_columns(
     """Write columns without checking them: first the arrays, then the manifest. `parts`: of a merged shard."""
     content = columns.pack()
     manifest = Manifest(BlobRef.of(content), head, RULES_DIGEST, columns.count(), parts, takeovers)
-    form = manifest.dump()
+    manifest_json = manifest.dump()
     make_folder(folder)
     path = folder / f"{manifest.stem}{ARRAYS}"
     if _stands(path, manifest):
         return path
     write_whole(path, content)
     sync_folder(folder)  # so that no power cut leaves a manifest without its arrays
-    write_whole(path.with_suffix(MANIFEST), form)
+    write_whole(path.with_suffix(MANIFEST), manifest_json)
     sync_folder(folder)
     return path
 

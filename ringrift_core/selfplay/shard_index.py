@@ -27,7 +27,7 @@ from ringrift_core.selfplay.manifest import (
     QUARANTINE,
     STEM,
     STEM_DIGITS,
-    TIME_FORM,
+    TIME_FORMAT,
     Manifest,
 )
 from ringrift_core.storage import UnreadableError, read_bounded, stat_if_exists
@@ -47,7 +47,7 @@ CREATE TABLE refused (
 DAMAGED = (
     "move it elsewhere (with its -wal and -shm files): the next scan rebuilds it, omitting previously deleted shards"
 )
-FORM = DatabaseFormat("index of shards", APPLICATION_ID, 1, TABLES, DAMAGED)
+DATABASE_FORMAT = DatabaseFormat("index of shards", APPLICATION_ID, 1, TABLES, DAMAGED)
 SUMS = """
 SELECT config_key, sum(games), sum(samples), sum(evaluations), max(created_at), count(*), sum(state = 'kept')
 FROM shards WHERE state != 'quarantined'
@@ -121,7 +121,7 @@ class ShardIndex:
     """The index file; nothing is held open, and several processes may use it at once."""
 
     def __init__(self, path: Path) -> None:
-        self._database = Database(path, FORM)
+        self._database = Database(path, DATABASE_FORMAT)
 
     def scan(self, folder: Path, most: int | None = None, names: Set[str] | None = None) -> Scan:
         """Update the index from a folder; StorageError when the folder cannot be listed or the index is damaged.
@@ -272,7 +272,7 @@ def _part_rows(manifest: Manifest) -> Iterator[Row]:
 
 def _entry(manifest: Manifest, stem: str, made: tuple[int, int, int], state: ShardState) -> Row:
     games, samples, evaluations = made
-    created_at = manifest.head.created_at.astimezone(UTC).strftime(TIME_FORM)
+    created_at = manifest.head.created_at.astimezone(UTC).strftime(TIME_FORMAT)
     judged = evaluations if manifest.searched_by_net else 0
     return stem, str(manifest.head.config_key), games, samples, judged, created_at, state
 

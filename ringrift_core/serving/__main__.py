@@ -28,7 +28,7 @@ from ringrift_core.kernel_cache import KernelSet, ensure_compiled
 from ringrift_core.serving.answers import compute_move, describe_position
 from ringrift_core.serving.judges import Judges
 from ringrift_core.serving.orders import CANCEL, MoveOrder, order_of
-from ringrift_core.serving.records import MoveForm, PositionForm, UnplayableError
+from ringrift_core.serving.records import MoveRequest, PositionRequest, UnplayableError
 from ringrift_core.serving.replays import Replays
 from ringrift_core.serving.searches import IDLE_S, Question, Searches, SearchResult
 from ringrift_core.serving.web_game.tasks import run_order
@@ -36,7 +36,7 @@ from ringrift_core.serving.web_game.tasks import run_order
 INTAKE_S = 0.02  # for new requests between two steps of the searches
 READ_BYTES = 1 << 20
 MESSAGE_CHARS_MAX = 1000  # errors quote what the caller has sent
-REHEARSAL = MoveForm(game="hex8_2p", plies=["P 0,0 2"], sims=2)
+REHEARSAL = MoveRequest(game="hex8_2p", plies=["P 0,0 2"], sims=2)
 
 Response = BaseModel | bytes  # bytes: JSON
 Answering = Generator[Question, SearchResult | None, Response]
@@ -103,7 +103,7 @@ class Worker:
             key = ConfigKey.parse(game.decode())
             return self._judges.load_champion(key, Path(f"canonical_{key}.pth"), net, self._searches.uses)
         if task == "position":
-            return describe_position(self._replays.game(PositionForm.model_validate(json.loads(content))))
+            return describe_position(self._replays.game(PositionRequest.model_validate(json.loads(content))))
         if task == "web_game":
             return self._continue(number, run_order(content, self._judges), None)
         order = MoveOrder.model_validate(json.loads(content))  # pydantic's own parser refuses deep nesting

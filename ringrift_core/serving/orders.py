@@ -8,7 +8,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.levels import CHAMPION, LEVEL_SEARCH, LEVELS, level_of
 from ringrift_core.players.names import EXPERT, EXPERT_ELOS, EXPERT_V1, NET_SIMS
 from ringrift_core.search.settings import NEWEST_SEARCH
-from ringrift_core.serving.records import MS_MAX, GamePlayers, MoveForm, ServedPlayer, UnplayableError
+from ringrift_core.serving.records import MS_MAX, GamePlayers, MoveRequest, ServedPlayer, UnplayableError
 
 ANALYSIS_SIMS = 256  # of an analysis that names no effort
 HEURISTIC = "heuristic"
@@ -20,7 +20,7 @@ Task = Literal["move", "analysis", "position", "web_game", "net"]  # "net": the 
 class MoveOrder(BaseModel):
     """A request with everything that it leaves open filled in."""
 
-    form: MoveForm
+    form: MoveRequest
     player: ServedPlayer
     evaluator: str  # CHAMPION, or a name that the roster knows
     sims: int | None  # None: as many as fit into the time
@@ -29,26 +29,26 @@ class MoveOrder(BaseModel):
     until: float  # when the search ends, by time.monotonic(), which all processes of a machine share
 
 
-def may_be_for_champion(form: MoveForm) -> bool:
+def may_be_for_champion(request: MoveRequest) -> bool:
     """Whether the champion answers a request, if there is one."""
-    return (form.level or form.player or CHAMPION) == CHAMPION
+    return (request.level or request.player or CHAMPION) == CHAMPION
 
 
-def order_of(form: MoveForm, task: Task, champion: ServedPlayer | None, now: float) -> MoveOrder:
+def order_of(request: MoveRequest, task: Task, champion: ServedPlayer | None, now: float) -> MoveOrder:
     """The order for a request that came at `now`; RulesError or UnplayableError if its player is not available."""
-    key, until = form.key, now + (form.ms or MS_MAX) / 1000
-    if form.level is not None and form.level != CHAMPION:
-        level = level_of(key, form.level)
+    key, until = request.key, now + (request.ms or MS_MAX) / 1000
+    if request.level is not None and request.level != CHAMPION:
+        level = level_of(key, request.level)
         player = ServedPlayer(name=level.name, elo=level.elo)
         temperature = None if level.sims else level.temperature
         return MoveOrder(
-            form=form, player=player, evaluator=EXPERT_V1, sims=level.sims, temperature=temperature, until=until
+            form=request, player=player, evaluator=EXPERT_V1, sims=level.sims, temperature=temperature, until=until
         )
-    player = _strongest(key, champion) if form.player is None else _named(form.player, key, champion)
+    player = _strongest(key, champion) if request.player is None else _named(request.player, key, champion)
     usual = ANALYSIS_SIMS if task == "analysis" else NET_SIMS
-    sims = usual if form.sims is None and form.ms is None else form.sims
-    search = form.search or NEWEST_SEARCH
-    return MoveOrder(form=form, player=player, evaluator=player.name, sims=sims, search=search, until=until)
+    sims = usual if request.sims is None and request.ms is None else request.sims
+    search = request.search or NEWEST_SEARCH
+    return MoveOrder(form=request, player=player, evaluator=player.name, sims=sims, search=search, until=until)
 
 
 def players_of(key: ConfigKey, champion: ServedPlayer | None) -> GamePlayers:

@@ -28,7 +28,7 @@ class UnplayableError(RingriftError):
         self.code = code
 
 
-class PositionForm(BaseModel):
+class PositionRequest(BaseModel):
     """A position: `game` with the `plies` so far, or a game `record`."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
@@ -66,7 +66,7 @@ class PositionForm(BaseModel):
         return ConfigKey.parse_typed(self.game or "") if self.record is None else parse_head(self.record).key
 
 
-class MoveForm(PositionForm):
+class MoveRequest(PositionRequest):
     """A position, and who chooses in it with how much effort; by default the level `champion`."""
 
     level: LevelName | None = None

@@ -14,7 +14,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.record import GameRecord, plies_of
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state import Row
-from ringrift_core.serving.records import PLIES_MAX, PositionForm, UnplayableError
+from ringrift_core.serving.records import PLIES_MAX, PositionRequest, UnplayableError
 
 POSITIONS_MAX = 4096  # remembered; on the largest board they take 30 MB
 NEW_PLIES_MAX = 32  # since a remembered position; with more the game is played from its start
@@ -26,16 +26,16 @@ class Replays:
     def __init__(self) -> None:
         self._rows: OrderedDict[bytes, Row] = OrderedDict()  # the latest last
 
-    def game(self, form: PositionForm) -> Game:
+    def game(self, request: PositionRequest) -> Game:
         """A game at the position of a request, without its earlier plies.
 
         RulesError names the wrong ply or field; UnplayableError if the caller expects other rules.
         """
-        if form.rules not in {None, RULES_DIGEST}:
+        if request.rules not in {None, RULES_DIGEST}:
             raise UnplayableError(
-                "other_rules", f"this server uses the rules {RULES_DIGEST}, not {form.rules}; use the same version"
+                "other_rules", f"this server uses the rules {RULES_DIGEST}, not {request.rules}; use the same version"
             )
-        record = _record_of(form) if form.record is None else form.record
+        record = _record_of(request) if request.record is None else request.record
         start, plies = Game.from_json(record, plies=0), plies_of(record)
         if len(plies) > PLIES_MAX:
             raise InvalidArgumentError(f"the record has {len(plies)} plies; the limit is {PLIES_MAX}")
@@ -64,11 +64,11 @@ def copy_of(game: Game) -> Game:
     return Game(game.board, game.variant, game.row, None)
 
 
-def _record_of(form: PositionForm) -> GameRecord:
-    key = form.key
-    swap = key.players == 2 and form.position is None if form.swap is None else form.swap
-    record = {"bd": key.board_type, "n": key.players, "sw": int(swap), "plies": form.plies}
-    return record if form.position is None else record | {"init": form.position}
+def _record_of(request: PositionRequest) -> GameRecord:
+    key = request.key
+    swap = key.players == 2 and request.position is None if request.swap is None else request.swap
+    record = {"bd": key.board_type, "n": key.players, "sw": int(swap), "plies": request.plies}
+    return record if request.position is None else record | {"init": request.position}
 
 
 def _digest(start: Game, plies: list[str]) -> bytes:

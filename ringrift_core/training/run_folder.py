@@ -29,13 +29,13 @@ CHANGEABLE_FIELDS = frozenset({  # fields of a spec that may change when a run i
 def fixed_settings(content: bytes) -> object:
     """The content of a `run.json` without the settings that may change; None where it is no JSON."""
     try:
-        form = json.loads(content)
+        run = json.loads(content)
     except (ValueError, RecursionError):
         return None
-    match form:
+    match run:
         case {"spec": dict(spec)}:
-            return form | {"spec": {name: value for name, value in spec.items() if name not in CHANGEABLE_FIELDS}}
-    return form
+            return run | {"spec": {name: value for name, value in spec.items() if name not in CHANGEABLE_FIELDS}}
+    return run
 
 
 def begun_settings(path: Path) -> Mapping[str, Any]:

@@ -35,9 +35,9 @@ def write_state(path: Path, state: TrainState) -> None:
 
 def read_state(path: Path) -> TrainState:
     """Read a state file; StorageError when it is damaged or no state file."""
-    form = parse_container(path, read_bounded(path, STATE_BYTES_MAX), FORMAT)
+    stored = parse_container(path, read_bounded(path, STATE_BYTES_MAX), FORMAT)
     try:
-        state = TrainState(str(form["run"]), Cursor(**form["cursor"]), dict(form["trainer"]))
+        state = TrainState(str(stored["run"]), Cursor(**stored["cursor"]), dict(stored["trainer"]))
     except (KeyError, TypeError, ValueError):
         raise StorageError(f"{path}: not a training state file") from None
     if any(type(number) is not int or number < 0 for number in astuple(state.cursor)):

@@ -20,7 +20,7 @@ from config.loading import load
 from config.schema import Settings
 from config.yaml_file import Plain
 from managers.deciders import feedback_loop_controller, training_coordinator
-from managers.deciders.training_coordinator import gate_form
+from managers.deciders.training_coordinator import gate_options
 from managers.jobs.local_launcher import LocalLauncher
 from managers.log.durable_log import DurableLog
 from managers.pipeline import Pipeline
@@ -28,7 +28,7 @@ from managers.state.cluster_state import ClusterState, Result, StateTransition, 
 from managers.state.commands import Body, HaltAll, Promote, ResumeAll
 from managers.state.jobs import Job
 from managers.state.ports import Leftover, Report
-from managers.state.tasks import GateForm
+from managers.state.tasks import GateOptions
 from p2p.node.running import running_node
 
 GAME = "hex8_2p"
@@ -67,9 +67,9 @@ def tiny(folder: Path, overrides: Mapping[str, Plain] | None = None) -> Settings
     return load(profile="local", overrides=asked, environment={}).settings
 
 
-def short_gate(settings: Settings) -> GateForm:
+def short_gate(settings: Settings) -> GateOptions:
     """The gate, but for its 64 games of qualification."""
-    return gate_form(settings).model_copy(update={"qualify_games": 2})
+    return gate_options(settings).model_copy(update={"qualify_games": 2})
 
 
 def say(fact: Fact) -> None:
@@ -166,7 +166,7 @@ def main(folder: Path, *modes: str) -> None:
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(process)d %(name)s %(message)s")
     plant(modes)
     for module in (training_coordinator, feedback_loop_controller):
-        setattr(module, "gate_form", short_gate)  # noqa: B010
+        setattr(module, "gate_options", short_gate)  # noqa: B010
     changes: dict[str, Plain] = {
         "promotion.skip_gauntlet": "ungated" in modes,
         "node.cores": 1 + ("busy" in modes),

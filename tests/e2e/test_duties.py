@@ -20,7 +20,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from config.sections import ExchangeSettings
 from managers.jobs.local_launcher import JOB_COMMAND
-from managers.rental.costs import BudgetForm
+from managers.rental.costs import BudgetRequest
 from managers.rental.provider import Machine, MachineStatus, ProviderError
 from managers.runtime.duty import DutySpec
 from managers.state.commands import Cancel, ChangeSettings, Judge
@@ -307,7 +307,7 @@ async def rental(harness):
     renting = harness.node.renting
     provider = renting._providers["vast"] = Provider(renting.ledger.name_of("guest.1000000a"))
     harness.break_method("rental", provider, "destroy", ProviderError)
-    await renting.obey(BudgetForm(end_all=True))
+    await renting.obey(BudgetRequest(end_all=True))
     await harness.check("rental", work=renting._look)
 
 
@@ -350,7 +350,7 @@ def test_each_broken_duty_is_reported_and_cleared(tmp_path, monkeypatch, fault):
     monkeypatch.setattr(sys.modules["managers.runtime.every"], "next_beat", lambda _origin, _s, now: now + 2 * STEP_S)
     monkeypatch.setattr("managers.runtime.service.RestartBudget.recent", lambda *_: [])  # no cooldown of ten minutes
     for module in ("training_coordinator", "feedback_loop_controller"):
-        monkeypatch.setattr(f"managers.deciders.{module}.gate_form", short_gate)
+        monkeypatch.setattr(f"managers.deciders.{module}.gate_options", short_gate)
     with receiving() as receiver:
         harness, (port,) = Harness(tmp_path, fault, monkeypatch, receiver), free_ports(1)
         for name in ("selfplay", "training", "gauntlet", "backup"):

@@ -12,7 +12,7 @@ from managers.cluster.net_reports import AwaitedNet
 from managers.jobs.job_spec import spec_of
 from managers.state.commands import Cancel, Leave
 from managers.state.ports import LaunchError
-from managers.state.tasks import GateForm, GauntletTask, SelfplayTask
+from managers.state.tasks import GateOptions, GauntletTask, SelfplayTask
 from p2p.exchange import job_inputs, shard_keeper
 from p2p.exchange.partial_file import PartialFile
 from p2p.exchange.refs import ChunkList
@@ -251,7 +251,9 @@ def test_a_champion_whose_maker_is_gone_comes_from_whoever_has_it(tmp_path: Path
 
 def test_a_gauntlet_that_was_played_elsewhere_comes_to_whoever_decides(tmp_path: Path):
     async def test(world: World) -> None:
-        task = GauntletTask(game=GAME, candidate=digest(7), champion=None, candidate_number=1, seed=1, form=GateForm())
+        task = GauntletTask(
+            game=GAME, candidate=digest(7), champion=None, candidate_number=1, seed=1, form=GateOptions()
+        )
         path = write_gauntlet(world["n1"].folder.results(GAME), played(task))
         world.mesh.cluster.judged(digest(7), result=path.stem)
         assert await world["n2"].exchange.models.fetch_missing() == 1

@@ -6,7 +6,7 @@ from managers.deciders.net_traffic import transfer_bytes
 from managers.promotion.model_installer import ModelInstaller
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, TakeRole
-from p2p.exchange.spread_plans import ParentForm
+from p2p.exchange.spread_plans import ChainParentRequest
 from tests.commanded import GAME, selfplay
 from tests.e2e.exchange_world import World, run
 from tests.exchange_files import content_of
@@ -59,7 +59,7 @@ def test_the_owner_uploads_a_net_only_when_no_rented_machine_has_it(tmp_path: Pa
 
 def test_the_owner_is_not_a_link_in_the_chain_of_rented_machines(tmp_path: Path):
     async def test(world: World) -> None:
-        plans, request = world[OWNER].exchange.plans, ParentForm(chunks=100, sources=(MAKER,))
+        plans, request = world[OWNER].exchange.plans, ChainParentRequest(chunks=100, sources=(MAKER,))
         parents = [plans.parent("a" * 64, name, request).parent for name in (PLAYER, OWNER, LATE)]
         assert parents == [MAKER, MAKER, PLAYER]
 

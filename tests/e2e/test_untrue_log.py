@@ -16,7 +16,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.bounds import COUNT_MAX
 from managers.state.commands import Assign, Body, Command, Complete, CountData, Enqueue, Join, encode
 from managers.state.learners import DataCount
-from managers.state.tasks import GateForm
+from managers.state.tasks import GateOptions
 from tests.commanded import GAME, GAME_OF_THREE, digest, gauntlet_outcome, training, training_outcome
 
 BIN = Path(sys.executable).parent
@@ -33,7 +33,7 @@ def claims() -> Iterator[Body]:
     yield Join(node="x", session=1, cores=1)
     yield CountData(game=GAME, node="w", count=most)
     yield CountData(game=GAME, node="x", count=DataCount(games=1, rows=1))
-    task = training(GAME_OF_THREE, gate=GateForm(), rows_made=COUNT_MAX)  # nobody could play on with its net
+    task = training(GAME_OF_THREE, gate=GateOptions(), rows_made=COUNT_MAX)  # nobody could play on with its net
     yield Enqueue(task=task, priority=50)
     yield Assign(job=f"training-{GAME_OF_THREE}-5", node="w", session=1)
     losses = {f"loss {number}": 1.5 for number in range(30_000)}

@@ -8,7 +8,7 @@ import random
 from collections.abc import Iterator
 from contextlib import suppress
 
-from p2p.api.forms import SessionForm
+from p2p.api.forms import LoginRequest
 from p2p.api.routes import allowed, route_of
 from p2p.net.credentials import bearer_of
 from p2p.net.envelope import Address, Call, Verifier, open_header, seal
@@ -77,7 +77,7 @@ def decode_body(content: bytes) -> None:
         assert depth_of(json.loads(content)) <= DEPTH_MAX
         assert not too_deep(content, DEPTH_MAX)
     with suppress(ValueError):
-        form = SessionForm.model_validate(json.loads(content or b"{}"))
+        form = LoginRequest.model_validate(json.loads(content or b"{}"))
         assert form.token not in repr(form) or len(form.token) < 16
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
-from managers.state.tasks import CanaryOutcome, CanaryTask, GateForm, GauntletOutcome, TrainingOutcome
+from managers.state.tasks import CanaryOutcome, CanaryTask, GateOptions, GauntletOutcome, TrainingOutcome
 from tests.property.plain_experiments import PlainExperiments, view_experiments
 from tests.property.plain_refusal import No, need
 
@@ -414,7 +414,7 @@ class PlainCluster(PlainExperiments):
 
     def judge(self, body: asked.Judge) -> str:
         form = plain(body.form)
-        assert {*form, "dry_run"} == set(GateForm.model_fields)
+        assert {*form, "dry_run"} == set(GateOptions.model_fields)
         return self.next_gauntlet(self.learners[body.game], body.candidate, form)
 
     def count_data(self, body: asked.CountData) -> None:

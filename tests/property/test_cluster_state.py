@@ -28,7 +28,7 @@ from managers.state.record import with_newest
 from managers.state.schema import SCHEMA_NEWEST
 from managers.state.tasks import (
     CanaryOutcome,
-    GateForm,
+    GateOptions,
     GauntletOutcome,
     HelperTask,
     RivalOutcome,
@@ -266,7 +266,7 @@ class Commands(RuleBasedStateMachine):
         learner = self.state.learner(game)
         task: Any = commanded.selfplay(game)
         if kind == "training":
-            task = commanded.training(game, gate=GateForm() if dice.often() else None)
+            task = commanded.training(game, gate=GateOptions() if dice.often() else None)
         if kind == "canary":
             task = commanded.canary(learner.champion if learner.champion and dice.often() else dice.one(NETS), game)
         if kind == "gauntlet":
@@ -365,7 +365,7 @@ class Commands(RuleBasedStateMachine):
 
     def learn_from(self, game: str, net: str, verdict: str, result: str) -> None:
         """A training and its gauntlet, from the queue to the verdict, as far as the state allows."""
-        self.ask(asked.Enqueue(task=commanded.training(game, gate=GateForm(anchors_max=2)), priority=5))
+        self.ask(asked.Enqueue(task=commanded.training(game, gate=GateOptions(anchors_max=2)), priority=5))
         job: str | None = next((it.id for it in self.state.jobs.of_game(game, "training")), None)
         for _ in range(2):
             found = self.state.jobs.active.get(job or "")
@@ -395,7 +395,7 @@ class Commands(RuleBasedStateMachine):
         learner = self.state.learner(dice.one(list(GAMES)))
         known = [it for it in learner.nets if it != learner.champion] or NETS
         net = dice.one([it for it in learner.blocked if it in known] or known if dice.often() else [*known, *NETS])
-        judge = asked.Judge(game=learner.game, candidate=net, seed=7, form=GateForm(anchors_max=1))
+        judge = asked.Judge(game=learner.game, candidate=net, seed=7, form=GateOptions(anchors_max=1))
         name = self.ask(judge)
         job = self.state.jobs.active.get(name or "")
         if job is None or not dice.often():
@@ -474,7 +474,7 @@ class Commands(RuleBasedStateMachine):
             texts = (None, "", "a", "b")
             self.ask(asked.LabelNet(game=game, sha256=net, name=dice.one(texts), note=dice.one(texts)))
             if not dice.often():
-                self.ask(asked.Judge(game=game, candidate=net, seed=7, form=GateForm(asked=True, dry_run=True)))
+                self.ask(asked.Judge(game=game, candidate=net, seed=7, form=GateOptions(asked=True, dry_run=True)))
 
     @rule(seed=seeds)
     def change_settings(self, seed: int) -> None:

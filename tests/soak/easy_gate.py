@@ -9,8 +9,8 @@ from dataclasses import replace
 
 from config.schema import Settings
 from managers.deciders import feedback_loop_controller, training_coordinator
-from managers.deciders.training_coordinator import gate_form
-from managers.state.tasks import GateForm
+from managers.deciders.training_coordinator import gate_options
+from managers.state.tasks import GateOptions
 from ringrift_core.evaluation import thresholds
 from ringrift_core.evaluation.thresholds import GateRow, OpponentRole, PassRule
 from ringrift_core.jobs.spec import CanarySpec, GauntletSpec
@@ -33,7 +33,7 @@ def ease() -> None:
         spec.model_fields["sims"].default = SIMS
         spec.model_rebuild(force=True)
     for module in (training_coordinator, feedback_loop_controller):
-        setattr(module, "gate_form", short_gate)  # noqa: B010
+        setattr(module, "gate_options", short_gate)  # noqa: B010
 
 
 def easy(row: GateRow) -> GateRow:
@@ -42,6 +42,6 @@ def easy(row: GateRow) -> GateRow:
     return replace(row, h0=H0, h1=H1, needs=needs)
 
 
-def short_gate(settings: Settings) -> GateForm:
+def short_gate(settings: Settings) -> GateOptions:
     """The gate with a short qualification."""
-    return gate_form(settings).model_copy(update={"qualify_games": QUALIFY_GAMES})
+    return gate_options(settings).model_copy(update={"qualify_games": QUALIFY_GAMES})

@@ -7,7 +7,7 @@ from functools import partial
 from aiohttp import web
 
 from managers.promotion.net_intake import VERSION
-from managers.promotion.promotion_result import requested_form
+from managers.promotion.promotion_result import manual_gate_options
 from managers.report.model_rows import ModelRow
 from managers.state.apply import seed_of
 from managers.state.cluster_state import Result
@@ -111,9 +111,9 @@ class NetsApi:
         for job in state.jobs.of_game(net.game, "gauntlet"):
             if is_dry_run(job.task) and job.task.candidate == net.sha256:
                 return json_response(QueuedJobResponse(job=job.id), 202)
-        form = requested_form(settings, body.gauntlet_games).model_copy(update={"dry_run": True})
+        gate = manual_gate_options(settings, body.gauntlet_games).model_copy(update={"dry_run": True})
         seed = seed_of(f"{settings.seed}/dry run/{net.sha256}", state.seq)
-        result = await self._write(Judge(game=net.game, candidate=net.sha256, seed=seed, form=form))
+        result = await self._write(Judge(game=net.game, candidate=net.sha256, seed=seed, form=gate))
         assert result.job is not None, "an accepted Judge queues a job"
         return json_response(QueuedJobResponse(job=result.job), 202)
 

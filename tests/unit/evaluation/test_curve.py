@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.curve import RANDOM, Axis, Curve, Share, json_form, learning_curve, text_table
+from ringrift_core.evaluation.curve import RANDOM, Axis, Curve, Share, curve_to_json, learning_curve, text_table
 from ringrift_core.evaluation.curve_svg import svg_curve
 from ringrift_core.evaluation.intervals import block_interval
 from ringrift_core.evaluation.rating import Connection
@@ -191,7 +191,7 @@ def test_hostile_names_are_text():
     assert "\x1b" not in picture
     titles = [title.text or "" for title in ET.fromstring(picture).iter(f"{SVG}title")]
     assert titles[0].startswith("</title><script>x='&\"?[31m?: ")
-    json.loads(json.dumps(json_form(found)))
+    json.loads(json.dumps(curve_to_json(found)))
 
 
 def test_a_net_counts_as_it_plays_with_64_simulations_or_else_most():

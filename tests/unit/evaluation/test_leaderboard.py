@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.leaderboard import json_form, leaderboard, read_tally, text_table
+from ringrift_core.evaluation.leaderboard import leaderboard, leaderboard_to_json, read_tally, text_table
 from ringrift_core.evaluation.stored_match import StoredMatch, write_match
 from ringrift_core.evaluation.tally import Tally, tally_of
 from ringrift_core.game.config_key import ConfigKey
@@ -27,7 +27,7 @@ def test_everybody_who_played_stands_in_the_table_best_first(tmp_path: Path):
         stored([net(1, version=1), HEURISTIC], [0] * 6 + [1] * 4),
         stored([net(2, version=2), HEURISTIC], [0] * 3 + [1] * 7),
     )
-    form = json_form(leaderboard(read_tally([tmp_path])))
+    form = leaderboard_to_json(leaderboard(read_tally([tmp_path])))
     agents = form["agents"]
     assert isinstance(agents, list)
     assert [(row["rank"], row["name"], row["games"], row["wins"]) for row in agents] == [

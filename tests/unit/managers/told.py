@@ -7,7 +7,7 @@ from managers.state.cluster_state import Result, TransitionKind
 from managers.state.jobs import TrainingPace
 from managers.state.learners import DataCount
 from managers.state.schema import SCHEMA_NEWEST
-from managers.state.tasks import GateForm
+from managers.state.tasks import GateOptions
 from tests.commanded import (
     GAME,
     Commanded,
@@ -95,7 +95,7 @@ def everything() -> Told:
     cluster.do(regression(60.0))
     cluster.do(asked.ChangeSettings(expected=0, values={"seed": 2, "games": (GAME,)}, by="me", source="set"))
     cluster.do(asked.HoldRollbacks(game=GAME, reason="a person looks"))
-    cluster.do(asked.Cancel(job=cluster.queued(training(gate=GateForm())), reason=""))
+    cluster.do(asked.Cancel(job=cluster.queued(training(gate=GateOptions())), reason=""))
     cluster.do(asked.AddNet(game=GAME, sha256=D, size_bytes=1, version=0, parent=None))
     cluster.do(promotion(D, expected=A, how="manual"))
     cluster.do(asked.HaltAll(by="me", reason="smoke"))

@@ -8,7 +8,7 @@ from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Assign, Body, Complete, Join, Judge
 from managers.state.jobs import Job, JobStatus
 from managers.state.proposer import Proposer
-from managers.state.tasks import GateForm, GauntletOutcome, GauntletTask
+from managers.state.tasks import GateOptions, GauntletOutcome, GauntletTask
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gauntlet import reason_of, row_of
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, SearchParameters, verdict_of
@@ -71,11 +71,11 @@ class Gated(Commanded):
             raise StorageError(f"there is no gauntlet {stem}")
         return self.stored[stem]
 
-    def examined(self, net: str, blocks: tuple[int, ...] = STRONG, form: GateForm | None = None) -> str:
+    def examined(self, net: str, blocks: tuple[int, ...] = STRONG, form: GateOptions | None = None) -> str:
         """A net is brought and plays its gauntlet; the stem of the result."""
         if net not in self.learner().nets:
             self.do(added(net))
-        job = self.do(Judge(game=GAME, candidate=net, seed=1, form=form or GateForm())).job
+        job = self.do(Judge(game=GAME, candidate=net, seed=1, form=form or GateOptions())).job
         assert job is not None
         outcome = self.outcome_of(self.job(job), blocks)
         self.done(job, outcome)

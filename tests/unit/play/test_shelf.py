@@ -8,7 +8,7 @@ import pytest
 
 from ringrift_core.errors import StorageError
 from ringrift_core.play import shelf as shelf_module
-from ringrift_core.play.game_file import FORM, LIVE, path_of, write_game
+from ringrift_core.play.game_file import GAME_FORMAT, LIVE, path_of, write_game
 from ringrift_core.play.games_query import GamesQuery
 from ringrift_core.play.records import GameRow, SeatRow, after_cursor, cursor_at, page_of
 from ringrift_core.play.shelf import LIVE_S, Folders, MissingGameError, Shelf
@@ -29,7 +29,7 @@ def form(game: PlayedGame, choices: int | None = None, **changes: object) -> dic
     ending = game.ending
     end = {"winner": ending.winner, "reason": ending.reason, "plies": ending.plies}
     return {
-        "form": FORM,
+        "form": GAME_FORMAT,
         "config_key": "hex8_2p",
         "kind": "selfplay",
         "agents": [{"name": "a"}, {"name": "b"}],

@@ -8,12 +8,12 @@ from config.sections import PromotionSettings
 from managers.deciders.decision import Decision
 from managers.deciders.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.promotion_controller import DAY_S, FETCH_S, PromotionController
-from managers.deciders.training_coordinator import gate_form
+from managers.deciders.training_coordinator import gate_options
 from managers.report.condition_rows import render_wait
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Judge, Promote, RollBack
 from managers.state.learners import NetStatus
-from managers.state.tasks import GateForm
+from managers.state.tasks import GateOptions
 from tests.commanded import GAME, NETS, START, added
 from tests.unit.managers.verdicts import STRONG, WEAK, Gated
 
@@ -136,7 +136,7 @@ def test_without_auto_promote_a_person_is_told_what_to_type():
 
 def test_a_net_that_a_person_has_submitted_is_promoted_by_every_leader_also_without_auto_promote():
     world = Gated()
-    world.examined(A, form=GateForm(asked=True))
+    world.examined(A, form=GateOptions(asked=True))
     world.examined(B)
     (body,) = decided(world, auto_promote=False).bodies
     assert isinstance(body, Promote)
@@ -152,7 +152,7 @@ def test_a_node_that_works_for_one_request_promotes_nothing_else():
 
 def test_a_submitted_net_whose_gauntlet_is_lost_is_in_nobodys_way():
     world = Gated()
-    lost = world.examined(A, form=GateForm(asked=True))
+    lost = world.examined(A, form=GateOptions(asked=True))
     world.examined(B)
     del world.stored[lost]
     controller = PromotionController(LiveSettings(settings()), world.read)
@@ -228,8 +228,8 @@ def test_skipping_gauntlets_promotes_neither_a_blocked_net_nor_one_that_a_person
 
 
 def test_ringrift_gauntlet_games_are_the_least_games_of_the_next_gauntlet():
-    assert gate_form(by()).games == 50
-    assert gate_form(by(RINGRIFT_GAUNTLET_GAMES="80")).games == 80
+    assert gate_options(by()).games == 50
+    assert gate_options(by(RINGRIFT_GAUNTLET_GAMES="80")).games == 80
 
 
 @pytest.mark.parametrize(
@@ -245,7 +245,7 @@ def test_a_win_rate_of_the_environment_is_asked_of_the_next_gauntlet_and_of_ever
     world.sealed(C)
     world.examined(A, STRONG)  # under the documented rates
     strict = by(**{variable: "0.93"})
-    assert getattr(gate_form(strict), opponent) == 0.93
+    assert getattr(gate_options(strict), opponent) == 0.93
     told = why(PromotionController(LiveSettings(strict), world.read).decide(world.state, START))
     assert f"against {opponent}" in told
     assert "the gate requires 0.93" in told
@@ -257,6 +257,6 @@ def test_a_gauntlet_that_a_person_waits_for_is_not_given_up_for_a_newer_candidat
     world = Gated()
     world.trained(A)
     world.do(added(B))
-    world.do(Judge(game=GAME, candidate=B, seed=1, form=GateForm(asked=asked)))
+    world.do(Judge(game=GAME, candidate=B, seed=1, form=GateOptions(asked=asked)))
     bodies = FeedbackLoopController(settings()).decide(world.state, START).bodies
     assert sum(body.kind == "cancel" for body in bodies) == cancelled

@@ -10,7 +10,7 @@ from managers.deciders.signal_computer import (
     rating_of,
     stuck_of,
 )
-from managers.state.tasks import AgentRating, GateForm
+from managers.state.tasks import AgentRating, GateOptions
 from tests.commanded import GAME, A, B, C, Commanded, gauntlet_outcome
 from tests.game_settings import settings_of
 
@@ -82,7 +82,7 @@ def test_velocity_is_the_gain_from_the_first_to_the_present_champion_per_hour(cl
 )
 def test_stuck_counts_the_latest_candidates_that_did_not_pass(cluster: Commanded, verdicts, stuck):
     for sha256, letter in zip(NETS, verdicts, strict=False):
-        cluster.trained(sha256, gate=None if letter == "u" else GateForm())
+        cluster.trained(sha256, gate=None if letter == "u" else GateOptions())
         if letter != "u":
             cluster.decided(cluster.gauntlet().id, "passed" if letter == "p" else "failed")
     assert stuck_of(cluster.learner()) == stuck

@@ -2,10 +2,10 @@
 
 import pytest
 
-from managers.deciders.training_coordinator import TrainingCoordinator, gate_form
+from managers.deciders.training_coordinator import TrainingCoordinator, gate_options
 from managers.state.commands import AddNet, Enqueue, Promote
 from managers.state.learners import DataCount, NetStatus
-from managers.state.tasks import GateForm, TrainingOutcome, TrainingTask
+from managers.state.tasks import GateOptions, TrainingOutcome, TrainingTask
 from ringrift_core.errors import RulesError
 from tests.commanded import GAME, OTHER_GAME, START, A, B, Commanded, training, training_outcome
 from tests.game_settings import settings_of
@@ -50,7 +50,7 @@ def asked(cluster: Commanded, decider: TrainingCoordinator) -> list[str]:
 
 def test_a_gauntlet_is_tried_as_often_as_any_job(cluster: Commanded):
     for attempts in (1, 5):
-        form = gate_form(settings_of(jobs={"attempts_max": attempts}))
+        form = gate_options(settings_of(jobs={"attempts_max": attempts}))
         cluster.trained(A if attempts == 1 else B, gate=form)
         assert cluster.gauntlet().attempts_max == attempts
         cluster.decided(cluster.gauntlet().id, "failed")
@@ -263,7 +263,7 @@ def test_without_a_gauntlet_a_run_has_no_gate(cluster: Commanded):
     evaluation = {"games": 80, "games_max": 200, "anchors_max": 1, "time_share": 1}
     settings = settings_of(promotion=rates, evaluation=evaluation)
     gate = TrainingCoordinator(settings).training_task(cluster.state, GAME).gate
-    assert gate == GateForm(
+    assert gate == GateOptions(
         games=80, games_max=200, random=0.9, heuristic=0.7, champion=0.52, anchors_max=1, priority=80
     )
 

@@ -7,7 +7,7 @@ from managers.deciders.node_selector import JUDGE_S, NodeSelector
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.trust import Trust, is_vouched
 from managers.state.commands import AddNet, Assign, Complete
-from managers.state.tasks import GateForm, TrainingOutcome
+from managers.state.tasks import GateOptions, TrainingOutcome
 from p2p.membership.invitation import invite
 from tests.commanded import A, B, Commanded, selfplay, training
 from tests.game_settings import settings_of
@@ -29,7 +29,7 @@ def takers(cluster: Commanded, job: str, trust: Trust | None = None) -> set[str]
 
 
 def gauntlet_of_a_net_made_by(cluster: Commanded, node: str) -> str:
-    name = cluster.queued(training(gate=GateForm()))
+    name = cluster.queued(training(gate=GateOptions()))
     fence = cluster.running(name, node)
     outcome = TrainingOutcome(candidate=A, size_bytes=1, version=1, steps=10, samples_total=1, rows=1000, evaluations=0)
     cluster.do(Complete(job=name, fence=fence, outcome=outcome))

@@ -8,7 +8,7 @@ from managers.state import commands as asked
 from managers.state import jobs
 from managers.state.cluster_state import TransitionKind
 from managers.state.learners import DataCount
-from managers.state.tasks import AgentRating, GateForm
+from managers.state.tasks import AgentRating, GateOptions
 from tests.commanded import (
     GAME,
     START,
@@ -162,7 +162,7 @@ def test_selfplay_that_is_done(cluster: Told):
 
 
 def test_a_training_that_is_done(cluster: Told):
-    job = cluster.queued(training(gate=GateForm()))
+    job = cluster.queued(training(gate=GateOptions()))
     fence = cluster.running(job)
     cluster.now += 100
     made = training_outcome(A).model_copy(update={"losses": {"total": 2.5, "policy": 1.5}})

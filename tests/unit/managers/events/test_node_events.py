@@ -18,7 +18,7 @@ from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.ports import Report
-from managers.state.tasks import GateForm, GauntletTask, Task
+from managers.state.tasks import GateOptions, GauntletTask, Task
 from ringrift_core.errors import RulesError
 from tests.commanded import GAME, Commanded, canary, digest, gauntlet_outcome, selfplay, training, training_outcome
 from tests.unit.managers.told import everything, short
@@ -52,7 +52,7 @@ def job(task: Task, name: str = "j1") -> Job:
 
 
 def gauntlet() -> GauntletTask:
-    return GauntletTask(game=GAME, candidate=A, champion=B, candidate_number=1, seed=1, form=GateForm())
+    return GauntletTask(game=GAME, candidate=A, champion=B, candidate_number=1, seed=1, form=GateOptions())
 
 
 # ---- transitions ----

@@ -7,11 +7,11 @@ from pydantic import ValidationError
 
 from managers.jobs.job_meter import FINISH_S, JobMeter
 from managers.jobs.job_progress import JobGauge, progress_of
-from managers.state.tasks import CanaryTask, GateForm, GauntletTask, SelfplayTask, Task, TrainingTask
+from managers.state.tasks import CanaryTask, GateOptions, GauntletTask, SelfplayTask, Task, TrainingTask
 from tests.commanded import GAME, digest
 
 TRAINING = TrainingTask(game=GAME, seed=1, steps=1500, rows_made=1, games_made=1)
-GAUNTLET = GauntletTask(game=GAME, candidate=digest(1), champion=None, candidate_number=1, seed=1, form=GateForm())
+GAUNTLET = GauntletTask(game=GAME, candidate=digest(1), champion=None, candidate_number=1, seed=1, form=GateOptions())
 SELFPLAY = SelfplayTask(game=GAME, model="heuristic", sims=16)
 CANARY = CanaryTask(game=GAME, model=digest(1), opponents=("heuristic",), number=0, games=2, seed=1)
 

@@ -14,7 +14,7 @@ from config.sections import PromotionSettings
 from managers.deciders.promotion_controller import FETCH_S, PromotionController
 from managers.log.local_consensus import LocalConsensus
 from managers.promotion.manual_promotion import REQUESTS_MAX, ManualPromotion
-from managers.promotion.promotion_result import PromotionResult, gate_plan, requested_form
+from managers.promotion.promotion_result import PromotionResult, gate_plan, manual_gate_options
 from managers.promotion.promotion_ticket import Progress, Request, Ticket, number_of, tickets_in
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import AddNet, Body, Cancel, HaltAll, Judge, Promote, RollBack
@@ -22,7 +22,7 @@ from managers.state.learners import Learner
 from managers.state.machine import StateMachine
 from managers.state.ports import BusyError
 from managers.state.proposer import Proposer
-from managers.state.tasks import GateForm
+from managers.state.tasks import GateOptions
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
@@ -184,7 +184,7 @@ def test_the_games_asked_for_are_the_least_of_the_gauntlet():
 def test_a_net_that_has_passed_already_is_promoted_without_another_gauntlet():
     async def ask(desk: Desk) -> PromotionResult:
         await desk.do(AddNet(game=GAME, sha256=A, size_bytes=1, version=1, parent=None))
-        await desk.do(Judge(game=GAME, candidate=A, seed=1, form=GateForm()))
+        await desk.do(Judge(game=GAME, candidate=A, seed=1, form=GateOptions()))
         while desk.learner.nets[A].gauntlet is None:
             await desk.consensus.changed(desk.consensus.version, 5.0)
         return await desk.evaluate(A)
@@ -357,8 +357,8 @@ def test_a_plan_is_the_gauntlet_that_would_be_queued():
 
 def test_more_games_than_the_settings_allow_at_most_raise_that_too():
     settings = Settings.model_validate({"evaluation": {"games": 10, "games_max": 20}})
-    assert (requested_form(settings, None).games, requested_form(settings, None).games_max) == (10, 20)
-    assert (requested_form(settings, 60).games, requested_form(settings, 60).games_max) == (60, 60)
+    assert (manual_gate_options(settings, None).games, manual_gate_options(settings, None).games_max) == (10, 20)
+    assert (manual_gate_options(settings, 60).games, manual_gate_options(settings, 60).games_max) == (60, 60)
 
 
 # ---- tickets ----

@@ -5,19 +5,19 @@ from pydantic import ValidationError
 
 from config.rental import MachineRequest
 from managers.rental.auto_scaling import Choice
-from managers.rental.costs import BudgetForm, costs_of, is_proven_empty, ordered
+from managers.rental.costs import BudgetRequest, costs_of, is_proven_empty, ordered
 from tests.unit.managers.rental.renting import HOUR, PLAN, WISH, Renting
 
 
 def test_an_order_changes_what_it_names_and_ends_an_earlier_end():
-    ledger = ordered(Renting().ledger, BudgetForm(end_all=True), now=5.0)
+    ledger = ordered(Renting().ledger, BudgetRequest(end_all=True), now=5.0)
     assert (ledger.end_all_at, ledger.plan) == (5.0, PLAN)
     wish = MachineRequest(provider="runpod")
-    ledger = ordered(ledger, BudgetForm(budget_dollars=50.0, machines=(wish,)), now=6.0)
+    ledger = ordered(ledger, BudgetRequest(budget_dollars=50.0, machines=(wish,)), now=6.0)
     assert ledger.plan == PLAN.model_copy(update={"budget_dollars": 50.0, "machines": (wish,)})
     assert ledger.end_all_at == 0
     with pytest.raises(ValidationError):
-        ordered(ledger, BudgetForm(max_nodes=1_000_000), now=7.0)
+        ordered(ledger, BudgetRequest(max_nodes=1_000_000), now=7.0)
 
 
 def test_games_and_elo_are_divided_by_the_money_that_their_kind_has_cost():

@@ -17,7 +17,7 @@ from managers.report.job_view import JobFilter, job_rows
 from managers.report.milestones import Outlook
 from managers.report.status import JobActivity, Sight, status_of
 from managers.state.commands import Assign, Complete, Join, Release, Start
-from managers.state.tasks import GateForm, TrainingTask
+from managers.state.tasks import GateOptions, TrainingTask
 from tests.commanded import GAME, NODE, Commanded, alone, digest, selfplay, training, training_outcome
 from tests.unit.managers.cluster.test_membership import led_by
 from tests.unit.managers.test_pipeline import pipeline_of
@@ -131,7 +131,7 @@ def test_curves_have_the_finished_trainings_from_the_state():
     loop = alone()
     loop.crowned(digest(1), elo=1400)
     loop.crowned(digest(2), elo=1400)
-    found = curves_of(loop.state, GAME, (), GateForm())
+    found = curves_of(loop.state, GAME, (), GateOptions())
     assert [(it.version, it.loss) for it in found.trainings] == [(1, 2.5), (2, 2.5)]
     assert found.heuristic_needed == 0.6
 

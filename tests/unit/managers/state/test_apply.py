@@ -13,7 +13,7 @@ from managers.state.apply import WorkingState, apply, seed_of
 from managers.state.cluster_state import ClusterState, Result, StateTransition, TransitionKind
 from managers.state.learners import DataCount
 from managers.state.refusal import CommandRefused, RefusalCode
-from managers.state.tasks import GateForm
+from managers.state.tasks import GateOptions
 from tests.commanded import GAME, START, Commanded, digest, promotion, selfplay, training, training_outcome
 
 HALT = asked.HaltAll(by="me", reason="smoke")
@@ -163,7 +163,7 @@ def test_a_command_that_is_refused_half_way_changes_nothing(cluster: Commanded, 
     def refusing(*_args: object, **_named: object) -> None:
         raise CommandRefused(RefusalCode.NO_CHANGE)
 
-    job = cluster.queued(training(gate=GateForm()))
+    job = cluster.queued(training(gate=GateOptions()))
     fence = cluster.leased(job)
     monkeypatch.setattr(learners, "gauntlet_of", refusing)
     cluster.refused(asked.Complete(job=job, fence=fence, outcome=training_outcome(digest(1))))

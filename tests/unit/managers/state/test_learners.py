@@ -7,7 +7,7 @@ from managers.state import learners as learn
 from managers.state.cluster_state import TransitionKind
 from managers.state.learners import Baseline, DataCount, NetStatus
 from managers.state.record import TEXT_MAX
-from managers.state.tasks import GateForm, GauntletTask
+from managers.state.tasks import GateOptions, GauntletTask
 from managers.state.wording import net_reason
 from ringrift_core.evaluation.odds import share_of_elo
 from tests.commanded import (
@@ -81,7 +81,7 @@ def test_the_data_of_so_many_nodes_is_counted_and_that_of_those_who_left_stays(
 
 
 def test_a_completed_training_leaves_a_candidate_and_its_gauntlet_in_one_command(cluster: Commanded):
-    job = cluster.queued(training(gate=GateForm(priority=77)))
+    job = cluster.queued(training(gate=GateOptions(priority=77)))
     fence = cluster.leased(job)
     cluster.now += 100
     result = cluster.do(asked.Complete(job=job, fence=fence, outcome=training_outcome(A)))
@@ -221,10 +221,10 @@ def test_games_qualify_for_the_champion_they_met_only(cluster: Commanded):
 @pytest.mark.parametrize(
     ("form", "games", "wins"),
     [
-        (GateForm(), 63, 40),
-        (GateForm(qualify_games=80), 64, 40),
-        (GateForm(), 64, 65),
-        (GateForm(asked=True), 64, 40),
+        (GateOptions(), 63, 40),
+        (GateOptions(qualify_games=80), 64, 40),
+        (GateOptions(), 64, 65),
+        (GateOptions(asked=True), 64, 40),
     ],
 )
 def test_only_the_games_that_a_gauntlet_was_asked_for_qualify(cluster: Commanded, form, games, wins):
@@ -294,18 +294,18 @@ def test_a_gauntlet_that_is_tried_again_keeps_its_candidate_waiting(cluster: Com
 def test_a_candidate_is_judged_again_under_the_next_number(cluster: Commanded):
     job = cluster.candidate(A)
     cluster.do(asked.Cancel(job=job, reason=""))
-    again = cluster.do(asked.Judge(game=GAME, candidate=A, seed=99, form=GateForm())).job
+    again = cluster.do(asked.Judge(game=GAME, candidate=A, seed=99, form=GateOptions())).job
     assert again is not None
     task = cluster.job(again).task
     assert isinstance(task, GauntletTask)
     assert (task.candidate_number, task.seed) == (2, 99)
     assert status(cluster, A) is NetStatus.CANDIDATE
-    assert "no net of" in cluster.refused(asked.Judge(game=GAME, candidate=B, seed=1, form=GateForm()))
+    assert "no net of" in cluster.refused(asked.Judge(game=GAME, candidate=B, seed=1, form=GateOptions()))
 
 
 def test_the_champion_is_not_judged_against_itself(cluster: Commanded):
     cluster.crowned(A)
-    judge = asked.Judge(game=GAME, candidate=A, seed=1, form=GateForm())
+    judge = asked.Judge(game=GAME, candidate=A, seed=1, form=GateOptions())
     assert "is the champion" in cluster.refused(judge)
     assert status(cluster, A) is NetStatus.PROMOTED
 
@@ -391,7 +391,7 @@ def test_a_blocked_net_is_promoted_by_hand_only_which_ends_the_block(cluster: Co
     cluster.crowned(A)
     cluster.crowned(B)
     cluster.do(rollback(expected=B, to=A))
-    job = cluster.do(asked.Judge(game=GAME, candidate=B, seed=1, form=GateForm())).job
+    job = cluster.do(asked.Judge(game=GAME, candidate=B, seed=1, form=GateOptions())).job
     assert job is not None
     cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=gauntlet_outcome()))
     assert status(cluster, B) is NetStatus.PASSED

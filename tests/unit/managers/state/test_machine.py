@@ -17,7 +17,7 @@ from managers.state.learners import DataCount, Learner, NetRecord, SeenBlocks
 from managers.state.machine import StateMachine
 from managers.state.record import TEXT_MAX
 from managers.state.tasks import (
-    GateForm,
+    GateOptions,
     SelfplayOpponent,
     SelfplayTask,
     TrainingOutcome,
@@ -131,7 +131,7 @@ def _join_fully(cluster: Commanded) -> None:
 
 
 def _train_everything(cluster: Commanded, net: str) -> None:
-    form = GateForm(
+    form = GateOptions(
         games=30,
         games_max=300,
         random=0.8,
@@ -186,7 +186,9 @@ def _queue_everything(cluster: Commanded, net: str) -> None:
     unlucky = cluster.queued(selfplay())
     cluster.do(asked.Fail(job=unlucky, fence=cluster.leased(unlucky), reason="it broke", cause="out_of_memory"))
     cluster.do(
-        asked.Enqueue(task=training(gate=GateForm(dry_run=True)), priority=1, cores=2, attempts_max=7, pinned_node="n1")
+        asked.Enqueue(
+            task=training(gate=GateOptions(dry_run=True)), priority=1, cores=2, attempts_max=7, pinned_node="n1"
+        )
     )
     cluster.do(asked.SetBaseline(game=GAME, sha256=net, baseline={"elo": 1850, "search": 2}))
     cluster.do(asked.LabelNet(game=GAME, sha256=net, name="baseline", note="the first"))
@@ -337,7 +339,7 @@ def _command(body: asked.Body) -> bytes:
 
 SAMPLES = (
     COMMAND,
-    _command(asked.Enqueue(task=training(gate=GateForm()), priority=3)),
+    _command(asked.Enqueue(task=training(gate=GateOptions()), priority=3)),
     _command(asked.Enqueue(task=selfplay(), priority=3)),
     _command(asked.Complete(job="j", fence=3, outcome=gauntlet_outcome(ratings=(rating(digest(3)),)))),
     _command(asked.Complete(job="j", fence=3, outcome=canary_outcome())),

@@ -16,12 +16,12 @@ from config.lenient import Schema, expand_options, normalize_fields
 from config.loading import load
 from config.rental import MachineRequest
 from config.schema import Configuration
-from p2p.api.promotion_forms import PromoteForm
+from p2p.api.promotion_forms import PromoteRequest
 from p2p.api.routes import ROUTES
-from p2p.net.errors import NODE_PATHS, RequestError, body_of, parse_form
+from p2p.net.errors import NODE_PATHS, RequestError, body_of, parse_json_body
 from p2p.net.principals import NODES
 from ringrift_core.jobs.spec import AnySpec, read_spec
-from ringrift_core.serving.records import MoveForm
+from ringrift_core.serving.records import MoveRequest
 from tests.games_node import games_node
 
 USER_ROUTES = [route for route in ROUTES if not route.pattern.startswith(NODE_PATHS)]
@@ -101,7 +101,7 @@ def test_files_accept_ordinary_forms_and_name_a_wrong_field(tmp_path: Path):
 
 def test_a_time_is_rounded():
     bodies = (json.dumps({"game": "hex8_2p", "ms": ms}).encode() for ms in (333.3, "333.7", 0.2))
-    assert [parse_form(body, MoveForm, lenient=True).ms for body in bodies] == [333, 334, 1]
+    assert [parse_json_body(body, MoveRequest, lenient=True).ms for body in bodies] == [333, 334, 1]
 
 
 @pytest.mark.parametrize(
@@ -110,7 +110,7 @@ def test_a_time_is_rounded():
 )
 def test_what_makes_no_sense_is_refused_by_name(field: str, value: object):
     with pytest.raises(RequestError) as refusal:
-        parse_form(json.dumps({"game": "hex8_2p", field: value}).encode(), MoveForm, lenient=True)
+        parse_json_body(json.dumps({"game": "hex8_2p", field: value}).encode(), MoveRequest, lenient=True)
     assert refusal.value.details[0].startswith(f"{field}: ")
 
 
@@ -123,7 +123,7 @@ def test_messages_between_nodes_and_stored_records_stay_strict():
 
     assert [route.pattern for route in USER_ROUTES if route.body and route.principals <= NODES] == []
     with pytest.raises(RequestError):
-        asyncio.run(body_of(Message(), PromoteForm))
+        asyncio.run(body_of(Message(), PromoteRequest))
     with pytest.raises(ValidationError):
         MachineRequest.model_validate_json('{"provider": "Vast"}')
 

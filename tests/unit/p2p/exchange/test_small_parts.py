@@ -7,7 +7,7 @@ import pytest
 
 from managers.state.tasks import (
     CanaryTask,
-    GateForm,
+    GateOptions,
     GauntletTask,
     SelfplayOpponent,
     SelfplayTask,
@@ -52,7 +52,7 @@ def test_a_look_that_is_asked_for_begins_after_the_asking():
     assert not asyncio.run(PassTracker().request_pass(0.01))
 
 
-FORM = GateForm()
+FORM = GateOptions()
 SELFPLAY = SelfplayTask(
     game=GAME,
     model=A,

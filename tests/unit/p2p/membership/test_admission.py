@@ -8,7 +8,7 @@ import pytest
 
 from managers.cluster.versions import PRESENT, PROTOCOL
 from managers.state.commands import Found, Join, SetVoters
-from p2p.membership.admission import SITE, AdmissionRefused, Admitted, JoinForm, sealed
+from p2p.membership.admission import SITE, AdmissionRefused, Admitted, JoinRequest, sealed
 from p2p.membership.bootstrap import Contact
 from p2p.net.node_key import NodeKey
 from p2p.net.refusal import Refusal
@@ -48,14 +48,16 @@ class Cluster:
         self.commanded.do(VOTER)
         self.admission = admission_of(self.commanded, "v", lambda: self.wall, self)
 
-    def wish(self, body: Join | None = None, *, key: NodeKey = KEY, audience: str = "v", at: float = WALL) -> JoinForm:
+    def wish(
+        self, body: Join | None = None, *, key: NodeKey = KEY, audience: str = "v", at: float = WALL
+    ) -> JoinRequest:
         self.nonces += 1
         return sealed(body or record(), audience, key, now=at, nonce=self.nonces.to_bytes(12, "big"))
 
-    def admit(self, form: JoinForm | None = None, address: str = "10.0.0.1") -> Admitted:
+    def admit(self, form: JoinRequest | None = None, address: str = "10.0.0.1") -> Admitted:
         return asyncio.run(self.admission.admit(form or self.wish(), address))
 
-    def refused(self, form: JoinForm, address: str = "10.0.0.1") -> Refusal:
+    def refused(self, form: JoinRequest, address: str = "10.0.0.1") -> Refusal:
         before = self.commanded.state.members
         with pytest.raises(AdmissionRefused) as caught:
             self.admit(form, address)
@@ -110,7 +112,7 @@ def test_other_rules_are_let_in_and_told():
         (lambda it: it.wish().model_copy(update={"record": record(cores=9).model_dump_json()}), "bad_signature", ""),
     ],
 )
-def test_refusals_say_what_to_do(form: Callable[[Cluster], JoinForm], code: str, words: str):
+def test_refusals_say_what_to_do(form: Callable[[Cluster], JoinRequest], code: str, words: str):
     cluster = Cluster()
     found = cluster.refused(form(cluster))
     assert (found.code, words in found.message) == (code, True)

@@ -8,7 +8,7 @@ import pytest
 
 from managers.cluster.versions import PRESENT, PROTOCOL
 from managers.state.commands import Found, Join
-from p2p.membership.admission import Admission, AdmissionRefused, Admitted, JoinForm
+from p2p.membership.admission import Admission, AdmissionRefused, Admitted, JoinRequest
 from p2p.membership.bootstrap import (
     Adoption,
     Bootstrap,
@@ -61,7 +61,7 @@ class Net:
             return await self.who(address)
         return await self.services[address].proposed(adoption, own)
 
-    async def join(self, address: str, form: JoinForm) -> Admitted:
+    async def join(self, address: str, form: JoinRequest) -> Admitted:
         if address not in self.members:
             raise PeerError(f"{address} is down")
         if self.refusals:

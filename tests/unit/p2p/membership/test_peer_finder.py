@@ -5,7 +5,7 @@ import asyncio
 from managers.state.commands import Join
 from p2p.membership.peer_calls import PeerError
 from p2p.membership.peer_finder import PeerFinder
-from p2p.membership.reach import Proof, ProofForm, proof_of
+from p2p.membership.reach import KeyProofRequest, Proof, proof_of
 from p2p.node.voter_sync import peers_of
 from tests.commanded import Commanded
 from tests.mesh_nodes import key_of
@@ -18,7 +18,7 @@ class Network:
     def __init__(self) -> None:
         self.dialled: list[str] = []
 
-    async def prove(self, address: str, asked: ProofForm) -> Proof:
+    async def prove(self, address: str, asked: KeyProofRequest) -> Proof:
         self.dialled.append(address)
         if address not in THERE:
             raise PeerError(f"{address} is down")

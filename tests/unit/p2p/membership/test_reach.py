@@ -8,10 +8,10 @@ from managers.state.ports import BusyError
 from p2p.membership.peer_calls import PeerError
 from p2p.membership.reach import (
     SITE,
+    DialBackRequest,
+    KeyProofRequest,
     Proof,
-    ProofForm,
     Reached,
-    ReachForm,
     ReachTrials,
     by_votes,
     candidates,
@@ -21,12 +21,12 @@ from p2p.membership.reach import (
 )
 from tests.mesh_nodes import key_of
 
-NONCE = ProofForm(nonce="ab" * 16)
+NONCE = KeyProofRequest(nonce="ab" * 16)
 KEY = key_of("a").text
 
 
-def form(*addresses: str, port: int = 8770) -> ReachForm:
-    return ReachForm(public_key=KEY, port=port, addresses=addresses)
+def form(*addresses: str, port: int = 8770) -> DialBackRequest:
+    return DialBackRequest(public_key=KEY, port=port, addresses=addresses)
 
 
 class Network:
@@ -36,7 +36,7 @@ class Network:
         self.nodes = {address.replace("_", "."): node for address, node in nodes.items()}
         self.dialled: list[str] = []
 
-    async def prove(self, address: str, asked: ProofForm, _public_key: str = "") -> Proof:
+    async def prove(self, address: str, asked: KeyProofRequest, _public_key: str = "") -> Proof:
         self.dialled.append(address)
         if address not in self.nodes:
             raise PeerError(f"{address} is down")
@@ -70,7 +70,7 @@ def test_nobody_is_sent_elsewhere_than_to_the_caller_and_to_known_addresses(
 def test_a_proof_is_good_for_one_nonce_and_one_key():
     proof = proof_of(key_of("a"), NONCE)
     assert proves(KEY, NONCE, proof)
-    assert not proves(KEY, ProofForm(nonce="ac" * 16), proof)
+    assert not proves(KEY, KeyProofRequest(nonce="ac" * 16), proof)
     assert not proves(key_of("b").text, NONCE, proof)
     assert not proves(KEY, NONCE, Proof(signature="no base64url!"))
 

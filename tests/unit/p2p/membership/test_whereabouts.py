@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 from config.node_section import NodeSettings
 from managers.state.commands import Join
-from p2p.membership.reach import Reached, ReachForm
+from p2p.membership.reach import DialBackRequest, Reached
 from p2p.membership.whereabouts import CERTAIN, SURE_LOOKS, Whereabouts
 from p2p.net.node_calls import CallRefused, Unreachable
 from tests.commanded import Commanded
@@ -36,7 +36,11 @@ class Others:
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
         del timeout_s, bytes_max
-        assert (method, path, OLD in ReachForm.model_validate_json(body).addresses) == ("POST", "/cluster/reach", True)
+        assert (method, path, OLD in DialBackRequest.model_validate_json(body).addresses) == (
+            "POST",
+            "/cluster/reach",
+            True,
+        )
         self.asked.append(node)
         if node not in self.reach:
             raise Unreachable(node, "it is down")

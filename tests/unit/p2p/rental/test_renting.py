@@ -8,7 +8,7 @@ import pytest
 from config.node_section import NodeSettings
 from config.rental import MachineRequest, RentalPlan, RentalSettings
 from config.schema import Settings
-from managers.rental.costs import BudgetForm
+from managers.rental.costs import BudgetRequest
 from managers.rental.ledger import Ledger
 from managers.state.cluster_role import LEASE_S
 from managers.state.commands import Join, SetVoters
@@ -62,13 +62,13 @@ def test_one_node_rents_and_the_next_one_goes_on_with_a_copy_of_its_ledger(tmp_p
         a, b = await nodes.start("a"), await nodes.start("b")
         await a.keep_role()
         assert a.renter is None  # there is nothing to rent
-        await a.obey(BudgetForm(budget_dollars=7.0))
+        await a.obey(BudgetRequest(budget_dollars=7.0))
         assert a.renter.ledger.trusted_from == nodes.cluster.now
         await b.keep_role()
         assert (b.other, b.renter, b.ledger.plan.budget_dollars) == ("a", None, 7.0)
         await nodes.stop("a")
         nodes.cluster.now += LEASE_S + 1
-        await b.obey(BudgetForm())
+        await b.obey(BudgetRequest())
         assert nodes.cluster.state.roles[RENTER].node == "b"
         assert b.renter.ledger.plan.budget_dollars == 7.0
         assert b.renter.ledger.trusted_from == nodes.cluster.now + 300  # its copy may lack the latest machines
@@ -81,16 +81,16 @@ def test_a_node_that_returns_does_not_trust_its_old_ledger(tmp_path):
     async def run():
         nodes = Nodes(tmp_path, "ab")
         a = await nodes.start("a")
-        await a.obey(BudgetForm(budget_dollars=7.0))
+        await a.obey(BudgetRequest(budget_dollars=7.0))
         await nodes.stop("a")
         nodes.cluster.now += LEASE_S + 1
         b = await nodes.start("b")
-        await b.obey(BudgetForm(budget_dollars=8.0))
+        await b.obey(BudgetRequest(budget_dollars=8.0))
         assert b.renter.ledger.trusted_from == nodes.cluster.now + 300  # it has never seen that of a
         await nodes.stop("b")
         nodes.cluster.now += LEASE_S + 1
         a = await nodes.start("a")
-        await a.obey(BudgetForm())
+        await a.obey(BudgetRequest())
         assert a.renter.ledger.trusted_from == nodes.cluster.now + 300
         await nodes.stop("a")
 
@@ -101,7 +101,7 @@ def test_a_node_that_slept_past_its_lease_continues_without_waiting_for_lists(tm
     async def run():
         nodes = Nodes(tmp_path, "a")
         a = await nodes.start("a")
-        await a.obey(BudgetForm(machines=(MachineRequest(provider="vast"),)))
+        await a.obey(BudgetRequest(machines=(MachineRequest(provider="vast"),)))
         nodes.cluster.now += 3 * LEASE_S
         await a.keep_role()
         assert a.ledger.trusted_from < nodes.cluster.now == nodes.cluster.state.roles[RENTER].until - LEASE_S
@@ -119,7 +119,7 @@ def test_a_damaged_ledger_ends_everything(tmp_path):
         assert a.renter.ledger.end_all_at
         assert a.renter.ledger.plan.budget_dollars == 0
         assert [condition.reason for condition in a.conditions()] == ["LedgerUnreadable"]
-        await a.obey(BudgetForm(budget_dollars=7.0))
+        await a.obey(BudgetRequest(budget_dollars=7.0))
         assert not list(a.conditions())
         await nodes.stop("a")
 
@@ -130,7 +130,7 @@ def test_a_new_plan_ends_an_earlier_end(tmp_path):
     async def run():
         nodes = Nodes(tmp_path, "a")
         a = await nodes.start("a")
-        await a.obey(BudgetForm(end_all=True))
+        await a.obey(BudgetRequest(end_all=True))
         await nodes.stop("a")
         a = await nodes.start("a", session=2)
         assert a.ledger.end_all_at
@@ -147,7 +147,7 @@ def test_the_ledger_is_on_the_disk_when_an_order_is_answered(tmp_path):
     async def run():
         nodes = Nodes(tmp_path, "a")
         a = await nodes.start("a")
-        await a.obey(BudgetForm(budget_dollars=7.0))
+        await a.obey(BudgetRequest(budget_dollars=7.0))
         assert Ledger.model_validate_json((tmp_path / "a.json").read_bytes()) == a.ledger
         await nodes.stop("a")
 
@@ -196,7 +196,7 @@ def test_nothing_is_rented_that_could_not_join(voter: str, own: str, settings: d
 
 def test_a_disk_that_the_provider_would_refuse_is_refused_here_and_an_old_plan_stays_readable():
     small = (MachineRequest(provider="runpod", disk_gb=8),)
-    for form in (RentalSettings, BudgetForm):
+    for form in (RentalSettings, BudgetRequest):
         with pytest.raises(ValueError, match="set disk_gb to 10 or more"):
             form(machines=small)
     assert RentalPlan(machines=small).machines == small
