@@ -25,7 +25,7 @@ from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import layout as at
 from ringrift_core.players.names import EXPERT_V1
 from ringrift_core.serving.judges import Judges
-from ringrift_core.serving.searches import Question, Searches, SearchResult
+from ringrift_core.serving.searches import Searches, SearchQuery, SearchResult
 from ringrift_core.serving.web_game.candidates import is_long_line, list_accepted
 from ringrift_core.serving.web_game.ladder import LADDER
 from ringrift_core.serving.web_game.messages import Caller
@@ -49,7 +49,7 @@ class Outcome(NamedTuple):
     digest: int  # of the decisions
 
 
-def run_concurrently(tasks: Sequence[Generator[Question, SearchResult | None, Result]]) -> list[Result]:
+def run_concurrently(tasks: Sequence[Generator[SearchQuery, SearchResult | None, Result]]) -> list[Result]:
     """The results of generators whose searches share batches, as in a worker."""
     searches = Searches(monotonic)
     results: dict[int, Result] = {}
@@ -66,7 +66,7 @@ def run_concurrently(tasks: Sequence[Generator[Question, SearchResult | None, Re
 
 def play_game(
     key: ConfigKey, upper: TierPlayer, lower: TierPlayer, caller: Caller, number: int
-) -> Generator[Question, SearchResult | None, Outcome]:
+) -> Generator[SearchQuery, SearchResult | None, Outcome]:
     """Play one game; its number selects the seats and the seed."""
     start, rng, upper_seat = Game.start(key, swap=False), np.random.default_rng(number), 1 + number % 2
     position, decisions, has_long_line, claim_turn = Position(start.board, start.row), [], False, 0

@@ -76,16 +76,16 @@ def load(
     """
     variables = process_environment() if environment is None else environment
     errors: list[str] = []
-    asked = _named(((path, Entry(value, COMMAND_LINE)) for path, value in (overrides or {}).items()), errors)
+    from_cli = _named(((path, Entry(value, COMMAND_LINE)) for path, value in (overrides or {}).items()), errors)
     if profile is not None:
-        asked["profile"] = corrected(Entry(profile, COMMAND_LINE), catalog()["profile"])
+        from_cli["profile"] = corrected(Entry(profile, COMMAND_LINE), catalog()["profile"])
     in_file, migration = ({}, Migration()) if file is None else read_file(file, variables, errors)
     machine = NOTHING if node_conf is None else parse_node_conf(node_conf, errors)
     by_variable = dict(machine.settings)
     with collect_error(errors):
         by_variable |= {path: Entry(value, name) for name, path, value in overridden(variables)}
-    port = (in_file | by_variable | asked).get("node.port")
-    entries = _add_profile(in_file | _add_advertised_port(by_variable, port) | asked, errors)
+    port = (in_file | by_variable | from_cli).get("node.port")
+    entries = _add_profile(in_file | _add_advertised_port(by_variable, port) | from_cli, errors)
     with collect_error(errors):
         settings = build_settings(entries)
     raise_errors(errors)

@@ -72,7 +72,7 @@ class Commanded:
         self.sequences: dict[str, int] = {}
         self.results: list[Result] = []  # of the commands that were accepted
 
-    def ask(
+    def submit(
         self, body: asked.Body, client: str = "a", epoch: int | None = None, after_s: float | None = None
     ) -> Result:
         """One command with the client's next number, whatever its answer."""
@@ -95,7 +95,7 @@ class Commanded:
 
     def do(self, body: asked.Body, epoch: int | None = None, after_s: float | None = None) -> Result:
         """A command that must be accepted."""
-        result = self.ask(body, epoch=epoch, after_s=after_s)
+        result = self.submit(body, epoch=epoch, after_s=after_s)
         assert result.accepted, result.reason
         assert result.seq == self.state.seq
         return result
@@ -103,7 +103,7 @@ class Commanded:
     def refused(self, body: asked.Body, epoch: int | None = None) -> str:
         """The reason why a command is refused, which changes nothing but the answer to its client."""
         before = self.state
-        result = self.ask(body, epoch=epoch)
+        result = self.submit(body, epoch=epoch)
         assert not result.accepted, "it was accepted"
         assert result.reason
         assert (result.seq, result.job, result.transitions) == (before.seq, None, ())

@@ -83,11 +83,11 @@ class Holder:
         blob = made["GET /blobs/{sha256}"]
 
         async def noted(request: web.Request) -> web.StreamResponse:
-            asked = request.headers.get("Range")
-            self.asked.append((request.match_info["sha256"], asked))
-            if self.mischief is None or asked is None:
+            requested = request.headers.get("Range")
+            self.asked.append((request.match_info["sha256"], requested))
+            if self.mischief is None or requested is None:
                 return await blob(request)
-            first, last = map(int, asked.removeprefix("bytes=").split("-"))
+            first, last = map(int, requested.removeprefix("bytes=").split("-"))
             path = self.catalogue.path(request.match_info["sha256"])
             assert path is not None
             return await self.mischief(request, first, path.read_bytes()[first : last + 1])
@@ -106,18 +106,18 @@ class Holder:
         """Handlers that give other files under the names of some."""
 
         def path_of(request: web.Request) -> Path:
-            asked = request.match_info["sha256"]
-            return self.catalogue.path(self.pretend.get(asked, asked))
+            requested = request.match_info["sha256"]
+            return self.catalogue.path(self.pretend.get(requested, requested))
 
         async def chunks(request: web.Request) -> web.StreamResponse:
             blob, digests = chunk_digests(path_of(request))
             return web.json_response({"size_bytes": blob.size_bytes, "chunks": digests})
 
         async def blob(request: web.Request) -> web.StreamResponse:
-            content, asked = path_of(request).read_bytes(), request.headers.get("Range")
-            if asked is None:
+            content, requested = path_of(request).read_bytes(), request.headers.get("Range")
+            if requested is None:
                 return web.Response(body=content)
-            first, last = map(int, asked.removeprefix("bytes=").split("-"))
+            first, last = map(int, requested.removeprefix("bytes=").split("-"))
             part = content[first : last + 1]
             where = f"bytes {first}-{first + len(part) - 1}/{len(content)}"
             return web.Response(status=206, body=part, headers={"Content-Range": where})

@@ -19,7 +19,7 @@ def experiment_node(folder, *settings, environment=None):
     shard(NodeFolder(folder / "a").shards(KEY))
     try:
         cluster.start("a", (), *SETTINGS, *settings, environment=environment)
-        wait_until(lambda: cluster.ask("a", path="/config/cluster").get("writable"))
+        wait_until(lambda: cluster.request("a", path="/config/cluster").get("writable"))
         yield cluster
     finally:
         cluster.end()

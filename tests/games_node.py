@@ -34,7 +34,7 @@ class GamesClient:
         self.server = server
         self.url = str(client.make_url(""))
 
-    async def ask(self, method: str, path: str, body: Mapping[str, Any] | None = None, status: int = 200) -> Json:
+    async def request(self, method: str, path: str, body: Mapping[str, Any] | None = None, status: int = 200) -> Json:
         """The JSON of an answer with this status."""
         async with self._client.request(method, path, json=body) as response:
             found: Json = json.loads(await response.read())
@@ -48,11 +48,11 @@ class GamesClient:
             assert time.monotonic() < until, "a computer player thinks for too long"
             if state["thinking"]:
                 await asyncio.sleep(0.002)
-                state = await self.ask("GET", f"{path}?from=100000")
+                state = await self.request("GET", f"{path}?from=100000")
             else:
-                state = await self.ask("POST", f"{path}/ply", {"text": choose(state)})
+                state = await self.request("POST", f"{path}/ply", {"text": choose(state)})
                 until = time.monotonic() + THINK_S
-        return await self.ask("GET", path)
+        return await self.request("GET", path)
 
 
 @asynccontextmanager

@@ -102,9 +102,9 @@ class Node:
 
     def app(self, gate: Gate) -> web.Application:
         app = web.Application(middlewares=[error_middleware, guard(gate)], client_max_size=BODY_BYTES_MAX)
-        questions = ("/health", "/health/", "/status", "/jobs/{number}", "/admin/promote", "/secrets")
-        questions += ("/costs", "/config", "/cluster/rental")
-        app.add_routes([web.get(path, self.handle) for path in questions])
+        get_paths = ("/health", "/health/", "/status", "/jobs/{number}", "/admin/promote", "/secrets")
+        get_paths += ("/costs", "/config", "/cluster/rental")
+        app.add_routes([web.get(path, self.handle) for path in get_paths])
         orders = ("/admin/halt", "/admin/promote", "/admin/{anything}", "/secrets")
         app.add_routes([web.post(path, self.handle) for path in orders])
         app.add_routes(mounted(session_handlers(gate, secrets.token_bytes)))
@@ -128,7 +128,7 @@ class Node:
         nonce = secrets.token_bytes(NONCE_BYTES)
         return {HEADER: seal(call, sender, address, key or key_of(sender), now=self.wall_s - late_s, nonce=nonce)}
 
-    async def ask(
+    async def request(
         self,
         method: str,
         target: str,

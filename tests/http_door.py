@@ -105,7 +105,7 @@ class FakeDoor:
     def known_nodes(self) -> Seen:
         return self.seen
 
-    async def ask(
+    async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
         """Another node: it answers what was recorded, and refuses anything else."""
@@ -137,7 +137,7 @@ class FakeDoor:
         if isinstance(body, ResumeAll):
             raise TimeoutError
         if not isinstance(body, HaltAll):
-            return self.loop.ask(body)
+            return self.loop.submit(body)
         self.orders.append(body.reason)
         if len(self.orders) == 1:
             return Result(accepted=True, seq=7)
@@ -189,7 +189,7 @@ def answering(
     return ServerParts(handlers, access, gate, metrics, streams)
 
 
-def ask(found: ServerParts, use: Callable[[Client], Awaitable[None]], *, aliased: bool = False) -> None:
+def run_with_client(found: ServerParts, use: Callable[[Client], Awaitable[None]], *, aliased: bool = False) -> None:
     """Ask over a port of this machine."""
 
     async def run() -> None:

@@ -50,7 +50,7 @@ class StandIn:
         return self._cluster.now
 
     async def write(self, body: Body) -> Result:
-        return self._cluster.ask(body, client=f"{self.name}/{self.session}/X")
+        return self._cluster.submit(body, client=f"{self.name}/{self.session}/X")
 
     def proposer(self, _name: str) -> Any:
         return SimpleNamespace(propose_once=self.write)

@@ -21,7 +21,7 @@ from tests.ports import free_ports
 from tests.waiting import poll_interval
 
 WAIT_S = 180.0
-ASK_S = 5.0
+REQUEST_S = 5.0
 SETTINGS = (
     "node.disk_floor_gb=0", "node.disable_local_tasks=true", "node.metrics_port=0", "node.health_port=0",
     "jobs.stop_seconds=1",
@@ -105,12 +105,12 @@ class Cluster:
         line = [sys.executable, "-P", "-m", "p2p", *words]
         return subprocess.run(line, input=typed, capture_output=True, text=True, timeout=WAIT_S, check=False)
 
-    def ask(self, name: str, method: str = "GET", path: str = "/status", body: object = None) -> JsonResponse:
+    def request(self, name: str, method: str = "GET", path: str = "/status", body: object = None) -> JsonResponse:
         """What a node answers; {} where it does not."""
         content = None if body is None else json.dumps(body)
         with (
             suppress(OSError, http.client.HTTPException, ValueError),
-            closing(self.connection(name, ASK_S)) as connection,
+            closing(self.connection(name, REQUEST_S)) as connection,
         ):
             connection.request(method, path, content)
             response: JsonResponse = json.loads(connection.getresponse().read())
@@ -127,7 +127,7 @@ class Cluster:
         """Wait until the statuses of all nodes that live are as they should be."""
         start = monotonic()
         while True:
-            found = [self.ask(name) for name in self.processes]
+            found = [self.request(name) for name in self.processes]
             if all(found) and what(found):
                 return found
             waited_s = monotonic() - start

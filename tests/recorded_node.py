@@ -16,7 +16,7 @@ STREAM_S = 20.0  # that a stream stays open at most
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class ReceivedRequest:
     """A question that came."""
 
     method: str
@@ -35,7 +35,7 @@ class RecordedNode:
     tls: tuple[Path, Path] | None = None  # certificate and key, PEM
 
     def __post_init__(self) -> None:
-        self.asked: list[Asked] = []
+        self.requests: list[ReceivedRequest] = []
         self.url = ""
         self.released = threading.Event()  # streams wait for it
         self._ended = threading.Event()
@@ -60,9 +60,9 @@ class RecordedNode:
         self._server.shutdown()
         self._server.server_close()
 
-    def of(self, question: str) -> list[Asked]:
+    def of(self, question: str) -> list[ReceivedRequest]:
         """Those that asked "METHOD /path"."""
-        return [it for it in self.asked if f"{it.method} {it.path}" == question]
+        return [it for it in self.requests if f"{it.method} {it.path}" == question]
 
     def given(self, question: str) -> Given:
         """The answer to a question, now."""
@@ -102,14 +102,14 @@ class _Handler(BaseHTTPRequestHandler):
         text = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         body = json.loads(text) if text else None
         headers = {name.title(): value for name, value in self.headers.items()}
-        asked = Asked(self.command, parts.path, dict(parse_qsl(parts.query)), headers, body)
-        self.node.asked.append(asked)
+        request = ReceivedRequest(self.command, parts.path, dict(parse_qsl(parts.query)), headers, body)
+        self.node.requests.append(request)
         if headers.get("Accept") == "text/event-stream":
             self.send_response(200)
             self.end_headers()
             self.wfile.write(self.node.stream())
             return
-        given = self.node.given(f"{asked.method} {asked.path}")
+        given = self.node.given(f"{request.method} {request.path}")
         status, content = given if isinstance(given, tuple) else (200, given)
         data = content if isinstance(content, bytes) else json.dumps(content).encode()
         self.send_response(status)

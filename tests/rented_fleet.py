@@ -63,7 +63,7 @@ class Fleet:
                 self.games[node] += self.counted_share * GAMES_PER_S * POLL_S
                 if self.at % self.count_every_s == 0:
                     count = DataCount(games=int(self.games[node]), rows=SAMPLES_PER_GAME * int(self.games[node]))
-                    self.cluster.ask(CountData(game=GAME, node=node, count=count))
+                    self.cluster.submit(CountData(game=GAME, node=node, count=count))
             if self.at % self.train_every_s == 0 and self.cluster.learner().untrained.rows:
                 self._train()
             self.meter.record(self.at, self.cluster.state, self.reports, self.silent, self.withdrawn)

@@ -104,7 +104,7 @@ class HealthCheckOrchestrator:
         """How every member is, by name; of a very large cluster the first CHECKED_MAX."""
         return await self._check(sorted({self._node, *self._members()})[:CHECKED_MAX])
 
-    async def ask_silent(self, silent: Collection[str]) -> dict[str, str]:
+    async def probe_silent(self, silent: Collection[str]) -> dict[str, str]:
         """What nodes do that send no heartbeats, when they are asked: it tells a dead node from a cut connection."""
         found = await self._check(sorted(silent)[:SILENT_MAX])
         return {it.node: "; ".join(check.reason for check in it.checks) or "it is responding" for it in found}

@@ -131,9 +131,9 @@ class LearningPace:
 
     def sims(self, state: ClusterState, game: str) -> int:
         """Simulations of a full search in a configuration's selfplay by nets."""
-        asked = self.settings.selfplay.sims
-        if asked != "auto":
-            return asked
+        configured = self.settings.selfplay.sims
+        if configured != "auto":
+            return configured
         playing = next(_searches(state, game), None)
         sims = SIMS_LEAST if playing is None else max(SIMS_LEAST, playing.sims)
         speeds = self.speeds(state)

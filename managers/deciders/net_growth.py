@@ -47,9 +47,9 @@ class NetSizes(NamedTuple):
 
 def next_size(state: ClusterState, game: str, net: NetRecord, settings: Settings) -> NetSizes:
     """The size in which a net is trained further, or two that compete. A net never shrinks."""
-    present, larger, asked = net.arch, list_larger_sizes(net.arch), settings.training.size
-    if asked != "auto":
-        return NetSizes(asked if can_grow(present, asked) else None)
+    present, larger, configured = net.arch, list_larger_sizes(net.arch), settings.training.size
+    if configured != "auto":
+        return NetSizes(configured if can_grow(present, configured) else None)
     learner = state.learner(game)
     is_tried_early = trainers_max(state, settings) > 1 or _relative_weights(game, present) < 1
     is_due = _has_stalled(learner, net) or (is_tried_early and _has_doubled(learner, net))

@@ -99,7 +99,7 @@ class MoveWorkers:
             self._wanted.set()
             await self._any_ready.wait()
 
-    async def ask(
+    async def request(
         self, task: Task, content: bytes, champion: ChampionFile | None = None, game: int = 0
     ) -> PlayResponse:
         """The answer of a worker; `game` is any number that the requests of one game have in common.
@@ -119,7 +119,7 @@ class MoveWorkers:
                 raise
 
     async def load(self, champion: ChampionFile) -> PlayResponse:
-        """Have a worker load a net: the answer is a `ServedPlayer`, or why it is unusable. Errors as `ask`."""
+        """Have a worker load a net: the answer is a `ServedPlayer`, or why it is unusable. Errors as `request`."""
         async with self._free_worker(0) as worker:
             return await self._await_response(worker, self._send_net(worker, champion))
 

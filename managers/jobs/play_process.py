@@ -65,7 +65,7 @@ class PlayResponse(NamedTuple):
     content: bytes
 
 
-class _Question(NamedTuple):
+class _PendingRequest(NamedTuple):
     line: bytes
     response: asyncio.Future[PlayResponse]
 
@@ -77,8 +77,8 @@ class PlayProcess:
         """`settings` are those of ringrift_core/play/__main__.py; `logs`: the folder of its log."""
         self._command = (*command, json.dumps(settings))
         self._log = logs / LOG
-        self._questions: deque[_Question] = deque()  # that have no answer yet
-        self._asked = asyncio.Event()
+        self._pending: deque[_PendingRequest] = deque()  # that have no answer yet
+        self._has_requests = asyncio.Event()
         self._writer: asyncio.StreamWriter | None = None
         self.pid: int | None = None  # of the process, while it runs
         self._ends_at = 0.0  # when the process is idle
@@ -89,32 +89,32 @@ class PlayProcess:
         """The service that runs the process."""
         return Service(name="PLAY", run=self._run, stop_timeout_s=3 * END_S)
 
-    async def ask(self, what: str, **arguments: object) -> PlayResponse:
+    async def request(self, what: str, **arguments: object) -> PlayResponse:
         """Ask the process, which is started if necessary; StorageError if it fails, TimeoutError if it hangs."""
-        if len(self._questions) >= WAITING_MAX:
+        if len(self._pending) >= WAITING_MAX:
             raise StorageError("too many game requests; try again")
         now = time.monotonic()
-        if not self._questions:
+        if not self._pending:
             self._responded_at = now
         self._ends_at = max(self._ends_at, now + (IDLE_S if what in RECORDED else PLAYING_S))
         line = json.dumps({"do": what, **arguments}).encode() + b"\n"
-        question = _Question(line, asyncio.get_running_loop().create_future())
-        self._questions.append(question)
+        request = _PendingRequest(line, asyncio.get_running_loop().create_future())
+        self._pending.append(request)
         if self._writer is not None:
             self._writer.write(line)
-        self._asked.set()
+        self._has_requests.set()
         async with asyncio.timeout(HANG_S + 2 * CHECK_S):
-            return await question.response
+            return await request.response
 
     async def _run(self, _beat: Beat) -> None:
         try:
             while True:
-                while not self._questions:
-                    self._asked.clear()
-                    await self._asked.wait()
+                while not self._pending:
+                    self._has_requests.clear()
+                    await self._has_requests.wait()
                 await self._run_once()
         finally:
-            if self._questions:
+            if self._pending:
                 self._fail("the node is shutting down")
 
     async def _run_once(self) -> None:
@@ -123,7 +123,7 @@ class PlayProcess:
             async with connected_process(self._command, {DEVICES: ""}, self._log, END_S) as (pid, reader, writer):
                 self.pid, self._writer = pid, writer
                 try:
-                    writer.writelines(question.line for question in self._questions)
+                    writer.writelines(request.line for request in self._pending)
                     await self._read(reader)
                 except StorageError as error:
                     self._fail(str(error))  # at once: ending the process may take some seconds
@@ -140,9 +140,9 @@ class PlayProcess:
                     head = await reader.readline()
             except TimeoutError:
                 now = time.monotonic()
-                if self._questions and now - self._responded_at > HANG_S:
+                if self._pending and now - self._responded_at > HANG_S:
                     raise StorageError("the game server hung and was restarted; start a new game") from None
-                if not self._questions and now > self._ends_at:
+                if not self._pending and now > self._ends_at:
                     return
                 continue
             except ConnectionError:
@@ -154,13 +154,13 @@ class PlayProcess:
                 why = f"the game server failed, and games in progress are lost; see {self._log}"
                 raise StorageError(why) from None
             self._responded_at = time.monotonic()
-            response = self._questions.popleft().response
+            response = self._pending.popleft().response
             if not response.done():  # the one who asked may have gone
                 response.set_result(PlayResponse(status, content))
 
     def _fail(self, why: str) -> None:
         logger.warning("PLAY: %s", why)
-        while self._questions:
-            response = self._questions.popleft().response
+        while self._pending:
+            response = self._pending.popleft().response
             if not response.done():
                 response.set_exception(StorageError(why))

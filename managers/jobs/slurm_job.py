@@ -27,8 +27,8 @@ from ringrift_core.jobs.parent import end_with_parent
 NOT_INSTALLED = "Slurm is not installed here ({program} is not on the PATH); install it, or set execution_backend=local"
 CALL_S = 30.0  # a controller that is down keeps a call waiting for ten seconds
 LOOK_S = 0.5  # between two looks at the output
-ASK_S = 30.0  # between two questions to the controller about a job
-END_ASK_S = 2.0  # the same once it is cancelled
+QUERY_S = 30.0  # between two questions to the controller about a job
+END_QUERY_S = 2.0  # the same once it is cancelled
 LAG_S = 150.0  # for the files of a job whose script has ended: NFS clients cache for up to 60 s, on both machines
 KILL_LAG_S = 20.0  # for Slurm and the files to agree about a job that was killed
 OUT_OF_MEMORY = "OUT_OF_MEMORY"
@@ -134,13 +134,13 @@ def main() -> int:
 
 def follow(job: SlurmJob, stops: list[int]) -> int:
     """Pass on the output of a job until it has ended; returns its exit code. Cancels it once `stops` is not empty."""
-    asked_at, ended_at, is_cancelled, beats, state = -ASK_S, None, False, 0, "PENDING"
+    queried_at, ended_at, is_cancelled, beats, state = -QUERY_S, None, False, 0, "PENDING"
     while (code := job.files.pass_on()) is None:
         sleep(LOOK_S)
         now = monotonic()
         wants_end = bool(stops) and not is_cancelled
-        if wants_end or now - asked_at > (END_ASK_S if is_cancelled else ASK_S):
-            asked_at = now
+        if wants_end or now - queried_at > (END_QUERY_S if is_cancelled else QUERY_S):
+            queried_at = now
             job.files.renew()
             try:
                 if wants_end:
@@ -154,7 +154,7 @@ def follow(job: SlurmJob, stops: list[int]) -> int:
                 print(json.dumps({"event": "alive", "beats": f"waits {beats}"}), flush=True)  # noqa: T201
         if state in ENDED:
             ended_at = ended_at or now
-            if now - ended_at > (END_ASK_S if is_cancelled else LAG_S if state in RAN_TO_END else KILL_LAG_S):
+            if now - ended_at > (END_QUERY_S if is_cancelled else LAG_S if state in RAN_TO_END else KILL_LAG_S):
                 with suppress(SlurmError):
                     job.cancel()  # one that Slurm has requeued and holds
                 return 0 if is_cancelled else report_end(state)

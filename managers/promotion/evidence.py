@@ -74,7 +74,7 @@ class Evidence:
         self._budget = new_budget()
         self._wanted: dict[tuple[str, str], tuple[str, Job]] = {}  # result stems and jobs, by game and verdict
         self._found: dict[str, str] = {}  # by the stem of the result: what is wrong, "" if it passes
-        self._asked_at: dict[str, float] = {}
+        self._requested_at: dict[str, float] = {}
 
     @property
     def service(self) -> Service:
@@ -131,7 +131,7 @@ class Evidence:
                 if self._is_settled(stem, job):
                     del self._wanted[key]  # a newer gauntlet is requested again, and then waits at the end
             waiting = {stem for stem, _ in tuple(self._wanted.values())}
-            self._asked_at = {stem: at for stem, at in self._asked_at.items() if stem in waiting}
+            self._requested_at = {stem: at for stem, at in self._requested_at.items() if stem in waiting}
             await self._list_unrated()
 
         await every(LOOK_S, look, timeout_s=LOOKS_S, beat=beat)
@@ -159,11 +159,11 @@ class Evidence:
     async def _examine(self, stem: str, job: Job) -> None:
         """Check a gauntlet if its files are here; the next look tries again if that was not possible."""
         now = self._clock()
-        asked_at = self._asked_at.setdefault(stem, now)
-        if now < asked_at:  # after a check that could not be made
+        requested_at = self._requested_at.setdefault(stem, now)
+        if now < requested_at:  # after a check that could not be made
             return
         if not await asyncio.to_thread(self._is_complete, stem, job):
-            if now - asked_at > MISSING_S:
+            if now - requested_at > MISSING_S:
                 self._conclude(stem, job, "its games are only on nodes that are not responding", {job.node})
             return
         assert isinstance(job.task, GauntletTask), "it is a gauntlet"
@@ -174,7 +174,7 @@ class Evidence:
                 fault = await self._check(stem, job, blocks_of_others(self._source.state, job))
                 self._conclude(stem, job, fault, await self._guilty(stem, job) if fault else ())
         except (RingriftError, TimeoutError) as error:
-            self._asked_at[stem] = now + AGAIN_S
+            self._requested_at[stem] = now + AGAIN_S
             logger.warning("the gauntlet %s cannot be checked yet: %s", stem, str(error) or f"it took {CHECK_S:g} s")
 
     async def _guilty(self, stem: str, job: Job) -> Collection[str | None]:
@@ -213,12 +213,12 @@ class Evidence:
 
     async def _check(self, stem: str, job: Job, blocks: Iterable[Blocks]) -> str:
         """Have a child process check a gauntlet, and who has played some blocks; returns what is wrong with it."""
-        asked = spec_of(job, self._folder, cores=1, seed=0)
-        assert isinstance(asked, GauntletSpec), "it is a gauntlet"
+        gauntlet = spec_of(job, self._folder, cores=1, seed=0)
+        assert isinstance(gauntlet, GauntletSpec), "it is a gauntlet"
         assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
         verdict = SprtOutcome(job.outcome.verdict)
         search_s = search_limit_s(len(self._source.state.learners))
-        spec = EvidenceSpec(gauntlet=asked, result=stem, verdict=verdict, blocks=tuple(blocks), search_s=search_s)
+        spec = EvidenceSpec(gauntlet=gauntlet, result=stem, verdict=verdict, blocks=tuple(blocks), search_s=search_s)
         name = f"{OWN}evidence-{stem}"
         folder = self._folder.job(name)
         child = await self._launcher.start(

@@ -208,11 +208,11 @@ def resolved(folder: NodeFolder, model_path: str, key: ConfigKey | None = None) 
     if not model_path.strip() or "\0" in model_path:
         raise InvalidArgumentError("model_path is empty; use a file in models/")
     models = folder.models.resolve()
-    asked = Path(model_path)
-    if not asked.is_absolute():
-        asked = (folder.root if asked.parts[:1] == (folder.models.name,) else folder.models) / asked
+    requested = Path(model_path)
+    if not requested.is_absolute():
+        requested = (folder.root if requested.parts[:1] == (folder.models.name,) else folder.models) / requested
     try:
-        path = asked.resolve()
+        path = requested.resolve()
         size_bytes = path.stat().st_size if path.is_file() else None
     except (OSError, RuntimeError, ValueError):  # too long, a circle of links, no name at all
         raise InvalidArgumentError(f"{model_path[:TEXT_CHARS_MAX]!r} is not a path") from None

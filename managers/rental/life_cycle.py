@@ -92,27 +92,27 @@ def taken_over(ledger: Ledger, grant: RoleGrant, plan: RentalPlan, now: float, l
     return ledger.model_copy(update={"node": grant.node, "grant": grant.seq, "trusted_from": trusted_from, **plans})
 
 
-def listed(ledger: Ledger, provider: str, machines: Sequence[Machine], asked_at: float, lag_s: float) -> Ledger:
+def listed(ledger: Ledger, provider: str, machines: Sequence[Machine], requested_at: float, lag_s: float) -> Ledger:
     """Take in a provider's list of all machines; it may be without machines that are younger than `lag_s`."""
-    if asked_at < ledger.account(provider).listed_at:  # a later one was faster
+    if requested_at < ledger.account(provider).listed_at:  # a later one was faster
         return ledger
-    ledger = charged(ledger, asked_at)  # at the prices until now
+    ledger = charged(ledger, requested_at)  # at the prices until now
     known = [it for it in ledger.rentals.values() if it.provider == provider]
     by_id, by_name = {it.machine_id: it for it in known}, {it.name: it for it in known if not it.machine_id}
     ours = [it for it in machines if it.name.startswith(ledger.prefix)]
     rentals = dict(ledger.rentals)
     for machine in ours:
         rental = (
-            by_id.get(machine.machine_id) or by_name.pop(machine.name, None) or _adopted(rentals, machine, asked_at)
+            by_id.get(machine.machine_id) or by_name.pop(machine.name, None) or _adopted(rentals, machine, requested_at)
         )
-        rentals[rental.name] = _present(rental, machine, asked_at)
+        rentals[rental.name] = _present(rental, machine, requested_at)
     ledger = ledger.model_copy(update={"rentals": rentals})
     found = {it.machine_id for it in ours}
-    ledger = ledger.having(*(_absent(it, asked_at, lag_s) for it in by_name.values()))
-    ledger = ledger.having(*(_absent(it, asked_at, lag_s) for key, it in by_id.items() if key and key not in found))
+    ledger = ledger.having(*(_absent(it, requested_at, lag_s) for it in by_name.values()))
+    ledger = ledger.having(*(_absent(it, requested_at, lag_s) for key, it in by_id.items() if key and key not in found))
     account = ledger.account(provider)
-    clean_since = 0.0 if ours else account.clean_since or asked_at
-    account = account.model_copy(update={"listed_at": asked_at, "clean_since": clean_since, "trouble": ""})
+    clean_since = 0.0 if ours else account.clean_since or requested_at
+    account = account.model_copy(update={"listed_at": requested_at, "clean_since": clean_since, "trouble": ""})
     return ledger.model_copy(update={"accounts": {**ledger.accounts, provider: account}})
 
 

@@ -75,13 +75,13 @@ class JobFilter:
 
 
 def job_rows(
-    outlook: Outlook, work: Mapping[str, JobActivity], asked: JobFilter, limit: int
+    outlook: Outlook, work: Mapping[str, JobActivity], job_filter: JobFilter, limit: int
 ) -> tuple[tuple[JobStatusRow, ...], int]:
     """The first `limit` jobs that match, and how many match: running ones, then queued ones, then the latest ended."""
     state = outlook.state
     active = running_first(state)
     ended = reversed(state.jobs.finished.values())
-    wanted = [job for job in (*active, *ended) if _fits(job, asked)]
+    wanted = [job for job in (*active, *ended) if _fits(job, job_filter)]
     return tuple(job_row(job, work.get(job.id), outlook) for job in wanted[:limit]), len(wanted)
 
 
@@ -192,14 +192,14 @@ def _helped(job: Job, state: ClusterState) -> str:
     return f"; parts played by other nodes: {named}" if named else ""
 
 
-def _fits(job: Job, asked: JobFilter) -> bool:
-    status = asked.status
+def _fits(job: Job, job_filter: JobFilter) -> bool:
+    status = job_filter.status
     by_status = status in {None, job.status.value} or (status == "ended") is (job.status in ENDED)
     if status not in {None, "active", "ended"}:
         by_status = status == job.status.value
-    by_net = asked.net is None or (net_of(job) or "").startswith(asked.net)
-    by_place = asked.game in {None, job.game} and asked.node in {None, job.node}
-    return by_status and by_net and by_place and asked.kind in {None, job.kind}
+    by_net = job_filter.net is None or (net_of(job) or "").startswith(job_filter.net)
+    by_place = job_filter.game in {None, job.game} and job_filter.node in {None, job.node}
+    return by_status and by_net and by_place and job_filter.kind in {None, job.kind}
 
 
 def _jobs_of(entry: Entry) -> set[object]:

@@ -135,7 +135,9 @@ class GpuProbe:
         if not waits:
             if not self._ready and self._monotonic() < self._retry_at:
                 return self._found
-            self._reader = threading.Thread(target=self._ask, daemon=True, name="gpu-probe")  # never delays an exit
+            self._reader = threading.Thread(
+                target=self._query_driver, daemon=True, name="gpu-probe"
+            )  # never delays an exit
             self._reader.start()
             self._reader.join(self._wait_s)
         assert self._reader is not None
@@ -143,7 +145,7 @@ class GpuProbe:
             return replace(self._found, trouble="the GPU driver is not responding; check dmesg and restart the machine")
         return self._found
 
-    def _ask(self) -> None:
+    def _query_driver(self) -> None:
         try:
             devices = self._devices()
             if self._monotonic() >= self._files_at:
@@ -194,8 +196,8 @@ class GpuProbe:
         if mode is None or not mode[0]:
             return []
         count = value_or_none(lambda: self._nvml.nvmlDeviceGetMaxMigDeviceCount(card)) or 0
-        ask = self._nvml.nvmlDeviceGetMigDeviceHandleByIndex
-        return [it for index in range(count) if (it := value_or_none(partial(ask, card, index))) is not None]
+        query = self._nvml.nvmlDeviceGetMigDeviceHandleByIndex
+        return [it for index in range(count) if (it := value_or_none(partial(query, card, index))) is not None]
 
     def _device(self, index: int, handle: Any) -> Gpu:  # noqa: ANN401
         gpu = Gpu(index)
@@ -274,10 +276,10 @@ def trouble_of(error: Exception) -> str:
     return f"NVML: {error}"
 
 
-def value_or_none(ask: Callable[[], Any]) -> Any:  # noqa: ANN401 - one of the library's records
+def value_or_none(query: Callable[[], Any]) -> Any:  # noqa: ANN401 - one of the library's records
     """Call NVML; None when this device does not report the value."""
     try:
-        return ask()
+        return query()
     except pynvml.NVMLError as error:
         if error.value not in NO_VALUE:
             raise

@@ -79,8 +79,8 @@ class Proposer:
         decisions that the next pass repeats.
         """
         async with self._turn:
-            asked = [self._once(body.kind, self._next(body)) for body in bodies]
-            results = await asyncio.gather(*asked, return_exceptions=True)
+            pending = [self._once(body.kind, self._next(body)) for body in bodies]
+            results = await asyncio.gather(*pending, return_exceptions=True)
         for result in results:
             if isinstance(result, BaseException):
                 raise result

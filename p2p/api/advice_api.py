@@ -43,12 +43,12 @@ def advice_handlers(source: NodeFacade, by_leader: Wrap, machines: Machines) -> 
             made = status, rows, advice(status, rows).model_dump_json().encode()  # bytes, as from the leader
         return raw_json_response(made[2])
 
-    ask_leader = by_leader(own)
+    query_leader = by_leader(own)
 
     async def best(request: web.Request) -> web.StreamResponse:
         with suppress(RequestError, TimeoutError, ValidationError):  # an older version has no advice, or another form
             async with asyncio.timeout(LEADER_S):
-                response, _ = await asyncio.gather(ask_leader(request), source.board.freshen())
+                response, _ = await asyncio.gather(query_leader(request), source.board.freshen())
             if isinstance(response, web.Response) and response.status == 200 and isinstance(response.body, bytes):
                 if made is not None and response.body is made[2]:
                     return response  # this node leads

@@ -14,7 +14,7 @@ from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallError, CallRefused
 from p2p.net.node_errors import NO_PATH
 
-ASK_S = 5.0
+QUERY_TIMEOUT_S = 5.0
 RESPONSE_BYTES_MAX = 16 << 20
 
 ResponseT = TypeVar("ResponseT", bound=BaseModel)
@@ -27,14 +27,14 @@ class Elsewhere:
         self._node = node
         self._calls = calls
 
-    def must_ask(self, request: web.Request, node: str) -> bool:
+    def should_query(self, request: web.Request, node: str) -> bool:
         """Whether what `node` knows has to be asked there."""
         return node != self._node and SENDER not in request
 
-    async def ask(self, node: str, path: str, timeout_s: float = ASK_S) -> bytes:
+    async def fetch_bytes(self, node: str, path: str, timeout_s: float = QUERY_TIMEOUT_S) -> bytes:
         """The answer to a GET request; RequestError with the reason of the node, or why it cannot be asked."""
         try:
-            return await self._calls.ask(node, "GET", path, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
+            return await self._calls.request(node, "GET", path, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
         except CallRefused as error:
             if error.message == NO_PATH:
                 raise RequestError(
@@ -44,9 +44,11 @@ class Elsewhere:
         except CallError as error:
             raise RequestError(f"{node} has this information, but cannot be reached: {error}", 503) from None
 
-    async def read(self, node: str, path: str, schema: type[ResponseT], timeout_s: float = ASK_S) -> ResponseT:
+    async def read(
+        self, node: str, path: str, schema: type[ResponseT], timeout_s: float = QUERY_TIMEOUT_S
+    ) -> ResponseT:
         """The same as a record; fields that only newer nodes send are ignored."""
-        content = await self.ask(node, path, timeout_s)
+        content = await self.fetch_bytes(node, path, timeout_s)
         try:
             return schema.model_validate_json(content, extra="ignore")
         except ValidationError:

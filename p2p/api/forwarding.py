@@ -30,7 +30,7 @@ from managers.local_node import LocalNode
 from managers.runtime.limited_wait import wait_while_possible
 from managers.state.line import one_line
 from managers.state.members import Member
-from p2p.api.guard import GRANT, NO_CREDENTIAL, PEER, PRINCIPAL, QUESTIONS
+from p2p.api.guard import GRANT, NO_CREDENTIAL, PEER, PRINCIPAL, SAFE_METHODS
 from p2p.api.routes import ROUTES
 from p2p.membership.voter_view import VoterView
 from p2p.net.cluster_tokens import ClusterTokens
@@ -101,7 +101,7 @@ class Forwarder:
         async def handle(request: web.Request) -> web.StreamResponse:
             if not self._local.leads:
                 return await self._forward(request, translation)
-            if request.method not in QUESTIONS:
+            if request.method not in SAFE_METHODS:
                 await self._check_order(request)
             return await handler(request)
 
@@ -140,7 +140,7 @@ class Forwarder:
             )
         async with self._slots:
             content = await translation.order(await request.read())
-            status, kind, body = await self._ask_address(_Order(request, content, shown), leader, address)
+            status, kind, body = await self._call_leader(_Order(request, content, shown), leader, address)
         if status == 401 and "Authorization" not in request.headers:  # the user has shown no token that could be wrong
             raise _not_leader(
                 leader, f"it does not accept the token of {self._node}" if shown else _no_token(self._node)
@@ -156,7 +156,7 @@ class Forwarder:
         token = (grant and grant.token) or self._credentials.token_of(request[PRINCIPAL])
         return {} if token is None else {"Authorization": f"Bearer {token.reveal()}"}
 
-    async def _ask_address(self, order: "_Order", leader: Member, address: str) -> HttpResponse:
+    async def _call_leader(self, order: "_Order", leader: Member, address: str) -> HttpResponse:
         doubting = asyncio.get_running_loop().call_later(DOUBT_S, self._voters.doubt, leader.node)
         try:
             return await wait_while_possible(
@@ -181,7 +181,7 @@ class Forwarder:
         return self._voters.why_nobody_can_write
 
     async def _send_request(self, order: "_Order", address: str) -> HttpResponse:
-        return await self._http.ask(
+        return await self._http.request(
             order.request.method,
             address,
             order.request.raw_path,

@@ -27,7 +27,7 @@ from p2p.exchange.exchange import Exchange
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, get_query, json_response, limit_of, number_of, raw_json_response
 from p2p.net.node_calls import CallError
-from ringrift_core.play.games_query import GamesQuery, is_asked
+from ringrift_core.play.games_query import GamesQuery, matches_query
 from ringrift_core.play.records import (
     GameRow,
     GamesResponse,
@@ -40,8 +40,8 @@ from ringrift_core.play.records import (
 )
 
 KINDS = ("selfplay", "gauntlet", "person")
-ASKED_MAX = 16  # other nodes that are asked for a list
-ASK_S = 5.0
+QUERIED_NODES_MAX = 16  # other nodes that are asked for a list
+QUERY_S = 5.0
 LIST_BYTES_MAX = 4 << 20
 GAME_BYTES_MAX = 64 << 20
 PLIES_MAX = 1 << 20
@@ -72,14 +72,16 @@ class Games:
 
     async def _list(self, request: web.Request) -> web.Response:
         query = query_of(request)
-        own = found_in(await self._play.ask("games", **query._asdict()))
+        own = found_in(await self._play.request("games", **query._asdict()))
         if SENDER in request:
             return raw_json_response(own)
         others = self._holders_of_games()
-        pages = [GamesResponse.model_validate_json(own), *await self._ask_all(others, request, GamesResponse)]
+        pages = [GamesResponse.model_validate_json(own), *await self._query_nodes(others, request, GamesResponse)]
         ends = (response.next for response in pages if response.next is not None)
         end = max(ends, key=lambda it: after_cursor(it)[0], default="")  # older games of that node are still missing
-        rows = (row for response in pages for row in response.games if is_asked(row, query))  # older nodes filter less
+        rows = (
+            row for response in pages for row in response.games if matches_query(row, query)
+        )  # older nodes filter less
         return json_response(page_of(unique(rows), end, query.limit))
 
     async def _live(self, request: web.Request) -> web.Response:
@@ -87,20 +89,23 @@ class Games:
         return raw_json_response(await self._watched.get(("list", SENDER in request), make))
 
     async def _live_here(self) -> bytes:
-        return found_in(await self._play.ask("live"))
+        return found_in(await self._play.request("live"))
 
     async def _live_everywhere(self, request: web.Request) -> bytes:
         own = await self._live_here()
         busy = (job.node for job in self._node.state.jobs.active.values() if job.kind in KINDS)
         nodes = [node for node in dict.fromkeys(busy) if node in self._exchange.others()]
-        pages = [LiveGamesResponse.model_validate_json(own), *await self._ask_all(nodes, request, LiveGamesResponse)]
+        pages = [
+            LiveGamesResponse.model_validate_json(own),
+            *await self._query_nodes(nodes, request, LiveGamesResponse),
+        ]
         rows = sorted(unique(row for response in pages for row in response.games), key=order)
         return LiveGamesResponse(games=tuple(rows)).model_dump_json().encode()
 
     async def _live_game(self, request: web.Request) -> web.Response:
-        asked = request.match_info["id"], first_of(request), SENDER in request
-        make = partial(self.recording, asked[0], asked[1], own_only=asked[2])
-        return raw_json_response(await self._watched.get(asked, make))
+        key = request.match_info["id"], first_of(request), SENDER in request
+        make = partial(self.recording, key[0], key[1], own_only=key[2])
+        return raw_json_response(await self._watched.get(key, make))
 
     async def _game(self, request: web.Request) -> web.Response:
         own_only, first = SENDER in request, first_of(request)
@@ -108,12 +113,12 @@ class Games:
 
     async def recording(self, game_id: str, first: int = 0, *, own_only: bool = False) -> bytes:
         """A game as JSON (`Recording`), with its plies from `first` on; RequestError if no node has it."""
-        response = await self._play.ask("game", game=game_id, first=first)
+        response = await self._play.request("game", game=game_id, first=first)
         return await self._here_or_elsewhere(response, f"/games/{game_id}?from={first}", (), own_only=own_only)
 
     async def _against(self, request: web.Request) -> web.Response:
         new, old = (digits_of(request.match_info[name]) for name in ("sha256", "other"))
-        response = await self._play.ask("against", new=new, old=old)
+        response = await self._play.request("against", new=new, old=old)
         judges = self._judges_of(new)
         path = f"/models/{new}/against/{old}"
         return raw_json_response(await self._here_or_elsewhere(response, path, judges, own_only=SENDER in request))
@@ -130,25 +135,27 @@ class Games:
         for node in dict.fromkeys((missing["node"], *named, *holders)):
             if node in others:
                 try:
-                    return await self._exchange.calls.ask(
-                        node, "GET", path, timeout_s=4 * ASK_S, bytes_max=GAME_BYTES_MAX
+                    return await self._exchange.calls.request(
+                        node, "GET", path, timeout_s=4 * QUERY_S, bytes_max=GAME_BYTES_MAX
                     )
                 except CallError:
                     continue
         return found_in(response)
 
-    async def _ask_all(self, nodes: Iterable[str], request: web.Request, kind: type[Listed]) -> list[Listed]:
+    async def _query_nodes(self, nodes: Iterable[str], request: web.Request, kind: type[Listed]) -> list[Listed]:
         """The answers of other nodes to the same question; those that do not answer are left out."""
         path = request.path + (f"?{urlencode(request.query)}" if request.query else "")
 
-        async def ask(node: str) -> Listed | None:
+        async def query_node(node: str) -> Listed | None:
             try:
-                content = await self._exchange.calls.ask(node, "GET", path, timeout_s=ASK_S, bytes_max=LIST_BYTES_MAX)
+                content = await self._exchange.calls.request(
+                    node, "GET", path, timeout_s=QUERY_S, bytes_max=LIST_BYTES_MAX
+                )
                 return await asyncio.to_thread(kind.model_validate_json, content)
             except (CallError, ValidationError):
                 return None
 
-        found = await asyncio.gather(*(ask(node) for node in list(nodes)[:ASKED_MAX]))
+        found = await asyncio.gather(*(query_node(node) for node in list(nodes)[:QUERIED_NODES_MAX]))
         return [response for response in found if response is not None]
 
     def _holders_of_games(self) -> list[str]:

@@ -39,7 +39,7 @@ SENDER = web.RequestKey("sender", str)  # the node that signed the request; abse
 PEER = web.RequestKey("peer", Peer)
 PAGE = web.RequestKey("page", PageOrigin)  # the page that sent the request
 GRANT = web.RequestKey("grant", Grant)  # what the credential of the request allows; absent without one
-QUESTIONS = frozenset({"GET", "HEAD"})
+SAFE_METHODS = frozenset({"GET", "HEAD"})
 NO_CREDENTIAL = "no_credential"  # code of a refusal: nobody can order this without a token
 UNFENCED_PATH = "/cluster/standing"  # an outdated voter learns there that it has been replaced
 HEALTH_PATHS = frozenset({"/health", "/livez", "/readyz"})
@@ -136,7 +136,7 @@ async def _peer(gate: Gate, proxies: LocalProxies, request: web.Request) -> Peer
 
 
 def _changes(request: web.Request) -> bool:
-    return request.method not in QUESTIONS
+    return request.method not in SAFE_METHODS
 
 
 def _path(request: web.Request) -> str:
@@ -146,23 +146,23 @@ def _path(request: web.Request) -> str:
 async def _admit(gate: Gate, request: web.Request, peer: Peer, host: HostHeader) -> None:
     """Check a request and store its principal in it, or raise Refused."""
     route = _route(request)
-    asks = not _changes(request)
+    is_read = not _changes(request)
     origins, sites = request.headers.getall("Origin", ()), request.headers.getall("Sec-Fetch-Site", ())
     page = page_of(origins, sites, host, request.scheme, gate.public_url, proxied=peer.proxied)
-    if page is PageOrigin.FOREIGN and not asks:
+    if page is PageOrigin.FOREIGN and not is_read:
         raise _refused("foreign_page", 403, f"requests from other websites are not allowed; {SET_PUBLIC_URL}")
-    if asks and request.can_read_body:
+    if is_read and request.can_read_body:
         raise _refused("bad_body", 400, "a GET or HEAD request must not have a body")
     request[PEER], request[PAGE] = peer, page
     shown = await _grant(gate, request, route, page)
-    principal = _ambient(gate, peer, page, asks=asks) if shown is None else shown.principal
+    principal = _ambient(gate, peer, page, is_read=is_read) if shown is None else shown.principal
     if principal not in route.principals:
         if shown is None:
             advice = SET_ADMIN_TOKEN if peer.proxied and gate.credentials.admin is None else ""
             advice += USE_HTTP_1_1 if request.version < HttpVersion11 else ""
             raise _refused(NO_CREDENTIAL, 401, f"{NEEDS_TOKEN}{advice}", CHALLENGE)
         raise _refused("not_allowed", 403, f"{principal} may not {request.method} {route.pattern}")
-    if not asks:
+    if not is_read:
         await _body(gate, request, route)
     request[PRINCIPAL] = principal
     if shown is not None:
@@ -273,7 +273,7 @@ def caller_of(gate: Gate, request: web.Request) -> Principal:
     session = gate.sessions.grant_of(request.cookies.get(session_cookie(request), ""), gate.monotonic())
     if session is not None:
         return session.principal
-    found = _ambient(gate, request[PEER], request[PAGE], asks=False)
+    found = _ambient(gate, request[PEER], request[PAGE], is_read=False)
     needs_token = gate.credentials.admin is None and gate.cluster.has_admin_token
     return Principal.OBSERVER if found is Principal.ADMIN and needs_token else found
 
@@ -288,13 +288,13 @@ def cookie_path(peer: Peer) -> str:
     return "" if peer.proxied else "/"
 
 
-def _ambient(gate: Gate, peer: Peer, page: PageOrigin, *, asks: bool) -> Principal:
+def _ambient(gate: Gate, peer: Peer, page: PageOrigin, *, is_read: bool) -> Principal:
     """The principal of a request without a credential, by its kind of connection; ANYBODY for pages of other sites."""
     if page is PageOrigin.FOREIGN or peer.kind is ConnectionKind.OUTSIDE:
         return Principal.ANYBODY
     if peer.kind is ConnectionKind.SOCKET:
         return Principal.ADMIN
-    return Principal.OBSERVER if asks or gate.credentials.admin is not None else Principal.ADMIN
+    return Principal.OBSERVER if is_read or gate.credentials.admin is not None else Principal.ADMIN
 
 
 async def _body(gate: Gate, request: web.Request, route: Route) -> None:

@@ -36,7 +36,7 @@ class HttpNodeProbe:
         limits = aiohttp.ClientTimeout(total=timeout_s)
         try:
             async with HttpClient(self._tls) as http:
-                response = await http.ask(
+                response = await http.request(
                     "GET", address, "/health", limits=limits, bytes_max=RESPONSE_BYTES_MAX, pin=self._find_pin(node)
                 )
         except (aiohttp.ClientError, OSError, ValueError) as error:

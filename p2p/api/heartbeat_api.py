@@ -31,7 +31,7 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
         if known:
             membership.hear_report(node, report, at)
         word = trim_summary(membership.summary(state, at), node, len(state.members), is_guest=state.is_guest(node))
-        is_asked, is_extended = GAUGES in request.query, EXTENDED_QUERY in request.query
+        wants_gauges, is_extended = GAUGES in request.query, EXTENDED_QUERY in request.query
         if not is_extended:
             word = word.model_copy(update={"unfit_reasons": {}})
         response = HeartbeatResponse(
@@ -39,10 +39,10 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
             wall=clocks.wall(),
             known=known,
             word=word,
-            reads_gauges=is_asked,
+            reads_gauges=wants_gauges,
             reads_extended=is_extended,
         )
-        left_out = None if is_asked else {"word": {"jobs": {"__all__": {"gauge"}}}}
+        left_out = None if wants_gauges else {"word": {"jobs": {"__all__": {"gauge"}}}}
         return raw_json_response(response.model_dump_json(exclude=left_out))
 
     return {"POST /cluster/heartbeat": heartbeat}

@@ -37,7 +37,9 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere) -> Handlers:
 
     async def jobs(request: web.Request) -> web.Response:
         state, work, limit = source.state, source.work, limit_of(request)
-        rows = partial(job_rows, outlook_of(state, source.settings, source.clock(), work), work, _asked(request), limit)
+        rows = partial(
+            job_rows, outlook_of(state, source.settings, source.clock(), work), work, _parse_job_filter(request), limit
+        )
 
         def make() -> JobsResponse:
             found, total = rows()
@@ -54,7 +56,7 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere) -> Handlers:
             raise RequestError(f"{found.id} is not a training job, so it has no loss curve", 404)
         node = place(source, found)
         try:
-            if elsewhere.must_ask(request, node):
+            if elsewhere.should_query(request, node):
                 return json_response(await elsewhere.read(node, f"/jobs/{found.id}/curve", LossCurveResponse))
             return await made(partial(_curve, source.folder, found, source.work.get(found.id)))
         except RequestError:
@@ -79,7 +81,7 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere) -> Handlers:
     }
 
 
-def _asked(request: web.Request) -> JobFilter:
+def _parse_job_filter(request: web.Request) -> JobFilter:
     """The jobs that a query asks for; RequestError if it cannot be understood."""
     status, kind, net = one_of(request, "status", STATUSES), one_of(request, "kind", KINDS), get_query(request, "model")
     return JobFilter(

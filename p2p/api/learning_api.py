@@ -44,18 +44,18 @@ class LearningApi:
 
     async def _lesson(self, request: web.Request) -> web.Response:
         body = await body_of(request, LessonRequest)
-        response = await self._play.ask("lesson", lesson=request.match_info["id"], plies=body.plies)
+        response = await self._play.request("lesson", lesson=request.match_info["id"], plies=body.plies)
         return raw_json_response(found_in(response))
 
     async def _study(self, kind: str, request: web.Request) -> web.Response:
         """Only the first request for a game fetches it, perhaps from another node."""
         await body_of(request, EmptyBody)
         game = request.match_info["id"]
-        response = await self._play.ask("study", kind=kind, game=game)
+        response = await self._play.request("study", kind=kind, game=game)
         if response.status == 404:
             recording = await asyncio.to_thread(orjson.loads, await self._games.recording(game))
             if recording["winner"] is None:
                 raise RequestError("this game is still being played; try again when it is over", 409)
             plies = [ply["text"] for ply in recording["plies"]]
-            response = await self._play.ask("study", kind=kind, game=game, key=recording["game"], plies=plies)
+            response = await self._play.request("study", kind=kind, game=game, key=recording["game"], plies=plies)
         return raw_json_response(found_in(response))

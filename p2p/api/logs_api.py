@@ -31,7 +31,7 @@ from ringrift_core.errors import StorageError
 BYTE_MAX = 10**15  # of a log
 FOLLOW_S = 2.0  # between two polls of a log that is followed: a node takes only some 30 calls a second of another one
 QUIET_POLLS = 7  # without a line, after which a comment shows that the stream lives
-HOLDERS_ASKED = 7  # more than get a copy, because the ranking changes as nodes come and go
+HOLDERS_QUERIED = 7  # more than get a copy, because the ranking changes as nodes come and go
 HOLDER_S = 2.0
 NODE_LINES, NODE_LINES_MAX = 200, 5000
 NODE_LOG_BYTES_MAX = 1 << 20
@@ -93,7 +93,7 @@ class LogsApi:
 
     async def _read_live_page(self, request: web.Request, job: Job, first: int) -> JobLogResponse:
         source, node = self._source, place(self._source, job)
-        if self._elsewhere.must_ask(request, node):
+        if self._elsewhere.should_query(request, node):
             remote = await self._elsewhere.read(node, f"/jobs/{job.id}/log?from={first}", JobLogResponse)
             return remote.model_copy(update={"node": node, "note": ""})
         is_over = job.status in ENDED and job.id not in source.local.jobs.running
@@ -164,8 +164,8 @@ class LogsApi:
             except RequestError:
                 unavailable.append(holder)
 
-        holders = rank_holders(self._source.state, self._source.local.silent)[:HOLDERS_ASKED]
-        await asyncio.gather(*(query(holder) for holder in holders if self._elsewhere.must_ask(request, holder)))
+        holders = rank_holders(self._source.state, self._source.local.silent)[:HOLDERS_QUERIED]
+        await asyncio.gather(*(query(holder) for holder in holders if self._elsewhere.should_query(request, holder)))
         tails.sort(key=lambda tail: (tail.fence, tail.failure is not None, tail.end))
         by_attempt = {tail.fence: tail for tail in tails}
         return LogTailsResponse(tails=tuple(by_attempt.values())[-ATTEMPTS_MAX:], unavailable=tuple(unavailable))
@@ -197,7 +197,7 @@ class LogsApi:
 
     async def _get_node_log(self, request: web.Request) -> web.Response:
         node, count = require_member(self._source, request), number_of(request, "lines", 1, NODE_LINES_MAX, NODE_LINES)
-        if self._elsewhere.must_ask(request, node):
+        if self._elsewhere.should_query(request, node):
             lines = (await self._elsewhere.read(node, f"/nodes/{node}/log?lines={count}", NodeLogResponse)).lines
         else:
             path = self._source.folder.node_log

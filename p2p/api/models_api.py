@@ -56,7 +56,7 @@ def model_handlers(
         return json_response(GateResponse(**dict(found)))
 
     async def parents(request: web.Request) -> web.Response:
-        found = await history.lineage(await named(request), may_ask=SENDER not in request)
+        found = await history.lineage(await named(request), may_query=SENDER not in request)
         return json_response(LineageResponse(nets=found))
 
     async def named(request: web.Request) -> ModelRow:
@@ -110,12 +110,12 @@ class ModelHistory:
             404,
         )
 
-    async def lineage(self, row: ModelRow, *, may_ask: bool) -> tuple[Ancestor, ...]:
+    async def lineage(self, row: ModelRow, *, may_query: bool) -> tuple[Ancestor, ...]:
         """A net and its ancestors; nodes that hold a checkpoint are asked for what is not known here."""
         state, registry = self._source.state, self._source.registry
         chain = await in_thread(lambda: lineage(state, registry, row.game, row.sha256))
         found = {net.sha256: net for net in chain}
-        gaps = [net.sha256 for net in chain if net.rules is None] if may_ask else []
+        gaps = [net.sha256 for net in chain if net.rules is None] if may_query else []
         for gap in gaps[:GAPS_MAX]:
             if found[gap].rules is None:  # no earlier answer had it
                 found.update(await self._ancestors_elsewhere(gap))

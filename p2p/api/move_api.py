@@ -72,13 +72,13 @@ def move_handlers(workers: MoveWorkers, champions: Champions) -> Handlers:
         except UnplayableError as error:
             raise RequestError(str(error), 409, code=error.code) from None
         async with cancel_on_disconnect(request):
-            response = await workers.ask(task, json_of(order), champion and champion.file, game_number(body))
+            response = await workers.request(task, json_of(order), champion and champion.file, game_number(body))
         return raw_json_response(content_of(response))
 
     async def position(request: web.Request) -> web.Response:
         body = await body_of(request, PositionRequest)
         async with cancel_on_disconnect(request):
-            response = await workers.ask("position", json_of(body), game=game_number(body))
+            response = await workers.request("position", json_of(body), game=game_number(body))
         return raw_json_response(content_of(response))
 
     async def players(_request: web.Request) -> web.Response:

@@ -85,14 +85,14 @@ def nodes_handlers(source: NodeFacade, elsewhere: Elsewhere, table: NodeTable) -
 
     async def nodes(request: web.Request) -> web.Response:
         selection, leader = selection_of(request), source.state.roles.get(LEADER)
-        if leader is not None and elsewhere.must_ask(request, leader.node):
+        if leader is not None and elsewhere.should_query(request, leader.node):
             with suppress(RequestError):
-                content = await elsewhere.ask(leader.node, request.raw_path, LEADER_S)
+                content = await elsewhere.fetch_bytes(leader.node, request.raw_path, LEADER_S)
                 if FIGURES in content[-FIGURES_BYTES_MAX:]:
                     return raw_json_response(content)
-        rows, asks = await table.rows(), request.get(SENDER, source.settings.node.node_id)
+        rows, caller = await table.rows(), request.get(SENDER, source.settings.node.node_id)
         return raw_json_response(
-            await in_thread(lambda: encoded(build_nodes_page(seen_by(rows, asks), selection), selection.fields))
+            await in_thread(lambda: encoded(build_nodes_page(seen_by(rows, caller), selection), selection.fields))
         )
 
     return {"GET /nodes": nodes}

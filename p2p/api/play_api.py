@@ -61,7 +61,7 @@ class PlayApi:
         champion = self._node.state.learner(str(key)).champion
         path = None if champion is None else self._node.folder.net(champion)
         has_champion = path is not None and await asyncio.to_thread(path.exists)
-        response = await self._play.ask(
+        response = await self._play.request(
             "begin",
             game=str(key),
             agents=agents,
@@ -148,21 +148,23 @@ class PlayApi:
         return json_response(PlayersResponse(players=tuple(rows), games=tuple(map(str, CONFIG_KEYS))))
 
     async def _state(self, request: web.Request) -> web.Response:
-        response = await self._play.ask("state", table=request.match_info["id"], first=first_of(request))
+        response = await self._play.request("state", table=request.match_info["id"], first=first_of(request))
         return raw_json_response(found_in(response))
 
     async def _ply(self, request: web.Request) -> web.Response:
         body = await body_of(request, PlyRequest)
-        return raw_json_response(found_in(await self._play.ask("ply", table=request.match_info["id"], text=body.text)))
+        return raw_json_response(
+            found_in(await self._play.request("ply", table=request.match_info["id"], text=body.text))
+        )
 
     async def _order(self, request: web.Request) -> web.Response:
         """Do what the last part of the path names."""
         await body_of(request, EmptyBody)
         what = request.path.rpartition("/")[2]
-        return raw_json_response(found_in(await self._play.ask(what, table=request.match_info["id"])))
+        return raw_json_response(found_in(await self._play.request(what, table=request.match_info["id"])))
 
     async def _end(self, request: web.Request) -> web.Response:
-        return raw_json_response(found_in(await self._play.ask("end", table=request.match_info["id"])))
+        return raw_json_response(found_in(await self._play.request("end", table=request.match_info["id"])))
 
 
 def _level_name(level: Level) -> str:

@@ -18,15 +18,15 @@ class SingleFlightCache(Generic[ResultT]):
         self._fresh_s = fresh_s
         self._tasks: dict[Hashable, asyncio.Task[ResultT]] = {}
 
-    async def get(self, question: Hashable, make: Callable[[], Coroutine[Any, Any, ResultT]]) -> ResultT:
+    async def get(self, key: Hashable, make: Callable[[], Coroutine[Any, Any, ResultT]]) -> ResultT:
         """The answer to a question; `make` computes it, unless the same question was just asked."""
-        task = self._tasks.get(question)
+        task = self._tasks.get(key)
         if task is None:
-            task = self._tasks[question] = asyncio.create_task(make())
-            task.add_done_callback(lambda done: self._keep(question, done))
+            task = self._tasks[key] = asyncio.create_task(make())
+            task.add_done_callback(lambda done: self._keep(key, done))
         return await asyncio.shield(task)  # others wait for it, too, when this client goes
 
-    def _keep(self, question: Hashable, done: asyncio.Task[ResultT]) -> None:
+    def _keep(self, key: Hashable, done: asyncio.Task[ResultT]) -> None:
         if not done.cancelled():
             done.exception()  # counts as seen, if all who asked are gone
-        asyncio.get_running_loop().call_later(self._fresh_s, self._tasks.pop, question, None)
+        asyncio.get_running_loop().call_later(self._fresh_s, self._tasks.pop, key, None)

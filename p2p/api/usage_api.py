@@ -78,7 +78,7 @@ class UsageApi:
 
     def _find_remote_leader(self, request: web.Request) -> str | None:
         lease = self._local.state.roles.get(LEADER)
-        return lease.node if lease is not None and self._elsewhere.must_ask(request, lease.node) else None
+        return lease.node if lease is not None and self._elsewhere.should_query(request, lease.node) else None
 
     async def _get_cluster(self, request: web.Request) -> web.Response:
         leader = self._find_remote_leader(request)
@@ -90,7 +90,7 @@ class UsageApi:
             note = "The use of other machines is unknown, because no leader is responding."
         if leader is not None:
             with suppress(RequestError):
-                return await self._elsewhere.ask(leader, "/usage", LEADER_S)
+                return await self._elsewhere.fetch_bytes(leader, "/usage", LEADER_S)
             with suppress(RequestError):
                 rows = (await self._elsewhere.read(leader, "/nodes", NodesResponse, LEADER_S)).nodes
                 samples |= {
@@ -111,7 +111,7 @@ class UsageApi:
             return await made(
                 lambda: NodeUsageResponse(**dict(downsample(pack_stored(stored, totals) if totals else ())))
             )
-        if self._elsewhere.must_ask(request, node) and node not in local.silent:
+        if self._elsewhere.should_query(request, node) and node not in local.silent:
             with suppress(RequestError):
                 return json_response(await self._elsewhere.read(node, path, NodeUsageResponse))
         if (leader := self._find_remote_leader(request)) is not None:

@@ -58,8 +58,8 @@ def doctor(
     )
     if gpu:
         raise typer.Exit(measure_gpus(settings, sources, game, size, as_json))
-    asked = None if peers is None else peers_of(peers)
-    findings = run_checks(collect_facts(settings, sources, asked, process_environment(), now_s))
+    peer_addresses = None if peers is None else peers_of(peers)
+    findings = run_checks(collect_facts(settings, sources, peer_addresses, process_environment(), now_s))
     failed = any(it.severity is Severity.CRITICAL for it in findings)
     if as_json:
         rows = [render_result(finding) for finding in findings]

@@ -65,7 +65,7 @@ def _print(node: NodeTarget, since: str | None, types: list[str], *, as_json: bo
     cursor, away_s, count = since, 0.0, 0
     while True:
         try:
-            content = call_node(node, question(cursor, types))
+            content = call_node(node, build_events_path(cursor, types))
         except NodeUnreachable:
             if not follow or cursor is None or away_s >= PATIENCE_S:
                 raise
@@ -90,7 +90,7 @@ def _print(node: NodeTarget, since: str | None, types: list[str], *, as_json: bo
             time.sleep(PAUSE_S)
 
 
-def question(since: str | None, types: list[str]) -> str:
+def build_events_path(since: str | None, types: list[str]) -> str:
     """The path and query that ask for the events after a number."""
     query = {"limit": str(PAGE)}
     if since is not None:

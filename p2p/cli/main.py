@@ -230,7 +230,7 @@ def selfplay(
     if find_wins:
         typer.echo("warning: --find-wins is ignored; --search 2 finds the wins within a turn", err=True)
     prepare()
-    asked = {
+    options = {
         "game": config_key(game, board_type, num_players),
         "games": games,
         "model": model,
@@ -244,7 +244,7 @@ def selfplay(
         "device": device,
         "deterministic": deterministic,
     }
-    raise typer.Exit(run(asked, seed=seed, opponents=opponent or [], processes=processes, as_json=as_json))
+    raise typer.Exit(run(options, seed=seed, opponents=opponent or [], processes=processes, as_json=as_json))
 
 
 app.command()(train)
@@ -352,8 +352,8 @@ def gate(
     """Strength regression gate: matches of fixed length, the same for the same seed."""
     from ringrift_core.commands.gate import gate as run
 
-    asked = any(value is not None for value in (game, board_type, num_players))
-    key = config_key(game, board_type, num_players) if asked or model else None
+    has_game = any(value is not None for value in (game, board_type, num_players))
+    key = config_key(game, board_type, num_players) if has_game or model else None
     prepare()
     raise typer.Exit(run(mode, key, model, seed, output_json))
 

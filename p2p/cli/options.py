@@ -36,9 +36,9 @@ NodeConfOption = Annotated[
 ]
 
 
-def print_version(asked: bool) -> None:
+def print_version(requested: bool) -> None:
     """Print the installed version and exit, if `--version` was given."""
-    if asked:
+    if requested:
         from config.version import full_version
 
         typer.echo(full_version())

@@ -29,10 +29,10 @@ def report(
     from ringrift_core.storage import write_whole
 
     refuse_file(file, force=force)
-    ask = door_of(choose_node(url, data_dir))
-    first = ask("/status")
+    fetch = door_of(choose_node(url, data_dir))
+    first = fetch("/status")
     status = read(Status, first)
-    recorder = Recorder(ask, BYTES_MAX - len(page_of(status.at, {})))
+    recorder = Recorder(fetch, BYTES_MAX - len(page_of(status.at, {})))
     recorder.keep("status", first)
     record_views(recorder, status)
     content = page_of(status.at, recorder.responses)
@@ -58,7 +58,7 @@ def door_of(node: NodeTarget) -> Callable[[str], bytes]:
 
         stored = stored_node(node.data_dir)
         typer.echo("no node is running in that folder, so the report has no machines, events or logs", err=True)
-        return stored.ask
+        return stored.handle_get
     return lambda path: call_node(node, path)
 
 

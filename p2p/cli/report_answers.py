@@ -44,7 +44,7 @@ GAMES_MAX = 24
 LIVE_MAX = 3
 JOBS_MAX = 24  # with history and log
 KINDS = ("training", "gauntlet")  # jobs that are more than one of many
-ASKING_S = 60.0  # after which nothing more is asked: nodes that do not answer take long
+RECORDING_S = 60.0  # after which nothing more is asked: nodes that do not answer take long
 
 ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
@@ -58,10 +58,10 @@ class Recorder:
         """`ask` returns the JSON of a GET request, or raises RingriftError."""
         self.responses: dict[str, bytes] = {}
         self.left_out = 0
-        self.ask = ask
+        self.fetch = ask
         self._room_bytes = room_bytes
         self._monotonic = monotonic
-        self._end = monotonic() + ASKING_S
+        self._end = monotonic() + RECORDING_S
 
     def take(self, schema: type[ResponseT], route: str, query: str = "") -> ResponseT | None:
         """Request and keep a response. None if the node refuses, which is kept too, or if space or time has run out."""
@@ -69,7 +69,7 @@ class Recorder:
             self.left_out += 1
             return None
         try:
-            content = self.ask(f"/{route}{query}")
+            content = self.fetch(f"/{route}{query}")
             found = read(schema, content)
         except NodeUnreachable:
             raise
@@ -113,10 +113,10 @@ def record_events(recorder: Recorder) -> None:
     """The latest events, in one answer; steps are many, so few of them."""
     path = f"/events?limit={ROWS_MAX}"
     with suppress(RingriftError):  # without them the other views are still worth it
-        page = read(EventsResponse, recorder.ask(path))
+        page = read(EventsResponse, recorder.fetch(path))
         events = list(page.events)
         while len(page.events) == ROWS_MAX and len(events) < EVENTS_MAX:
-            page = read(EventsResponse, recorder.ask(f"{path}&since={quote(page.next, safe='')}"))
+            page = read(EventsResponse, recorder.fetch(f"{path}&since={quote(page.next, safe='')}"))
             events += page.events
         steps = [event for event in events if event.weight == "step"][-STEPS_MAX:]
         others = [event for event in events if event.weight != "step"][-(ROWS_MAX - STEPS_MAX) :]
@@ -140,13 +140,13 @@ def record_nets(recorder: Recorder, models: Sequence[ModelRow], games: Iterable[
 def record_games(recorder: Recorder, decisive: Iterable[str], games: Sequence[str]) -> None:
     """What is played now, the games that decided, and the latest ones of each board; those with search data first."""
     with suppress(RingriftError):
-        live = read(LiveGamesResponse, recorder.ask("/games/live")).games[:LIVE_MAX]
+        live = read(LiveGamesResponse, recorder.fetch("/games/live")).games[:LIVE_MAX]
         shown = [game for game in live if recorder.take(Recording, f"games/live/{game.id}") is not None]
         recorder.keep("games/live", LiveGamesResponse(games=tuple(shown)).model_dump_json().encode())
     chosen = list(decisive)
     for game in games:
         with suppress(RingriftError):
-            found = read(GamesResponse, recorder.ask(f"/games?game={game}&limit=100")).games
+            found = read(GamesResponse, recorder.fetch(f"/games?game={game}&limit=100")).games
             rows = sorted(found, key=lambda row: not row.searched)  # stable: the newest first
             chosen += [row.id for row in rows[: max(1, GAMES_MAX // len(games))]]
     for game_id in list(dict.fromkeys(chosen))[:GAMES_MAX]:

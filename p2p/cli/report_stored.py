@@ -47,7 +47,7 @@ class StoredNode:
     settings: Settings
     spending: Spending = field(default_factory=Spending)
 
-    def ask(self, path: str) -> bytes:
+    def handle_get(self, path: str) -> bytes:
         """The JSON that the node would answer; RingriftError if the folder does not hold it."""
         return self._found(path).model_dump_json(by_alias=True).encode()
 

@@ -131,12 +131,12 @@ class EventFollower:
         """Stop following; a read in progress ends on its own."""
         self._closed.set()
 
-    def call_router(self, question: Callable[[EventRouter], T]) -> T:
+    def call_router(self, function: Callable[[EventRouter], T]) -> T:
         """Call a function with the router, on the router's thread, and return its result."""
         router, loop = self._ready.result(READY_S)
 
         async def call() -> T:
-            return question(router)
+            return function(router)
 
         return asyncio.run_coroutine_threadsafe(call(), loop).result(READY_S)
 

@@ -82,9 +82,9 @@ class RemoteRouter(BaseRouter):
                 follower = EventFollower(self._http)
                 follower.open()
                 self._follower = follower
-        ask = self._follower.call_router
-        subscription = ask(lambda router: router.subscribe(topic, handler, name=name))
-        return Subscription(lambda: ask(lambda _: subscription.cancel()))
+        call = self._follower.call_router
+        subscription = call(lambda router: router.subscribe(topic, handler, name=name))
+        return Subscription(lambda: call(lambda _: subscription.cancel()))
 
     def unsubscribe(self, handler: Handler) -> None:
         """End all subscriptions of a handler."""

@@ -28,7 +28,7 @@ from ringrift_core.game.config_key import ConfigKey
 RINGRIFT = (sys.executable, "-P", "-c", "from p2p.cli.main import main; main()")
 PROMOTE = (*RINGRIFT, "promote", "--dry-run", "--json")
 EXPORT_S = 1900.0  # longer than a node tries to fetch a replay window
-ASK_S = 2.0  # between two questions whether a job has ended
+POLL_S = 2.0  # between two questions whether a job has ended
 
 Found = TypeVar("Found", PromotionResult, SyncResponse, JobResponse, ExportResponse)
 
@@ -81,7 +81,7 @@ async def trigger_training(
         job = await asyncio.to_thread(fetch_job, queued.job)
         if job.ended_at is not None:
             break
-        await asyncio.sleep(ASK_S)
+        await asyncio.sleep(POLL_S)
     success = job.status == JobStatus.SUCCEEDED
     return ActionResult(success, monotonic() - began, None if success else f"{job.id} {job.status}: {job.reason}", job)
 

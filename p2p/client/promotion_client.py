@@ -31,7 +31,7 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 
 GATE = "/admin/promote"
-ASK_S = 1.0  # between two polls
+POLL_S = 1.0  # between two polls
 SILENCES_MAX = 30  # failed polls in a row, after which the last error is raised
 NOT_FOUND, UNAVAILABLE = 404, 503  # HTTP status of an unknown request, and while there is no leader
 ORDER_S = 60.0  # for an answer: the leader may have to write the order and to install a net first
@@ -74,7 +74,7 @@ class PromotionClient:
     """Sends promotion requests to one running node."""
 
     def __init__(self, ask: AskNode) -> None:
-        self._ask = ask
+        self._call_node = ask
 
     async def promote(self, request: Request, show_message: ShowMessage) -> PromotionResult:
         """Have a net promoted, wait until that is decided, and return the result.
@@ -85,7 +85,7 @@ class PromotionClient:
         ticket, silences = await self._submit(request), 0
         show_message(f"the running loop is handling this (request {ticket.number})")
         while ticket.progress is not Progress.DONE:
-            await asyncio.sleep(ASK_S)
+            await asyncio.sleep(POLL_S)
             try:
                 ticket, silences = await self._found(ticket) or await self._submit(request), 0
             except NotRunning:
@@ -99,12 +99,12 @@ class PromotionClient:
         return ticket.result
 
     async def _submit(self, request: Request) -> Ticket:
-        return _read(await self._ask("POST", GATE, request.model_dump(exclude_defaults=True)), Ticket)
+        return _read(await self._call_node("POST", GATE, request.model_dump(exclude_defaults=True)), Ticket)
 
     async def _found(self, ticket: Ticket) -> Ticket | None:
         """The request as the leader has it now; None if it does not know it."""
         try:
-            found = _read(await self._ask("GET", f"{GATE}/{ticket.number}"), Ticket)
+            found = _read(await self._call_node("GET", f"{GATE}/{ticket.number}"), Ticket)
         except (NodeRefusal, RequestError) as error:
             if error.status != NOT_FOUND:
                 raise
@@ -116,16 +116,18 @@ class PromotionClient:
     async def plan(self, request: Request) -> GatePlan:
         """The gauntlet that a new net would have to pass now."""
         body = request.model_dump(include={"board_type", "num_players", "gauntlet_games"}) | {"dry_run": True}
-        return _read((await self._ask("POST", GATE, body)).get("plan"), GatePlan)
+        return _read((await self._call_node("POST", GATE, body)).get("plan"), GatePlan)
 
     async def roll_back(self, order: RollbackSection) -> RollbackResult:
         """Make a former champion champion again."""
-        return _read(await self._ask("POST", "/admin/rollback", order.model_dump(exclude_none=True)), RollbackResult)
+        return _read(
+            await self._call_node("POST", "/admin/rollback", order.model_dump(exclude_none=True)), RollbackResult
+        )
 
     async def champions(self) -> tuple[str, ...]:
         """The configurations that have a champion, according to the node's status and its list of nets."""
-        played = (await self._ask("GET", "/status")).get("champions")
-        rows = (await self._ask("GET", "/models")).get("models")
+        played = (await self._call_node("GET", "/status")).get("champions")
+        rows = (await self._call_node("GET", "/models")).get("models")
         found = set(played if isinstance(played, dict) else ())
         for row in rows if isinstance(rows, list) else ():
             if isinstance(row, dict) and row.get("role") == "champion":
@@ -134,7 +136,7 @@ class PromotionClient:
 
     async def last_evaluation(self) -> PromotionResult | None:
         """The result of the latest gauntlet that was finished; None if there is none."""
-        found = (await self._ask("GET", GATE)).get("last_evaluation")
+        found = (await self._call_node("GET", GATE)).get("last_evaluation")
         return None if found is None else _read(found, PromotionResult)
 
     async def spread(self, game: ConfigKey, sha256: str, timeout_s: float) -> str:
@@ -145,8 +147,8 @@ class PromotionClient:
         net = {"model_path": version_path(sha256), "board_type": game.board_type, "num_players": game.players}
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
-            found = _read(await self._ask("POST", "/admin/distribute-model", net), DistributionResponse)
-            status = await self._ask("GET", "/status")
+            found = _read(await self._call_node("POST", "/admin/distribute-model", net), DistributionResponse)
+            status = await self._call_node("GET", "/status")
             others = status.get("alive_peers")
             alive = {str(status.get("node_id")), *map(str, others if isinstance(others, list) else [])}
             late = tuple(node for node in found.missing if node in alive)
@@ -160,7 +162,7 @@ class PromotionClient:
                     ),
                 )
                 return "; ".join(f"{words} {', '.join(names)}" for words, names in parts if names)
-            await asyncio.sleep(ASK_S)
+            await asyncio.sleep(POLL_S)
 
 
 def _read(response: object, schema: type[ResponseT]) -> ResponseT:

@@ -55,7 +55,7 @@ logger = logging.getLogger(__name__)
 class Calls(Protocol):
     """Signed calls to other nodes (p2p/net/node_calls.py)."""
 
-    async def ask(
+    async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
         """Return the answer; CallError when there is none."""
@@ -229,7 +229,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
 
     async def _propose_to(self, voter: str, body: bytes, left_s: float) -> Proposed:
         path = f"/cluster/propose?version={self._version}"
-        content = await self._calls.ask(voter, "POST", path, body, timeout_s=left_s, bytes_max=RESULT_BYTES_MAX)
+        content = await self._calls.request(voter, "POST", path, body, timeout_s=left_s, bytes_max=RESULT_BYTES_MAX)
         return Proposed.model_validate_json(content)
 
     def leave_voter(self, node: str) -> None:
@@ -290,12 +290,12 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             if not voters:
                 failed = 1
                 continue
-            voter, asked_s = voters[self._reach.turn % len(voters)], loop.time()
+            voter, polled_s = voters[self._reach.turn % len(voters)], loop.time()
             if self._spares(voter):
                 self._reach.turn += 1
             elif await self._follow(voter):
                 pause_s, failed = timing.pause_min_s, 0
-                await self._rest(asked_s)
+                await self._rest(polled_s)
             else:
                 self._reach.turn += 1
                 failed += 1
@@ -309,11 +309,11 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             self._spared = self._state.epoch
         return self._spared == self._state.epoch
 
-    async def _rest(self, asked_s: float) -> None:
+    async def _rest(self, polled_s: float) -> None:
         """Wait before the next request: longer in a large cluster, unless a command of this node is not applied yet."""
         timing, time = self._timing, asyncio.get_running_loop().time
-        await asyncio.sleep(max(0.0, asked_s + timing.least_s - time()))
-        due_s = asked_s + min(timing.most_s, len(self._state.members) / timing.polls_per_s)
+        await asyncio.sleep(max(0.0, polled_s + timing.least_s - time()))
+        due_s = polled_s + min(timing.most_s, len(self._state.members) / timing.polls_per_s)
         if time() < due_s and self._version >= self._awaited:
             self._hurry.clear()
             with suppress(TimeoutError):
@@ -356,7 +356,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
 
     async def _fetch_updates(self, voter: str, path: str, timeout_s: float) -> Records | DumpPiece:
         path += "&zlib=1"  # voters of earlier releases ignore it
-        return decode(await self._calls.ask(voter, "GET", path, timeout_s=timeout_s, bytes_max=WHOLE_BYTES_MAX))
+        return decode(await self._calls.request(voter, "GET", path, timeout_s=timeout_s, bytes_max=WHOLE_BYTES_MAX))
 
     def _note_failure(self, voter: str, why: str) -> None:
         if voter not in self._reach.missed:

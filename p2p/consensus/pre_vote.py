@@ -49,7 +49,7 @@ class PreElection:
         self._leader_at = now
         self._round = None
 
-    def ask(self, end: LogEnd) -> PreVote:
+    def start_round(self, end: LogEnd) -> PreVote:
         """Start a round and return the request to send to all other voters."""
         self._number += 1
         self._round = _Round(self._number, {self._node})

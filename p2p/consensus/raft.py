@@ -192,8 +192,8 @@ class Raft:
             raise PreconditionError("only the leader can transfer leadership")
         others = [it for it in self._core.voters if it != self._node]
         first = self._offers % max(1, len(others))
-        asked = [*others[first:], *others[:first]] if node is None else [node]
-        if not any(self._core.transfer_to(it) for it in asked):
+        candidates = [*others[first:], *others[:first]] if node is None else [node]
+        if not any(self._core.transfer_to(it) for it in candidates):
             raise PreconditionError("no eligible voter is connected and up to date; try again")
         self._offers += 1
 
@@ -399,10 +399,10 @@ class Raft:
         if now >= self._due + (0.0 if self.may_lead else LAST_RESORT_S):
             self._due = self._draw()
             core.forget_leader()
-            asked = self._election.ask(core.end)
+            request = self._election.start_round(core.end)
             for voter in core.voters:
                 if voter != self._node:
-                    self._send(voter, asked)
+                    self._send(voter, request)
         term = self._election.won(core.voters)
         if term is not None and self._doubt.allows(core.end, core.voters):
             core.reach_term(self._doubt.term_after(term))

@@ -98,10 +98,10 @@ def files_found() -> FileLimitFacts:
 def synchronised() -> bool | None:
     """Whether the clock is synchronised with a time source, according to the kernel; None if it does not say."""
     try:
-        ask = ctypes.CDLL(None, use_errno=True).adjtimex
+        adjtimex = ctypes.CDLL(None, use_errno=True).adjtimex
     except (OSError, AttributeError):
         return None
-    status = ask(ctypes.byref((ctypes.c_uint64 * TIMEX_WORDS)()))  # zeros change nothing
+    status = adjtimex(ctypes.byref((ctypes.c_uint64 * TIMEX_WORDS)()))  # zeros change nothing
     return None if status < 0 else status != TIME_ERROR
 
 
@@ -111,10 +111,10 @@ def gpus_found(folder: Path, command: str = "nvidia-smi", probe: GpuProbe | None
     seen, before = probe.look(), read_list(NodeFolder(folder).known_gpus)
     gone = updated(before.gpus, seen.devices, 0.0) if before.visible == probe.visible else ()
     cause = seen.trouble or missing_text([it for it in gone if it.missing_since is not None])
-    return _asked(command).model_copy(update={"cause": cause})
+    return _query_nvidia_smi(command).model_copy(update={"cause": cause})
 
 
-def _asked(command: str) -> GpuFacts:
+def _query_nvidia_smi(command: str) -> GpuFacts:
     """What nvidia-smi says."""
     path = shutil.which(command)
     if path is None:

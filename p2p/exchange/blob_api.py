@@ -110,13 +110,13 @@ async def send_file(
         headers = {"Accept-Ranges": "bytes", "ETag": f'"{sha256}"', "Content-Type": "application/octet-stream"}
         headers.update(extra_headers or {})
         try:
-            asked = range_of(request.headers.get("Range"), size)
+            requested = range_of(request.headers.get("Range"), size)
         except Unsatisfiable:
             return web.Response(status=416, headers={**headers, "Content-Range": f"bytes */{size}"})
-        part = range(size) if asked is None else asked
-        if asked is not None:
+        part = range(size) if requested is None else requested
+        if requested is not None:
             headers["Content-Range"] = f"bytes {part.start}-{part.stop - 1}/{size}"
-        response = web.StreamResponse(status=200 if asked is None else 206, headers=headers)
+        response = web.StreamResponse(status=200 if requested is None else 206, headers=headers)
         read = _negotiate_encoding(request, response)
         if "Content-Encoding" not in response.headers:
             response.content_length = len(part)

@@ -96,7 +96,7 @@ class Download:
         while waiting and not self._queue.finished:
             holder = waiting.pop(0)
             try:
-                await self._ask(holder)
+                await self._download_from(holder)
             except (CallError, EncodingError, WrongChunk) as error:
                 self.failed[holder] = str(error)
                 logger.warning("blob %s: no longer asking %s: %s", self._sha256[:16], holder, error)
@@ -105,7 +105,7 @@ class Download:
                 async with self._progress:
                     self._progress.notify_all()
 
-    async def _ask(self, holder: str) -> None:
+    async def _download_from(self, holder: str) -> None:
         while (run := await self._next(holder)) is not None:
             await self._run(holder, run)
             self._queue.release(holder)

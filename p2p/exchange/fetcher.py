@@ -136,9 +136,11 @@ class Fetcher:
             async with self.arriving.receive(file, lingers=kind == "net") as arriving:
                 if kind == "net" and self._plans is not None and wanted.strategy != "broadcast":
                     is_ephemeral = wanted.strategy == "ephemeral"
-                    ask = partial(self._plans.ask, sha256, group, len(content.chunks), is_ephemeral=is_ephemeral)
+                    get_parent = partial(
+                        self._plans.request_parent, sha256, group, len(content.chunks), is_ephemeral=is_ephemeral
+                    )
                     await SpreadDownload(
-                        self._calls, arriving, self._limits, ask, slots, is_ephemeral=is_ephemeral
+                        self._calls, arriving, self._limits, get_parent, slots, is_ephemeral=is_ephemeral
                     ).run()
                 download = Download(self._calls, arriving, self._limits, self._pace(kind, throttle))
                 if not (complete := arriving.share == 1):
@@ -179,9 +181,9 @@ class Fetcher:
         sha256, ref = wanted.sha256, wanted.ref
         if ref is not None and ref.sha256 == sha256 and ref.size_bytes <= CHUNK_BYTES:
             yield ChunkList(size_bytes=ref.size_bytes, chunks=(sha256,)), holders  # if `ref` has the right size
-        asked = holders[:HOLDERS_MAX]
+        queried = holders[:HOLDERS_MAX]
         groups: dict[ChunkList, list[str]] = {}
-        for holder, content in (await self._lists(wanted, asked, problems)).items():
+        for holder, content in (await self._lists(wanted, queried, problems)).items():
             groups.setdefault(content, []).append(holder)
         fits = None if ref is None else ref.chunks
         for content in sorted(groups, key=lambda it: (it.digest != fits, -len(groups[it]))):
@@ -215,7 +217,7 @@ class Fetcher:
         if wanted.kind == "net":
             path += f"?bytes={NET_CHUNK_BYTES}"
         try:
-            response = await self._calls.ask(holder, "GET", path, timeout_s=LIST_S, bytes_max=LIST_BYTES_MAX)
+            response = await self._calls.request(holder, "GET", path, timeout_s=LIST_S, bytes_max=LIST_BYTES_MAX)
             content = await asyncio.to_thread(ChunkList.model_validate_json, response)
         except CallError as error:
             problems[holder] = str(error)
@@ -235,27 +237,27 @@ class Fetcher:
         sha256 = None if wanted.ref is None else wanted.ref.manifest
         if sha256 is None:
             raise FetchError(f"{wanted}: no node lists this shard's manifest")
-        waiting, asked = list(holders), set[asyncio.Task[bytes]]()
+        waiting, queried = list(holders), set[asyncio.Task[bytes]]()
         try:
-            while waiting or asked:
+            while waiting or queried:
                 if waiting:
-                    asked.add(asyncio.ensure_future(self._small(waiting.pop(0), sha256)))
+                    queried.add(asyncio.ensure_future(self._small(waiting.pop(0), sha256)))
                 timeout_s = OTHERS_S if waiting else None
-                done, asked = await asyncio.wait(asked, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+                done, queried = await asyncio.wait(queried, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
                 for content in (task.result() for task in done):
                     if hashlib.sha256(content).hexdigest() == sha256:
                         check_manifest(content, wanted.sha256, wanted.game)
                         return content
         finally:
-            for task in asked:
+            for task in queried:
                 task.cancel()
-            await asyncio.gather(*asked, return_exceptions=True)
+            await asyncio.gather(*queried, return_exceptions=True)
         raise FetchError(f"{wanted}: none of {', '.join(holders)} has this shard's manifest")
 
     async def _small(self, holder: str, sha256: str) -> bytes:
         """Return a small file; empty when the holder does not send it."""
         try:
-            return await self._calls.ask(
+            return await self._calls.request(
                 holder, "GET", f"/blobs/{sha256}", timeout_s=SMALL_S, bytes_max=MANIFEST_BYTES_MAX
             )
         except CallError:

@@ -49,7 +49,7 @@ async def fetch_invitation(files: NodeFiles, job: Job, task: HelperTask) -> str:
         raise LaunchError(f"{task.run} is no longer running")
     host, route = node.state.members[run.node], f"/cluster/runs/{run.id}/group"
     try:
-        response = await files.calls.ask(host.node, "GET", route, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX)
+        response = await files.calls.request(host.node, "GET", route, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX)
         invitation = GroupInvitation.model_validate_json(response)
     except (CallError, ValidationError) as error:
         raise LaunchError(f"cannot join {run.id} on {host.node}: {error}") from error

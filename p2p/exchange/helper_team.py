@@ -155,7 +155,9 @@ class HelperTeam:
     async def _request_change(self, node: str, start: WeightsRef) -> WeightsRef:
         path, body = f"/cluster/runs/{self.job.id}/rounds", start.model_dump_json().encode()
         calls = self._files.calls
-        response = await calls.ask(node, "POST", path, body, timeout_s=ROUND_S + CALL_S, bytes_max=RESPONSE_BYTES_MAX)
+        response = await calls.request(
+            node, "POST", path, body, timeout_s=ROUND_S + CALL_S, bytes_max=RESPONSE_BYTES_MAX
+        )
         return WeightsRef.model_validate_json(response)
 
     def _drop(self, helper: Job, why: object, cause: ReportedCause | None = None) -> None:

@@ -161,7 +161,7 @@ class LogShipper:
                 await asyncio.to_thread(self._store.save, job, tail, local.state.jobs)
             else:
                 path, body = f"/cluster/log-tails/{job}", upload.model_dump_json().encode()
-                await self._calls.ask(holder, "POST", path, body, timeout_s=CALL_S, bytes_max=1 << 10)
+                await self._calls.request(holder, "POST", path, body, timeout_s=CALL_S, bytes_max=1 << 10)
         except (CallError, StorageError) as error:
             status = error.status if isinstance(error, CallRefused) else None
             if status == HTTPStatus.NOT_FOUND:

@@ -200,9 +200,9 @@ class ModelKeeper:
     async def _result(self, file: MissingFile, others: frozenset[str]) -> None:
         """Fetch a gauntlet or a match."""
         found = self._files.peers.find_by_stem(file.kind, file.game, file.name)
-        for asked in (others & {file.maker}, others):
+        for nodes in (others & {file.maker}, others):
             if found is None:
-                await self._files.peers.refresh(asked)
+                await self._files.peers.refresh(nodes)
                 found = self._files.peers.find_by_stem(file.kind, file.game, file.name)
         if found is None:
             raise FetchError(f"{file.kind} {file.name} of {file.game} was not found on {', '.join(sorted(others))}")

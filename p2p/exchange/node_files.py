@@ -109,8 +109,8 @@ class NodeFiles:
                 logger.info("trying all nodes, because no rented machine has sent the net: %s", error)
             else:
                 return
-        asked = dict.fromkeys([*likely, *(() if is_large(state) else sorted(others))])
-        holders = [node for node in asked if node is not None and node in others]
+        candidates = dict.fromkeys([*likely, *(() if is_large(state) else sorted(others))])
+        holders = [node for node in candidates if node is not None and node in others]
         await self.fetcher.fetch(sha256, "net", game, holders, strategy=strategy)
 
     def choose_strategy(self, game: str, sha256: str) -> SyncStrategyName:
@@ -161,7 +161,7 @@ class NodeFiles:
         """Ask one node after the other to download a file from this one; return whether one has done so."""
         for node in nodes:
             try:
-                await self.calls.ask(node, "POST", path, body, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
+                await self.calls.request(node, "POST", path, body, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
             except CallError as error:  # versions without the request refuse it
                 logger.info("%s did not copy %s: %s", node, what, error)
             else:

@@ -23,9 +23,9 @@ from managers.files.ref import Kind, Ref
 from p2p.exchange.refs import PAGE_MAX, ManifestPage, Withdrawal, root_of
 from p2p.net.node_calls import CallError, NodeCalls
 
-ASK_S = 10.0  # for a page
+REQUEST_S = 10.0  # for a page
 PAGE_BYTES_MAX = 1000 * PAGE_MAX
-ASKED_MAX = 8  # nodes at once
+REQUESTS_MAX = 8  # nodes at once
 SILENT_MAX = 64  # silent nodes whose last manifest is kept
 TRUSTED_PASSES = 60  # requests that are left out in a row while gossip tells nothing new of a node's files
 UNUSED_PASSES = 240  # after which the lists of nodes that are not neighbours are forgotten
@@ -113,7 +113,7 @@ class PeerManifests:
         self._neighbours: Collection[str] = ()  # as of the last pass
         self._unused: dict[str, int] = {}  # passes since each list was last needed
         self._receipts: dict[str, ManifestPage] = {}  # the latest response with receipts, by neighbour
-        self._slots = asyncio.Semaphore(ASKED_MAX)
+        self._slots = asyncio.Semaphore(REQUESTS_MAX)
         self.version = 0  # grows whenever the files or the set of nodes change
 
     async def follow(self, neighbours: Collection[str]) -> None:
@@ -157,11 +157,11 @@ class PeerManifests:
         self._digests = {node: it for node, it in self._digests.items() if node in others}
         self._misfits = {node: it for node, it in self._misfits.items() if node in others}
         self._alike = {bounds: {it for it in others if self._bounds(it) is bounds} for bounds in (OWN, OF_GUESTS)}
-        asked = others if nodes is None else others.intersection(nodes)
-        self._unused |= dict.fromkeys(asked, 0)
+        polled = others if nodes is None else others.intersection(nodes)
+        self._unused |= dict.fromkeys(polled, 0)
         async with asyncio.TaskGroup() as group:
-            for node in sorted(asked, key=self._manifests.__contains__):  # unknown lists first, in case of a timeout
-                group.create_task(self._ask(node))
+            for node in sorted(polled, key=self._manifests.__contains__):  # unknown lists first, in case of a timeout
+                group.create_task(self._refresh_node(node))
         if before.keys() != self._manifests.keys() or any(
             self._manifests[it].refs is not before[it].refs for it in before
         ):
@@ -216,7 +216,7 @@ class PeerManifests:
             for ref in known.refs.values() if among is None or node in among else ():
                 yield node, ref
 
-    async def _ask(self, node: str) -> None:
+    async def _refresh_node(self, node: str) -> None:
         if (left := self._resting.pop(node, 0)) > 0:
             self._resting[node] = left - 1
             return
@@ -286,7 +286,7 @@ class PeerManifests:
         return PeerManifest("", refs, page.champions, page.awaited)
 
     async def _page(self, node: str, path: str) -> ManifestPage:
-        content = await self._calls.ask(node, "GET", path, timeout_s=ASK_S, bytes_max=PAGE_BYTES_MAX)
+        content = await self._calls.request(node, "GET", path, timeout_s=REQUEST_S, bytes_max=PAGE_BYTES_MAX)
         page = await asyncio.to_thread(ManifestPage.model_validate_json, content)
         if page.withdrawn and not self._is_guest(node):
             await asyncio.to_thread(self._on_withdrawn, page.withdrawn)

@@ -25,7 +25,7 @@ from ringrift_core.training.run_copy import copied_bytes, read_run_copy
 LOOK_S = 5.0
 STEP_S = 3600.0  # for all runs that wait
 OFFER_S = 1200.0  # for one copy to be downloaded
-ASKED_MAX = 3  # nodes, until one takes a copy
+OFFERS_MAX = 3  # nodes, until one takes a copy
 
 logger = logging.getLogger(__name__)
 
@@ -130,7 +130,7 @@ class RunCopies:
         interval_s = run_copy_interval_s(self._node.state, alive.me, ref.size_bytes)
         self._next_at[job.id] = asyncio.get_running_loop().time() + interval_s
         path, body = f"/cluster/runs/{job.id}", ref.model_dump_json().encode()
-        for _ in range(ASKED_MAX):
+        for _ in range(OFFERS_MAX):
             node = choose_copy_holder(job.id, alive)
             if node is None or await self._files.offer(f"the run of {job.id}", [node], path, body, OFFER_S):
                 return

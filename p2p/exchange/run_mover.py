@@ -23,8 +23,8 @@ from ringrift_core.errors import StorageError
 from ringrift_core.training.run_folder import saved_step
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.jobs.moved_training")
-ASK_S = 20.0  # a node that has just stopped the training makes the copy first
-ASKED_AT_ONCE = 32
+REQUEST_S = 20.0  # a node that has just stopped the training makes the copy first
+REQUESTS_AT_ONCE = 32
 READ_S = 180.0  # importing torch takes most of it on a busy machine
 REFUSED = 2  # exit code of the child process
 TEXT_CHARS_MAX = 500
@@ -68,13 +68,13 @@ class RunMover:
         found: dict[RunRef, list[str]] = {}
         if (own := await asyncio.to_thread(self._store.held, job.id)) is not None:
             found[own] = []
-        gate = asyncio.Semaphore(ASKED_AT_ONCE)
+        gate = asyncio.Semaphore(REQUESTS_AT_ONCE)
 
-        async def ask(node: str) -> None:
+        async def query(node: str) -> None:
             async with gate:
                 try:
-                    response = await self._files.calls.ask(
-                        node, "GET", f"/cluster/runs/{job.id}", timeout_s=ASK_S, bytes_max=RESPONSE_BYTES_MAX
+                    response = await self._files.calls.request(
+                        node, "GET", f"/cluster/runs/{job.id}", timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX
                     )
                     ref = RunRef.model_validate_json(response)
                 except (CallError, ValidationError):  # it has none, or an older version
@@ -83,7 +83,7 @@ class RunMover:
 
         async with asyncio.TaskGroup() as group:
             for node in self._files.others():
-                group.create_task(ask(node))
+                group.create_task(query(node))
         return sorted(found.items(), key=lambda it: it[0].step, reverse=True)
 
     async def _take_over(self, job: Job, copy: Path) -> None:

@@ -28,7 +28,7 @@ from p2p.exchange.shard_source import ShardSource
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.merge_limits import is_due
-from ringrift_core.selfplay.reading import Question
+from ringrift_core.selfplay.reading import ShardReadRequest
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay")
 LOOK_S = 300.0
@@ -102,7 +102,7 @@ class ShardMerger:
         paths = tuple(path for it in parts if (path := self._files.table.path(it.sha256)) is not None)
         try:
             path = await self._source.fetch(merged, {merged.sha256: [(node, merged) for node in nodes]}, ())
-            response = await self._reader.ask(Question(shard=path, parts=paths))
+            response = await self._reader.query(ShardReadRequest(shard=path, parts=paths))
         except (FetchError, StorageError) as error:
             logger.info("SHARD_MERGER: keeping the parts of merged shard %s for now: %s", merged.stem, error)
             return ()

@@ -16,7 +16,7 @@ from managers.jobs.job_environment import DEVICES, ORDER, THREADS
 from managers.jobs.process_group import OOM_SCORE
 from managers.runtime.service import Beat, Service
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.reading import Question, ShardReadResponse
+from ringrift_core.selfplay.reading import ShardReadRequest, ShardReadResponse
 from ringrift_core.storage import UnreadableError
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay.reader")
@@ -35,16 +35,16 @@ class ShardReader:
         self._gpu = gpu
         self._turn = asyncio.Lock()
         self._process: asyncio.subprocess.Process | None = None
-        self._asked = asyncio.Event()
+        self._queried = asyncio.Event()
         self.service = Service(name="SHARD_READER", run=self._end_when_idle)
 
-    async def ask(self, question: Question) -> ShardReadResponse:
+    async def query(self, query: ShardReadRequest) -> ShardReadResponse:
         """Have files read; StorageError when the process or the disk fails, which says nothing about the files."""
         async with self._turn:
-            self._asked.set()
+            self._queried.set()
             try:
                 async with asyncio.timeout(RESPONSE_S):
-                    return await self._send_query(question)
+                    return await self._send_query(query)
             except (OSError, TimeoutError, ValidationError, ValueError) as error:
                 await self._end()
                 raise StorageError(f"cannot read games right now: {str(error)[:200] or 'no answer'}") from error
@@ -60,21 +60,21 @@ class ShardReader:
     async def _end_when_idle(self, _beat: Beat) -> None:
         try:
             while True:
-                await self._asked.wait()
-                self._asked.clear()
+                await self._queried.wait()
+                self._queried.clear()
                 with suppress(TimeoutError):
                     async with asyncio.timeout(IDLE_S):
-                        await self._asked.wait()
+                        await self._queried.wait()
                         continue
                 await self.close()
         finally:
             await self._end()
 
-    async def _send_query(self, question: Question) -> ShardReadResponse:
+    async def _send_query(self, query: ShardReadRequest) -> ShardReadResponse:
         process = self._process = self._process or await self._started()
         assert process.stdin is not None, "it has pipes"
         assert process.stdout is not None, "it has pipes"
-        process.stdin.write(question.model_dump_json().encode() + b"\n")
+        process.stdin.write(query.model_dump_json().encode() + b"\n")
         await process.stdin.drain()
         response = ShardReadResponse.model_validate_json(await process.stdout.readline())
         if response.is_unreadable:

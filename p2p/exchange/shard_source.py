@@ -31,7 +31,7 @@ from p2p.exchange.replicas import Holders
 from p2p.exchange.shard_reader import ShardReader
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import Manifest
-from ringrift_core.selfplay.reading import Question, ShardReadResponse
+from ringrift_core.selfplay.reading import ShardReadRequest, ShardReadResponse
 from ringrift_core.selfplay.suspicion import LOW_COVERAGE, Comparison, Coverage, Suspicion
 
 FALSE_S = 3600.0  # for which a guest is left alone after a shard that is not what it should be
@@ -192,9 +192,9 @@ class ShardSource:
         budget = self._budgets.setdefault(guest, TokenBucket(OWN_DUTY, SEARCH_BURST_S))
         budget.per_s = OWN_DUTY / len(self._budgets)
         share = self._compared[guest].next_share * budget.level(self._node.clock())
-        question = Question(shard=path, replay=True, player=player, share=share, games_max=SCREENED_GAMES,
+        query = ShardReadRequest(shard=path, replay=True, player=player, share=share, games_max=SCREENED_GAMES,
                             limit_s=SEARCH_S)  # fmt: skip
-        result = await self._reader.ask(question)
+        result = await self._reader.query(query)
         self._coverage[guest] = self._coverage[guest].add(result.games, result.auditable)
         budget.spend(result.searched_s, self._node.clock())
         return result
@@ -203,7 +203,7 @@ class ShardSource:
         parts = await asyncio.to_thread(self._parts_here, ref)
         if len(set(parts)) < len(ref.parts):
             self._reject(guest, ref.sha256, "it was merged from shards that no node has checked")
-        result = await self._reader.ask(Question(shard=path, replay=True, parts=parts))
+        result = await self._reader.query(ShardReadRequest(shard=path, replay=True, parts=parts))
         if not result.problem and len(result.found) < len(parts):
             return ShardReadResponse(problem="it is missing games from the shards that it was merged from")
         return result

@@ -20,7 +20,7 @@ EPHEMERAL_WAIT_S, EPHEMERAL_SILENCE_S = 1, 3.0  # so that a vanished parent is r
 STARVED_S = 30.0  # without any new chunk, before the file is fetched in the ordinary way
 
 logger = logging.getLogger(__name__)
-AskPlan = Callable[[Sequence[str]], Awaitable[str | None]]  # from the nodes that failed to the one to fetch from
+RequestParent = Callable[[Sequence[str]], Awaitable[str | None]]  # from the nodes that failed to the one to fetch from
 
 
 class SpreadDownload:
@@ -31,7 +31,7 @@ class SpreadDownload:
         calls: NodeCalls,
         arriving: ArrivingFile,
         limits: HolderLimits,
-        ask_plan: AskPlan,
+        request_parent: RequestParent,
         slots: TransferSlots,
         *,
         is_ephemeral: bool,
@@ -42,7 +42,7 @@ class SpreadDownload:
         self._sha256 = arriving.file.sha256
         self._arriving = arriving
         self._limits = limits
-        self._ask_plan = ask_plan
+        self._request_parent = request_parent
         self._wait_s = EPHEMERAL_WAIT_S if is_ephemeral else WAIT_S
         self._silence_s = EPHEMERAL_SILENCE_S if is_ephemeral else WAIT_S + limits.silence_s
         self._response_s = EPHEMERAL_SILENCE_S if is_ephemeral else None  # for all addresses and relays together
@@ -53,7 +53,7 @@ class SpreadDownload:
         lost: list[str] = []
         self._came_at = self._time()
         while (run := self._missing()) and self._time() - self._came_at < STARVED_S:
-            parent = await self._ask_plan(lost)
+            parent = await self._request_parent(lost)
             if parent is None:
                 break
             try:

@@ -22,7 +22,7 @@ from p2p.exchange.send_speed import SendSpeed
 from p2p.exchange.spread import ORDINARY_MBIT, Spread
 from p2p.net.node_calls import CallError, NodeCalls
 
-ASK_S = 2.0
+REQUEST_S = 2.0
 RESPONSE_BYTES_MAX = 10_000
 SOURCES_MAX = 8
 LOST_MAX = 64
@@ -68,7 +68,7 @@ class SpreadPlans:
             parent=plan.parent(node, request.sources, request.lost, request.mbit if can_be_dialled else 0)
         )
 
-    async def ask(
+    async def request_parent(
         self, sha256: str, sources: Sequence[str], chunks: int, lost: Sequence[str], *, is_ephemeral: bool = False
     ) -> str | None:
         """Return the node from which to fetch a file; None if nobody has a plan for it."""
@@ -86,9 +86,9 @@ class SpreadPlans:
             if planner in lost:
                 continue
             try:
-                content = await self._calls.ask(
+                content = await self._calls.request(
                     planner, "POST", f"/blobs/{sha256}/parent", request.model_dump_json().encode(),
-                    timeout_s=ASK_S, bytes_max=RESPONSE_BYTES_MAX,
+                    timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX,
                 )  # fmt: skip
                 return ChainParentResponse.model_validate_json(content).parent
             except (CallError, ValidationError):

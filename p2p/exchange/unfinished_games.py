@@ -13,7 +13,7 @@ from ringrift_core.selfplay.unfinished_files import BYTES_MAX, store_unfinished,
 
 OFFER_S = 10.0
 DOWNLOAD_S = 8.0
-ASKED_MAX = 3  # nodes, one after the other: the machine will soon be gone
+OFFERS_MAX = 3  # nodes, one after the other: the machine will soon be gone
 
 
 class UnfinishedGames:
@@ -31,12 +31,14 @@ class UnfinishedGames:
             except OSError:  # a job has just taken it
                 continue
             self._files.catalogue.serve_unlisted(sha256, path)
-            if await self._files.offer("unfinished games", nodes[:ASKED_MAX], f"/cluster/games/{sha256}", b"", OFFER_S):
+            if await self._files.offer(
+                "unfinished games", nodes[:OFFERS_MAX], f"/cluster/games/{sha256}", b"", OFFER_S
+            ):
                 await asyncio.to_thread(path.unlink, missing_ok=True)
 
     async def take(self, node: str, sha256: str) -> None:
         """Download a file from a node that leaves; CallError or StorageError if that fails."""
-        content = await self._files.calls.ask(
+        content = await self._files.calls.request(
             node, "GET", f"/blobs/{sha256}", timeout_s=DOWNLOAD_S, bytes_max=BYTES_MAX
         )
         if hashlib.sha256(content).hexdigest() != sha256:

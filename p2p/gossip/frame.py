@@ -44,7 +44,7 @@ class Ack(NamedTuple):
     digest: int
 
 
-class Ask(NamedTuple):
+class PingReq(NamedTuple):
     """Asks the receiver to probe the member `target`."""
 
     number: int
@@ -52,7 +52,7 @@ class Ask(NamedTuple):
 
 
 class PingReqResult(NamedTuple):
-    """Answers an `Ask`: whether the probed member answered."""
+    """Answers an `PingReq`: whether the probed member answered."""
 
     number: int
     reached: bool
@@ -97,13 +97,13 @@ class VersionRange(NamedTuple):
     versions: tuple[Version, ...]
 
 
-Message: TypeAlias = Ping | Ack | Ask | PingReqResult | Rumours | Summary | VersionRange
-CODES: dict[type, int] = {Ping: 0, Ack: 1, Ask: 2, PingReqResult: 3}  # as in `decode`
+Message: TypeAlias = Ping | Ack | PingReq | PingReqResult | Rumours | Summary | VersionRange
+CODES: dict[type, int] = {Ping: 0, Ack: 1, PingReq: 2, PingReqResult: 3}  # as in `decode`
 RUMOURS, SUMMARY, VERSIONS = 4, 5, 6
 SHORT_ARRAY, LONG_ARRAY = 0x90, b"\xdc"  # of msgpack: up to 15 items, and up to 65,535 with the number in 2 bytes
 
 
-def encode(message: Ping | Ack | Ask | PingReqResult) -> bytes:
+def encode(message: Ping | Ack | PingReq | PingReqResult) -> bytes:
     """Encode a message without a list."""
     packed: bytes = msgpack.packb((CODES[type(message)], *message))
     return packed
@@ -163,7 +163,7 @@ def decode(frame: bytes) -> Message:
         case (1, number, digest):
             return Ack(natural(number), natural(digest, PLACE_MAX))
         case (2, number, target):
-            return Ask(natural(number), text(target, NODE_BYTES_MAX))
+            return PingReq(natural(number), text(target, NODE_BYTES_MAX))
         case (3, number, reached):
             return PingReqResult(natural(number), flag(reached))
         case (4, tuple(rumours)):

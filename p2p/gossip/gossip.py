@@ -28,9 +28,9 @@ from p2p.gossip.events import (
 )
 from p2p.gossip.frame import (
     Ack,
-    Ask,
     Message,
     Ping,
+    PingReq,
     PingReqResult,
     Rumour,
     Rumours,
@@ -188,8 +188,8 @@ class Gossip:
             case Rumours(rumours):
                 for rumour in rumours:
                     self._hear(peer, link, rumour)
-            case Ask():
-                self._prober.asked(peer, message)
+            case PingReq():
+                self._prober.handle_ping_req(peer, message)
             case PingReqResult():
                 self._prober.handle_ping_req_result(peer, message)
             case Summary():

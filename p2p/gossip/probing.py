@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from p2p.gossip.frame import Ack, Ask, Ping, PingReqResult, encode
+from p2p.gossip.frame import Ack, Ping, PingReq, PingReqResult, encode
 from p2p.gossip.links import Links
 
 PROBES_MAX = 256  # under way; questions of others beyond that get no answer
@@ -86,7 +86,7 @@ class Prober:
         probe.helpers = dict.fromkeys(self._helpers(probe.target), False)
         for helper in probe.helpers:
             if helper in self._links.open:
-                self._links.send(helper, encode(Ask(number, probe.target)))
+                self._links.send(helper, encode(PingReq(number, probe.target)))
             else:
                 self._links.dial(helper)
         self._table.after(self._links.profile.indirect_s * (self.score + 1), self._judge, number)
@@ -123,7 +123,7 @@ class Prober:
             if probe.target == peer:
                 self._ping(number, probe)
             elif probe.helpers and probe.helpers.get(peer) is False:
-                self._links.send(peer, encode(Ask(number, probe.target)))
+                self._links.send(peer, encode(PingReq(number, probe.target)))
 
     def dial_failed(self, peer: str) -> None:
         """Continue the probes that waited for a connection to this member: there will be none."""
@@ -156,7 +156,7 @@ class Prober:
         else:
             probe.helpers[peer] = True
 
-    def asked(self, peer: str, ask: Ask) -> None:
+    def handle_ping_req(self, peer: str, request: PingReq) -> None:
         """Probe a member because another one has asked this node to."""
-        if ask.target != self._links.own and ask.target in self._view.members:
-            self.probe(ask.target, (peer, ask.number))
+        if request.target != self._links.own and request.target in self._view.members:
+            self.probe(request.target, (peer, request.number))

@@ -80,17 +80,17 @@ class NodeLife:
             )
             ended = asyncio.create_task(process.wait())
             silent = asyncio.create_task(self._silence(reports))
-            asked = asyncio.create_task(stop.requested.wait())
+            stopping = asyncio.create_task(stop.requested.wait())
             try:
-                await asyncio.wait((ended, silent, asked), return_when=asyncio.FIRST_COMPLETED)
-                if asked.done() and not ended.done():
+                await asyncio.wait((ended, silent, stopping), return_when=asyncio.FIRST_COMPLETED)
+                if stopping.done() and not ended.done():
                     await self._end(process, stop)
                 elif not ended.done():
                     screen.show_message(
                         f"the node has not reported for {silent.result():g} s: it is hung and will be killed"
                     )
             finally:
-                for task in (silent, asked):
+                for task in (silent, stopping):
                     task.cancel()
                 if process.returncode is None:
                     await asyncio.to_thread(kill_all, process.pid)

@@ -51,7 +51,7 @@ class StatusPoller:
 
     async def _get(self) -> bytes:
         try:
-            response = await self._http.ask(
+            response = await self._http.request(
                 "GET", self._address, "/status", limits=LIMITS, bytes_max=RESPONSE_BYTES_MAX
             )
         except TooLargeError:

@@ -87,7 +87,7 @@ class TimePassed:
 
 @dataclass(frozen=True, slots=True)
 class Heard:
-    """A peer has answered an `Ask` with its card."""
+    """A peer has answered an `QueryPeer` with its card."""
 
     address: str
     card: Card
@@ -95,14 +95,14 @@ class Heard:
 
 @dataclass(frozen=True, slots=True)
 class Missed:
-    """A peer has not answered an `Ask`; `why` is a message with its address."""
+    """A peer has not answered an `QueryPeer`; `why` is a message with its address."""
 
     address: str
     why: str
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class ProposalReceived:
     """A node that has adopted a cluster id proposes it to this one; the answer, `SendCard`, has the same `ticket`."""
 
     adoption: Adoption
@@ -124,14 +124,14 @@ class Located:
     reached: bool
 
 
-Event = TimePassed | Heard | Missed | Asked | Kept | Located
+Event = TimePassed | Heard | Missed | ProposalReceived | Kept | Located
 
 
 # ---- effects ----
 
 
 @dataclass(frozen=True, slots=True)
-class Ask:
+class QueryPeer:
     """Request a peer's card; with an adoption, also propose it to the peer."""
 
     address: str
@@ -165,7 +165,7 @@ class Enter:
     entry: Entry
 
 
-Effect = Ask | Keep | SendCard | Locate | Enter
+Effect = QueryPeer | Keep | SendCard | Locate | Enter
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,7 +200,7 @@ def expected(peers: int, wanted: int | None) -> int:
 class _Peer:
     """The latest answer or failure at an address."""
 
-    asked_s: float | None = None
+    queried_s: float | None = None
     heard_s: float | None = None
     card: Card | None = None
     missed: str = ""
@@ -265,10 +265,10 @@ class Bootstrap:
                 peer.card, peer.heard_s, peer.missed = card, now, ""
             case Missed(address, why) if (peer := self._peers.get(address)) is not None:
                 peer.missed = why
-            case Asked(adoption, ticket, address):
+            case ProposalReceived(adoption, ticket, address):
                 if adoption == self.adopted and address in self.inputs.peers:
                     self._adopters.add(address)
-                effects += self._asked(adoption, ticket)
+                effects += self._handle_proposal(adoption, ticket)
             case Located(reached):
                 self.reached = reached
             case Kept(adoption) if adoption == self._keeping:
@@ -281,7 +281,7 @@ class Bootstrap:
             effects += self._decide(now)
         return effects
 
-    def _asked(self, adoption: Adoption, ticket: int) -> list[Effect]:
+    def _handle_proposal(self, adoption: Adoption, ticket: int) -> list[Effect]:
         """Adopt a proposed id if this node has none yet; answer once the adoption is on the disk."""
         if self._keeping is not None:
             self._tickets.append(ticket)
@@ -301,12 +301,12 @@ class Bootstrap:
         cards = self._others(now)
         clusters = {card.cluster_id for card in cards.values() if card.cluster_id is not None}
         if clusters:
-            return self._join(clusters, cards, now) or self._questions(now, None)
+            return self._join(clusters, cards, now) or self._query_due_peers(now, None)
         if self.adopted is not None and self.adopted.proposer == self.inputs.node:
-            return self._found(self.adopted) or self._give_up(cards) or self._questions(now, self.adopted)
+            return self._found(self.adopted) or self._give_up(cards) or self._query_due_peers(now, self.adopted)
         if self.adopted is not None and self._given_up(self.adopted, cards):
             theirs = cards[self.adopted.proposer].adopted
-            return self._questions(now, None) if theirs is None else self._keep(theirs)
+            return self._query_due_peers(now, None) if theirs is None else self._keep(theirs)
         if self.adopted is not None:
             self.waits_for = (
                 f"for {self.adopted.proposer} to create the cluster {self.adopted.cluster_id}, which this node "
@@ -315,8 +315,8 @@ class Bootstrap:
         elif self.expect == 0:
             self.waits_for = f"for its peers to form a cluster{self._unreached()}"
         elif self._may_propose(cards, now):
-            return self._propose(cards) or self._questions(now, None)
-        return self._questions(now, self.adopted)
+            return self._propose(cards) or self._query_due_peers(now, None)
+        return self._query_due_peers(now, self.adopted)
 
     def _others(self, now: float) -> Mapping[str, Card]:
         """The latest cards of other nodes, by name."""
@@ -437,17 +437,17 @@ class Bootstrap:
         self.entered = entry
         return [Enter(entry)]
 
-    def _questions(self, now: float, adoption: Adoption | None) -> list[Effect]:
+    def _query_due_peers(self, now: float, adoption: Adoption | None) -> list[Effect]:
         """Ask every peer once per round, and have it adopt an id that this node or that peer proposes."""
         due = [
             (address, peer) for address, peer in self._peers.items()
-            if peer.asked_s is None or now - peer.asked_s >= self.timing.round_s
+            if peer.queried_s is None or now - peer.queried_s >= self.timing.round_s
         ]  # fmt: skip
         for _, peer in due:
-            peer.asked_s = now
+            peer.queried_s = now
         proposer = None if adoption is None else adoption.proposer
         return [
-            Ask(address, adoption if proposer in {self.inputs.node, peer.card and peer.card.node} else None)
+            QueryPeer(address, adoption if proposer in {self.inputs.node, peer.card and peer.card.node} else None)
             for address, peer in due
         ]
 

@@ -126,7 +126,7 @@ class EventSpread:
         since = max(0, self._router.journal.end[0] - FIND_SEQS)
         path = f"/events?since={since}&limit=1000&types={quote(shared.type, safe='')}"
         try:
-            content = await self._calls.ask(shared.node, "GET", path, timeout_s=FIND_S, bytes_max=FIND_BYTES_MAX)
+            content = await self._calls.request(shared.node, "GET", path, timeout_s=FIND_S, bytes_max=FIND_BYTES_MAX)
             rows = _Page.model_validate_json(content, extra="ignore").events
         except (CallError, ValidationError):
             rows = ()
@@ -146,7 +146,7 @@ class EventSpread:
     async def _send(self, peer: str, content: bytes) -> None:
         for pause_s in (AGAIN_S, None):
             try:
-                await self._calls.ask(peer, "POST", ROUTE, content, timeout_s=SEND_S, bytes_max=RESPONSE_BYTES_MAX)
+                await self._calls.request(peer, "POST", ROUTE, content, timeout_s=SEND_S, bytes_max=RESPONSE_BYTES_MAX)
             except CallError as error:
                 logger.info("an event was not forwarded: %s", error)
             else:

@@ -166,7 +166,7 @@ class Heartbeat:
             self._response, self.trouble, self.refusals = None, "", frozenset()
             return
         try:
-            response = await self._asked(leadership)
+            response = await self._send_with_fallback(leadership)
         except (CallError, ValidationError) as error:
             if isinstance(error, CallRefused):  # it is online nevertheless
                 self._hear(leadership.node, None, self._clocks.monotonic())
@@ -176,7 +176,7 @@ class Heartbeat:
         self._response, self.trouble, self.refusals = response, "", frozenset()
         self._hear(leadership.node, response.word, self._clocks.monotonic())
 
-    async def _asked(self, leader: RoleLease) -> HeartbeatResponse:
+    async def _send_with_fallback(self, leader: RoleLease) -> HeartbeatResponse:
         """Send the whole report, or one without the optional fields, which an older leader refuses."""
         life = (leader.node, leader.session)
         if self._reads_less != life:
@@ -196,7 +196,7 @@ class Heartbeat:
         left_out = {**dict.fromkeys(without, True), **({} if self._reads_gauges == life else NO_GAUGES)}
         body = report.model_dump_json(exclude=left_out, exclude_defaults=True).encode()
         wall, began = self._clocks.wall(), self._clocks.monotonic()
-        content = await self._calls.ask(
+        content = await self._calls.request(
             leader, "POST", PATH, body, timeout_s=min(self._interval_s, CALL_MAX_S), bytes_max=RESPONSE_BYTES_MAX
         )
         response = HeartbeatResponse.model_validate_json(content)

@@ -24,8 +24,6 @@ from p2p.membership.admission import TEMPORARY, Admitted, JoinRequest, sealed
 from p2p.membership.bootstrap import (
     CONTACTS_MAX,
     Adoption,
-    Ask,
-    Asked,
     Bootstrap,
     Card,
     Contact,
@@ -39,6 +37,8 @@ from p2p.membership.bootstrap import (
     Locate,
     Located,
     Missed,
+    ProposalReceived,
+    QueryPeer,
     SendCard,
     TimePassed,
 )
@@ -126,7 +126,7 @@ class JoinService:
         self._events: asyncio.Queue[Event] = asyncio.Queue(EVENTS_MAX)
         self._tickets: dict[int, asyncio.Future[Card]] = {}
         self._ticket = 0
-        self._asking: set[str] = set()
+        self._querying: set[str] = set()
         self._group = asyncio.TaskGroup()
         self._tasks: set[asyncio.Task[None]] = set()
         self._shown = ""
@@ -184,7 +184,7 @@ class JoinService:
         response: asyncio.Future[Card] = asyncio.get_running_loop().create_future()
         self._tickets[ticket] = response
         try:
-            self._events.put_nowait(Asked(adoption, ticket, address))
+            self._events.put_nowait(ProposalReceived(adoption, ticket, address))
             async with asyncio.timeout(RESPONSE_S):
                 return await response
         finally:
@@ -245,9 +245,9 @@ class JoinService:
                             return
                         logger.info("adopted the cluster %s, proposed by %s", adoption.cluster_id, adoption.proposer)
                         pending += self._core.step(loop.time(), Kept(adoption))
-                    case Ask(address) if address not in self._asking:
-                        self._asking.add(address)
-                        self._spawn(self._ask(effect))
+                    case QueryPeer(address) if address not in self._querying:
+                        self._querying.add(address)
+                        self._spawn(self._query_peer(effect))
                     case Locate():
                         self._spawn(self._locate())
                     case SendCard(ticket, card) if (response := self._tickets.get(ticket)) and not response.done():
@@ -258,17 +258,17 @@ class JoinService:
                         pass
             self._show_wait()
 
-    async def _ask(self, ask: Ask) -> None:
+    async def _query_peer(self, query: QueryPeer) -> None:
         try:
-            if ask.adoption is None:
-                card = await self._peers.who(ask.address)
+            if query.adoption is None:
+                card = await self._peers.who(query.address)
             else:
-                card = await self._peers.adopt(ask.address, ask.adoption, self._core.inputs.address)
-            event: Event = Heard(ask.address, card)
+                card = await self._peers.adopt(query.address, query.adoption, self._core.inputs.address)
+            event: Event = Heard(query.address, card)
         except PeerError as error:
-            event = Missed(ask.address, str(error))
+            event = Missed(query.address, str(error))
         finally:
-            self._asking.discard(ask.address)
+            self._querying.discard(query.address)
         await self._events.put(event)
 
     async def _locate(self) -> None:
@@ -295,7 +295,7 @@ class JoinService:
         while True:
             for contact in contacts:
                 try:
-                    admitted = await self._asked_to_join(contact, entry.cluster_id)
+                    admitted = await self._request_admission(contact, entry.cluster_id)
                 except PeerError as error:
                     if error.code and error.code not in TEMPORARY | UNSETTLED:
                         raise
@@ -310,7 +310,7 @@ class JoinService:
             await asyncio.sleep(JOIN_PAUSE_S)
             contacts = await self._more(contacts)
 
-    async def _asked_to_join(self, contact: Contact, cluster_id: str) -> Admitted:
+    async def _request_admission(self, contact: Contact, cluster_id: str) -> Admitted:
         session, newcomer = self._newcomer.session, self._newcomer
         for _ in range(SESSIONS_TRIED_MAX):
             record = await newcomer.record(session)
@@ -341,9 +341,9 @@ class JoinService:
         return tuple(found.values())[:CONTACTS_MAX]
 
 
-def _contacts_of(admitted: Admitted, asked: Contact) -> tuple[Contact, ...]:
+def _contacts_of(admitted: Admitted, contacted: Contact) -> tuple[Contact, ...]:
     """The contacts for later requests, voters first; that of the admitting member has the address that worked."""
-    found = {asked.node: asked}
+    found = {contacted.node: contacted}
     # Earlier releases also list guests, which must not see the cluster token.
     for member in (card for card in admitted.members if not is_listed_as_guest(card.node)):
         for address in member.addresses[:1]:

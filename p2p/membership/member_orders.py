@@ -210,7 +210,9 @@ class MemberOrders:
         body = order.model_dump_json().encode()
         here = f"ringrift-p2p nodes {'pause' if order.paused else 'resume'} {node}"
         try:
-            content = await self._calls.ask(node, "POST", PAUSE, body, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX)
+            content = await self._calls.request(
+                node, "POST", PAUSE, body, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX
+            )
         except CallRefused as error:
             if error.code != "not_found":
                 raise RequestError(f"{error}; run this on that machine: {here}", 503) from None

@@ -61,28 +61,28 @@ class PeerCalls:
 
     async def who(self, address: str) -> Card:
         """Request a peer's card: its name and its cluster."""
-        return await self._ask("GET", address, "/cluster/who", None, Card, RESPONSE_S)
+        return await self._request("GET", address, "/cluster/who", None, Card, RESPONSE_S)
 
     async def adopt(self, address: str, adoption: Adoption, own: str) -> Card:
         """Propose a cluster id to a peer; the card in its answer has the id that it has adopted.
 
         `own` is the address by which lists of peers name this node.
         """
-        return await self._ask("POST", address, f"/cluster/adopt?from={quote(own)}", adoption, Card, RESPONSE_S)
+        return await self._request("POST", address, f"/cluster/adopt?from={quote(own)}", adoption, Card, RESPONSE_S)
 
     async def join(self, address: str, request: JoinRequest) -> Admitted:
         """Ask a member to admit this node."""
-        return await self._ask("POST", address, "/cluster/join", request, Admitted, JOIN_S)
+        return await self._request("POST", address, "/cluster/join", request, Admitted, JOIN_S)
 
     async def reach(self, address: str, request: DialBackRequest) -> Reached:
         """Ask a peer at which addresses it reaches this node."""
-        return await self._ask("POST", address, "/cluster/reach", request, Reached, RESPONSE_S)
+        return await self._request("POST", address, "/cluster/reach", request, Reached, RESPONSE_S)
 
     async def prove(self, address: str, request: KeyProofRequest, pin: KeyPin | None = None) -> Proof:
         """Ask the node at an address to sign a nonce, which proves its key."""
-        return await self._ask("POST", address, "/cluster/proof", request, Proof, self._prove_s, pin=pin)
+        return await self._request("POST", address, "/cluster/proof", request, Proof, self._prove_s, pin=pin)
 
-    async def _ask(
+    async def _request(
         self,
         method: str,
         address: str,
@@ -96,7 +96,7 @@ class PeerCalls:
         content = b"" if body is None else body.model_dump_json().encode()
         token = self._credentials.cluster
         try:
-            response = await self._http.ask(
+            response = await self._http.request(
                 method,
                 address,
                 path,

@@ -27,7 +27,7 @@ REMEDY = "remove that node from the peers, or correct its settings (ringrift-p2p
 logger = logging.getLogger(__name__)
 
 
-class Asking(Protocol):
+class NodeInfoClient(Protocol):
     """Calls by address (peer_calls.py)."""
 
     async def who(self, address: str) -> Card:
@@ -45,15 +45,15 @@ class PeerWatch:
         self.conditions: tuple[Condition, ...] = ()
         self._spared: dict[str, int] = {}  # looks that leave out a peer which is in this cluster, by address
 
-    async def run(self, asking: Asking, beat: Beat) -> None:
+    async def run(self, client: NodeInfoClient, beat: Beat) -> None:
         """Check all peers at intervals until cancelled."""
 
         async def run_pass() -> None:
-            await self.ask_peers(asking)
+            await self.check_peers(client)
 
         await every(LOOK_S, run_pass, timeout_s=LOOK_TIMEOUT_S, beat=beat)
 
-    async def ask_peers(self, asking: Asking) -> None:
+    async def check_peers(self, client: NodeInfoClient) -> None:
         """Ask peers for their cluster; one that does not respond causes no warning."""
         gate = asyncio.Semaphore(TOGETHER_MAX)
 
@@ -63,7 +63,7 @@ class PeerWatch:
                 return ""
             async with gate:
                 try:
-                    card = await asking.who(address)
+                    card = await client.who(address)
                     if card.cluster_id is not None and card.cluster_id == self._source.state.cluster_id:
                         self._spared[address] = SETTLED_LOOKS - 1
                     return self._against(address, card)

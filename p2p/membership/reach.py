@@ -137,9 +137,9 @@ async def is_at(dialling: Dialling, member: Member, address: str) -> bool:
         return getattr(error, "code", "") in SIGNS_NOTHING and not member.is_guest
 
 
-async def reached_by(questions: Iterable[Awaitable[Reached]]) -> tuple[str, ...] | None:
+async def reached_by(requests: Iterable[Awaitable[Reached]]) -> tuple[str, ...] | None:
     """Combine the answers of several nodes, the address that most have reached first; None if no node could try."""
-    responses = await asyncio.gather(*(_or_none(it) for it in questions))
+    responses = await asyncio.gather(*(_or_none(it) for it in requests))
     tried = [it.addresses for it in responses if it is not None]
     return by_votes(tried) if tried else None
 
@@ -149,10 +149,10 @@ def by_votes(found: Sequence[Sequence[str]]) -> tuple[str, ...]:
     return tuple(address for address, _ in Counter(it for addresses in found for it in addresses).most_common())
 
 
-async def _or_none(question: Awaitable[Reached]) -> Reached | None:
+async def _or_none(request: Awaitable[Reached]) -> Reached | None:
     """The response; None if the node does not respond, is busy, or has a version that cannot try."""
     try:
-        return await question
+        return await request
     except RingriftError:
         return None
 

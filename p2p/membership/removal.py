@@ -13,7 +13,7 @@ from managers.state.cluster_state import ClusterState
 from p2p.consensus.following import Calls
 from p2p.membership.bootstrap import CONTACTS_MAX, Contact
 from p2p.membership.voter_report import VoterReport
-from p2p.membership.voter_view import ASKED_MAX, VoterView, fetch_status
+from p2p.membership.voter_view import QUERIED_MAX, VoterView, fetch_status
 from p2p.net.node_calls import CallError
 
 LONELY_S = 3.0  # without a leader; an election is over before that
@@ -71,9 +71,9 @@ class Removal:
 
     def _first(self, own: VoterReport, state: ClusterState) -> list[str]:
         """The voters that this node knows, and some of the other members, different ones in each round."""
-        voters = sorted({*own.voters, *own.wanted} - {self._node})[:ASKED_MAX]
+        voters = sorted({*own.voters, *own.wanted} - {self._node})[:QUERIED_MAX]
         others = sorted(node for node in state.members if node != self._node and node not in voters)
-        count = min(ASKED_MAX - len(voters), len(others))
+        count = min(QUERIED_MAX - len(voters), len(others))
         some = [others[(self._turn + place) % len(others)] for place in range(count)]
         self._turn += count
         return [*voters, *some]

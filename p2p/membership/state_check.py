@@ -28,7 +28,7 @@ QUIET_S = 5.0  # without a change, until a digest of the present state is taken 
 LARGE_BYTES = 1 << 20  # for states from this size on both are twice as long, from twice this size on four times
 DIGESTS_MAX = 8  # kept
 RESPONSE_BYTES_MAX = 4096
-ASK_S = 3.0
+REQUEST_S = 3.0
 RENEWED_S = 60.0  # at least, between two replacements: the voter that sends the state may be in the wrong itself
 
 
@@ -84,15 +84,15 @@ class StateCheck:
             return
         self._due = now + PERIOD_S
         self._turn += 1
-        asked = others[self._turn % len(others)]
-        found = await self._digests_of(asked)
+        voter = others[self._turn % len(others)]
+        found = await self._digests_of(voter)
         if any(self._digests.get(version, it) != it for version, it in found.items()):
             responses = await asyncio.gather(*(self._digests_of(node) for node in others))
             votes = [*responses, self._digests] if self._node in voters else responses
             if differs_from_most(self._digests, votes, len(voters)):
                 self._renew(now)
         elif self._latest in found:
-            self._agreeing.add(asked)
+            self._agreeing.add(voter)
 
     def _agrees_with_most(self, voters: Collection[str]) -> bool:
         """Whether most voters are known to have the latest state of which there is a digest: no check is needed."""
@@ -134,7 +134,9 @@ class StateCheck:
     async def _digests_of(self, node: str) -> Mapping[int, str]:
         """The digests of another node; none if it does not respond, or runs an earlier release."""
         try:
-            content = await self._calls.ask(node, "GET", DIGESTS_ROUTE, timeout_s=ASK_S, bytes_max=RESPONSE_BYTES_MAX)
+            content = await self._calls.request(
+                node, "GET", DIGESTS_ROUTE, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX
+            )
             found = StateDigests.model_validate_json(content)
         except (CallError, ValidationError):
             return {}

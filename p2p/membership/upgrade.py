@@ -107,4 +107,4 @@ class ClusterUpgrade:
         self.record_support(node, response.supported_schema)
 
     async def _query(self, node: str) -> bytes:
-        return await self._calls.ask(node, "GET", SCHEMA_ROUTE, timeout_s=PROBE_S, bytes_max=RESPONSE_BYTES_MAX)
+        return await self._calls.request(node, "GET", SCHEMA_ROUTE, timeout_s=PROBE_S, bytes_max=RESPONSE_BYTES_MAX)

@@ -23,9 +23,9 @@ from p2p.net.node_calls import CallError
 if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
     from managers.local_node import LocalNode
 
-ASK_S = 3.0  # for one node
+REQUEST_S = 3.0  # for one node
 RESPONSE_BYTES_MAX = 2 << 20  # members that are not heard are named
-ASKED_MAX = 16  # nodes at once
+QUERIED_MAX = 16  # nodes at once
 REPORT_ROUTE = "/cluster/standing"
 
 
@@ -137,14 +137,14 @@ class VoterView:
 
 
 async def fetch_status(calls: Calls, nodes: Iterable[str]) -> dict[str, VoterReport | CallError]:
-    """Ask nodes for their own status, or get the error if one does not respond. Only the first ASKED_MAX, at once."""
-    names = [*nodes][:ASKED_MAX]
-    return dict(zip(names, await asyncio.gather(*(_asked(calls, node) for node in names)), strict=True))
+    """Ask nodes for their own status, or get the error if one does not respond. Only the first QUERIED_MAX, at once."""
+    names = [*nodes][:QUERIED_MAX]
+    return dict(zip(names, await asyncio.gather(*(_fetch_report(calls, node) for node in names)), strict=True))
 
 
-async def _asked(calls: Calls, node: str) -> VoterReport | CallError:
+async def _fetch_report(calls: Calls, node: str) -> VoterReport | CallError:
     try:
-        content = await calls.ask(node, "GET", REPORT_ROUTE, timeout_s=ASK_S, bytes_max=RESPONSE_BYTES_MAX)
+        content = await calls.request(node, "GET", REPORT_ROUTE, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
         found = VoterReport.model_validate_json(content)
     except CallError as error:
         return error

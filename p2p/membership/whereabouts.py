@@ -25,8 +25,8 @@ LOOK_S = 5.0  # between two looks while anything is in doubt
 SURE_LOOKS = 12  # that are left out after one that found nothing wrong
 LOOK_TIMEOUT_S = 60.0
 CERTAIN = 2  # looks in a row that must find the same fault
-ASKED_MAX = 3  # members at once; one while nothing is in doubt
-ASK_S = 5.0
+QUERIED_MAX = 3  # members at once; one while nothing is in doubt
+REQUEST_S = 5.0
 RESPONSE_BYTES_MAX = 1 << 14
 
 Keep = Callable[[tuple[str, ...]], Awaitable[None]]
@@ -76,7 +76,7 @@ class Whereabouts:
             return
         names = tuple(dict.fromkeys((*own.addresses, *names_of(self._node, ()))))[:NAMED_MAX]
         request = DialBackRequest(public_key=self._public_key, port=self._node.port, addresses=names)
-        reached = await reached_by(self._asked(member, request) for member in self._some(others))
+        reached = await reached_by(self._request_dial_back(member, request) for member in self._some(others))
         self._is_sure = bool(set(reached or ()) & set(own.addresses))
         if reached is None:  # they begin, or are of a version that cannot try: they are asked less and less often
             self._silence = self._pause = min(SURE_LOOKS, self._silence + 1)
@@ -109,19 +109,19 @@ class Whereabouts:
 
     def _some(self, others: Sequence[str]) -> list[str]:
         """Choose the members to ask, different ones each time."""
-        count = 1 if self._is_sure else min(ASKED_MAX, len(others))
+        count = 1 if self._is_sure else min(QUERIED_MAX, len(others))
         first = self._turn + bisect(others, self._node.node_id)  # so that not all nodes ask the same ones
         some = [others[(first + place) % len(others)] for place in range(count)]
         self._turn += count
         return some
 
-    async def _asked(self, member: str, request: DialBackRequest) -> Reached:
-        content = await self._calls.ask(
+    async def _request_dial_back(self, member: str, request: DialBackRequest) -> Reached:
+        content = await self._calls.request(
             member,
             "POST",
             "/cluster/reach",
             request.model_dump_json().encode(),
-            timeout_s=ASK_S,
+            timeout_s=REQUEST_S,
             bytes_max=RESPONSE_BYTES_MAX,
         )
         try:

@@ -41,7 +41,7 @@ class _Place:
     tried: int = 0  # its session when it was tried last
     failures: int = 0  # since the last proof
     again_at: float = 0.0
-    asking: asyncio.Task[bool] | None = None
+    proof_task: asyncio.Task[bool] | None = None
 
 
 @dataclass(slots=True)
@@ -82,13 +82,13 @@ class AddressProofs:
         place = self._place(member, address)
         if place.session == member.session:
             return True
-        if place.asking is None:
+        if place.proof_task is None:
             if not self._may_try(member, address, place):
                 return False
-            place.asking = asyncio.create_task(self._ask(member, address, place))
-        return await asyncio.shield(place.asking)  # which continues if this call has no time left
+            place.proof_task = asyncio.create_task(self._request_proof(member, address, place))
+        return await asyncio.shield(place.proof_task)  # which continues if this call has no time left
 
-    async def _ask(self, member: Member, address: str, place: _Place) -> bool:
+    async def _request_proof(self, member: Member, address: str, place: _Place) -> bool:
         place.tried = member.session
         is_peer = self._is_peer(member, address)
         cost = 0 if is_peer else 1
@@ -96,7 +96,7 @@ class AddressProofs:
         try:
             is_there = await self._prove(member, address)
         finally:
-            place.asking = None
+            place.proof_task = None
         if is_there:
             self._left(member.node).left += cost
             place.session, place.failures = member.session, 0

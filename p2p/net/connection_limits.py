@@ -253,7 +253,7 @@ class WatchedConnection(asyncio.BufferedProtocol):
         self._buffer = memoryview(bytearray(RECEIVED_BYTES_MAX))  # asyncio writes into slices of it
         self._transport: asyncio.Transport | None = None
         self._timers: dict[str, asyncio.TimerHandle] = {}  # by the code of the refusal
-        self._asking = False  # a part of the next request has come
+        self._has_partial_request = False  # a part of the next request has come
         self.started = False
         self.place = Place("")
         self.on_end: Callable[[], None] = lambda: None
@@ -284,7 +284,7 @@ class WatchedConnection(asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         """Called by asyncio when bytes have come into the buffer."""
-        self._asking = True
+        self._has_partial_request = True
         self._inner.data_received(bytes(self._buffer[:nbytes]))
 
     def eof_received(self) -> bool | None:
@@ -313,7 +313,7 @@ class WatchedConnection(asyncio.BufferedProtocol):
 
     def request_ended(self) -> None:
         """Start the timeout for the headers of the next request; the client may still be reading this response."""
-        self._asking = self.place.busy = False
+        self._has_partial_request = self.place.busy = False
         self.resize_buffer(RECEIVED_BYTES_MAX)
         self.on_idle()
         if self._transport is not None and "slow_headers" not in self._timers:
@@ -340,7 +340,7 @@ class WatchedConnection(asyncio.BufferedProtocol):
     def _end(self, code: str) -> None:
         if self._transport is None:
             return
-        if self._asking or self.place.busy:
+        if self._has_partial_request or self.place.busy:
             address = plain_address(self._transport, "peername")
             self._refusals.record(Refusal(code, 408, code), EVERYTHING, EVERYTHING, address)
         self._transport.abort()

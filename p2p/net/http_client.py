@@ -211,7 +211,7 @@ class HttpClient:
             ssl=pin or True,
         )
 
-    async def ask(
+    async def request(
         self,
         method: str,
         address: str,

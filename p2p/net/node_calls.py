@@ -57,7 +57,7 @@ OFFSET_LEAST_S = 0.01  # smallest change to retry with; this small, as a node re
 OFFSET_MAX_S = 900.0  # so that a lying node gets no signature that is valid much later
 NODES_MAX = 1024  # whose offsets and addresses are remembered
 ELSEWHERE = frozenset({"other_audience", "other_host", "other_cluster"})  # error codes of another node at this address
-QUESTIONS = frozenset({"GET", "HEAD"})
+IDEMPOTENT_METHODS = frozenset({"GET", "HEAD"})
 
 UNPROVEN = "the node did not prove its identity"
 
@@ -192,7 +192,7 @@ class NodeCalls:
         failed, self._failed = self._failed, OrderedDict()
         return frozenset(failed)
 
-    async def ask(
+    async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
         """Send a request and return the response body, of at most `bytes_max` bytes.
@@ -344,7 +344,7 @@ class NodeCalls:
                 codes.add(code_of(error))
             except (aiohttp.ClientError, OSError) as error:
                 reasons.append(f"{address}: {why_unreached(error)}")
-                if call.method not in QUESTIONS:
+                if call.method not in IDEMPOTENT_METHODS:
                     break  # the node may have carried it out
             except CallRefused as error:
                 if error.code not in ELSEWHERE:

@@ -68,8 +68,10 @@ class RefusalLog:
             peer.unwritten += 1
             return
         shown, cut = ascii(target[:PATH_CHARS_MAX]), "..." if len(target) > PATH_CHARS_MAX else ""
-        asked = f"{ascii(method[:METHOD_CHARS_MAX])[1:-1]} {shown}{cut}"
-        logger.warning("refused %d %s: %s from %s%s", refusal.status, refusal.code, asked, site, _more(peer.unwritten))
+        request = f"{ascii(method[:METHOD_CHARS_MAX])[1:-1]} {shown}{cut}"
+        logger.warning(
+            "refused %d %s: %s from %s%s", refusal.status, refusal.code, request, site, _more(peer.unwritten)
+        )
         peer.unwritten = 0
 
     def flush(self) -> None:

@@ -28,7 +28,7 @@ TRIED_MAX = 8  # relays, in their order: some may be switched off or of an older
 BUSY_S = 5.0  # before a relay is asked again that is full or did not answer
 OLD_S = 60.0  # before one of an older version is asked again
 LOOK_S = 2.0  # between two looks for a relay
-ASK_S = 5.0
+REQUEST_S = 5.0
 RANK_CHECK_S = 15.0  # between two checks that callers still try the relay of a parked connection
 UPGRADE = {"Connection": "Upgrade", "Upgrade": "tcp"}
 
@@ -89,7 +89,7 @@ class Relays:
                 if relay == self._node:
                     connection = await self.relay.take(node, lane)
                 else:
-                    connection = await self._ask(relay, f"/cluster/relay/{node}?lane={lane}", lane)
+                    connection = await self._open_tunnel(relay, f"/cluster/relay/{node}?lane={lane}", lane)
             except (CallError, RequestError, BusyError):
                 continue
             self._good[node, lane] = relay
@@ -126,7 +126,7 @@ class Relays:
         """Park a connection until another node uses it, and serve it then; False if that fails."""
         self._places[relay] += 1
         try:
-            with await self._ask(relay, "/cluster/relay") as connection:
+            with await self._open_tunnel(relay, "/cluster/relay") as connection:
                 keep_alive(connection)
                 await asyncio.get_running_loop().sock_sendall(connection, READY)
                 is_used = await self._is_used(connection, find, relay)
@@ -156,9 +156,9 @@ class Relays:
         now, relays = asyncio.get_running_loop().time(), find(node, self._source.state)
         return [relay for relay in relays if self._refused.get((relay, lane), now) <= now][:TRIED_MAX]
 
-    async def _ask(self, relay: str, path: str, lane: Lane = Lane.CONTROL) -> socket.socket:
+    async def _open_tunnel(self, relay: str, path: str, lane: Lane = Lane.CONTROL) -> socket.socket:
         """Send a request that a relay answers with 101, and take over the connection; CallError."""
-        request = NodeRequest(relay, "GET", path, headers=UPGRADE, timeout_s=ASK_S)
+        request = NodeRequest(relay, "GET", path, headers=UPGRADE, timeout_s=REQUEST_S)
         try:
             async with self._calls[lane].open(request) as response:
                 if response.connection is None or response.connection.transport is None:

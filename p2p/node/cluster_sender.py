@@ -78,7 +78,7 @@ class ClusterSender(Sender):
         own = notifier.logs
         body = own.model_dump_json(exclude_defaults=True).encode()
         try:
-            content = await self._calls.ask(
+            content = await self._calls.request(
                 peer, "POST", ROUTE, body, timeout_s=CALL_TIMEOUT_S, bytes_max=LOGS_BYTES_MAX
             )
             response = NotificationLogs.model_validate_json(content)

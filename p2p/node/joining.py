@@ -58,7 +58,7 @@ from p2p.node.data_folder import (
     has_local_log,
 )
 
-ASKED_MAX = 8  # peers that are asked at which addresses they reach this node
+PEERS_QUERIED_MAX = 8  # peers that are asked at which addresses they reach this node
 PAUSES_S = (0.0, 0.5, 1.0)  # before each round of asking; the first success ends it
 ID_BYTES = 16  # of the random id of a new cluster
 Arrive = Callable[[NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str], Awaitable[Entry]]
@@ -213,11 +213,11 @@ async def _newcomer(arrival: Arrival, peers: PeerCalls, note: Callable[[str], No
 
     async def locate(own: Iterable[str], answering: Sequence[str]) -> bool:
         request = DialBackRequest(public_key=key.text, port=node.port or 1, addresses=names_of(node, own))
-        asked, reached = answering[:ASKED_MAX] if node.port else (), None
+        queried, reached = answering[:PEERS_QUERIED_MAX] if node.port else (), None
         for pause_s in PAUSES_S:  # a peer may be too busy to try at first
             await asyncio.sleep(pause_s)
-            reached = await reached_by(peers.reach(address, request) for address in asked)
-            if reached or not asked or chosen(node) is not None:
+            reached = await reached_by(peers.reach(address, request) for address in queried)
+            if reached or not queried or chosen(node) is not None:
                 break
         await keep_reached(facts, reached)
         if reached == ():

@@ -29,11 +29,11 @@ async def local_services(node: LocalNode, link: ClusterLink, board: StatusBoard)
         node.clock,
     )
 
-    async def ask_silent() -> None:
-        node.status.probed = await checks.ask_silent(node.silent if node.leads else {})
+    async def probe_silent() -> None:
+        node.status.probed = await checks.probe_silent(node.silent if node.leads else {})
 
     async def probe(beat: Beat) -> None:
-        await every(PROBE_S, ask_silent, timeout_s=PROBE_TIMEOUT_S, beat=beat)
+        await every(PROBE_S, probe_silent, timeout_s=PROBE_TIMEOUT_S, beat=beat)
 
     return (
         Service(name="STATE_MANAGER", run=keeper.run, progress_s=10 * KEEP_S),

@@ -113,7 +113,7 @@ class SettingsConflicts:
         fetch.backoff_s = backoff_s(fetch.backoff_s, 1, BACKOFF_MAX_S)
         path, parse = ("/config/cluster", _parse_ignored) if is_seeded else ("/config", parse_config)
         try:
-            content = await self._calls.ask(node, "GET", path, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
+            content = await self._calls.request(node, "GET", path, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
             fetch.values = parse(content)
         except (CallError, ValidationError) as error:
             fetch.failures += 1

@@ -95,7 +95,7 @@ class VoterChecks:
         """Find out what is wrong with nodes: on the leader with all, else with this one."""
         trouble = self._heartbeat.trouble
         if self._local.leads:
-            self._others.troubles = await self._ask_voters()
+            self._others.troubles = await self._find_voter_problems()
         else:
             found = (
                 {self._node: f"its heartbeats are not reaching the leader: {trouble}"}
@@ -109,7 +109,7 @@ class VoterChecks:
         engine = self._consensus.engine
         return engine.outdated.reasons if isinstance(engine, RaftConsensus | FollowingConsensus) else {}
 
-    async def _ask_voters(self) -> dict[str, str]:
+    async def _find_voter_problems(self) -> dict[str, str]:
         state, engine = self._consensus.state, self._consensus.engine
         connected = engine.connected if isinstance(engine, RaftConsensus) else ()
         voters = sorted({*state.voters} - {self._node})

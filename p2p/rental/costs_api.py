@@ -30,7 +30,7 @@ def costs_handlers(renting: Renting, elsewhere: Elsewhere) -> Handlers:
 
     async def show(request: web.Request) -> web.Response:
         other = renting.other
-        if other is not None and elsewhere.must_ask(request, other):
+        if other is not None and elsewhere.should_query(request, other):
             return json_response(await elsewhere.read(other, "/costs", Costs))
         return json_response(renting.costs())
 

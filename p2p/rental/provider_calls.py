@@ -49,7 +49,7 @@ class Endpoint:
     method: str
     path: str  # each {} stands for an id
     pause_s: float  # the least time between the end of one call and the start of the next
-    is_question: bool = False  # changes nothing, so it can be repeated
+    is_idempotent: bool = False  # changes nothing, so it can be repeated
     limit_s: float = 30.0  # for one answer
 
 
@@ -120,7 +120,7 @@ class ProviderCalls:
     async def __aexit__(self, *error: object) -> None:
         await self._http.__aexit__(*error)
 
-    async def ask(
+    async def request(
         self, endpoint: Endpoint, *ids: str, query: Mapping[str, str] | None = None, body: object = None
     ) -> Reply:
         """Call an endpoint; returns the answer, whatever its status, or raises ProviderError if none came."""
@@ -128,7 +128,7 @@ class ProviderCalls:
         target = f"{path}?{urlencode(query)}" if query else path
         content = b"" if body is None else json.dumps(body).encode()
         outcome = await self._in_turn(endpoint, target, content)
-        for wait_s in WAITS_S if endpoint.is_question else ():
+        for wait_s in WAITS_S if endpoint.is_idempotent else ():
             if isinstance(outcome, Reply) and outcome.status not in PASSING:
                 break
             self._break(endpoint, wait_s * (1 + self._rng.random()))
@@ -147,7 +147,7 @@ class ProviderCalls:
             raise OrderRefusedError(f"{self.provider}: too many calls are queued") from None
         try:
             wait_s = turns.free_at - self._monotonic()
-            if wait_s > (BREAK_S_MAX if endpoint.is_question else ORDER_BREAK_S_MAX):
+            if wait_s > (BREAK_S_MAX if endpoint.is_idempotent else ORDER_BREAK_S_MAX):
                 raise OrderRefusedError(f"{self.provider} is rate-limiting these calls for {wait_s:.0f} s")
             if wait_s > 0:
                 await self._sleep(wait_s)

@@ -248,7 +248,7 @@ class Renting:
     async def _copy(self, node: str) -> None:
         """Copy the ledger of the node that rents."""
         try:
-            content = await self._calls.ask(node, "GET", LEDGER, timeout_s=COPY_S, bytes_max=BYTES_MAX)
+            content = await self._calls.request(node, "GET", LEDGER, timeout_s=COPY_S, bytes_max=BYTES_MAX)
             ledger = Ledger.model_validate_json(content, extra="ignore")
         except (CallError, ValidationError) as error:
             logger.info("could not copy the rental ledger from %s: %s", node, error)

@@ -37,9 +37,9 @@ NAME = "runpod"
 URL = URLS[NAME]
 
 PAUSE_S = 1.0  # the account has 60 calls a minute
-OFFERS = Endpoint("GET", "/catalog/gpus", PAUSE_S, is_question=True)
-MACHINES = Endpoint("GET", "/pods", PAUSE_S, is_question=True)
-MACHINE = Endpoint("GET", "/pods/{}", PAUSE_S, is_question=True)
+OFFERS = Endpoint("GET", "/catalog/gpus", PAUSE_S, is_idempotent=True)
+MACHINES = Endpoint("GET", "/pods", PAUSE_S, is_idempotent=True)
+MACHINE = Endpoint("GET", "/pods/{}", PAUSE_S, is_idempotent=True)
 RENT = Endpoint("POST", "/pods", PAUSE_S, limit_s=60.0)
 DESTROY = Endpoint("DELETE", "/pods/{}", PAUSE_S)
 CHANGE = Endpoint("PATCH", "/pods/{}", PAUSE_S)
@@ -151,7 +151,7 @@ class Runpod:
         for cloud in CLOUDS:
             query = {"include": "AVAILABILITY", "product": "POD", "cloud": cloud}
             query |= {"count": str(search.gpus), "minCudaVersion": f"{CUDA_MIN:.1f}"}
-            gpus = _checked(await self._calls.ask(OFFERS, query=query)).read(_Gpus).gpus
+            gpus = _checked(await self._calls.request(OFFERS, query=query)).read(_Gpus).gpus
             found += (offer for gpu in gpus for offer in _offers(gpu, cloud, search) if is_suitable(offer, search))
         return sorted(found, key=lambda it: it.dollars_per_hour)
 
@@ -168,23 +168,23 @@ class Runpod:
 
     async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
         """Rent a machine; returns its id."""
-        reply = await self._calls.ask(RENT, body=_content(offer, order, self._clock() + FIRST_S))
+        reply = await self._calls.request(RENT, body=_content(offer, order, self._clock() + FIRST_S))
         return _checked(reply, 201).read(_Pod).id
 
     async def destroy(self, machine_id: str) -> None:
         """End a machine and all its costs."""
-        reply = await self._calls.ask(DESTROY, machine_id)
+        reply = await self._calls.request(DESTROY, machine_id)
         if reply.status != 404 or _problem(reply) is None:
             _checked(reply, 204)
 
     async def keep_until(self, machine_id: str, until: float) -> None:
         """Let the provider stop the machine at a time, unless this is called again."""
-        _checked(await self._calls.ask(CHANGE, machine_id, body={"stopAt": _time(until)}))
+        _checked(await self._calls.request(CHANGE, machine_id, body={"stopAt": _time(until)}))
 
     async def _pods(self) -> AsyncIterator[_Pod]:
         query: dict[str, str] = {}
         for _ in range(PAGES_MAX):
-            page = _checked(await self._calls.ask(MACHINES, query=query)).read(_Page)
+            page = _checked(await self._calls.request(MACHINES, query=query)).read(_Page)
             for pod in page.pods:
                 yield pod
             cursor = page.pagination.next_cursor
@@ -196,7 +196,7 @@ class Runpod:
 
     async def _runtime(self, machine_id: str) -> _Runtime | None:
         """What the list does not say of a running machine; None while its container starts, or if it is gone."""
-        reply = await self._calls.ask(MACHINE, machine_id)
+        reply = await self._calls.request(MACHINE, machine_id)
         return None if reply.status == 404 else _checked(reply).read(_Pod).runtime
 
 

@@ -48,7 +48,7 @@ class SpendingSync:
 
     async def _fetch(self, source: str) -> Spending:
         try:
-            content = await self._calls.ask(source, "GET", PATH, timeout_s=COPY_S, bytes_max=BYTES_MAX)
+            content = await self._calls.request(source, "GET", PATH, timeout_s=COPY_S, bytes_max=BYTES_MAX)
             return Spending.model_validate_json(content, extra="ignore")
         except (CallError, ValidationError) as error:
             logger.info("could not copy the spending history from %s: %s", source, error)

@@ -50,7 +50,7 @@ class TrafficPoller:
     async def _read(self, node: str) -> None:
         self._polled_at[node] = self._clock()
         try:
-            content = await self._calls.ask(node, "GET", PATH, timeout_s=CALL_S, bytes_max=BYTES_MAX)
+            content = await self._calls.request(node, "GET", PATH, timeout_s=CALL_S, bytes_max=BYTES_MAX)
             counters = TrafficCounters.model_validate_json(content, extra="ignore")
         except (CallError, ValidationError) as error:
             logger.info("cannot read the traffic counters of %s, so an estimate is charged: %s", node, error)

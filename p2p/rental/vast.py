@@ -40,8 +40,8 @@ NAME = "vast"
 URL = URLS[NAME]
 
 PAUSE_S = 5.5  # the longest that the provider's documents name for any endpoint
-OFFERS = Endpoint("POST", "/api/v0/bundles/", PAUSE_S, is_question=True)
-MACHINES = Endpoint("GET", "/api/v1/instances/", PAUSE_S, is_question=True)
+OFFERS = Endpoint("POST", "/api/v0/bundles/", PAUSE_S, is_idempotent=True)
+MACHINES = Endpoint("GET", "/api/v1/instances/", PAUSE_S, is_idempotent=True)
 RENT = Endpoint("PUT", "/api/v0/asks/{}/", PAUSE_S, limit_s=60.0)
 DESTROY = Endpoint("DELETE", "/api/v0/instances/{}/", PAUSE_S)
 DESTROY_MANY = Endpoint("DELETE", "/api/v0/instances/", PAUSE_S)
@@ -178,7 +178,7 @@ class Vast:
             filters["gpu_ram"] = {"gte": round(MB_PER_GB * GPU_MEMORY_GB_MIN)}
         if search.gpu:
             filters["gpu_name"] = {"eq": search.gpu.replace("_", " ")}
-        found = _checked(await self._calls.ask(OFFERS, body=filters)).read(_Offers).offers
+        found = _checked(await self._calls.request(OFFERS, body=filters)).read(_Offers).offers
         offers = [_offer(it, spot=search.spot) for it in found if not search.spot or it.min_bid is not None]
         affordable = (
             it for it in offers if it.dollars_per_hour <= search.dollars_per_hour_max and it.bid <= BID_DOLLARS[1]
@@ -190,7 +190,7 @@ class Vast:
         found: dict[int, _Instance] = {}
         query, totals = {"limit": str(PAGE)}, list[int]()
         for _ in range(PAGES_MAX):
-            page = _checked(await self._calls.ask(MACHINES, query=query)).read(_Page)
+            page = _checked(await self._calls.request(MACHINES, query=query)).read(_Page)
             found.update((it.id, it) for it in page.instances)
             totals.append(page.total_instances)
             if not page.next_token:
@@ -204,7 +204,7 @@ class Vast:
         """Rent a machine; returns its id."""
         if len(_onstart(order.start)) > START_CHARS_MAX:
             raise OrderRefusedError(f"{NAME}: the packed start script is longer than {START_CHARS_MAX} characters")
-        reply = await self._calls.ask(RENT, offer.offer_id, body=_content(offer, order))
+        reply = await self._calls.request(RENT, offer.offer_id, body=_content(offer, order))
         result = _result(reply)
         if result.success and result.new_contract is not None:
             return str(result.new_contract)
@@ -222,7 +222,7 @@ class Vast:
 
     async def destroy(self, machine_id: str) -> None:
         """End a machine and all its costs."""
-        reply = await self._calls.ask(DESTROY, machine_id)
+        reply = await self._calls.request(DESTROY, machine_id)
         result = _result(reply)
         if not result.success and "no_such_instance" not in result.words:
             raise _error(reply, result)
@@ -232,7 +232,7 @@ class Vast:
         errors = []
         for first in range(0, len(machine_ids), DESTROY_BATCH):
             batch = [int(machine_id) for machine_id in machine_ids[first : first + DESTROY_BATCH]]
-            reply = await self._calls.ask(DESTROY_MANY, body={"instance_ids": batch})
+            reply = await self._calls.request(DESTROY_MANY, body={"instance_ids": batch})
             if not (result := _result(reply)).success:
                 errors.append(_error(reply, result))
         if errors:

@@ -109,7 +109,7 @@ class NodeSource:
         headers = {} if token is None else {"Authorization": f"Bearer {token.reveal()}"}
         try:
             async with HttpClient(self._tls) as http:
-                response = await http.ask(
+                response = await http.request(
                     "GET", self._url.raw_authority, path, limits=limits, bytes_max=bytes_max, headers=headers
                 )
         except (aiohttp.ClientError, OSError, ValueError) as error:

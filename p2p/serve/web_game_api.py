@@ -121,7 +121,7 @@ class WebGameApi:
         """The result from a worker; RulesError if it cannot handle the position."""
         content = msgspec.json.encode(order)
         async with cancel_on_disconnect(request):
-            response = await self._workers.ask("web_game", content, champion and champion.file, hash(state.id))
+            response = await self._workers.request("web_game", content, champion and champion.file, hash(state.id))
         if response.status == 400:
             raise InvalidArgumentError(msgspec.json.decode(response.content)["message"])
         return msgspec.json.decode(content_of(response), type=OrderResult)

@@ -14,7 +14,7 @@ from ringrift_core.game.explain import MEANINGS, ply_letters
 from ringrift_core.game.svg import SEAT_COLOURS
 from ringrift_core.game.text_board import CELL_WIDTH, LEGEND, cell_width_within, text_board
 from ringrift_core.game.typed_ply import normalise_ply, plies_meant
-from ringrift_core.game.words import describe, question
+from ringrift_core.game.words import describe, turn_prompt
 from ringrift_core.play.hint import hint_in
 from ringrift_core.play.lessons import LESSONS, Lesson, lessons_about
 from ringrift_core.play.thinker import Thinker
@@ -59,7 +59,7 @@ class Human:
         """
         show_board(self._console, game)
         plies = game.legal_plies()
-        say(self._console, task or question(game, plies), "bold")
+        say(self._console, task or turn_prompt(game, plies), "bold")
         self._menu = ()
         say(self._console, self._listed(game, plies) if len(plies) <= MENU_MAX else _how_to_type(plies))
         while (line := self.line(f"seat {game.player}, {game.phase.replace('_', ' ')}> ")) is not None:

@@ -87,8 +87,10 @@ def _check_row(wanted: WantedGauntlet, number: int, row: GauntletRow, match: Sto
     players, settings = wanted.key.players, wanted.settings
     rule = gate_rows(players, settings.thresholds)[row.opponent]
     test = Sprt(rule.h0, rule.h1, alpha_of(settings.candidate_number), BETA)
-    says, asked = (row.h0, row.h1, row.alpha, row.beta), (test.h0, test.h1, test.alpha, test.beta)
-    if row.needs is not rule.needs or not all(isclose(*it, rel_tol=TOLERANCE) for it in zip(says, asked, strict=True)):
+    says, expected = (row.h0, row.h1, row.alpha, row.beta), (test.h0, test.h1, test.alpha, test.beta)
+    if row.needs is not rule.needs or not all(
+        isclose(*it, rel_tol=TOLERANCE) for it in zip(says, expected, strict=True)
+    ):
         raise StorageError(f"the match against {row.opponent} used a different test than requested")
     gauntlet, winners = GameGauntlet(wanted.key, settings, Path()), [game.winner for game in match.games]
     openings = gauntlet.openings(number, row.opponent)[: len(winners) // players]

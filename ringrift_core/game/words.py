@@ -20,7 +20,7 @@ PASSES = {
     "ST": "claims nothing",
     "NT": "has no region to claim",
 }
-ASKS = {
+PHASE_PROMPTS = {
     "movement": "Move a stack in a straight line, at least as many cells as it has rings, or capture.",
     "capture": "Capture with the stack that just moved, or stop here.",
     "chain_capture": "The stack that just captured must continue: choose its next capture.",
@@ -79,7 +79,7 @@ def consequences(text: str, territory: int, eliminated: int) -> str:
     return "".join(f"; {it}" for it in found)
 
 
-def question(game: Game, legal: Collection[str]) -> str:
+def turn_prompt(game: Game, legal: Collection[str]) -> str:
     """What the player to move has to do now, given the texts of the legal plies."""
     if not legal:
         return "The game is over."
@@ -96,7 +96,7 @@ def question(game: Game, legal: Collection[str]) -> str:
     if game.phase == "movement" and row[at.MUST_MOVE] != at.NONE:
         name = game.board.cell_text[row[at.MUST_MOVE]]
         return f"Move the stack on {name}, at least as many cells as it has rings, or capture with it."
-    return ASKS[game.phase]
+    return PHASE_PROMPTS[game.phase]
 
 
 def _placement(letters: Collection[str]) -> str:

@@ -52,14 +52,14 @@ def main() -> int:
     lower_priority()
     let_waiting_threads_sleep()
     numba.set_num_threads(1)
-    asked = arguments()
+    args = arguments()
     try:
-        spec = read_spec(asked.spec)
-        processes = processes_for(spec, asked.processes)
+        spec = read_spec(args.spec)
+        processes = processes_for(spec, args.processes)
         if isinstance(spec, TrainingSpec) and spec.group is not None and not is_rank():
-            return run_group(asked.spec, spec, spec.group, processes, stop)
+            return run_group(args.spec, spec, spec.group, processes, stop)
         if processes > 1:
-            return run_ranks(asked.spec, processes, stop)
+            return run_ranks(args.spec, processes, stop)
         with reporting_fallbacks(stop.emit):
             run(spec, stop)
     except RingriftError as error:

@@ -33,19 +33,19 @@ NOISE = 0.035  # on their logits, about the error of bf16; more would also excus
 
 def run_evidence(spec: EvidenceSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
     """Check the result; emits a done report with what is wrong, or "" if the gauntlet passes."""
-    asked = spec.gauntlet
-    key = ConfigKey.parse(asked.game)
-    champion = None if asked.champion is None else asked.champion.stem
-    anchors = tuple(path.stem for path in asked.anchors)
+    request = spec.gauntlet
+    key = ConfigKey.parse(request.game)
+    champion = None if request.champion is None else request.champion.stem
+    anchors = tuple(path.stem for path in request.anchors)
     wanted = WantedGauntlet(
-        key, settings_of(asked), asked.candidate.stem, champion, anchors, spec.verdict, asked.search
+        key, settings_of(request), request.candidate.stem, champion, anchors, spec.verdict, request.search
     )
-    named = (asked.candidate, asked.champion, *asked.anchors)
+    named = (request.candidate, request.champion, *request.anchors)
     nets = {path.stem: path for path in named if path is not None and path.exists()}
     examined, fault = 0, ""
     try:
-        matches = check_evidence(wanted, asked.out, spec.result)
-        examiners = Examiners(key, nets, asked.sims, asked.search, stop_check(stopped))
+        matches = check_evidence(wanted, request.out, spec.result)
+        examiners = Examiners(key, nets, request.sims, request.search, stop_check(stopped))
         book = Book.of(key, wanted.settings.book)
         examined = check_players(book, matches, spec.blocks, examiners.of, np.random.default_rng(), spec.search_s)
     except Stopped:

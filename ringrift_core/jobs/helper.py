@@ -65,11 +65,11 @@ def _arrives(path: Path, stopped: Callable[[], bool]) -> bool:
         sleep(POLL_S)
 
 
-def _learn(trainer: Trainer, batches: Iterator[Batch], asked: RoundHead, stopped: Callable[[], bool]) -> int:
+def _learn(trainer: Trainer, batches: Iterator[Batch], header: RoundHead, stopped: Callable[[], bool]) -> int:
     """Make the steps of a round, as far as its time allows; returns how many."""
-    until = monotonic() + asked.seconds
-    for made in range(1, asked.steps + 1):
-        trainer.step(*next(batches), rate=asked.learning_rate * min(1.0, trainer.step_number / WARMUP_STEPS))
+    until = monotonic() + header.seconds
+    for made in range(1, header.steps + 1):
+        trainer.step(*next(batches), rate=header.learning_rate * min(1.0, trainer.step_number / WARMUP_STEPS))
         if of_first_rank(torch.tensor(int(stopped() or monotonic() > until))):
             return made
-    return asked.steps
+    return header.steps

@@ -13,8 +13,8 @@ from collections.abc import Callable
 PR_SET_PDEATHSIG = 1  # prctl(2)
 
 
-def end_with_parent(ask: Callable[[], None]) -> bool:
-    """Have the kernel send SIGTERM when the parent ends; False where it cannot. Calls `ask` if it has ended already."""
+def end_with_parent(on_orphaned: Callable[[], None]) -> bool:
+    """Have the kernel send SIGTERM when the parent ends; False where it cannot. Calls `on_orphaned` if it has ended already."""
     if sys.platform != "linux":
         return False
     parent = os.getppid()
@@ -23,5 +23,5 @@ def end_with_parent(ask: Callable[[], None]) -> bool:
     except (OSError, AttributeError):  # no such library, or one without the call
         return False
     if os.getppid() != parent:  # it ended before the call above, so no signal will come
-        ask()
+        on_orphaned()
     return int(refused) == 0

@@ -112,15 +112,15 @@ class StopVote:
             return stop
         stopping = self.close()
         if not stopping:
-            asked = torch.tensor([int(stop)])
-            self._vote = dist.all_reduce(asked, dist.ReduceOp.MAX, async_op=True), asked
+            flag = torch.tensor([int(stop)])
+            self._vote = dist.all_reduce(flag, dist.ReduceOp.MAX, async_op=True), flag
         return stopping
 
     def close(self) -> bool:
         """Wait for the last vote, which other ranks may be waiting for too; returns its result."""
         if self._vote is None:
             return False
-        work, asked = self._vote
+        work, flag = self._vote
         self._vote = None
         work.wait()
-        return bool(asked.item())
+        return bool(flag.item())

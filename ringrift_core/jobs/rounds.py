@@ -78,11 +78,11 @@ class Rounds:
         if helpers and self._left:
             self._begin(weights, helpers + 1)
 
-    def _changes(self, closed: ClosedRound, asked: RoundHead, own: Change) -> Iterator[Change]:
+    def _changes(self, closed: ClosedRound, expected: RoundHead, own: Change) -> Iterator[Change]:
         """The changes that can be used; reports each helper."""
         for helper, path in closed.changes.items():
             try:
-                change = _read_change(path, asked, own)
+                change = _read_change(path, expected, own)
                 self._validators[helper].validate(change, own)
             except StorageError as error:
                 self._report("rejected", helper=helper, reason=str(error))
@@ -101,9 +101,9 @@ class Rounds:
         self._report("round", machines=machines)
 
 
-def _read_change(path: Path, asked: RoundHead, own: Change) -> Change:
+def _read_change(path: Path, expected: RoundHead, own: Change) -> Change:
     """Read a helper's change; StorageError unless it belongs to this round and net."""
     head, weights = read_weights(path, len(own.weights))
-    if head.step != asked.step or head.steps > asked.steps:
+    if head.step != expected.step or head.steps > expected.steps:
         raise StorageError("the change belongs to a different round")
     return Change(weights, head.steps)

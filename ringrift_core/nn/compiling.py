@@ -30,10 +30,10 @@ def compile_if_faster(evaluator: NetEvaluator, beat: Beat) -> None:
     precision = evaluator.precision
     plain = RunSettings(precision, 1, 0.0)  # for batches of any size
     net, device = evaluator.net, evaluator.device
-    question = f"compiling {net.key} {net.arch.name} in {precision}, {speed_factors(device)}, {describe_toolchain()}"
+    cache_key = f"compiling {net.key} {net.arch.name} in {precision}, {speed_factors(device)}, {describe_toolchain()}"
     with showing_work(beat):
         # `plain` is stored first: if compiling kills this process, the next ones do without for a while
-        choice = cached_choice(question, device, partial(measure_compiled, evaluator, plain), meanwhile=plain)
+        choice = cached_choice(cache_key, device, partial(measure_compiled, evaluator, plain), meanwhile=plain)
         if choice.compiled:
             evaluator.compile()
             evaluator.evaluate(random_positions(net, evaluator.batch))

@@ -64,14 +64,14 @@ def wall_clock() -> float:
 
 
 def cached_choice(
-    question: str,
+    key: str,
     device: torch.device,
     measure: Measure,
     clock: Callable[[], float] = wall_clock,
     *,
     meanwhile: RunSettings | None = None,
 ) -> RunSettings:
-    """The valid choice for `question` in the cache folder; else call `measure` and store its result there.
+    """The valid choice for `key` in the cache folder; else call `measure` and store its result there.
 
     Only one process at a time measures a device. The others use the last choice even if it is no longer valid, or wait
     for the first one. Where nothing can be written every process measures.
@@ -79,12 +79,12 @@ def cached_choice(
     `meanwhile` is used instead of waiting. It is also stored before measuring, and stays if that ends the process.
     """
     folder = cache_dir() / "tuning"
-    path, started = folder / f"{digest(question)}.json", monotonic()
+    path, started = folder / f"{digest(key)}.json", monotonic()
     with ExitStack() as stack:
         lock = _open_lock(folder / f"{digest(_identity(device))}.lock", stack)
         while True:
             ours = _take(lock)
-            known = _read(path, question)  # after taking the lock, or the result of its last owner would be missed
+            known = _read(path, key)  # after taking the lock, or the result of its last owner would be missed
             if known is not None and (not ours or known.is_valid(clock())):
                 return known.choice
             if meanwhile is not None and not ours:
@@ -93,20 +93,20 @@ def cached_choice(
                 break
             sleep(LOOK_S)
         if meanwhile is not None:
-            _write(path, question, (known or StoredChoice(meanwhile)).followed_by(meanwhile, clock()))
+            _write(path, key, (known or StoredChoice(meanwhile)).followed_by(meanwhile, clock()))
         choice = measure()
         cards.release_memory()  # what the largest batch needed
-        _write(path, question, (known or StoredChoice(choice)).followed_by(choice, clock()))
+        _write(path, key, (known or StoredChoice(choice)).followed_by(choice, clock()))
         return choice
 
 
-def kept_choice(path: Path, question: str, choose: Measure) -> RunSettings:
-    """The choice for `question` in the file at `path`, which stays valid; else call `choose` and store its result."""
-    known = _read(path, question)
+def kept_choice(path: Path, key: str, choose: Measure) -> RunSettings:
+    """The choice for `key` in the file at `path`, which stays valid; else call `choose` and store its result."""
+    known = _read(path, key)
     if known is not None:
         return known.choice
     choice = choose()
-    _write(path, question, StoredChoice(choice))
+    _write(path, key, StoredChoice(choice))
     return choice
 
 
@@ -141,7 +141,7 @@ def _take(lock: TextIO | None) -> bool:
     return True
 
 
-def _read(path: Path, question: str) -> StoredChoice | None:
+def _read(path: Path, key: str) -> StoredChoice | None:
     """The stored choice if the file is valid and answers this question, else None."""
     try:
         entry = json.loads(read_bounded(path, FILE_BYTES_MAX))
@@ -150,8 +150,8 @@ def _read(path: Path, question: str) -> StoredChoice | None:
     match entry:
         case {"form": stored_format} if stored_format != FORMAT:
             return None
-        case {"question": str(asked), "choice": [str(precision), int(batch), float(rate), int(threads), *more]}:
-            if asked != question or precision not in PRECISION_NAMES.values() or batch <= 0 or threads <= 0:
+        case {"question": str(stored_key), "choice": [str(precision), int(batch), float(rate), int(threads), *more]}:
+            if stored_key != key or precision not in PRECISION_NAMES.values() or batch <= 0 or threads <= 0:
                 return None
             choice = RunSettings(precision, batch, rate, threads, compiled=more == [True])
         case _:
@@ -162,9 +162,9 @@ def _read(path: Path, question: str) -> StoredChoice | None:
     return StoredChoice(choice)  # of a version that stored no times, or of a training run
 
 
-def _write(path: Path, question: str, found: StoredChoice) -> None:
+def _write(path: Path, key: str, found: StoredChoice) -> None:
     """Store a choice, if the folder can be written to."""
-    entry: dict[str, object] = {"form": FORMAT, "question": question, "choice": astuple(found.choice)}
+    entry: dict[str, object] = {"form": FORMAT, "question": key, "choice": astuple(found.choice)}
     if found.valid_s:
         entry |= {"measured_at": found.measured_at, "valid_s": found.valid_s}
     try:

@@ -44,11 +44,11 @@ DETERMINISTIC = RunSettings("fp32", 256, 0.0)
 
 def tuned(net: Net, device: torch.device) -> RunSettings:
     """The fastest way to evaluate positions with a net of this size on this machine, measured or read from a file."""
-    question = (
+    cache_key = (
         f"judging {net.key} {net.arch.name} in {' or '.join(precisions_on(device))}, "
         f"threads {torch.get_num_threads()}, {speed_factors(device)}"
     )
-    return cached_choice(question, device, lambda: measure(net, device))
+    return cached_choice(cache_key, device, lambda: measure(net, device))
 
 
 def precisions_on(device: torch.device) -> dict[str, torch.dtype]:

@@ -33,7 +33,7 @@ class Attempt:
         if self.verdict == "solved":
             return self.lesson.success
         task = self.lesson.tasks[self._done]
-        return task.asks if self.verdict == "open" else task.help
+        return task.prompt if self.verdict == "open" else task.help
 
     @property
     def solutions(self) -> list[str]:

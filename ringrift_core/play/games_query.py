@@ -19,7 +19,7 @@ class GamesQuery(NamedTuple):
     surprise_min: int = 0  # above 0, games whose surprise is not known are left out
 
 
-def is_asked(row: GameRow, query: GamesQuery) -> bool:
+def matches_query(row: GameRow, query: GamesQuery) -> bool:
     """Whether a game passes the filters; those for configuration and kind select files, and are not checked here."""
     models = (seat.sha256 or "" for seat in row.seats)
     is_of_model = query.model is None or any(it.startswith(query.model) for it in models)

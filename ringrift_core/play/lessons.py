@@ -17,7 +17,7 @@ FIRST_OPPONENT = "beginner"
 class Task:
     """A move to find."""
 
-    asks: str
+    prompt: str
     right: tuple[str, ...]  # plies in notation, with the wildcards of fnmatch
     help: str  # after a wrong move
 

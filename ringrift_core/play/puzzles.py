@@ -8,7 +8,7 @@ harder the puzzle.
 from collections.abc import Sequence
 
 from ringrift_core.game import Game
-from ringrift_core.game.words import question
+from ringrift_core.game.words import turn_prompt
 from ringrift_core.play.records import Difficulty, Puzzle, PuzzlesResponse, PuzzleTry
 from ringrift_core.play.review import Played, Progress, after, choices_of, values_of
 from ringrift_core.play.tables import legal_ply
@@ -73,7 +73,7 @@ def _puzzle(played: Played, chances: dict[str, float], first: Assessment, thinke
         ply=played.number,
         seat=game.player,
         difficulty=_difficulty(first.priors[decision]),
-        asks=question(game, chances),
+        asks=turn_prompt(game, chances),
         solution=solution,
         says=in_a_row(turn_along(game, [decision, *line])),
         tries=tuple(try_of(game, text, chance) for text, chance in chances.items()),

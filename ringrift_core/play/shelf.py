@@ -18,7 +18,7 @@ from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch, read_
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.state import REASONS
 from ringrift_core.play.game_file import KINDS, LIVE, SUFFIX, Findings, GameFile, read_game
-from ringrift_core.play.games_query import GamesQuery, is_asked
+from ringrift_core.play.games_query import GamesQuery, matches_query
 from ringrift_core.play.records import (
     RESIGNED,
     GameHead,
@@ -140,7 +140,7 @@ class Shelf:
         self._rows[source.path] = source.at, rows
         while len(self._rows) > FILES_KEPT:
             del self._rows[next(iter(self._rows))]
-        return tuple(row for row in (rows if query.model else rows[-PER_FILE:]) if is_asked(row, query))
+        return tuple(row for row in (rows if query.model else rows[-PER_FILE:]) if matches_query(row, query))
 
     def _game_rows(self, source: Source) -> tuple[GameRow, ...]:
         game = read_game(source.path)

@@ -15,7 +15,7 @@ from ringrift_core.errors import InvalidArgumentError, RingriftError, StorageErr
 from ringrift_core.game import Board
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state import Row
-from ringrift_core.game.words import describe, question
+from ringrift_core.game.words import describe, turn_prompt
 from ringrift_core.play.game_file import GAME_FORMAT, new_id, path_of, prune, write_game
 from ringrift_core.play.hint import hint_in
 from ringrift_core.play.records import RESIGNED, GameHead, GameRow, HintResponse, LegalPly, PlayState, PlyKind, SeatRow
@@ -283,7 +283,7 @@ class Tables:
             to_move=None if end else game.player,
             thinking=is_thinking,
             phase=PHASES[game.phase],
-            asks=f"{table.to_move.row.name} is thinking." if is_thinking else question(game, legal),
+            asks=f"{table.to_move.row.name} is thinking." if is_thinking else turn_prompt(game, legal),
             legal=tuple(legal_ply(game.board, row, text) for text in legal),
             may_undo=table.may_undo,
             may_take_back=table.may_take_back,

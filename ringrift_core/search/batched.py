@@ -75,9 +75,11 @@ class BatchedSearch(ABC):
         self._leaves = np.zeros(batch_max, np.int64)
         self._offsets = np.zeros(batch_max + 1, np.int64)
         self._ids: Uint16Array = np.zeros(batch_max * board.actions.size, np.uint16)
-        self._asked = np.zeros(0, np.int64)  # slots whose leaves the last `collect` returned, until they are evaluated
-        self._asked_nodes = np.zeros(0, np.int64)  # those leaves within their slots: rows change when the trees grow
-        self._asked_legal = Ragged(self._ids[:0], self._offsets[:1])
+        self._pending_slots = np.zeros(
+            0, np.int64
+        )  # slots whose leaves the last `collect` returned, until they are evaluated
+        self._pending_nodes = np.zeros(0, np.int64)  # those leaves within their slots: rows change when the trees grow
+        self._pending_legal = Ragged(self._ids[:0], self._offsets[:1])
         self._restrictions: dict[int, tuple[Mapping[int, float], int]] = {}  # by slot: root logits and evaluator number
         self._restriction_count = 0
         self._slot = np.zeros((slots, slot_columns), np.int32)
@@ -123,8 +125,8 @@ class BatchedSearch(ABC):
         count = self._collect_leaves(slots)
         leaves, offsets = self._leaves[:count].copy(), self._offsets[: count + 1].copy()
         legal = Ragged(self._ids[: offsets[-1]].copy(), offsets)
-        self._asked, self._asked_nodes = np.divmod(leaves, self._nodes)
-        self._asked_legal = legal
+        self._pending_slots, self._pending_nodes = np.divmod(leaves, self._nodes)
+        self._pending_legal = legal
         if count:
             self._batches += 1
             self._batch_slots += len(slots)
@@ -135,8 +137,8 @@ class BatchedSearch(ABC):
 
         RulesError when its shapes do not fit these positions or a number is not finite.
         """
-        asked, legal = self._asked, self._asked_legal
-        expected = (len(legal.ids),), (len(asked), self.players)
+        pending, legal = self._pending_slots, self._pending_legal
+        expected = (len(legal.ids),), (len(pending), self.players)
         found = evaluation.logits.shape, evaluation.values.shape
         if found != expected:
             raise InvalidArgumentError(
@@ -144,16 +146,16 @@ class BatchedSearch(ABC):
             )
         if not (np.isfinite(evaluation.logits).all() and np.isfinite(evaluation.values).all()):
             raise InvalidArgumentError("an evaluation is NaN or infinite; the net that produced it is broken")
-        values = np.zeros((len(asked), tree.AGENTS_MAX), np.float32)
+        values = np.zeros((len(pending), tree.AGENTS_MAX), np.float32)
         values[:, : self.players] = evaluation.values
         logits = np.ascontiguousarray(evaluation.logits, np.float32)
-        restricted = [slot for slot in self._restrictions if self._slot[slot, tree.WAITING] and slot in asked]
+        restricted = [slot for slot in self._restrictions if self._slot[slot, tree.WAITING] and slot in pending]
         if restricted:
             logits = self._replace_root_logits(logits, restricted)
         self._feed_leaves(logits, values)
         for slot in restricted:
             _, self._slot[slot, tree.JUDGE] = self._restrictions.pop(slot)
-        self._asked, self._asked_legal = asked[:0], Ragged(legal.ids[:0], legal.offsets[:1])
+        self._pending_slots, self._pending_legal = pending[:0], Ragged(legal.ids[:0], legal.offsets[:1])
 
     def run(self, evaluator: Evaluator, slots: IntArray) -> Roots:
         """Finish the searches in `slots` with one evaluator and return their results."""
@@ -168,9 +170,9 @@ class BatchedSearch(ABC):
         return Counters(judged, cached, ended, forced, self._batches, self._batch_slots)
 
     def _replace_root_logits(self, logits: Float32Array, slots: list[int]) -> Float32Array:
-        logits, legal, asked = logits.copy(), self._asked_legal, self._asked.tolist()
+        logits, legal, pending = logits.copy(), self._pending_legal, self._pending_slots.tolist()
         for slot in slots:
-            i, (allowed, _) = asked.index(slot), self._restrictions[slot]
+            i, (allowed, _) = pending.index(slot), self._restrictions[slot]
             root_logits = [allowed.get(decision, EXCLUDED_LOGIT) for decision in legal[i].tolist()]
             logits[legal.offsets[i] : legal.offsets[i + 1]] = root_logits
         return logits

@@ -111,7 +111,14 @@ class GumbelSearch(BatchedSearch):
         return int(simulate.collect(self._g, self._tree, *(jit.for_kernel(array) for array in arrays)))
 
     def _feed_leaves(self, logits: Float32Array, values: Float32Array) -> None:
-        arrays = (self._asked, self._asked_nodes, self._asked_legal.offsets, self._asked_legal.ids, logits, values)
+        arrays = (
+            self._pending_slots,
+            self._pending_nodes,
+            self._pending_legal.offsets,
+            self._pending_legal.ids,
+            logits,
+            values,
+        )
         simulate.feed(self._tree, *(jit.for_kernel(array) for array in arrays))
 
     def _distinct(self, slots: IntArray) -> IntArray:

@@ -113,7 +113,7 @@ class PuctSearch(BatchedSearch):
         return int(collect_leaves(self._g, self._graphs, self._shared, self._parameters, prefetch, *arrays))
 
     def _feed_leaves(self, logits: Float32Array, values: Float32Array) -> None:
-        arrays = (self._asked, self._asked_nodes, self._asked_legal.offsets, logits, values)
+        arrays = (self._pending_slots, self._pending_nodes, self._pending_legal.offsets, logits, values)
         feed_leaves(self._graphs, self._shared.cache, self._parameters, *(jit.for_kernel(array) for array in arrays))
 
     def _limits(self, budgets: IntArray) -> tuple[IntArray, IntArray, IntArray]:

@@ -1,6 +1,6 @@
 """`python -m ringrift_core.selfplay.reader` reads shards for a node, which loads no numerical code.
 
-Each line on standard input is a `Question`, each line of output its `ShardReadResponse`. The process exits when its standard input
+Each line on standard input is a `ShardReadRequest`, each line of output its `ShardReadResponse`. The process exits when its standard input
 closes.
 """
 
@@ -20,7 +20,7 @@ from ringrift_core.players.roster import NamedEvaluator, judge_of
 from ringrift_core.selfplay.check import check_shard
 from ringrift_core.selfplay.columns import IntArray
 from ringrift_core.selfplay.merged_parts import found_parts
-from ringrift_core.selfplay.reading import Question, ShardReadResponse
+from ringrift_core.selfplay.reading import ShardReadRequest, ShardReadResponse
 from ringrift_core.selfplay.second_search import auditable_samples, compare
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.suspicion import LAST_ROWS, Comparison, Suspicion
@@ -31,24 +31,24 @@ BATCH_GAMES_MAX = 256  # whose samples are in memory at once
 EVALUATIONS_MAX = 10_000  # for one decision: more than any search takes
 
 
-def handle_request(question: Question) -> ShardReadResponse:
+def handle_request(request: ShardReadRequest) -> ShardReadResponse:
     """Read the files that a question names."""
     response = ShardReadResponse()
-    if question.replay:
-        verdict = check_shard(question.shard)
+    if request.replay:
+        verdict = check_shard(request.shard)
         if verdict.is_unreadable:
             return ShardReadResponse(problem=verdict.reason, is_unreadable=True)
         if verdict.fault is not None or verdict.manifest is None:
-            return ShardReadResponse(problem=verdict.reason.removeprefix(f"{question.shard}: "), is_false=True)
+            return ShardReadResponse(problem=verdict.reason.removeprefix(f"{request.shard}: "), is_false=True)
         counts, head = verdict.manifest.counts, verdict.manifest.head
         judged = head.evaluations if verdict.manifest.searched_by_net else 0
         evaluations = min(judged, EVALUATIONS_MAX * counts.decisions)
         response = ShardReadResponse(games=counts.games, rows=counts.samples, evaluations=evaluations)
         began = monotonic()
         try:
-            compared = searched_again(question) if question.player else Comparison()
-            is_auditable = question.player and not verdict.manifest.lacks_takeovers
-            auditable = int(auditable_samples(read_shard(question.shard)).sum()) if is_auditable else 0
+            compared = searched_again(request) if request.player else Comparison()
+            is_auditable = request.player and not verdict.manifest.lacks_takeovers
+            auditable = int(auditable_samples(read_shard(request.shard)).sum()) if is_auditable else 0
         except StorageError as error:
             return ShardReadResponse(
                 problem=str(error), is_false=not is_read_error(error), is_unreadable=is_read_error(error)
@@ -57,22 +57,22 @@ def handle_request(question: Question) -> ShardReadResponse:
             update={"compared": compared, "auditable": auditable, "searched_s": monotonic() - began}
         )
     try:
-        found = found_parts(question.shard, question.parts) if question.parts else []
+        found = found_parts(request.shard, request.parts) if request.parts else []
     except StorageError as error:
         return ShardReadResponse(problem=str(error), is_unreadable=is_read_error(error))
     return response.model_copy(update={"found": tuple(found)})
 
 
-def searched_again(question: Question) -> Comparison:
+def searched_again(request: ShardReadRequest) -> Comparison:
     """Search some of a shard's games again; the sender cannot know which."""
-    shard, rng = read_shard(question.shard), np.random.default_rng(secrets.randbits(64))
-    number = min(question.games_max, int(question.share * len(shard) + rng.random()))
+    shard, rng = read_shard(request.shard), np.random.default_rng(secrets.randbits(64))
+    number = min(request.games_max, int(request.share * len(shard) + rng.random()))
     samples = auditable_samples(shard)
-    judge = judge_called(question.player, shard.manifest.head.config_key) if number and samples.any() else None
+    judge = judge_called(request.player, shard.manifest.head.config_key) if number and samples.any() else None
     if judge is None:
         return Comparison()
     first, last = _choose_games(samples, number * LAST_ROWS, rng)
-    compared, deadline = Comparison(), monotonic() + question.limit_s
+    compared, deadline = Comparison(), monotonic() + request.limit_s
     batch = last - first if judge.on_card else 1  # a GPU takes about as long for all games as for one
     while first < last:
         began, batch = monotonic(), min(batch, BATCH_GAMES_MAX)
@@ -110,10 +110,10 @@ def main() -> None:
     responses = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # so that nothing else gets between the answers
     for line in sys.stdin:
-        question = Question.model_validate_json(line)
-        if question.replay:
+        request = ShardReadRequest.model_validate_json(line)
+        if request.replay:
             ensure_compiled(KernelSet.FIRST, lambda text: print(text, file=sys.stderr))  # noqa: T201 - for a person
-        print(handle_request(question).model_dump_json(), file=responses, flush=True)
+        print(handle_request(request).model_dump_json(), file=responses, flush=True)
 
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@ from ringrift_core.selfplay.manifest import GAMES_MAX
 from ringrift_core.selfplay.suspicion import Comparison
 
 
-class Question(BaseModel):
+class ShardReadRequest(BaseModel):
     """What to do with a shard: replay its games, and look for those of `parts`, other shards, in it.
 
     With a `player` (heuristic, random or the file of a net) a `share` of the games is searched again, `games_max` at

@@ -30,7 +30,7 @@ from ringrift_core.serving.judges import Judges
 from ringrift_core.serving.orders import CANCEL, MoveOrder, order_of
 from ringrift_core.serving.records import MoveRequest, PositionRequest, UnplayableError
 from ringrift_core.serving.replays import Replays
-from ringrift_core.serving.searches import IDLE_S, Question, Searches, SearchResult
+from ringrift_core.serving.searches import IDLE_S, Searches, SearchQuery, SearchResult
 from ringrift_core.serving.web_game.tasks import run_order
 
 INTAKE_S = 0.02  # for new requests between two steps of the searches
@@ -39,7 +39,7 @@ MESSAGE_CHARS_MAX = 1000  # errors quote what the caller has sent
 REHEARSAL = MoveRequest(game="hex8_2p", plies=["P 0,0 2"], sims=2)
 
 Response = BaseModel | bytes  # bytes: JSON
-Answering = Generator[Question, SearchResult | None, Response]
+Answering = Generator[SearchQuery, SearchResult | None, Response]
 
 logger = logging.getLogger(__name__)
 
@@ -112,11 +112,11 @@ class Worker:
 
     def _continue(self, number: int, answering: Answering, result: SearchResult | None) -> Response | None:
         try:
-            question = answering.send(result)
+            query = answering.send(result)
         except StopIteration as done:
             response: Response = done.value
             return response
-        self._searches.add(number, question)
+        self._searches.add(number, query)
         self._searching[number] = answering
         return None
 

@@ -15,7 +15,7 @@ from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.batch import Ragged
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import PHASE_CODES
-from ringrift_core.game.words import describe, ending, question
+from ringrift_core.game.words import describe, ending, turn_prompt
 from ringrift_core.play.tables import legal_ply
 from ringrift_core.play.tape import PHASES, shape_of
 from ringrift_core.play.winning_line import complete_line
@@ -34,7 +34,7 @@ from ringrift_core.serving.records import (
     UnplayableError,
 )
 from ringrift_core.serving.replays import copy_of
-from ringrift_core.serving.searches import Question, SearchResult
+from ringrift_core.serving.searches import SearchQuery, SearchResult
 
 CONSIDERED = {"move": 3, "analysis": 16}  # plies in an answer, at most
 # Callers get the simulations that they request, and an analysis has chances for all its plies.
@@ -43,8 +43,8 @@ GROWTH_MAX = 8  # of the simulations from one search by time to the next: cached
 DIGITS = 4  # of chances
 
 Clock = Callable[[], float]
-Answering = Generator[Question, SearchResult | None, MoveResponse]
-Searching = Generator[Question, SearchResult | None, SearchResult]
+Answering = Generator[SearchQuery, SearchResult | None, MoveResponse]
+Searching = Generator[SearchQuery, SearchResult | None, SearchResult]
 
 
 def describe_position(start: Game) -> PositionResponse:
@@ -59,7 +59,7 @@ def describe_position(start: Game) -> PositionResponse:
         state=game.state() | {"p": game.player, "f": PHASE_CODES[row[at.PHASE]]},
         turn=game.turn,
         phase=PHASES[game.phase],
-        asks=question(game, legal),
+        asks=turn_prompt(game, legal),
         legal=tuple(legal_ply(game.board, row, text) for text in legal),
     )
 
@@ -112,14 +112,14 @@ def _searched(
     best, planned = None, FIRST_SIMS if sims is None else sims
     while planned:
         begun = clock()
-        found = yield Question(game, judge, planned, until, settings=settings)
+        found = yield SearchQuery(game, judge, planned, until, settings=settings)
         now = clock()
         is_proven = found is not None and found.sims < planned and max(found.values) == 1
         if found is not None and (best is None or found.sims > best.sims or is_proven):
             best = found
         more = min(SIMS_MAX, GROWTH_MAX * planned, int(planned * (until - now) / max(now - begun, 1e-6)))
         planned = more if sims is None and more >= 2 * planned and not is_proven else 0
-    best = best or (yield Question(game, judge, 0, inf, settings=settings))
+    best = best or (yield SearchQuery(game, judge, 0, inf, settings=settings))
     assert best is not None, "a question without an end waits for its slot"
     return best
 

@@ -31,7 +31,7 @@ LEVEL_SETTINGS = default_settings(LEVEL_SEARCH)
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class SearchQuery:
     """A position with a choice that is to be searched."""
 
     game: Game
@@ -60,7 +60,7 @@ Ended = list[tuple[int, SearchResult | None]]  # by the number of the request; N
 class Lane:
     """The searches of one evaluator up to a certain length."""
 
-    def __init__(self, first: Question, longest: int) -> None:
+    def __init__(self, first: SearchQuery, longest: int) -> None:
         """A lane for the game and the evaluator of a question; `longest` is a key of SLOTS."""
         slots = SLOTS[longest] // (1 if first.game.board.cell_count <= SMALL_CELLS else LARGE_SHARE)
         settings = first.settings
@@ -68,8 +68,8 @@ class Lane:
             settings = replace(settings, cache_entries=CACHED_SEARCHES * (longest + 1) * slots)
         self._search = create_search(first.game.board, first.game.variant.players, slots, settings)
         self.evaluator = first.judge.evaluator
-        self._running: dict[int, tuple[int, Question]] = {}  # by slot
-        self.waiting: deque[tuple[int, Question]] = deque()
+        self._running: dict[int, tuple[int, SearchQuery]] = {}  # by slot
+        self.waiting: deque[tuple[int, SearchQuery]] = deque()
         self.used_s = 0.0  # time that it has had, compared with the other busy lanes
         self.stepped_at = 0.0
 
@@ -105,9 +105,9 @@ class Lane:
         states = np.stack([it.game.row for _, it in begun.values()])
         budgets = np.array([it.sims for _, it in begun.values()])
         self._search.begin(np.array(free), states, budgets, np.ones(len(free), np.int64), noise=False)
-        for slot, (_, question) in begun.items():
-            if question.root_logits is not None:
-                self._search.restrict_root(slot, question.root_logits)
+        for slot, (_, query) in begun.items():
+            if query.root_logits is not None:
+                self._search.restrict_root(slot, query.root_logits)
         self._running |= begun
 
     def _finished(self, slots: IntArray) -> Ended:
@@ -117,9 +117,9 @@ class Lane:
         return [self._pop_result(roots, i, slot) for i, slot in enumerate(slots.tolist())]
 
     def _pop_result(self, roots: Roots, i: int, slot: int) -> tuple[int, SearchResult]:
-        number, question = self._running.pop(slot)
+        number, query = self._running.pop(slot)
         priors, branches = self._search.prior(slot), self._search.branches(slot)
-        sims = min(question.sims, sum(branch.visits for branch in branches.values()))  # proofs add visits for free
+        sims = min(query.sims, sum(branch.visits for branch in branches.values()))  # proofs add visits for free
         ids, values = roots.legal[i].tolist(), roots.values[i].tolist()
         return number, SearchResult(ids, priors, values, int(roots.best[i]), branches, sims)
 
@@ -148,17 +148,17 @@ class Searches:
         """Whether a running or waiting search needs this evaluator."""
         return any(lane.is_busy and lane.evaluator is evaluator for lane in self._lanes.values())
 
-    def add(self, number: int, question: Question) -> None:
+    def add(self, number: int, query: SearchQuery) -> None:
         """Queue a search for the request with this number."""
-        longest = min(it for it in SLOTS if it >= question.sims)
-        net = question.judge
-        name = str(question.game.config_key), id(net.evaluator), net.sha256, question.settings, longest
+        longest = min(it for it in SLOTS if it >= query.sims)
+        net = query.judge
+        name = str(query.game.config_key), id(net.evaluator), net.sha256, query.settings, longest
         lane = self._lanes.get(name)
         if lane is None:
-            lane = self._lanes[name] = Lane(question, longest)
+            lane = self._lanes[name] = Lane(query, longest)
         if not lane.is_busy:
             lane.used_s = min((it.used_s for it in self._lanes.values() if it.is_busy), default=0.0)
-        lane.waiting.append((number, question))
+        lane.waiting.append((number, query))
 
     def cancel(self, number: int) -> None:
         """Drop the queued or running search of a request, if it has one."""

@@ -155,11 +155,11 @@ def fastest_steps(steps: StepTimer, allowed: TuningChoices, path: Path) -> RunSe
     if allowed.precision != "auto" and allowed.threads == 1:
         return RunSettings(allowed.precision, steps.batch, 0.0)
     precisions = (*allowed.precisions, "fp16") if allowed.allows_fp16(steps.device) else allowed.precisions
-    question = (
+    key = (
         f"training {steps.net.key} {steps.net.arch.name} in {' or '.join(precisions)}, batch {steps.batch}, "
         f"threads up to {allowed.threads}, {speed_factors(steps.device)}"
     )
-    return kept_choice(path, question, lambda: cached_choice(question, steps.device, lambda: measure(steps, allowed)))
+    return kept_choice(path, key, lambda: cached_choice(key, steps.device, lambda: measure(steps, allowed)))
 
 
 def measure(steps: StepTimer, allowed: TuningChoices) -> RunSettings:

@@ -37,7 +37,7 @@ async def fill(page, **fields):
 async def upload(page, node):
     await fill_upload(page, expert_net(ConfigKey.parse(KEY)), "Mine")
     await page.click("document.querySelector('dialog .p')")
-    await asyncio.to_thread(wait_until, lambda: "Mine" in str(node.ask("a", path="/models")))
+    await asyncio.to_thread(wait_until, lambda: "Mine" in str(node.request("a", path="/models")))
     await page.until("!document.querySelector('dialog form')")
 
 
@@ -72,7 +72,7 @@ async def try_as_viewer(page, node):
 @pytest.mark.timeout(900)
 def test_upload_experiment_verdict_adopt_and_undo(tmp_path):
     def has_ended():
-        return node.ask("a", path="/experiments/1").get("ended_at")
+        return node.request("a", path="/experiments/1").get("ended_at")
 
     async def use(page, _prepared):
         await open_with_token(page, node, ADMIN_TOKEN)

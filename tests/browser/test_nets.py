@@ -51,7 +51,7 @@ def uploaded(cluster):
     assert path.stat().st_size > CHUNK_BYTES_MAX
     net = json.loads(run(node_app, "models", "upload", path, "--data-dir", cluster.folder / "a", "--json").stdout)
     assert (net["sha256"], net["name"], net["role"]) == (digest_of(path), "candidate", None)
-    cluster.until(lambda _: cluster.ask("b", path=f"/models/{net['sha256']}").get("name"))
+    cluster.until(lambda _: cluster.request("b", path=f"/models/{net['sha256']}").get("name"))
     return path
 
 
@@ -108,7 +108,7 @@ def test_promote_uploads_a_local_file_for_a_dry_run_and_for_a_promotion(cluster,
         result = json.loads(dry_run.stdout)
         assert (dry_run.exit_code, result["dry_run"], result["sha256"]) == (1, True, digest_of(path))
         assert result["met"][0]["games"] >= 2
-        assert cluster.ask("a", path=f"/models/{result['sha256']}")["status"] == "unjudged"
+        assert cluster.request("a", path=f"/models/{result['sha256']}")["status"] == "unjudged"
         assert json.loads(run(app, *command, "--force").stdout)["promoted"]
         with pytest.raises(RingriftError, match="does not exist, here or in models/ on the node"):
             run(app, "promote", "--model", "missing.pth", "--url", url)

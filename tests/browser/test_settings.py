@@ -17,14 +17,14 @@ def node(tmp_path_factory):
     cluster = Cluster(tmp_path_factory.mktemp("node"), ["a"])
     try:
         cluster.start("a", (), "games=[square8_2p]", environment={"RINGRIFT_ADMIN_TOKEN": ADMIN_TOKEN})
-        cluster.until(lambda _: cluster.ask("a", path="/config/cluster").get("writable"))
+        cluster.until(lambda _: cluster.request("a", path="/config/cluster").get("writable"))
         yield cluster
     finally:
         cluster.end()
 
 
 async def get_value(node, key):
-    config = await asyncio.to_thread(node.ask, "a", path="/config/cluster")
+    config = await asyncio.to_thread(node.request, "a", path="/config/cluster")
     return next(setting["value"] for setting in config["settings"] if setting["key"] == key)
 
 
@@ -131,7 +131,7 @@ def test_an_admin_changes_settings_and_a_viewer_only_reads_them(node):
 
 def test_before_finalization_the_view_says_what_to_do(node):
     unfinalized = {"revision": 0, "writable": False, "reason": "run `ringrift-p2p upgrade finalize`"}
-    config = ClusterConfig.model_validate(node.ask("a", path="/config/cluster") | unfinalized)
+    config = ClusterConfig.model_validate(node.request("a", path="/config/cluster") | unfinalized)
 
     async def use(page, prepared):
         prepared.cluster.on_config = lambda name, _query: config if name == "cluster" else ConfigHistory(revisions=())

@@ -161,11 +161,11 @@ class DocumentedCluster(Cluster):
         """Wait until a net is the champion and all nodes have installed it."""
 
         def is_installed() -> bool:
-            status = self.ask(OWNER)
+            status = self.request(OWNER)
             nodes = status.get("model_distribution", {}).get(digest, {}).get("nodes", ())
             return set(nodes) == set(NODES) and status["champions"][game]["sha256"] == digest
 
-        wait_until(is_installed, lambda: (digest, self.ask(OWNER).get("model_distribution")), poll_s=0.3)
+        wait_until(is_installed, lambda: (digest, self.request(OWNER).get("model_distribution")), poll_s=0.3)
 
 
 def is_complete(status: Mapping[str, Any]) -> bool:

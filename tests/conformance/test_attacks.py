@@ -35,12 +35,12 @@ REASON = b'{"reason": "x"}'
 def ask(method: str, target: str, *headers: dict[str, str], body: bytes = b"", host: str | None = None) -> Attack:
     """One request."""
     merged = {name: value for header in headers for name, value in header.items()}
-    return lambda node: node.ask(method, target, merged, body, host=host)
+    return lambda node: node.request(method, target, merged, body, host=host)
 
 
 def sealed(method: str = "GET", target: str = "/status", body: bytes = b"", **wrong) -> Attack:
     """A signed call in which something is wrong."""
-    return lambda node: node.ask(method, target, FAR | node.envelope(method, target, body, **wrong), body)
+    return lambda node: node.request(method, target, FAR | node.envelope(method, target, body, **wrong), body)
 
 
 def send(*parts: bytes) -> Attack:
@@ -50,62 +50,62 @@ def send(*parts: bytes) -> Attack:
 
 async def session(node: Node, token: str = ADMIN_TOKEN) -> dict[str, str]:
     """The cookie of a new session."""
-    answer = await node.ask("POST", "/session", {}, json.dumps({"token": token}).encode())
+    answer = await node.request("POST", "/session", {}, json.dumps({"token": token}).encode())
     assert answer.status == 200, answer
     return {"Cookie": answer.headers["Set-Cookie"].partition(";")[0]}
 
 
 async def replayed(node: Node) -> RawResponse:
     header = node.envelope("GET", "/status")
-    first = await node.ask("GET", "/status", FAR | header)
+    first = await node.request("GET", "/status", FAR | header)
     assert first.status == 200
     node.reached.clear()
-    return await node.ask("GET", "/status", FAR | header)
+    return await node.request("GET", "/status", FAR | header)
 
 
 async def replayed_after_others(node: Node) -> RawResponse:
     old, new = node.envelope("GET", "/status", late_s=3), node.envelope("GET", "/status")
     for header in (new, old):  # another order is fine
-        assert (await node.ask("GET", "/status", FAR | header)).status == 200
+        assert (await node.request("GET", "/status", FAR | header)).status == 200
     node.reached.clear()
-    return await node.ask("GET", "/status", FAR | old)
+    return await node.request("GET", "/status", FAR | old)
 
 
 async def other_body(node: Node) -> RawResponse:
     header = node.envelope("POST", "/admin/halt", b"{}", sender=VOTER)
-    return await node.ask("POST", "/admin/halt", FAR | header, b"{ }")
+    return await node.request("POST", "/admin/halt", FAR | header, b"{ }")
 
 
 async def other_path(node: Node) -> RawResponse:
-    return await node.ask("GET", "/status?peers=full", FAR | node.envelope("GET", "/status"))
+    return await node.request("GET", "/status?peers=full", FAR | node.envelope("GET", "/status"))
 
 
 async def other_method(node: Node) -> RawResponse:
-    return await node.ask("HEAD", "/status", FAR | node.envelope("GET", "/status"))
+    return await node.request("HEAD", "/status", FAR | node.envelope("GET", "/status"))
 
 
 async def expired_session(node: Node) -> RawResponse:
     cookie = await session(node)
     node.monotonic_s += TTL_S
-    return await node.ask("GET", "/status", cookie)
+    return await node.request("GET", "/status", cookie)
 
 
 async def ended_session(node: Node) -> RawResponse:
     cookie = await session(node)
     origin = {"Origin": f"http://localhost:{node.port}"}
-    assert (await node.ask("DELETE", "/session", cookie | origin)).status == 200
-    return await node.ask("GET", "/status", cookie)
+    assert (await node.request("DELETE", "/session", cookie | origin)).status == 200
+    return await node.request("GET", "/status", cookie)
 
 
 async def broken_off(node: Node) -> RawResponse:
     _, writer = await asyncio.open_connection("127.0.0.1", node.port)
     writer.write(HEAD.replace(b"PORT", str(node.port).encode()) + b"Content-Length: 10\r\n\r\n[")
     await writer.drain()
-    await node.ask("GET", "/health")  # the node has seen the headers
+    await node.request("GET", "/health")  # the node has seen the headers
     node.reached.clear()
     writer.close()
     await writer.wait_closed()
-    await node.ask("GET", "/health")
+    await node.request("GET", "/health")
     node.reached.clear()
     return RawResponse(0, {}, b"")
 
@@ -115,17 +115,19 @@ def with_session(method: str, target: str, *headers: dict[str, str], token: str 
 
     async def attack(node: Node) -> RawResponse:
         merged = {name: value for header in headers for name, value in header.items()}
-        return await node.ask(method, target, merged | await session(node, token))
+        return await node.request(method, target, merged | await session(node, token))
 
     return attack
 
 
 async def same_host_other_port(node: Node) -> RawResponse:
-    return await node.ask("POST", "/admin/halt", await session(node) | {"Origin": f"http://localhost:{node.port + 1}"})
+    return await node.request(
+        "POST", "/admin/halt", await session(node) | {"Origin": f"http://localhost:{node.port + 1}"}
+    )
 
 
 async def other_scheme(node: Node) -> RawResponse:
-    return await node.ask("POST", "/admin/halt", await session(node) | {"Origin": f"https://localhost:{node.port}"})
+    return await node.request("POST", "/admin/halt", await session(node) | {"Origin": f"https://localhost:{node.port}"})
 
 
 EVIL = {"Origin": "http://evil.example"}
@@ -155,7 +157,7 @@ ATTACKS: dict[str, tuple[Attack, int, str]] = {
     "empty credential": (ask("GET", "/status", {"Authorization": ""}), 401, "wrong_token"),
     "cluster token for an order": (ask("POST", "/admin/halt", bearer(CLUSTER_TOKEN)), 403, "not_allowed"),
     "two credentials": (
-        lambda node: node.ask("GET", "/status", ADMIN | node.envelope("GET", "/status")), 400, "several_credentials",
+        lambda node: node.request("GET", "/status", ADMIN | node.envelope("GET", "/status")), 400, "several_credentials",
     ),
     "the same header twice": (
         send(HEAD + b"Authorization: Bearer x\r\nConnection: close\r\n\r\n"), 400, "several_credentials",
@@ -187,7 +189,7 @@ ATTACKS: dict[str, tuple[Attack, int, str]] = {
     "expired session": (expired_session, 401, "session_over"),
     "ended session": (ended_session, 401, "session_over"),
     "invented session": (
-        lambda node: node.ask("GET", "/status", {"Cookie": f"ringrift_session_{node.port}=x"}), 401, "session_over",
+        lambda node: node.request("GET", "/status", {"Cookie": f"ringrift_session_{node.port}=x"}), 401, "session_over",
     ),
     "order by a session of an observer": (
         with_session("POST", "/admin/halt", token=CLUSTER_TOKEN), 403, "not_allowed",
@@ -314,10 +316,10 @@ def test_what_is_right_is_let_in_and_told_nowhere(name: str, caplog: pytest.LogC
 def test_without_an_admin_token_loopback_may_order_and_a_foreign_page_may_not():
     async def run() -> None:
         async with guarded_node(tokens(admin=None)) as node:
-            assert (await node.ask("POST", "/admin/halt")).status == 200
-            assert (await node.ask("POST", "/admin/halt", FAR)).status == 401
-            assert (await node.ask("POST", "/admin/halt", EVIL)).status == 403
-            assert (await node.ask("POST", "/admin/halt", host="evil.example")).status == 421
+            assert (await node.request("POST", "/admin/halt")).status == 200
+            assert (await node.request("POST", "/admin/halt", FAR)).status == 401
+            assert (await node.request("POST", "/admin/halt", EVIL)).status == 403
+            assert (await node.request("POST", "/admin/halt", host="evil.example")).status == 421
             assert [row[2] for row in node.reached] == [Principal.ADMIN]
 
     asyncio.run(run())
@@ -327,11 +329,11 @@ def test_a_page_of_the_node_may_order_with_its_session_and_cannot_read_its_cooki
     async def run() -> None:
         async with guarded_node() as node:
             own = {"Origin": f"http://localhost:{node.port}", "Sec-Fetch-Site": "same-origin"}
-            answer = await node.ask("POST", "/session", own, json.dumps({"token": ADMIN_TOKEN}).encode())
+            answer = await node.request("POST", "/session", own, json.dumps({"token": ADMIN_TOKEN}).encode())
             cookie = answer.headers["Set-Cookie"]
             assert {"HttpOnly", "SameSite=Strict", "Path=/"} <= set(cookie.split("; "))
             assert ADMIN_TOKEN not in cookie
-            ordered = await node.ask("POST", "/admin/halt", own | {"Cookie": cookie.partition(";")[0]})
+            ordered = await node.request("POST", "/admin/halt", own | {"Cookie": cookie.partition(";")[0]})
             assert ordered.status == 200
 
     asyncio.run(run())
@@ -340,9 +342,9 @@ def test_a_page_of_the_node_may_order_with_its_session_and_cannot_read_its_cooki
 def test_a_wrong_clock_is_answered_with_the_right_time_and_the_next_call_is_taken():
     async def run() -> None:
         async with guarded_node() as node:
-            refused = await node.ask("GET", "/status", FAR | node.envelope("GET", "/status", late_s=3600))
+            refused = await node.request("GET", "/status", FAR | node.envelope("GET", "/status", late_s=3600))
             offset = json.loads(refused.body)["error"]["details"]["server_time"] - (node.wall_s - 3600)
-            taken = await node.ask("GET", "/status", FAR | node.envelope("GET", "/status", late_s=3600 - offset))
+            taken = await node.request("GET", "/status", FAR | node.envelope("GET", "/status", late_s=3600 - offset))
             assert taken.status == 200
 
     asyncio.run(run())
@@ -352,11 +354,11 @@ def test_a_browser_whose_session_is_over_forgets_its_cookie_and_may_begin_anothe
     async def run() -> None:
         async with guarded_node() as node:
             stale = {"Cookie": f"ringrift_session_{node.port}=gone"}
-            refused = await node.ask("GET", "/status", stale)
+            refused = await node.request("GET", "/status", stale)
             assert f"ringrift_session_{node.port}=" in refused.headers["Set-Cookie"]
             assert "Max-Age=0" in refused.headers["Set-Cookie"]
             body = json.dumps({"token": ADMIN_TOKEN}).encode()
-            assert (await node.ask("POST", "/session", stale, body)).status == 200
+            assert (await node.request("POST", "/session", stale, body)).status == 200
 
     asyncio.run(run())
 
@@ -365,14 +367,14 @@ def test_idle_connections_make_room_and_are_closed_in_time(caplog: pytest.LogCap
     async def run() -> None:
         async with guarded_node(limits=SOON) as node:
             held = [await asyncio.open_connection("127.0.0.1", node.port) for _ in range(4)]
-            assert (await node.ask("GET", "/health")).status == 200
+            assert (await node.request("GET", "/health")).status == 200
             assert await held[0][0].read() == b"", "the oldest"
             assert not any(reader.at_eof() for reader, _ in held[1:])
             for reader, writer in held:  # idle ones are closed in time, by nobody's wish and without a line
                 async with asyncio.timeout(20):
                     assert await reader.read() == b""
                 writer.close()
-            assert (await node.ask("GET", "/health")).status == 200
+            assert (await node.request("GET", "/health")).status == 200
 
     with caplog.at_level(logging.WARNING):
         asyncio.run(run())

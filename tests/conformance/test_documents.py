@@ -146,7 +146,7 @@ def test_the_route_plays_the_requested_games(new_cluster, snippet):
     new_cluster.write_net(MODEL)
     number = re.search(r'"number":(\d+)', new_cluster.run_shell(snippet))[1]
     path = f"/admin/promote/{number}"
-    result = wait_until(lambda: new_cluster.ask(OWNER, path=path).get("result"), limit_s=280, poll_s=0.5)
+    result = wait_until(lambda: new_cluster.request(OWNER, path=path).get("result"), limit_s=280, poll_s=0.5)
     assert result["met"][0]["games"] == 50
 
 
@@ -192,7 +192,7 @@ def test_the_diagnosis_finds_no_errors(new_cluster, candidate_output, snippet):
 @pytest.mark.timeout(COMMAND_TIMEOUT_S)
 @covers("--games 50 --sync-to-cluster")
 def test_a_strong_net_passes_its_gauntlet_and_reaches_all_nodes(new_cluster, snippet):
-    new_cluster.ask(OWNER, "POST", "/admin/config", {"set": {"evaluation.games_max": 400}})
+    new_cluster.request(OWNER, "POST", "/admin/config", {"set": {"evaluation.games_max": 400}})
     shutil.copyfile(expert_net(ConfigKey.parse(GAME)), new_cluster.checkout / MODEL)
     new_cluster.run_shell(snippet)
     for node in NODES:
@@ -243,12 +243,12 @@ def test_a_watcher_runs_until_it_is_interrupted(cluster, snippet, expected, tmp_
 @covers_with({"unified_ai_loop.py --halt": True, "unified_ai_loop.py --resume": False})
 def test_halt_and_resume_reach_all_nodes(cluster, snippet, expected):
     if not expected:
-        assert cluster.ask(OWNER, "POST", "/admin/halt", {"reason": "test setup"})["changed"]
+        assert cluster.request(OWNER, "POST", "/admin/halt", {"reason": "test setup"})["changed"]
     try:
         assert cluster.run_shell(snippet).endswith("halted\n" if expected else "resumed\n")
         cluster.until(lambda statuses: all(bool(status["halt"]) == expected for status in statuses))
     finally:
-        cluster.ask(OWNER, "POST", "/admin/resume", {})
+        cluster.request(OWNER, "POST", "/admin/resume", {})
 
 
 @covers("export RINGRIFT_EXTRACTED_LOOPS", "export RINGRIFT_DEBUG", "export RINGRIFT_DISABLE_LOCAL_TASKS")
@@ -407,7 +407,7 @@ def test_a_forced_promotion_reaches_all_nodes(cluster, snippet):
 
 def replace_champion(cluster) -> str:
     """Promote a new net; returns the digest of the previous champion."""
-    previous = cluster.ask(OWNER)["champions"][GAME]["sha256"]
+    previous = cluster.request(OWNER)["champions"][GAME]["sha256"]
     cluster.add_champion()
     return previous
 
@@ -461,7 +461,7 @@ def read_replacements(heading: str) -> list[str]:
 
 
 def test_the_status_filters_of_the_migration_guide_give_values(cluster):
-    (cluster.checkout / "status.json").write_text(json.dumps(cluster.ask(cluster.ask(OWNER)["leader_id"])))
+    (cluster.checkout / "status.json").write_text(json.dumps(cluster.request(cluster.request(OWNER)["leader_id"])))
     for query in read_replacements("Status fields"):
         output = cluster.run_shell(Snippet("bash", f"jq -c {shlex.quote(query)} status.json"))
         assert output.partition("\n")[0] not in {"", "null"}, query

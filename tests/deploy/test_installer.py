@@ -98,15 +98,15 @@ def test_no_command_line_has_the_credentials(grafana: FakeGrafana, tmp_path: Pat
 def test_only_a_grafana_gets_the_credentials(grafana: FakeGrafana):
     with RecordedNode() as proxy:  # it could read them
         assert install("--url", grafana.url, GRAFANA_TOKEN=TOKEN, http_proxy=proxy.url).returncode == 0
-        assert proxy.asked == []
+        assert proxy.requests == []
     with RecordedNode({"GET /api/health": {"status": "ok"}}) as other:
         done = install("--url", other.url, GRAFANA_TOKEN=TOKEN)
         assert (done.returncode, "is not Grafana" in done.stderr) == (1, True)
-        assert [it.headers.get("Authorization") for it in other.asked] == [None]
+        assert [it.headers.get("Authorization") for it in other.requests] == [None]
     with RecordedNode({"GET /api/health": (302, {})}) as other:
         done = install("--url", other.url, GRAFANA_TOKEN=TOKEN)
         assert (done.returncode, "redirects to another address" in done.stderr) == (1, True)
-        assert len(other.asked) == 1
+        assert len(other.requests) == 1
 
 
 def test_errors_say_what_to_do(grafana: FakeGrafana, tmp_path: Path):

@@ -71,7 +71,7 @@ class Follower:
     @classmethod
     def of(cls, cluster: Cluster) -> "Follower":
         """The first one."""
-        leader = cluster.ask("a")["leader_id"]
+        leader = cluster.request("a")["leader_id"]
         return cls(cluster, next(name for name in cluster.processes if name != leader))
 
     @property

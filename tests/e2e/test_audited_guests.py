@@ -42,7 +42,7 @@ def questions(monkeypatch):
         asked.append(question)
         return handle_request(question)
 
-    monkeypatch.setattr(ShardReader, "ask", ask)
+    monkeypatch.setattr(ShardReader, "query", ask)
     return asked
 
 
@@ -249,7 +249,7 @@ def test_a_guest_cannot_order_audits(tmp_path):
     async def test(world: World) -> None:
         body = AuditRequest(guest=A, after=0).model_dump_json().encode()
         with pytest.raises(CallRefused, match="403"):
-            await world[A].exchange.calls.ask(OWNER, "POST", "/cluster/audits", body, timeout_s=10, bytes_max=1000)
+            await world[A].exchange.calls.request(OWNER, "POST", "/cluster/audits", body, timeout_s=10, bytes_max=1000)
 
     run(tmp_path, test, (OWNER, A))
 

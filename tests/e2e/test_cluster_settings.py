@@ -17,7 +17,7 @@ def test_settings_outlast_the_founder_and_a_changed_flag_reaches_all_nodes(tmp_p
     try:
         expected = found_cluster(cluster)
         change_at_follower(cluster, expected)
-        wait_until(lambda: f"of c differ from the cluster's: {CONFLICT}" in str(cluster.ask("b", path="/advice")))
+        wait_until(lambda: f"of c differ from the cluster's: {CONFLICT}" in str(cluster.request("b", path="/advice")))
         (warning,) = wait_until(lambda: check_settings_conflicts(running_found(tmp_path / "c")[0], ()))
         assert CONFLICT in warning.message
         peers = peers_found([f"127.0.0.1:{cluster.ports['b']}"], time.time, explicit={"games": ("hex8_3p",)})

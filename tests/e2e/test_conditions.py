@@ -4,7 +4,7 @@ import json
 import socket
 from contextlib import closing
 
-from tests.mesh_cluster import ASK_S, SETTINGS, Cluster
+from tests.mesh_cluster import REQUEST_S, SETTINGS, Cluster
 
 TYPE = "PortUnavailable"
 
@@ -14,7 +14,7 @@ def affected(response):
 
 
 def get(cluster, node, path):
-    with closing(cluster.connection(node, 6 * ASK_S)) as connection:
+    with closing(cluster.connection(node, 6 * REQUEST_S)) as connection:
         connection.request("GET", path)
         response = connection.getresponse()
         assert response.status == 200

@@ -257,8 +257,8 @@ async def verification(harness):
         await asyncio.to_thread(play, world, A)
         await count(world)
         harness.patch("managers.deciders.audit_schedule.INTERVAL_S", 1)
-        harness.patch(ShardReader, "ask", read_here)
-        harness.break_method("verification", ShardReader, "ask")
+        harness.patch(ShardReader, "query", read_here)
+        harness.break_method("verification", ShardReader, "query")
         await harness.check("verification", work=audit)
 
 

@@ -116,7 +116,7 @@ def test_a_node_that_is_gone_with_its_folder_is_silent_everywhere_replaced_and_i
         lambda found: all(len(rows(it, "peers")) == 3 and job_of(it, "b") and job_of(it, "d") for it in found)
     )
     sleep(3)  # the others have asked what it holds
-    name = job_of(cluster.ask("a"), "b")["id"]
+    name = job_of(cluster.request("a"), "b")["id"]
 
     cluster.kill("b")
     gone_at = monotonic()
@@ -174,23 +174,23 @@ def test_a_slow_node_holds_up_no_writes_and_gives_way_where_it_leads(cluster: Cl
     three(cluster)
 
     def written(name: str) -> float:
-        began, order = monotonic(), "resume" if cluster.ask(name)["halt"] else "halt"
-        assert "seq" in cluster.ask(name, "POST", f"/admin/{order}", {})
+        began, order = monotonic(), "resume" if cluster.request(name)["halt"] else "halt"
+        assert "seq" in cluster.request(name, "POST", f"/admin/{order}", {})
         return monotonic() - began
 
     (before, *_) = cluster.until(agreed)
     with Slow(cluster, "b"):
         assert max(written("c") for _ in range(10)) < MARGIN_S
-        assert cluster.ask("c")["epoch"] == before["epoch"], "a slow voter deposes nobody"
+        assert cluster.request("c")["epoch"] == before["epoch"], "a slow voter deposes nobody"
     cluster.until(agreed)
     with Slow(cluster, "a"):
         until = monotonic() + cluster.wait_s
-        while cluster.ask("c").get("leader_id") == "a":
+        while cluster.request("c").get("leader_id") == "a":
             assert monotonic() < until
             sleep(0.1)
-        epoch = cluster.ask("c")["epoch"]
+        epoch = cluster.request("c")["epoch"]
         assert max(written("c") for _ in range(10)) < MARGIN_S
-        assert cluster.ask("c")["epoch"] == epoch, "it does not come back to office and lose it again"
+        assert cluster.request("c")["epoch"] == epoch, "it does not come back to office and lose it again"
     cluster.until(agreed)
 
 
@@ -208,11 +208,11 @@ def with_odd_disks(cluster: Cluster, fault: str) -> tuple[Path, str, str]:
 def test_a_leader_whose_disk_hangs_gives_way_and_every_node_names_it(cluster: Cluster):
     hung, victim, other = with_odd_disks(cluster, HUNG_DISK)
     hung.touch()
-    cluster.ask(victim, "POST", "/admin/halt", {})  # it finds out when it writes
+    cluster.request(victim, "POST", "/admin/halt", {})  # it finds out when it writes
     reason = "the raft process has not responded"
     told = cluster.until(lambda found: all(reason in str(it["health"]) for it in found))
     assert {it["leader_id"] for it in told if it["node_id"] != victim}.isdisjoint({victim, None})
-    assert "seq" in cluster.ask(other, "POST", "/admin/resume", {})
+    assert "seq" in cluster.request(other, "POST", "/admin/resume", {})
     hung.unlink()
     cluster.until(lambda found: agreed(found) and all(it["health"] == {**WELL, "status": "ok"} for it in found))
 
@@ -220,19 +220,19 @@ def test_a_leader_whose_disk_hangs_gives_way_and_every_node_names_it(cluster: Cl
 def test_a_leader_whose_disk_is_full_says_so_gives_way_and_comes_back_by_itself(cluster: Cluster):
     full, victim, other = with_odd_disks(cluster, FULL_DISK)
     full.touch()
-    assert "error" in cluster.ask(victim, "POST", "/admin/halt", {}), "it finds out when it writes"
+    assert "error" in cluster.request(victim, "POST", "/admin/halt", {}), "it finds out when it writes"
     cluster.until(
         lambda found: (
             all(it["leader_id"] not in {victim, None} for it in found if it["node_id"] != victim)
             and all(FULL in str(it["health"]) for it in found if it["node_id"] == victim)
         )
     )
-    written = [cluster.ask(other, "POST", f"/admin/{order}", {})["seq"] for order in ("halt", "resume") * 5]
+    written = [cluster.request(other, "POST", f"/admin/{order}", {})["seq"] for order in ("halt", "resume") * 5]
     for _ in range(20):  # its raft process is started again and again
-        health = cluster.ask(victim, "GET", "/health")
+        health = cluster.request(victim, "GET", "/health")
         assert (health["status"], FULL in str(health["reasons"])) == ("failing", True)
         sleep(0.1)
-    assert cluster.ask(other, "GET", "/health")["status"] == "ok"
+    assert cluster.request(other, "GET", "/health")["status"] == "ok"
 
     full.unlink()
     back = cluster.until(lambda found: agreed(found) and all(it["health"] == {**WELL, "status": "ok"} for it in found))
@@ -251,11 +251,11 @@ def test_a_leader_whose_main_process_hangs_gives_way_and_every_other_node_names_
     os.kill(cluster.processes[leader].pid, signal.SIGSTOP)
     try:
         began = monotonic()
-        while not all(cluster.ask(name).get("leader_id") in others for name in others):
+        while not all(cluster.request(name).get("leader_id") in others for name in others):
             assert monotonic() - began < 60
             sleep(0.1)
-        assert "seq" in cluster.ask(others[0], "POST", "/admin/halt", {})
-        while not all(f"{leader}: " in str(cluster.ask(name, "GET", "/health")["nodes"]) for name in others):
+        assert "seq" in cluster.request(others[0], "POST", "/admin/halt", {})
+        while not all(f"{leader}: " in str(cluster.request(name, "GET", "/health")["nodes"]) for name in others):
             assert monotonic() - began < 60
             sleep(0.1)
     finally:
@@ -292,4 +292,4 @@ def test_machines_that_come_and_go_leave_a_group_that_can_write(cluster: Cluster
     cluster.until(lambda found: agreed(found) and "e" in {str(it["node_id"]) for it in found})
     sleep(20)
     cluster.kill("e")
-    cluster.until(lambda found: agreed(found) and bool(cluster.ask("a", "POST", "/admin/halt", {}).get("seq")))
+    cluster.until(lambda found: agreed(found) and bool(cluster.request("a", "POST", "/admin/halt", {}).get("seq")))

@@ -28,7 +28,7 @@ def cluster(tmp_path, receiver):
 
 
 def read_events(cluster, node):
-    events = cluster.ask(node, path="/events?weight=outcome,trouble&limit=1000").get("events", ())
+    events = cluster.request(node, path="/events?weight=outcome,trouble&limit=1000").get("events", ())
     return "\n".join(event["text"] for event in events)
 
 
@@ -47,7 +47,7 @@ def test_outages_are_sent_once_and_their_history_survives_killing_all_nodes(clus
     wait_until(lambda: count_sent("No machine is accepting jobs. All nodes only coordinate."))
     for name in NAMES:
         wait_until(lambda name=name: "No machine is accepting jobs" in read_events(cluster, name))
-    wait_until(lambda: cluster.ask(leader, path="/advice")["headline"]["text"] == "No machine is accepting jobs.")
+    wait_until(lambda: cluster.request(leader, path="/advice")["headline"]["text"] == "No machine is accepting jobs.")
 
     cluster.kill(leader)
     wait_until(lambda: count_sent(f"{leader} is down. Check"), lambda: receiver.texts)

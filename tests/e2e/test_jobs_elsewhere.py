@@ -23,8 +23,8 @@ def job_with_games(cluster: Cluster) -> str:
     """The first job on b that has stored games, by its log as a tells it."""
     until = monotonic() + WAIT_S
     while True:
-        for job in rows(cluster.ask("a", path="/jobs?status=running"), "jobs"):
-            log = cluster.ask("a", path=f"/jobs/{job['id']}/log")
+        for job in rows(cluster.request("a", path="/jobs?status=running"), "jobs"):
+            log = cluster.request("a", path=f"/jobs/{job['id']}/log")
             if " shard: name " in str(log.get("lines")):
                 assert (job["node"], log["node"], log["ended"]) == ("b", "b", False)
                 return str(job["id"])
@@ -56,6 +56,6 @@ def test_the_log_of_a_job_on_another_node_is_read_and_followed_here_until_the_jo
     assert " done: " in lines[-1], "it has ended in good order, with the games that it had begun to store"
     assert shards <= {path.name for path in (cluster.folder / "b" / "data" / "shards").rglob("*.npz")}
 
-    seen = {str(it["node_id"]): it for it in rows(cluster.ask("b", path="/nodes"), "nodes")}
+    seen = {str(it["node_id"]): it for it in rows(cluster.request("b", path="/nodes"), "nodes")}
     assert (seen["b"]["self"], seen["a"]["self"]) == (True, False)
     assert seen["b"]["resources"], "b passes on what the leader knows"

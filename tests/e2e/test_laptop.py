@@ -32,13 +32,13 @@ def cluster(tmp_path: Path) -> Iterator[Servers]:
 
 def games(cluster: Servers) -> int:
     """How many games count, by any server: only the laptop plays."""
-    found = cluster.ask("a").get("games")
+    found = cluster.request("a").get("games")
     return sum(int(it["games"]) for it in found) if isinstance(found, list) else 0
 
 
 def test_a_laptop_behind_nat_plays_and_gets_champions(cluster: Servers):
-    cluster.until(lambda _found: "it still works through relays" in str(cluster.ask("l").get("notes")))
-    rows = cluster.ask("a", path="/nodes")["nodes"]
+    cluster.until(lambda _found: "it still works through relays" in str(cluster.request("l").get("notes")))
+    rows = cluster.request("a", path="/nodes")["nodes"]
     assert isinstance(rows, list)
     assert [it["addresses"] for it in rows if it["node_id"] == "l"] == [[]]
     crown(cluster, "abcl")
@@ -48,7 +48,7 @@ def test_a_laptop_behind_nat_plays_and_gets_champions(cluster: Servers):
 @slow("a laptop trains for minutes")
 def test_a_laptop_behind_nat_trains_a_champion_for_all_and_nothing_is_lost_with_it(cluster: Servers):
     cluster.until(lambda found: bool(champion(found[0])))
-    sha256 = champion(cluster.ask("a"))
+    sha256 = champion(cluster.request("a"))
     for name in "abcl":
         installed = NodeFolder(cluster.folder / name).models / f"canonical_{GAME}.pth"
         cluster.until(lambda _found, path=installed: path.exists() and digest_of(path) == sha256)
@@ -58,7 +58,7 @@ def test_a_laptop_behind_nat_trains_a_champion_for_all_and_nothing_is_lost_with_
     cluster.kill("l")
     cluster.until(lambda found: all("l" not in it["alive_peers"] for it in found))
     for name in "abc":
-        status = cluster.ask(name)
+        status = cluster.request(name)
         assert status["missing"] == [], "the others have all games that count"
         assert champion(status) == sha256
     assert games(cluster) >= counted

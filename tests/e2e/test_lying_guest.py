@@ -90,10 +90,10 @@ class Liar:
         assert b'"accepted":true' in answer, answer
 
     async def post(self, path: str, text: str) -> bytes:
-        return await self.calls.ask("own", "POST", path, text.encode(), timeout_s=10, bytes_max=1 << 20)
+        return await self.calls.request("own", "POST", path, text.encode(), timeout_s=10, bytes_max=1 << 20)
 
     async def ask(self, path: str) -> Found:
-        return await asyncio.to_thread(self.cluster.ask, "own", "GET", path)
+        return await asyncio.to_thread(self.cluster.request, "own", "GET", path)
 
     async def job(self, kind: str) -> Found:
         """The next job of a kind that it is given."""
@@ -130,8 +130,8 @@ async def joined(cluster: Cluster, folder: Path) -> AsyncIterator[Liar]:
     token = re.search(r"rr1[.]\S+", printed)
     assert token is not None, printed
     name = await asyncio.to_thread(accept, folder, token[0])
-    key, status = node_key(folder), cluster.ask("own")
-    own = next(it for it in cluster.ask("own", "GET", "/nodes")["nodes"] if it["node_id"] == "own")
+    key, status = node_key(folder), cluster.request("own")
+    own = next(it for it in cluster.request("own", "GET", "/nodes")["nodes"] if it["node_id"] == "own")
     known = Commanded()
     known.do(Join(node="own", session=1, cores=1, public_key=own["public_key"]))
     gate = Gate(

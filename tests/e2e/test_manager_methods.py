@@ -27,7 +27,7 @@ def manual_cluster(folder, *settings):
         cluster.start("owner")
         cluster.until(agreed)
         for daemon in ("QUEUE_POPULATOR", "TRAINING_COORDINATOR", "FEEDBACK_LOOP", "SHADOW_TOURNAMENT"):
-            assert cluster.ask("owner", "POST", f"/admin/daemons/{daemon}/stop", {})["state"] == "stopped"
+            assert cluster.request("owner", "POST", f"/admin/daemons/{daemon}/stop", {})["state"] == "stopped"
         backup = f"exchange.backup_folder={folder / 'drive/unplugged'}"
         cluster.start("worker", ["owner"], "node.disable_local_tasks=false", "node.cores=1", backup)
         cluster.until(agreed)
@@ -66,7 +66,7 @@ def test_requested_games_are_played_and_another_node_exports_them(cluster):
     with pytest.raises(RulesError, match="not a training job"):
         orchestrator.training_coordinator.handle_training_completion(job)
     with calling(cluster, "owner"):
-        wait_until(lambda: cluster.ask("owner", path="/admin/state")["learners"], "the games to be counted")
+        wait_until(lambda: cluster.request("owner", path="/admin/state")["learners"], "the games to be counted")
         export = asyncio.run(client.trigger_npz_export(board_type="hex8", num_players=2, iteration=1))
     assert export.success, export
     assert sum(read_manifest(path).counts.games for path in Path(export.result.output_path).glob("*.npz")) == 2
@@ -89,7 +89,7 @@ def test_an_impossible_request_says_why(cluster, node, config, message):
 
 def test_unretire_ends_a_drain(cluster):
     selector = P2POrchestrator().node_selector
-    cluster.ask("owner", "POST", "/admin/nodes/worker/drain", {})
+    cluster.request("owner", "POST", "/admin/nodes/worker/drain", {})
     assert selector.select_best_node() is None
     assert client.unretire("worker").done
     assert wait_until(selector.select_best_node) == "worker"
@@ -97,7 +97,7 @@ def test_unretire_ends_a_drain(cluster):
 
 def test_the_state_can_be_read_and_copied(cluster, tmp_path):
     manager = client.StateManager()
-    assert manager.get_cluster_epoch() == cluster.ask("owner")["epoch"]
+    assert manager.get_cluster_epoch() == cluster.request("owner")["epoch"]
     assert manager.load_state()["cluster_id"] in manager.save_state(tmp_path / "state.json").read_text()
 
 
@@ -110,7 +110,7 @@ def test_a_custom_event_reaches_a_subscriber_of_another_node(cluster):
     finally:
         bus.close()
     assert received[0] == (DataEventType.YOUR_EVENT, payload)
-    assert cluster.ask("worker", path="/events?types=custom.your_event")["events"][0]["payload"] == payload
+    assert cluster.request("worker", path="/events?types=custom.your_event")["events"][0]["payload"] == payload
 
 
 def test_an_adapter_restarts_its_daemon(cluster):
@@ -124,6 +124,6 @@ def test_the_node_validates_and_applies_the_thresholds_of_a_request(cluster):
     manager = client.RollbackManager(thresholds=client.RollbackThresholds(elo_drop_threshold=7))
     assert manager.should_rollback(GAME) == (False, f"{GAME} has no champion")
     path = f"/admin/rollback/{GAME}?elo_drop_threshold="
-    assert cluster.ask("worker", path=f"{path}7")["thresholds"]["elo_drop_threshold"] == 7
+    assert cluster.request("worker", path=f"{path}7")["thresholds"]["elo_drop_threshold"] == 7
     for value in ("many", "-1", "nan", "inf"):
-        assert cluster.ask("worker", path=path + value)["error"]["code"] == "bad_request"
+        assert cluster.request("worker", path=path + value)["error"]["code"] == "bad_request"

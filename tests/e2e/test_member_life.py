@@ -26,7 +26,7 @@ def ordered(cluster: Cluster, at: str, order: str, node: str) -> JsonResponse:
     """An order to a node, repeated until it is done."""
     until = monotonic() + WAIT_S
     while True:
-        answer = cluster.ask(at, "POST", f"/admin/nodes/{node}/{order}", {})
+        answer = cluster.request(at, "POST", f"/admin/nodes/{node}/{order}", {})
         if answer.get("done"):
             return answer
         assert monotonic() < until, answer
@@ -35,7 +35,7 @@ def ordered(cluster: Cluster, at: str, order: str, node: str) -> JsonResponse:
 
 def invited(cluster: Cluster, at: str) -> str:
     """Start a node with a token of its own; its name."""
-    (row,) = cluster.ask(at, "POST", "/admin/tokens", {})["tokens"]  # type: ignore[misc]
+    (row,) = cluster.request(at, "POST", "/admin/tokens", {})["tokens"]  # type: ignore[misc]
     name: str = row["node"]
     assert accept(cluster.folder / name, row["token"]) == name
     cluster.ports[name] = cluster.ports["g"]
@@ -62,7 +62,7 @@ def test_a_node_is_paused_drained_and_removed(cluster: Cluster):
     typed = cluster.command("nodes", "pause", "b", "--for", "2h", "--data-dir", str(cluster.folder / "c"))
     assert typed.stdout.startswith("b is paused for its owner until "), typed
     assert processes_of(cluster.folder / "b") == []
-    assert "paused for its owner" in str(cluster.ask("a", path="/nodes"))
+    assert "paused for its owner" in str(cluster.request("a", path="/nodes"))
     ordered(cluster, "b", "resume", "b")
     works(cluster, "b")
 

@@ -88,9 +88,9 @@ def test_a_training_continues_on_another_machine_with_more_processes(cluster: Cl
     assert [*after] == [*range(1, STEPS + 1)], "each step is there once"
     assert [step for step in before if after[step] == before[step]] == [*range(1, int(resumed[1]) + 1)]
     assert [after[step]["total"] for step in before] == pytest.approx([it["total"] for it in before.values()], rel=0.02)
-    models = cluster.ask("a", path=f"/models?game={GAME}")["models"]
+    models = cluster.request("a", path=f"/models?game={GAME}")["models"]
     assert isinstance(models, list)
     assert len(models) == 1
-    curve = cluster.ask("a", path=f"/curves/{GAME}")["runs"][0]["curve"]
+    curve = cluster.request("a", path=f"/curves/{GAME}")["runs"][0]["curve"]
     assert (curve[0]["step"] <= COPIED, curve[-1]["step"]) == (True, STEPS), "it has the steps of both machines"
     assert all(point["policy"] == after[point["step"]]["policy"] for point in curve)

@@ -51,7 +51,7 @@ def crowned(cluster: Cluster) -> str:
     models.mkdir(exist_ok=True)
     shutil.copy(net.path, models / net.path.name)
     wish = {"model_path": net.path.name, "board_type": "hex8", "num_players": 2, "force": True, "reason": "first"}
-    assert "number" in cluster.ask("a", "POST", "/admin/promote", wish)
+    assert "number" in cluster.request("a", "POST", "/admin/promote", wish)
     cluster.until(lambda _found: canonical(cluster, "a") == net.sha256)
     return net.sha256
 
@@ -60,7 +60,7 @@ def ask_over_https(cluster: Cluster, found: Sequence[JsonResponse], monkeypatch:
     """A follower hands an order on to the leader; a command and the Python client trust the certificate."""
     follower = next(str(it["node_id"]) for it in found if it["role"] == "follower")
     for order in ("halt", "resume"):
-        assert cluster.ask(follower, "POST", f"/admin/{order}", {}).get("changed"), "the leader carries it out"
+        assert cluster.request(follower, "POST", f"/admin/{order}", {}).get("changed"), "the leader carries it out"
     url = f"https://127.0.0.1:{cluster.ports['a']}"
     with monkeypatch.context() as environment:
         environment.setenv("SSL_CERT_FILE", str(cluster.folder / "cluster.pem"))
@@ -96,12 +96,12 @@ def test_a_champion_is_kept_by_a_cluster_that_grows_and_nodes_that_do_not_fit_ge
     monkeypatch.delenv("ODD_PROTOCOL")
 
     leader = str(grown[0]["leader_id"])
-    cluster.until(lambda _found: "plays by other rules" in str(peer(cluster.ask(leader), "d").get("unfit")))
-    own = cluster.ask("c")["self"]
+    cluster.until(lambda _found: "plays by other rules" in str(peer(cluster.request(leader), "d").get("unfit")))
+    own = cluster.request("c")["self"]
     assert isinstance(own, dict)
     assert "node.disk_floor_gb" in str(own["unfit"])
     if leader != "c":
-        assert "node.disk_floor_gb" in str(peer(cluster.ask(leader), "c")["unfit"])
+        assert "node.disk_floor_gb" in str(peer(cluster.request(leader), "c")["unfit"])
     assert refused.wait(60.0) != 0
     assert "but this cluster needs at least" in (cluster.folder / "e.log").read_text()
 
@@ -114,6 +114,6 @@ def test_a_champion_is_kept_by_a_cluster_that_grows_and_nodes_that_do_not_fit_ge
         "the name d is already in use: choose another (--node-id), or restore that node's identity/node.key"
         in (cluster.folder / "d.log").read_text()
     )
-    jobs = cluster.ask(leader)["jobs"]
+    jobs = cluster.request(leader)["jobs"]
     assert isinstance(jobs, list)
     assert {it["node"] for it in jobs} <= {None}

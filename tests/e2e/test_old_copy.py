@@ -54,17 +54,17 @@ def test_a_cluster_has_one_state_again_after_a_voter_came_back_with_an_old_copy(
 
     start(cluster, restored)
     cluster.until(three)
-    assert cluster.ask(leader, "POST", "/admin/halt", {"reason": "kept"})["changed"]
+    assert cluster.request(leader, "POST", "/admin/halt", {"reason": "kept"})["changed"]
     cluster.until(lambda found: three(found) and all(halted(it) == "kept" for it in found))
     cluster.stop(restored)
     restore()
     start(cluster, restored)
     cluster.until(lambda found: three(found) and named(found, f"{restored}: {FORGOT}"))
-    assert halted(cluster.ask(restored)) == "kept"
+    assert halted(cluster.request(restored)) == "kept"
 
     cluster.stop(away)
-    assert cluster.ask(leader, "POST", "/admin/resume", {})["changed"]
-    assert cluster.ask(leader, "POST", "/admin/halt", {"reason": "lost"})["changed"]
+    assert cluster.request(leader, "POST", "/admin/resume", {})["changed"]
+    assert cluster.request(leader, "POST", "/admin/halt", {"reason": "lost"})["changed"]
     cluster.until(lambda found: all(halted(it) == "lost" for it in found))
     cluster.stop(restored)
     cluster.stop(leader)
@@ -82,7 +82,7 @@ def test_a_voter_with_another_state_than_the_others_is_named_and_takes_theirs(cl
         start(cluster, name)
     cluster.start("c", "ab", module=("-m", "tests.e2e.odd_node"), environment={"ODD_STATE": "1"})
     cluster.until(three)
-    assert cluster.ask("a", "POST", "/admin/halt", {"reason": "missed"})["changed"]
+    assert cluster.request("a", "POST", "/admin/halt", {"reason": "missed"})["changed"]
     cluster.until(lambda found: [halted(it) for it in found] == ["missed", "missed", ""])
     cluster.until(lambda found: named(found, f"c: {DIFFERS}"))
     cluster.until(lambda found: three(found) and {halted(it) for it in found} == {"missed"})

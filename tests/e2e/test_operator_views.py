@@ -34,7 +34,7 @@ def run(cluster, node, *words):
 
 
 def start_crashing_guest(cluster):
-    (invitation,) = cluster.ask("a", "POST", "/admin/tokens", {})["tokens"]
+    (invitation,) = cluster.request("a", "POST", "/admin/tokens", {})["tokens"]
     guest = invitation["node"]
     cluster.ports[guest] = cluster.ports["g"]
     run(cluster, guest, "tokens", "use", invitation["token"])
@@ -53,7 +53,7 @@ def test_machines_are_described_at_any_node_and_a_failed_log_outlives_its_machin
     guest = start_crashing_guest(cluster)
 
     def get(path):
-        return cluster.ask(follower, path=path)
+        return cluster.request(follower, path=path)
 
     def list_failed():
         return [job["id"] for job in get("/jobs").get("jobs", ()) if job["attempts"]]

@@ -41,10 +41,10 @@ def test_clusters_of_disjoint_lists_never_merge_whatever_their_nodes_are_told_la
     cluster.kill("b")
     cluster.start("b", "ac")
     told = f"(c) is in the cluster {ids['c']}, but this node is in {ids['b']}; clusters are never merged"
-    cluster.until(lambda _found: told in str(cluster.ask("b").get("notes")))
+    cluster.until(lambda _found: told in str(cluster.request("b").get("notes")))
     cluster.start("e", "bd")
     cluster.until(
-        lambda _found: "for you to choose a cluster: the peers are in" in str(cluster.ask("e").get("waits_for"))
+        lambda _found: "for you to choose a cluster: the peers are in" in str(cluster.request("e").get("waits_for"))
     )
     assert "never merged" in doctor(tmp_path / "b")
     assert "for you to choose a cluster" in doctor(tmp_path / "e")

@@ -44,10 +44,10 @@ def test_a_node_is_always_live_but_ready_only_with_a_quorum(cluster, tmp_path):
     cluster.start("b", "abc")
     cluster.start("c", "abc")
     cluster.until(lambda statuses: agreed(statuses) and len(statuses[0]["voters"]) == 3)
-    cluster.ask("a", "POST", "/admin/daemons/JOB_REAPER/stop", {})
-    cluster.ask("a", "POST", "/admin/halt", {"reason": "maintenance"})
-    wait_until(lambda: cluster.ask("a", path="/health").get("status") == "halted")
-    assert cluster.ask("a", path="/health")["degraded"]
+    cluster.request("a", "POST", "/admin/daemons/JOB_REAPER/stop", {})
+    cluster.request("a", "POST", "/admin/halt", {"reason": "maintenance"})
+    wait_until(lambda: cluster.request("a", path="/health").get("status") == "halted")
+    assert cluster.request("a", path="/health")["degraded"]
     wait_until(lambda: cluster.command(*check).returncode == 0, "ready while halted and degraded")
     assert [get_status(port, "/status", host) for host in ("ringrift.default.svc:8770", "other")] == [200, 421]
 

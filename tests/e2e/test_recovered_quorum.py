@@ -88,7 +88,7 @@ def test_a_voter_goes_on_alone_with_all_that_was_acknowledged_and_grows_to_three
         cluster.start(name, "a")
     before = cluster.until(three)
     assert {it["cluster_id"] for it in before} == {OLD}
-    assert cluster.ask("a", "POST", "/admin/halt", {"reason": "the last one"})["changed"]
+    assert cluster.request("a", "POST", "/admin/halt", {"reason": "the last one"})["changed"]
 
     survivor = next(str(it["node_id"]) for it in before if it["role"] == "follower")
     cluster.until(lambda found: all(it["halt"] for it in found))
@@ -97,7 +97,7 @@ def test_a_voter_goes_on_alone_with_all_that_was_acknowledged_and_grows_to_three
         if name != "a":
             shutil.rmtree(cluster.folder / name, ignore_errors=True)  # its raft process may live for a moment
     cluster.until(lambda found: "no majority" in str(found[0]["health"]))
-    assert "error" in cluster.ask(survivor, "POST", "/admin/resume", {})
+    assert "error" in cluster.request(survivor, "POST", "/admin/resume", {})
     folder = str(cluster.folder / survivor)
     running = cluster.command("voters", "recover", "--data-dir", folder, "--yes")
     assert (running.returncode, "is using the log in this folder" in running.stderr) == (2, True), running.stderr
@@ -116,14 +116,14 @@ def test_a_voter_goes_on_alone_with_all_that_was_acknowledged_and_grows_to_three
     assert alone["halt"]["reason"] == "the last one"
     assert champion in said(alone)
     assert int(str(alone["epoch"])) > int(str(before[0]["seq"])) + 1_000_000
-    assert cluster.ask(survivor, "POST", "/admin/resume", {})["changed"]
+    assert cluster.request(survivor, "POST", "/admin/resume", {})["changed"]
 
     # an old voter that comes back after all is of another cluster, and writes nothing
     if survivor != "a":
         cluster.start("a", survivor)
         returned = cluster.until(lambda found: "voters leave" in str(found[-1]["health"]))[-1]
         assert (returned["node_id"], returned["cluster_id"], returned["role"]) == ("a", OLD, "follower")
-        assert "error" in cluster.ask("a", "POST", "/admin/resume", {})
+        assert "error" in cluster.request("a", "POST", "/admin/resume", {})
         cluster.stop("a")
         left = cluster.command("voters", "leave", "--data-dir", str(cluster.folder / "a"), "--yes")
         assert left.returncode == 0, left.stderr

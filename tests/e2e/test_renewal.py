@@ -84,7 +84,7 @@ def rotate_under_writes(cluster, old_ca, new_ca, life_s):
             old_ca.mount(cluster.folder / "ca", new_ca)
             for name in "abc":  # issued only now, so that a slow start cannot use up their time
                 renew(cluster, name, expiring := Issued(name, old_ca, life_s / DAY_S), sighup=True)
-            cluster.until(lambda _: "TLS certificate expires" in str(cluster.ask("c", path="/health")))
+            cluster.until(lambda _: "TLS certificate expires" in str(cluster.request("c", path="/health")))
             for name in "abc":
                 renew(cluster, name, Issued(name, new_ca), sighup=name != "c")
             new_ca.mount(cluster.folder / "ca")
@@ -132,10 +132,10 @@ def test_certificates_ca_and_tokens_are_rotated_without_a_restart_or_a_lost_writ
     cluster.stop(follower)
     cluster.trust.check_hostname, cluster.trust.verify_mode = False, ssl.CERT_NONE
     start(cluster, follower, Issued(follower, new_ca, days=-1))
-    cluster.until(lambda _: "its TLS certificate has expired" in str(cluster.ask(leader, path="/advice")))
-    assert "waiting for its disk" not in str(cluster.ask(leader, path="/advice"))
+    cluster.until(lambda _: "its TLS certificate has expired" in str(cluster.request(leader, path="/advice")))
+    assert "waiting for its disk" not in str(cluster.request(leader, path="/advice"))
     renew(cluster, follower, Issued(follower, new_ca), sighup=True)
-    cluster.until(lambda _: "its TLS certificate" not in str(cluster.ask(leader, path="/advice")))
+    cluster.until(lambda _: "its TLS certificate" not in str(cluster.request(leader, path="/advice")))
 
 
 def test_a_removed_guest_is_told_to_take_a_new_token_and_rejoins_from_its_folder(cluster):
@@ -143,18 +143,20 @@ def test_a_removed_guest_is_told_to_take_a_new_token_and_rejoins_from_its_folder
     cluster.until(agreed)
     folder = cluster.folder / "guest"
     for is_running in (True, False):
-        (row,) = cluster.ask("a", "POST", "/admin/tokens", {})["tokens"]
+        (row,) = cluster.request("a", "POST", "/admin/tokens", {})["tokens"]
         name = accept(folder, row["token"])
         (cluster.folder / name).symlink_to(folder)
         cluster.ports[name] = cluster.ports["b"]
         cluster.start(name)
-        cluster.until(lambda statuses: agreed(statuses) and not cluster.ask("a", path="/admin/tokens")["tokens"])
+        cluster.until(lambda statuses: agreed(statuses) and not cluster.request("a", path="/admin/tokens")["tokens"])
         guest = cluster.processes.pop(name)
         try:
             if not is_running:
                 guest.kill()
                 guest.wait()
-            cluster.until(lambda _, name=name: cluster.ask("a", "POST", f"/admin/nodes/{name}/remove", {}).get("done"))
+            cluster.until(
+                lambda _, name=name: cluster.request("a", "POST", f"/admin/nodes/{name}/remove", {}).get("done")
+            )
             if not is_running:
                 cluster.start(name)
                 guest = cluster.processes.pop(name)
@@ -173,7 +175,7 @@ def test_serve_reloads_its_certificate_and_tokens_and_survives_sighup(cluster, m
     mount_secret(folder, {"callers": f"site {OLD['admin']}", "cluster": OLD["cluster"]})
 
     def problems():
-        return str(cluster.ask("a", path="/health").get("problems"))
+        return str(cluster.request("a", path="/health").get("problems"))
 
     with RecordedNode({}, tls=Issued("node", ca).mount(folder / "node")) as node:
         cluster.processes["a"] = subprocess.Popen([
@@ -189,6 +191,6 @@ def test_serve_reloads_its_certificate_and_tokens_and_survives_sighup(cluster, m
         ca.mount(folder / "ca")
         mount_secret(folder, {"callers": f"site {NEW['admin']}", "cluster": NEW["cluster"]})
         renew(cluster, "a", Issued("a", ca), sighup=True)
-        cluster.until(lambda _: "certificate" not in problems() and NEW["cluster"] in str(node.asked))
+        cluster.until(lambda _: "certificate" not in problems() and NEW["cluster"] in str(node.requests))
         assert [ask(cluster, "a", "GET", "/players", tokens["admin"])[0] for tokens in (OLD, NEW)] == [401, 200]
         assert process_ids(cluster) == before

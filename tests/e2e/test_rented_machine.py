@@ -42,14 +42,14 @@ def cluster(tmp_path: Path) -> Iterator[Servers]:
 
 def test_a_rented_machine_is_a_member_again_when_it_comes_back_with_other_ports(cluster: Servers, tmp_path: Path):
     cluster.until(lambda found: found[0]["role"] == "leader")
-    (row,) = cluster.ask("a", "POST", "/admin/tokens", {})["tokens"]  # type: ignore[misc]
+    (row,) = cluster.request("a", "POST", "/admin/tokens", {})["tokens"]  # type: ignore[misc]
     source = f"http://{cluster.outside['a']}:{SOURCE_PORT}/ringrift.tar"
     order = machine_order("rr-1", row["token"], source, options=OPTIONS)
     container = Container(tmp_path / "machine", "vast", "77", order)
     within = (str(HOSTS), "exec", "r")
 
     def addresses() -> list[str]:
-        rows = cluster.ask("a", path="/nodes").get("nodes")
+        rows = cluster.request("a", path="/nodes").get("nodes")
         assert isinstance(rows, list)
         return next((it["addresses"] for it in rows if it["node_id"] == row["node"] and it["alive"]), [])
 

@@ -140,7 +140,9 @@ def test_only_the_node_of_a_training_may_store_a_copy_and_only_of_that_training(
 
         async def offered(sender: str, job: str, ref: RunRef) -> None:
             body = ref.model_dump_json().encode()
-            await world[sender].exchange.calls.ask("n2", "POST", f"/cluster/runs/{job}", body, timeout_s=9, bytes_max=9)
+            await world[sender].exchange.calls.request(
+                "n2", "POST", f"/cluster/runs/{job}", body, timeout_s=9, bytes_max=9
+            )
 
         for sender, job in (("n3", name), ("n1", "training-99")):
             with pytest.raises(CallRefused, match="is not a training job assigned to"):

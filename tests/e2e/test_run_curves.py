@@ -40,7 +40,7 @@ def cluster(tmp_path):
 
 
 def start_guest(cluster):
-    (invitation,) = cluster.ask("a", "POST", "/admin/tokens", {})["tokens"]
+    (invitation,) = cluster.request("a", "POST", "/admin/tokens", {})["tokens"]
     name = invitation["node"]
     cluster.ports[name] = cluster.ports["guest"]
     run(node_app, "tokens", "use", invitation["token"], "--data-dir", cluster.folder / name)
@@ -55,15 +55,17 @@ def test_curves_and_named_nets_outlive_every_machine(cluster, tmp_path):
         return run(node_app, "curves", "--csv", "-", "--data-dir", tmp_path / name)
 
     guest = start_guest(cluster)
-    cluster.until(lambda _: all(cluster.ask(name, path=f"/curves/{GAME}").get("runs") for name in cluster.processes))
-    (trained,) = cluster.ask(guest, path=f"/curves/{GAME}")["runs"]
+    cluster.until(
+        lambda _: all(cluster.request(name, path=f"/curves/{GAME}").get("runs") for name in cluster.processes)
+    )
+    (trained,) = cluster.request(guest, path=f"/curves/{GAME}")["runs"]
     assert trained["dollars"] is None
     logged = journal(NodeFolder(tmp_path / guest).run(trained["job"]))
     run(node_app, "models", "label", trained["sha256"], "--name", "first", "--data-dir", tmp_path / "b")
     cluster.until(lambda _: all(NodeFolder(tmp_path / name).net(trained["sha256"]).exists() for name in "abc"))
     lose(cluster, guest)
     shutil.rmtree(tmp_path / guest)
-    cluster.kill(leader := cluster.ask("a")["leader_id"])
+    cluster.kill(leader := cluster.request("a")["leader_id"])
     successor = cluster.until(agreed)[0]["leader_id"]
 
     exported = export(successor)
@@ -72,7 +74,7 @@ def test_curves_and_named_nets_outlive_every_machine(cluster, tmp_path):
         step: (line["value"], line["learning_rate"]) for step, line in logged.items()
     }
     assert {row["dollars"] for row in rows.values()} == {"7.0"}
-    cluster.until(lambda _: cluster.ask(successor, path=f"/jobs/{trained['job']}/curve").get("points"))
+    cluster.until(lambda _: cluster.request(successor, path=f"/jobs/{trained['job']}/curve").get("points"))
 
     cluster.start(leader)
     cluster.until(agreed)

@@ -211,7 +211,7 @@ def test_a_helper_that_never_gets_ready_is_replaced(team, monkeypatch):
 def test_nodes_that_recruit_by_calls_are_declined(team):
     async def call(route, **body):
         path, calls = f"/cluster/runs/{team.job.id}/{route}", team.nodes["n1"].exchange.calls
-        return await calls.ask("n2", "POST", path, json.dumps(body).encode(), timeout_s=30, bytes_max=999)
+        return await calls.request("n2", "POST", path, json.dumps(body).encode(), timeout_s=30, bytes_max=999)
 
     async def test():
         assert json.loads(await call("team", alone_s=500.0)) == {"machines": 1, "nodes": []}

@@ -42,7 +42,7 @@ def helpers(root: Path) -> list[str]:
 def test_a_run_continues_with_the_other_helper_when_one_is_lost(cluster: Cluster, tmp_path: Path):
     cluster.until(lambda _: len({*helpers(tmp_path)}) == 2)
     stays, lost = sorted({*helpers(tmp_path)})
-    jobs = {job["node"]: job for job in cluster.ask(stays, path="/jobs?kind=helper&status=running")["jobs"]}
+    jobs = {job["node"]: job for job in cluster.request(stays, path="/jobs?kind=helper&status=running")["jobs"]}
     assert jobs.keys() == {stays, lost}
     lose(cluster, lost)
     cluster.until(lambda found: bool(found[0]["current_net"]))
@@ -53,5 +53,5 @@ def test_a_run_continues_with_the_other_helper_when_one_is_lost(cluster: Cluster
     assert max(losses) == STEPS
     assert losses[STEPS]["total"] < losses[min(losses)]["total"]
     cluster.until(lambda _: not NodeFolder(tmp_path / stays).job(jobs[stays]["id"]).exists())
-    assert cluster.ask(stays, path=f"/jobs/{jobs[stays]['id']}")["why"] == f"cancelled: {run.parent.name} has ended"
+    assert cluster.request(stays, path=f"/jobs/{jobs[stays]['id']}")["why"] == f"cancelled: {run.parent.name} has ended"
     cluster.until(lambda _: not [*run.parent.rglob("*.weights")])

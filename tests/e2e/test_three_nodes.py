@@ -54,7 +54,7 @@ def standing_still(cluster: Cluster, name: str) -> Iterator[None]:
 def test_a_cluster_of_one_grows_to_three_keeps_what_it_knows_and_outlives_its_leader(cluster: Cluster):
     cluster.start("a")
     (alone,) = cluster.until(lambda found: found[0]["role"] == "leader")
-    assert cluster.ask("a", "POST", "/admin/halt", {"reason": "kept"})["changed"]
+    assert cluster.request("a", "POST", "/admin/halt", {"reason": "kept"})["changed"]
 
     cluster.start("b", "a")
     cluster.start("c", "a")
@@ -64,12 +64,12 @@ def test_a_cluster_of_one_grows_to_three_keeps_what_it_knows_and_outlives_its_le
     assert all(named_at(it["alive_hosts"]) == it["alive_peers"] for it in grown)
 
     follower = next(str(it["node_id"]) for it in grown if it["role"] == "follower")
-    assert cluster.ask(follower, "POST", "/admin/resume", {})["changed"], "the leader carries it out"
+    assert cluster.request(follower, "POST", "/admin/resume", {})["changed"], "the leader carries it out"
 
     stopped = str(grown[0]["leader_id"])
     with standing_still(cluster, stopped):
         cluster.until(lambda found: all(f"{stopped}: its main process" in str(it["health"]) for it in found))
-        assert {cluster.ask(name)["role"] for name in cluster.processes} == {"leader", "follower"}
+        assert {cluster.request(name)["role"] for name in cluster.processes} == {"leader", "follower"}
     grown = cluster.until(three)
 
     leader = str(grown[0]["leader_id"])
@@ -89,7 +89,7 @@ def test_a_cluster_of_one_grows_to_three_keeps_what_it_knows_and_outlives_its_le
 
 def ask_to_halt(cluster: Cluster, name: str) -> str:
     """With what words a node refuses a halt; "" where it does not, or takes longer than ASK_S."""
-    error = cluster.ask(name, "POST", "/admin/halt", {"reason": "alone"}).get("error", {})
+    error = cluster.request(name, "POST", "/admin/halt", {"reason": "alone"}).get("error", {})
     assert isinstance(error, dict)
     return str(error.get("message", ""))
 

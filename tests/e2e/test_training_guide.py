@@ -26,7 +26,7 @@ def test_three_commands_lead_to_a_verdict(tmp_path):
     plan, start, wait = re.findall("^    (ringrift .*)", GUIDE.read_text(), re.MULTILINE)
     with experiment_node(tmp_path) as cluster:
         probe = {"variants": [{"learning_rate": 0.1}], "dry_run": True}
-        wait_until(lambda: "plan" in cluster.ask("a", "POST", "/admin/experiments", probe))  # the games are counted
+        wait_until(lambda: "plan" in cluster.request("a", "POST", "/admin/experiments", probe))  # the games are counted
         assert "Smallest detectable difference: about" in run(plan)
         assert wait in run(start + TINY)
         cluster.kill("a")

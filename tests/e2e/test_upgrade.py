@@ -38,23 +38,23 @@ def upgrade(cluster, name, *words):
 def test_an_upgrade_is_finalized_once_all_members_are_ready_and_then_locks_out_old_nodes(cluster):
     cluster.start("b", "a", module=OLD_NODE)
     cluster.until(lambda statuses: agreed(statuses) and "Too old: b." in upgrade(cluster, "a", "status")["text"])
-    assert "Too old: b." in cluster.ask("a", "POST", FINALIZE, {"ignore_offline": True})["error"]["message"]
+    assert "Too old: b." in cluster.request("a", "POST", FINALIZE, {"ignore_offline": True})["error"]["message"]
 
     cluster.kill("b")
     cluster.start("b", "a")
-    cluster.until(lambda _: cluster.ask("b", "GET", "/advice").get("hints"))
-    assert cluster.ask("a", "GET", "/health")["status"] == "ok"
+    cluster.until(lambda _: cluster.request("b", "GET", "/advice").get("hints"))
+    assert cluster.request("a", "GET", "/health")["status"] == "ok"
     assert "upgrade finalize" in running_found(cluster.folder / "b")[0].upgrade
     assert [upgrade(cluster, "b", "finalize")["changed"] for _ in range(2)] == [True, False]
     cluster.until(lambda statuses: all(status["schema_version"] == 2 for status in statuses))
-    assert len(cluster.ask("b", "GET", "/events?types=UPGRADE_FINALIZED")["events"]) == 1
+    assert len(cluster.request("b", "GET", "/events?types=UPGRADE_FINALIZED")["events"]) == 1
 
     cluster.kill("b")
     cluster.start("b", "a", module=OLD_NODE)
     assert cluster.processes["b"].wait(cluster.wait_s) != 0
     del cluster.processes["b"]
     assert "upgrade RingRift on b" in (cluster.folder / "b.log").read_text()
-    cluster.until(lambda _: "b is too old" in json.dumps(cluster.ask("a", "GET", "/advice")))
+    cluster.until(lambda _: "b is too old" in json.dumps(cluster.request("a", "GET", "/advice")))
 
 
 def test_a_stopped_single_node_is_finalized_in_its_folder_and_not_rolled_back_afterwards(cluster):

@@ -25,11 +25,11 @@ def test_a_visitor_is_not_a_local_user_even_with_the_shortest_block(tmp_path: Pa
             visitor, local = copy(node), f"localhost:{node.port}"
             (visitor.port,) = free_ports(1)
             with web_server(name, SHORTEST[name], tmp_path / name, visitor.port, node.port):
-                assert (await visitor.ask("GET", "/health", host=local)).status == 200
-                assert (await visitor.ask("GET", "/status", host=local)).code == "no_credential"
-                refused = await visitor.ask("POST", "/admin/halt", body=b"{}", host=local)
+                assert (await visitor.request("GET", "/health", host=local)).status == 200
+                assert (await visitor.request("GET", "/status", host=local)).code == "no_credential"
+                refused = await visitor.request("POST", "/admin/halt", body=b"{}", host=local)
                 assert (refused.status, b"RINGRIFT_ADMIN_TOKEN" in refused.body) == (401, True)
-                assert (await node.ask("POST", "/admin/halt", body=b"{}")).status == 200
+                assert (await node.request("POST", "/admin/halt", body=b"{}")).status == 200
             assert [it[1] for it in node.reached] == ["/health", "/admin/halt"]
 
     asyncio.run(run())
@@ -42,16 +42,18 @@ def test_the_block_of_the_guide_lets_a_visitor_sign_in(tmp_path: Path, name: str
             visitor, page = copy(node), {"Origin": f"https://{HOST}"}
             (visitor.port,) = free_ports(1)
             with web_server(name, guide_block(name, tls=False), tmp_path / name, visitor.port, node.port):
-                assert (await visitor.ask("GET", "/ringrift/status", host=HOST)).status == 401
-                cookie = (await visitor.ask("POST", "/ringrift/session", page, SIGN_IN, host=HOST)).headers[
+                assert (await visitor.request("GET", "/ringrift/status", host=HOST)).status == 401
+                cookie = (await visitor.request("POST", "/ringrift/session", page, SIGN_IN, host=HOST)).headers[
                     "Set-Cookie"
                 ]
                 assert "Secure" in cookie
                 assert "Path" not in cookie  # so that the other pages of this host do not get it
                 session = {"Cookie": cookie.partition(";")[0]}
                 halt = ("POST", "/ringrift/admin/halt")
-                assert (await visitor.ask(*halt, page | session, b"{}", host=HOST)).status == 200
-                assert (await visitor.ask(*halt, {"Origin": "https://evil.example"} | session, host=HOST)).status == 403
+                assert (await visitor.request(*halt, page | session, b"{}", host=HOST)).status == 200
+                assert (
+                    await visitor.request(*halt, {"Origin": "https://evil.example"} | session, host=HOST)
+                ).status == 403
 
     asyncio.run(run())
 
@@ -67,8 +69,8 @@ def test_only_http_1_0_reveals_an_nginx_whose_process_is_hidden(tmp_path: Path, 
             visitor = copy(node)
             (visitor.port,) = free_ports(1)
             with web_server("nginx", block, tmp_path / "nginx", visitor.port, node.port):
-                assert (await visitor.ask("GET", "/status")).status == 401
-                assert (await visitor.ask("GET", "/status", bearer(ADMIN_TOKEN))).status == 200
+                assert (await visitor.request("GET", "/status")).status == 401
+                assert (await visitor.request("GET", "/status", bearer(ADMIN_TOKEN))).status == 200
 
     asyncio.run(run())
 
@@ -85,8 +87,8 @@ def test_a_local_client_of_http_1_0_is_told_why_it_needs_a_token():
 def test_with_a_public_address_no_connection_is_local():
     async def run() -> None:
         async with guarded_node(public_url=PUBLIC) as node:
-            assert (await node.ask("GET", "/status")).status == 401
-            assert (await node.ask("GET", "/status", bearer(ADMIN_TOKEN))).status == 200
+            assert (await node.request("GET", "/status")).status == 401
+            assert (await node.request("GET", "/status", bearer(ADMIN_TOKEN))).status == 200
 
     asyncio.run(run())
     with pytest.raises(ConfigError, match="no admin token is set"):
@@ -97,9 +99,14 @@ def test_without_a_public_address_refusals_name_the_setting():
     async def run() -> None:
         async with guarded_node() as node:
             page = {"Origin": f"https://{HOST}", "X-Forwarded-For": "192.0.2.1"}
-            for refused in (await node.ask("GET", "/health", host=HOST), await node.ask("POST", "/session", page)):
+            for refused in (
+                await node.request("GET", "/health", host=HOST),
+                await node.request("POST", "/session", page),
+            ):
                 assert b"node.public_url" in refused.body
-            assert (await node.ask("POST", "/session", page | {"Sec-Fetch-Site": "same-origin"}, SIGN_IN)).status == 200
+            assert (
+                await node.request("POST", "/session", page | {"Sec-Fetch-Site": "same-origin"}, SIGN_IN)
+            ).status == 200
 
     asyncio.run(run())
 

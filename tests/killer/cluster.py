@@ -145,7 +145,7 @@ class Killer:
 
     def status(self, name: str) -> JsonResponse:
         """How a node is; epochs never fall, and nobody else leads in them."""
-        found = self.cluster.ask(name)
+        found = self.cluster.request(name)
         epoch = found.get("epoch")
         if isinstance(epoch, int) and found.get("role") in {"leader", "follower"}:
             with self.watch.lock:
@@ -188,7 +188,7 @@ class Killer:
 
     def order(self, name: str, order: str) -> bool:
         """Ask a node for an order; whether it was answered that it is written."""
-        answer = self.cluster.ask(name, "POST", f"/admin/{order}", {})
+        answer = self.cluster.request(name, "POST", f"/admin/{order}", {})
         seq = answer.get("seq")
         if not isinstance(seq, int):
             return False
@@ -348,7 +348,7 @@ class Killer:
         rows: list[dict[str, Any]] = []
         cursor, gap = "0", False
         while True:
-            page: dict[str, Any] = self.cluster.ask(name, "GET", f"/events?since={cursor}&limit={PAGE}")
+            page: dict[str, Any] = self.cluster.request(name, "GET", f"/events?since={cursor}&limit={PAGE}")
             rows += page["events"]
             gap, cursor = gap or page["gap"], page["next"]
             if len(page["events"]) < PAGE:
@@ -358,7 +358,7 @@ class Killer:
                 if row["type"] in TYPES:
                     self.ledger.note(name, row)
             known = tuple(self.ledger.jobs)
-        jobs = {job: self.cluster.ask(name, "GET", f"/jobs/{job}") for job in known}
+        jobs = {job: self.cluster.request(name, "GET", f"/jobs/{job}") for job in known}
         return {job: it for job, it in jobs.items() if "status" in it}, rows, rows[0]["seq"] if gap and rows else 0
 
     def _champions(self) -> None:

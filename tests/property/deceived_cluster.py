@@ -117,7 +117,7 @@ class Log:
 class Unheard:
     """Calls to members that answer nothing."""
 
-    async def ask(self, node: str, *_request: object, **_limits: object) -> bytes:
+    async def request(self, node: str, *_request: object, **_limits: object) -> bytes:
         raise Unreachable(node, "it is down")
 
 

@@ -11,8 +11,8 @@ from p2p.gossip.events import Received, Rejected
 from p2p.gossip.frame import (
     FRAME_BYTES_MAX,
     Ack,
-    Ask,
     Ping,
+    PingReq,
     PingReqResult,
     Rumour,
     Rumours,
@@ -76,7 +76,7 @@ values = st.recursive(
     st.one_of(
         st.builds(Ping, numbers, digests),
         st.builds(Ack, numbers, digests),
-        st.builds(Ask, numbers, names),
+        st.builds(PingReq, numbers, names),
         st.builds(PingReqResult, numbers, st.booleans()),
     )
 )

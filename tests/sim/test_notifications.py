@@ -107,7 +107,7 @@ class World:
         for name in self.nodes.keys() & set(names):
             self.nodes[name].running.cancel()
 
-    async def ask(self, peer, _method, _path, body, **_limits):
+    async def request(self, peer, _method, _path, body, **_limits):
         self.calls += 1
         if peer in self.old_release:
             raise CallRefused(peer, 404, "not_found", "no such path", {})

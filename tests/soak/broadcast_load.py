@@ -57,7 +57,7 @@ def broadcast(cluster: Servers, leader: str, candidates: Sequence[str], until: f
     for net in candidates:
         before = [it.stat().st_ino if it.exists() else 0 for it in places]
         wish = {"model_path": version_path(net), "board_type": board, "num_players": int(players[0]), "force": True}
-        assert "number" in cluster.ask(leader, "POST", "/admin/promote", {**wish, "reason": "a broadcast"})
+        assert "number" in cluster.request(leader, "POST", "/admin/promote", {**wish, "reason": "a broadcast"})
         while any(not it.exists() or it.stat().st_ino == old for it, old in zip(places, before, strict=True)):
             if monotonic() > until:
                 return sent
@@ -109,7 +109,7 @@ def main() -> int:
         crown(cluster)
         sleep(WARM_S)
         for turn in range(wish.turns):
-            leader = str(cluster.ask(NAMES[0])["leader_id"])
+            leader = str(cluster.request(NAMES[0])["leader_id"])
             candidates = nets(NodeFolder(cluster.folder / leader).models, net, wish.seconds, turn)
             for kind, found in turns.items():
                 sleep(SETTLED_S)

@@ -123,9 +123,9 @@ class Visit:
     async def shows_a_promotion(self) -> None:
         """The next champion appears by itself."""
         await self.go("overview")
-        before = champion(await asyncio.to_thread(self.cluster.ask, self.node))
+        before = champion(await asyncio.to_thread(self.cluster.request, self.node))
         began = monotonic()
-        while (now := champion(await asyncio.to_thread(self.cluster.ask, self.node))) == before:
+        while (now := champion(await asyncio.to_thread(self.cluster.request, self.node))) == before:
             if monotonic() - began > PROMOTION_S:
                 self.faults.append(f"no promotion within {PROMOTION_S:g} s")
                 return
@@ -163,7 +163,7 @@ class Visit:
         await self.types(GAME, "wrong")
         await self.page.until("document.querySelector('dialog .error').innerText")
         self.figures["rollback_refused"] = await self.page.js("document.querySelector('dialog .error').innerText")
-        if champion(await asyncio.to_thread(self.cluster.ask, self.node))["sha256"] != net.sha256:
+        if champion(await asyncio.to_thread(self.cluster.request, self.node))["sha256"] != net.sha256:
             self.faults.append("a wrong token has rolled back")
         await self.page.js("document.querySelector('dialog input[type=password]').select()")
         await self.types(TOKEN)

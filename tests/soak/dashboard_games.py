@@ -34,7 +34,7 @@ def crown(cluster: Cluster, game: str) -> None:
     shutil.copy(net.path, models / net.path.name)
     board = game.partition("_")[0]
     wish = {"model_path": net.path.name, "board_type": board, "num_players": key.players, "force": True}
-    answer = cluster.ask(NODE, "POST", "/admin/promote", {**wish, "reason": "by hand"})
+    answer = cluster.request(NODE, "POST", "/admin/promote", {**wish, "reason": "by hand"})
     assert "number" in answer, answer
     cluster.until(lambda found: net.sha256 in str(found[0]["champions"]))
 

@@ -78,7 +78,7 @@ def join_helper(cluster):
 
 def await_success(cluster, run, survivor):
     def job():
-        return cluster.ask(survivor, path=f"/jobs/{run.parent.name}")
+        return cluster.request(survivor, path=f"/jobs/{run.parent.name}")
 
     wait_until(lambda: job().get("status") == "succeeded", job, limit_s=LIMIT_S, poll_s=1)
     assert job()["attempts"] == 0, job()

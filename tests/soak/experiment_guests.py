@@ -24,7 +24,7 @@ REQUEST = {"variants": [{"learning_rate": 0.5}], "parent": "mine", "steps": 10, 
 
 
 def start_guest(cluster, port_name):
-    (invitation,) = wait_until(lambda: cluster.ask("owner", "POST", "/admin/tokens", {}).get("tokens"))
+    (invitation,) = wait_until(lambda: cluster.request("owner", "POST", "/admin/tokens", {}).get("tokens"))
     guest = invitation["node"]
     cluster.ports[guest] = cluster.ports[port_name]
     cluster.command("tokens", "use", invitation["token"], "--data-dir", str(cluster.folder / guest)).check_returncode()
@@ -41,7 +41,9 @@ def main(folder):
         http = NodeHttp(f"http://127.0.0.1:{cluster.ports['owner']}")
         parent = NetClient(http).upload(expert_net(ConfigKey.parse(GAME)), name="mine")
         probe = {**REQUEST, "dry_run": True}
-        wait_until(lambda: "plan" in cluster.ask("owner", "POST", "/admin/experiments", probe), limit_s=900, poll_s=2)
+        wait_until(
+            lambda: "plan" in cluster.request("owner", "POST", "/admin/experiments", probe), limit_s=900, poll_s=2
+        )
         client = ExperimentClient(http.ask)
         report = client.wait(client.start(ExperimentRequest(**REQUEST, share=1)).id)
         print(report.summary, report.cost, *report.trials, sep="\n")

@@ -35,7 +35,9 @@ def await_leader(cluster):
 
 
 def get(cluster, path):
-    return wait_until(lambda: next(filter(None, (cluster.ask(node, path=path) for node in cluster.processes)), None))
+    return wait_until(
+        lambda: next(filter(None, (cluster.request(node, path=path) for node in cluster.processes)), None)
+    )
 
 
 def succeeded(cluster, kind):
@@ -55,8 +57,8 @@ def count_trial_processes(cluster):
 def run_experiment(cluster, request, games, verdict):
     trials, runs = succeeded(cluster, "trial"), succeeded(cluster, "training")
     leader = await_leader(cluster)
-    wait_until(lambda: "plan" in cluster.ask(leader, "POST", "/admin/experiments", {**request, "dry_run": True}))
-    report = cluster.ask(leader, "POST", "/admin/experiments", {**request, "share": SHARE})
+    wait_until(lambda: "plan" in cluster.request(leader, "POST", "/admin/experiments", {**request, "dry_run": True}))
+    report = cluster.request(leader, "POST", "/admin/experiments", {**request, "share": SHARE})
     print(*report["plan"], sep="\n", flush=True)
     path, killed, busy_s, capacity_s, at = f"/experiments/{report['id']}", False, 0.0, 0.0, time.monotonic()
     while report["status"] == "running":
@@ -88,7 +90,7 @@ def main(folder):
             start(cluster, node)
             cluster.until(agreed)
         promotion = {"model_path": "expert", "board_type": "hex8", "num_players": 2, "force": True}
-        cluster.ask(await_leader(cluster), "POST", "/admin/promote", promotion)
+        cluster.request(await_leader(cluster), "POST", "/admin/promote", promotion)
         for experiment in EXPERIMENTS:
             run_experiment(cluster, *experiment)
     finally:

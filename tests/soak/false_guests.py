@@ -62,7 +62,7 @@ class Costs:
 
 def invited(cluster: Cluster) -> str:
     """The name of a new guest, whose folder is ready."""
-    (row,) = cluster.ask("a", "POST", "/admin/tokens", {})["tokens"]  # type: ignore[misc]
+    (row,) = cluster.request("a", "POST", "/admin/tokens", {})["tokens"]  # type: ignore[misc]
     name: str = row["node"]
     accept(cluster.folder / name, row["token"])
     return name
@@ -70,7 +70,7 @@ def invited(cluster: Cluster) -> str:
 
 def rows(cluster: Cluster, path: str, name: str) -> list[dict[str, Any]]:
     """A list in an answer of the leader."""
-    found: Any = cluster.ask("a", "GET", path).get(name, [])
+    found: Any = cluster.request("a", "GET", path).get(name, [])
     return list(found)
 
 

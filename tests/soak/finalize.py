@@ -45,7 +45,7 @@ def start_voters(cluster, *, old):
 
 
 def wait_until_finalizable(cluster):
-    cluster.until(lambda _: all(cluster.ask(name, "GET", "/advice").get("hints") for name in cluster.processes))
+    cluster.until(lambda _: all(cluster.request(name, "GET", "/advice").get("hints") for name in cluster.processes))
 
 
 def wait_for_learning(cluster):
@@ -127,7 +127,7 @@ def kill_while_finalizing(cluster, delay_s, *, kill_all):
         victims = VOTERS if kill_all else leader
         nodes = [psutil.Process(cluster.processes[name].pid) for name in victims]
         processes = [process for node in nodes for process in (*node.children(), node)]
-        request = threading.Thread(target=lambda: response.update(cluster.ask(leader, "POST", FINALIZE, {})))
+        request = threading.Thread(target=lambda: response.update(cluster.request(leader, "POST", FINALIZE, {})))
         request.start()
         sleep(delay_s)
         for process in processes:
@@ -142,10 +142,10 @@ def kill_while_finalizing(cluster, delay_s, *, kill_all):
         for name in victims:
             cluster.launch(name, old=False)
         cluster.until(lambda statuses: voting(statuses) and cluster.write(leader))
-    schema = cluster.ask(cluster.wait_for_leader())["schema_version"]
+    schema = cluster.request(cluster.wait_for_leader())["schema_version"]
     assert schema == 2 or not response.get("changed"), "an acknowledged finalization was lost"
     cluster.check_states(schema)
-    cluster.until(lambda _: cluster.ask(leader, "POST", FINALIZE, {}).get("schema_version") == 2)
+    cluster.until(lambda _: cluster.request(leader, "POST", FINALIZE, {}).get("schema_version") == 2)
     cluster.check_states(2)
     figures = {"killed": victims, "locked": locked, "schema": schema, "confirmed": bool(response.get("changed"))}
     cluster.report(f"killed after {delay_s} s", acknowledged=len(cluster.acknowledged), **figures)
@@ -153,7 +153,7 @@ def kill_while_finalizing(cluster, delay_s, *, kill_all):
 
 def check_named(cluster, name, leader):
     line = f"{name} is too old"
-    cluster.until(lambda _: line in json.dumps(cluster.ask(leader, "GET", "/advice")))
+    cluster.until(lambda _: line in json.dumps(cluster.request(leader, "GET", "/advice")))
 
 
 def check_voter_is_fenced(cluster, name, leader):
@@ -161,13 +161,13 @@ def check_voter_is_fenced(cluster, name, leader):
     check_named(cluster, name, leader)
     log = NodeFolder(cluster.folder / name).logs / "coordination.log"
     cluster.until(lambda _: ADVICE in log.read_text())
-    cluster.until(lambda _: name in cluster.ask(leader)["missing_voters"])
-    seq = cluster.ask(name)["seq"]
+    cluster.until(lambda _: name in cluster.request(leader)["missing_voters"])
+    seq = cluster.request(name)["seq"]
     assert cluster.write(leader)
     cluster.write(name)  # it may forward the request; check_states finds a write that only the old voter has
-    status = cluster.ask(name)
+    status = cluster.request(name)
     assert (status["seq"], status["health"]["status"]) == (seq, "failing")
-    cluster.report("old voter is fenced", health=cluster.ask(name, "GET", "/health"))
+    cluster.report("old voter is fenced", health=cluster.request(name, "GET", "/health"))
 
 
 def returning(cluster):
@@ -200,7 +200,7 @@ def returning(cluster):
     for name in ("d", guest, "e", voter):
         cluster.launch(name, old=False)
     cluster.check_states(2)
-    cluster.until(lambda _: "too old" not in json.dumps(cluster.ask(leader, "GET", "/advice")))
+    cluster.until(lambda _: "too old" not in json.dumps(cluster.request(leader, "GET", "/advice")))
     cluster.report("all have recovered after their upgrade")
 
 
@@ -217,15 +217,15 @@ def race(cluster):
     leader = cluster.wait_for_leader()
     cluster.check_states(1)
     with cluster.writing(0.1):
-        assert cluster.ask(leader, "POST", FINALIZE, {})["changed"]
+        assert cluster.request(leader, "POST", FINALIZE, {})["changed"]
         check_named(cluster, "d", leader)
         check_voter_is_fenced(cluster, "c", leader)
-        cluster.until(lambda _: all(ADVICE in json.dumps(cluster.ask(name, "GET", "/health")) for name in "cd"))
-    assert all(peer["unfit"] for peer in cluster.ask(leader)["peers"] if peer["node_id"] in "cd")
+        cluster.until(lambda _: all(ADVICE in json.dumps(cluster.request(name, "GET", "/health")) for name in "cd"))
+    assert all(peer["unfit"] for peer in cluster.request(leader)["peers"] if peer["node_id"] in "cd")
     assert not any(b'"finalize"' in path.read_bytes() for path in NodeFolder(cluster.folder / "c").group.iterdir())
     cluster.kill(leader)
     survivor = "ab".replace(leader, "")
-    cluster.until(lambda _: cluster.ask(survivor)["health"]["status"] == "failing")
+    cluster.until(lambda _: cluster.request(survivor)["health"]["status"] == "failing")
     assert not any(cluster.write(name) for name in (survivor, "c", "d")), "the old voter made a majority"
     for name in "cd":
         cluster.launch(name, old=False)

@@ -88,7 +88,7 @@ def main() -> int:
         voters = max(it for it in (1, 3, 5) if it <= wish.nodes)
         cluster.until(lambda found: agreed(found) and all(len(list(it["voters"])) == voters for it in found))
         sleep(SETTLED_S)
-        status = cluster.ask(names[0])
+        status = cluster.request(names[0])
         before = {name: (traffic(cluster, name), cpu(cluster, name)) for name in names}
         began = monotonic()
         sleep(wish.seconds)

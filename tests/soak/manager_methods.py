@@ -17,13 +17,13 @@ SHORT_JOBS = (
 def run_cycle(cluster):
     jobs, coordinator = client.JobManager(), client.TrainingCoordinator()
     jobs.wait_for_job(jobs.run_gpu_selfplay_job(None, {"board_type": "hex8", "num_players": 2, "num_games": 16}))
-    wait_until(lambda: "nodes" in cluster.ask("owner", path="/admin/scheduling?kind=training"), "counted games")
+    wait_until(lambda: "nodes" in cluster.request("owner", path="/admin/scheduling?kind=training"), "counted games")
     run = coordinator.dispatch_training_job(GAME, "worker")
     result = coordinator.handle_training_completion(run)
     print(result)
     assert result.win_rates
     assert coordinator.handle_training_completion(run) == result
-    assert cluster.ask("owner", path="/jobs?kind=gauntlet")["total"] == 1
+    assert cluster.request("owner", path="/jobs?kind=gauntlet")["total"] == 1
     return result.sha256
 
 

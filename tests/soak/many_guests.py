@@ -100,7 +100,7 @@ class Guest:
         self.session, self.sequence = int(1000 * wall()), 0
         self.http = aiohttp.ClientSession(fleet.url, headers=HEADERS)
 
-    async def ask(self, node, method, path, body=b"", *, timeout_s, bytes_max=0) -> bytes:
+    async def request(self, node, method, path, body=b"", *, timeout_s, bytes_max=0) -> bytes:
         fleet, route, nonce = self.fleet, path.partition("?")[0], secrets.token_bytes(12)
         signed = {HEADER: seal(Call.of(method, path, body), self.name, fleet.leader, self.key, now=wall(), nonce=nonce)}
         try:
@@ -124,7 +124,7 @@ class Guest:
             body=body,
         )
         with suppress(CallError):  # it is counted
-            await self.ask("owner", "POST", "/cluster/propose", encode(command), timeout_s=30)
+            await self.request("owner", "POST", "/cluster/propose", encode(command), timeout_s=30)
 
     async def join(self) -> None:
         record = Join(

@@ -62,7 +62,7 @@ class MixedCluster(Cluster):
 
     def write(self, name, *, view_only=False):
         """Create a token, which stays in the state and disturbs no job; returns it, or None if not acknowledged."""
-        tokens = self.ask(name, "POST", "/admin/tokens", {"look": view_only}).get("tokens", [])
+        tokens = self.request(name, "POST", "/admin/tokens", {"look": view_only}).get("tokens", [])
         self.acknowledged |= {token["node"] for token in tokens}
         return next(iter(tokens), None)
 
@@ -90,7 +90,7 @@ class MixedCluster(Cluster):
         states = []
 
         def are_level(_statuses):
-            states[:] = [self.ask(name, "GET", "/admin/state") for name in self.processes]
+            states[:] = [self.request(name, "GET", "/admin/state") for name in self.processes]
             return states[0].get("seq") and all(state == states[0] for state in states)
 
         self.until(are_level)
@@ -98,4 +98,4 @@ class MixedCluster(Cluster):
         content = json.dumps({name: table for name, table in states[0].items() if name != "answered"})
         assert [token for token in self.acknowledged if f'"{token}"' not in content] == [], "writes were lost"
         for name in self.processes:
-            assert self.ask(name, "GET", "/events?types=STATE_REPLACED")["events"] == []
+            assert self.request(name, "GET", "/events?types=STATE_REPLACED")["events"] == []

@@ -77,7 +77,7 @@ def advised(cluster: Servers, began: float) -> JsonResponse:
 def outlived(cluster: Servers, kinds: Mapping[str, str]) -> float | None:
     """The leader's host vanishes: seconds until the next write; None where fewer than two steady hosts are left."""
     sleep(15.0)  # until enough nodes vote
-    leader = str(cluster.ask(next(iter(kinds)))["leader_id"])
+    leader = str(cluster.request(next(iter(kinds)))["leader_id"])
     left = [name for name, kind in kinds.items() if kind in STEADY and name != leader]
     if len(left) < 2:
         return None
@@ -86,7 +86,7 @@ def outlived(cluster: Servers, kinds: Mapping[str, str]) -> float | None:
     began = monotonic()
     while monotonic() - began < 4 * HEALTHY_S:
         for name in left:
-            if cluster.ask(name, "POST", "/admin/halt", {"reason": "written"}).get("changed"):
+            if cluster.request(name, "POST", "/admin/halt", {"reason": "written"}).get("changed"):
                 return monotonic() - began
         sleep(0.05)
     return monotonic() - began

@@ -42,7 +42,7 @@ class Watch:
     def look(self) -> None:
         """Ask all of them once."""
         for name in self.cluster.processes:
-            status = self.cluster.ask(name)
+            status = self.cluster.request(name)
             if not status:
                 continue
             self.latest[name] = status

@@ -55,7 +55,7 @@ def named(folder: Path, cause: Cause) -> JsonResponse:
         cluster.start(NODE, (), *cause.settings, environment={"PYTHONPATH": path, PLANTED: cause.planted})
         while not re.search(cause.words, told) and monotonic() - began < NAMED_S:
             sleep(0.5)
-            headline: Any = cluster.ask(NODE, path="/advice").get("headline") or {}
+            headline: Any = cluster.request(NODE, path="/advice").get("headline") or {}
             told = f"{headline.get('text', '')} {headline.get('second', '')}".strip()
     finally:
         cluster.end()

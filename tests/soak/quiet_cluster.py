@@ -49,12 +49,12 @@ class Observer:
                 self._poll(name)
             time.sleep(POLL_S)
         for name in NODES:
-            for event in cluster.ask(name, path="/events?types=CONDITION_RAISED")["events"]:
+            for event in cluster.request(name, path="/events?types=CONDITION_RAISED")["events"]:
                 if event["type"] == "CONDITION_RAISED" and event["payload"]["severity"] != "info":
                     self.alarms[f"event on {name}", event["payload"]["condition"]] = event["payload"]["summary"]
 
     def _poll(self, name: str) -> None:
-        status = self._cluster.ask(name, path="/health" if name == SERVE else "/status")
+        status = self._cluster.request(name, path="/health" if name == SERVE else "/status")
         for condition in status.get("conditions", ()):
             if condition["severity"] != "info" and (name, condition["type"]) not in self.alarms:
                 self.alarms[name, condition["type"]] = condition["message"]
@@ -69,7 +69,7 @@ def start_all(cluster: Cluster) -> None:
     """Start the nodes, and `serve` once they respond."""
     for name in NODES:
         cluster.start(name, () if name == NODES[0] else NODES[:1])
-    wait_until(lambda: all(cluster.ask(name).get("leader_id") for name in NODES), "a leader")
+    wait_until(lambda: all(cluster.request(name).get("leader_id") for name in NODES), "a leader")
     command = [Path(sys.executable).with_name("ringrift"), "serve", "--workers=1", f"--port={cluster.ports[SERVE]}"]
     command += [f"--follow=http://127.0.0.1:{cluster.ports[name]}" for name in NODES]
     environment = {**os.environ, "RINGRIFT_CACHE_DIR": str(cluster.folder / "cache")}

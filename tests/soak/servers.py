@@ -170,10 +170,10 @@ def outlive_the_leader(cluster: Servers) -> float:
     began = monotonic()
     found = cluster.until(lambda found: agreed(found) and found[0]["leader_id"] != leader)
     next_one, took_s = str(found[0]["leader_id"]), monotonic() - began
-    assert cluster.ask(next_one, "POST", "/admin/halt", {"reason": "written"}).get("changed")
+    assert cluster.request(next_one, "POST", "/admin/halt", {"reason": "written"}).get("changed")
     cluster.start(leader)
     back = cluster.until(lambda found: voting(found) and all("written" in str(it["halt"]) for it in found))
-    assert cluster.ask(str(back[0]["leader_id"]), "POST", "/admin/resume", {}).get("changed")
+    assert cluster.request(str(back[0]["leader_id"]), "POST", "/admin/resume", {}).get("changed")
     cluster.until(healthy)
     return took_s
 
@@ -193,7 +193,7 @@ def move_everybody(cluster: Servers) -> float:
 
 def recorded(cluster: Servers) -> list[str]:
     """The first address of each node, as the state has it."""
-    rows = cluster.ask(NAMES[0], path="/nodes").get("nodes")
+    rows = cluster.request(NAMES[0], path="/nodes").get("nodes")
     assert isinstance(rows, list)
     return [next(iter(it["addresses"]), "") for it in sorted(rows, key=lambda it: str(it["node_id"]))]
 
@@ -213,7 +213,7 @@ def promote(cluster: Cluster, leader: str, net: Path) -> None:
     models.mkdir(exist_ok=True)
     shutil.copy(net, models / net.name)
     wish = {"model_path": net.name, "board_type": "hex8", "num_players": 2, "force": True, "reason": "first"}
-    assert "number" in cluster.ask(leader, "POST", "/admin/promote", wish)
+    assert "number" in cluster.request(leader, "POST", "/admin/promote", wish)
 
 
 def run(folder: Path, order: Sequence[str], apart_s: float) -> JsonResponse:

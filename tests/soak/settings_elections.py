@@ -26,7 +26,7 @@ PROPAGATION_MAX_S = 5.0
 
 def read_effective(cluster, node):
     """The cluster-wide values in force on a node; {} if it does not respond."""
-    return flatten_cluster_values(cluster.ask(node, path="/config").get("settings", {}))
+    return flatten_cluster_values(cluster.request(node, path="/config").get("settings", {}))
 
 
 def start(cluster, node, *more):
@@ -64,11 +64,11 @@ def change_at_follower(cluster, expected):
     """Send a bad and a good change, and update `expected`; returns the seconds until all nodes use the good one."""
     follower = min(cluster.processes.keys() - {await_leader(cluster, expected)})
     change = {"training.steps": expected["training.steps"] + 1}
-    refusal = cluster.ask(follower, "POST", "/admin/config", {"set": {**change, "seed": -1}})
+    refusal = cluster.request(follower, "POST", "/admin/config", {"set": {**change, "seed": -1}})
     assert "seed is -1" in refusal["error"]["message"], refusal
     await_leader(cluster, expected)
     began = monotonic()
-    result = cluster.ask(follower, "POST", "/admin/config", {"set": change})
+    result = cluster.request(follower, "POST", "/admin/config", {"set": change})
     assert result.get("changed"), result
     expected.update(change)
     wait_until(lambda: all(read_effective(cluster, node) == expected for node in cluster.processes), poll_s=0.01)
@@ -81,7 +81,7 @@ def replace_leader(cluster, expected):
     cluster.kill(leader)
     await_leader(cluster, expected)
     start(cluster, leader)
-    wait_until(lambda: cluster.ask(leader, path="/config/cluster").get("ignored") is not None)
+    wait_until(lambda: cluster.request(leader, path="/config/cluster").get("ignored") is not None)
     await_leader(cluster, expected)
     return leader
 
@@ -100,7 +100,7 @@ def main():
             killed = replace_leader(cluster, expected)
             delays_s.append(change_at_follower(cluster, expected))
             print(f"kill {kill}: {killed}; a change reached all nodes in {delays_s[-1]:.2f} s", flush=True)
-        assert cluster.ask("a", path="/config/cluster")["revision"] == 1 + options.kills
+        assert cluster.request("a", path="/config/cluster")["revision"] == 1 + options.kills
     finally:
         cluster.end()
     print(

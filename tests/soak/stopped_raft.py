@@ -155,8 +155,8 @@ class Stopped:
 
     def jobs(self) -> Mapping[str, JsonResponse]:
         """The jobs that run, by name, with what has happened to them."""
-        rows = rows_of(self.cluster.ask("a", path="/jobs?status=active&kind=selfplay"), "jobs")
-        details = [self.cluster.ask("a", path=f"/jobs/{row['id']}") for row in rows]
+        rows = rows_of(self.cluster.request("a", path="/jobs?status=active&kind=selfplay"), "jobs")
+        details = [self.cluster.request("a", path=f"/jobs/{row['id']}") for row in rows]
         names = ("status", "node", "fence", "attempts", "losses")
         return {str(it["id"]): {name: it[name] for name in names} for it in details}
 
@@ -182,7 +182,7 @@ class Stopped:
 
     def counted(self) -> int:
         """The games that the state knows."""
-        return sum(int(str(it["games"])) for it in rows_of(self.cluster.ask("a"), "games"))
+        return sum(int(str(it["games"])) for it in rows_of(self.cluster.request("a"), "games"))
 
     def delivered(self, shards: Mapping[str, int]) -> float | None:
         """Seconds until all those lie on two nodes and are counted; None when that takes too long."""
@@ -233,7 +233,7 @@ def run(folder: Path, minutes: float) -> JsonResponse:
             for process in stopped.processes(KILLED, JOB):
                 process.kill()
             during = stopped.measured(minutes)
-            refused = cluster.ask("a", "POST", "/admin/halt", {})
+            refused = cluster.request("a", "POST", "/admin/halt", {})
         finally:
             for process in processes:
                 process.send_signal(signal.SIGCONT)

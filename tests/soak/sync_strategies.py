@@ -74,7 +74,7 @@ def start(cluster: Servers, name: str, tree: Path = ROOT, *settings: str) -> Non
 
 def wait_until_joined(cluster: Servers) -> None:
     def has_joined() -> bool:
-        statuses = [cluster.ask(name) for name in cluster.processes]
+        statuses = [cluster.request(name) for name in cluster.processes]
         return agreed(statuses) and all(status["alive_peer_count"] == len(statuses) - 1 for status in statuses)
 
     wait_for(has_joined, 1.0)
@@ -133,7 +133,7 @@ def deliver(cluster: Servers, label: str, *, restart: bool = False, **fields: st
     offsets = range(0, len(content), NET_CHUNK_BYTES)
     wire_bytes = sum(len(encode_frame(content[offset : offset + NET_CHUNK_BYTES])) for offset in offsets)
     request = {"model_path": net.name, "board_type": "hex8", "num_players": 2, "force": True, **fields}
-    response = cluster.ask(leader, "POST", ROUTE, request)
+    response = cluster.request(leader, "POST", ROUTE, request)
     assert "number" in response, response
     before = read_sent_bytes(cluster)
     victim = cut_power(cluster, leader, sha256) if restart else ""
@@ -156,7 +156,7 @@ def deliver(cluster: Servers, label: str, *, restart: bool = False, **fields: st
 
 def check_receipts(cluster: Servers, node: str, delivery: Delivery, expected: dict[str, str]) -> Iterator[str]:
     def read_strategies() -> dict[str, str]:
-        receipts = cluster.ask(node)["model_distribution"][delivery.sha256]["receipts"]
+        receipts = cluster.request(node)["model_distribution"][delivery.sha256]["receipts"]
         return {name: receipt["strategy"] for name, receipt in receipts.items()}
 
     expected = {name: strategy for name, strategy in expected.items() if name != delivery.leader}
@@ -184,8 +184,8 @@ def check_strategies(folder: Path) -> Iterator[str]:
                 if restart:
                     delivery = deliver(cluster, strategy, restart=True, strategy=strategy.upper())
                 else:
-                    cluster.ask(NAT, "POST", "/admin/config", {"set": {"exchange.strategy": strategy}})
-                    wait_for(lambda strategy=strategy: cluster.ask(NAT).get("sync_strategy") == strategy)
+                    cluster.request(NAT, "POST", "/admin/config", {"set": {"exchange.strategy": strategy}})
+                    wait_for(lambda strategy=strategy: cluster.request(NAT).get("sync_strategy") == strategy)
                     delivery = deliver(cluster, strategy)
                 yield from check_traffic(strategy, delivery)
                 yield from check_receipts(cluster, delivery.leader, delivery, dict.fromkeys(NAMES, strategy))
@@ -209,7 +209,7 @@ def check_mixed(folder: Path) -> Iterator[str]:
     upgraded = dict(zip("defg", STRATEGIES, strict=True))
     with running(folder / "mixed", export(RELEASE, folder), upgraded) as cluster:
         yield from check_receipts(cluster, "d", deliver(cluster, "mixed"), upgraded)
-        response = cluster.ask("d", "POST", ROUTE, {"model_path": f"canonical_{GAME}.pth", "strategy": "auto"})
+        response = cluster.request("d", "POST", ROUTE, {"model_path": f"canonical_{GAME}.pth", "strategy": "auto"})
         if "not_finalized" not in str(response):
             yield f"a strategy for one net was not refused before finalization: {response}"
 

@@ -84,12 +84,12 @@ class Writer:
         latest = monotonic()
         for number in range(HALTS_MAX):
             name, reason = NAMES[number % len(NAMES)], f"halt {number}"
-            if self.cluster.ask(name, "POST", "/admin/halt", {"reason": reason}).get("changed"):
+            if self.cluster.request(name, "POST", "/admin/halt", {"reason": reason}).get("changed"):
                 self.acknowledged.append(reason)
                 self.longest_s, latest = max(self.longest_s, monotonic() - latest), monotonic()
             else:
                 self.unanswered += 1
-            self.cluster.ask(name, "POST", "/admin/resume", {})
+            self.cluster.request(name, "POST", "/admin/resume", {})
             if self._ended.wait(self.pause_s):
                 return
 
@@ -160,7 +160,7 @@ def crown(cluster: Cluster, label: int) -> str:
     models.mkdir(exist_ok=True)
     shutil.copy(net.path, models / net.path.name)
     wish = {"model_path": net.path.name, "board_type": "hex8", "num_players": 2, "force": True, "reason": "by hand"}
-    assert "number" in cluster.ask(leader, "POST", "/admin/promote", wish)
+    assert "number" in cluster.request(leader, "POST", "/admin/promote", wish)
     cluster.until(lambda _found: champions(cluster) == {net.sha256})
     return net.sha256
 
@@ -170,7 +170,7 @@ def champions(cluster: Cluster) -> set[str]:
     found = set()
     for name in NAMES:
         path = NodeFolder(cluster.folder / name).models / f"canonical_{GAME}.pth"
-        told: Any = cluster.ask(name).get("champions") or {}
+        told: Any = cluster.request(name).get("champions") or {}
         found |= {(path.exists() and digest_of(path)) or "", str(told.get(GAME, {}).get("sha256", ""))}
     return found
 
@@ -180,7 +180,7 @@ def history(cluster: Cluster, name: str) -> dict[str, Mapping[str, Any]]:
     rows: dict[str, Mapping[str, Any]] = {}
     cursor = "0"
     while True:
-        page: dict[str, Any] = cluster.ask(name, "GET", f"/events?since={cursor}&limit={PAGE}")
+        page: dict[str, Any] = cluster.request(name, "GET", f"/events?since={cursor}&limit={PAGE}")
         rows |= {row["event_id"]: row for row in page["events"] if row["source"] == "cluster"}
         if len(page["events"]) < PAGE:
             return rows
@@ -201,16 +201,16 @@ def games_counted(status: JsonResponse) -> int:
 
 def lost_games(cluster: Cluster) -> Iterator[str]:
     """What does not count of the games that were played, once nobody plays."""
-    cluster.until(lambda found: bool(cluster.ask(NAMES[0], "POST", "/admin/halt", {"reason": "count"}).get("seq")))
+    cluster.until(lambda found: bool(cluster.request(NAMES[0], "POST", "/admin/halt", {"reason": "count"}).get("seq")))
     cluster.until(lambda found: not any(map(at_work, found)))
     played = games_played(cluster)
     deadline = monotonic() + COUNTED_S
-    while (counted := [games_counted(cluster.ask(name)) for name in NAMES]) != [played] * len(NAMES):
+    while (counted := [games_counted(cluster.request(name)) for name in NAMES]) != [played] * len(NAMES):
         if monotonic() > deadline:
             yield f"{played} games were played; the nodes count {counted}"
             break
         sleep(0.5)
-    cluster.until(lambda found: bool(cluster.ask(NAMES[0], "POST", "/admin/resume", {}).get("seq")))
+    cluster.until(lambda found: bool(cluster.request(NAMES[0], "POST", "/admin/resume", {}).get("seq")))
 
 
 def since_champion(rows: Mapping[str, Mapping[str, Any]]) -> dict[str, Mapping[str, Any]]:
@@ -261,7 +261,7 @@ def move(cluster: Cluster, tree: Path, planted: Sequence[str]) -> JsonResponse:
         "unanswered": writer.unanswered,
         "longest_pause_s": round(writer.longest_s, 1),
         "events_before": len(before),
-        "games": games_counted(cluster.ask(NAMES[0])),
+        "games": games_counted(cluster.request(NAMES[0])),
         "faults": found,
     }
 

@@ -28,7 +28,7 @@ from ringrift_core.jobs.evidence import run_evidence
 from ringrift_core.jobs.latest_ratings import latest_ratings
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.registry.history import read_history
-from ringrift_core.selfplay.reading import Question
+from ringrift_core.selfplay.reading import ShardReadRequest
 from ringrift_core.selfplay.shard_folder import leftovers
 from ringrift_core.selfplay.shard_index import ShardIndex
 from ringrift_core.selfplay.unfinished import take_unfinished
@@ -131,7 +131,7 @@ def test_a_guest_is_not_accused_when_the_auditor_cannot_read(manifest):
     async def audit():
         reader = ShardReader()
         try:
-            await reader.ask(Question(shard=manifest.with_suffix(".npz"), replay=True))
+            await reader.query(ShardReadRequest(shard=manifest.with_suffix(".npz"), replay=True))
         finally:
             await reader.close()
 

@@ -24,7 +24,7 @@ from p2p.exchange.shard_reader import RESPONSE_S, ShardReader
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, Manifest
-from ringrift_core.selfplay.reading import Question
+from ringrift_core.selfplay.reading import ShardReadRequest
 from ringrift_core.selfplay.suspicion import LAST_ROWS, Comparison, Suspicion
 from ringrift_core.storage import make_folder, write_whole
 
@@ -94,9 +94,9 @@ class Auditor:
         arrays = await self._download(guest, ref.sha256, SHARD_BYTES_MAX)
         try:
             await asyncio.to_thread(_store_shard, path, arrays, content)
-            question = Question(shard=path, replay=True, player=player, share=1.0, games_max=games,
+            query = ShardReadRequest(shard=path, replay=True, player=player, share=1.0, games_max=games,
                                 limit_s=deadline - monotonic())  # fmt: skip
-            response = await reader.ask(question)
+            response = await reader.query(query)
         finally:
             await asyncio.to_thread(remove_shard, path)
         if response.is_false:
@@ -107,7 +107,7 @@ class Auditor:
 
     async def _download(self, guest: str, sha256: str, bytes_max: int) -> bytes:
         path = f"/blobs/{sha256}"
-        content = await self._files.calls.ask(guest, "GET", path, timeout_s=DOWNLOAD_S, bytes_max=bytes_max)
+        content = await self._files.calls.request(guest, "GET", path, timeout_s=DOWNLOAD_S, bytes_max=bytes_max)
         if (await asyncio.to_thread(hashlib.sha256, content)).hexdigest() != sha256:
             raise FetchError(f"{guest} sent a file that does not match its digest")
         return content

@@ -102,7 +102,7 @@ class AuditCoordinator:
             return await self._auditor.audit(audit.request)
         body = audit.request.model_dump_json().encode()
         try:
-            content = await self._files.calls.ask(
+            content = await self._files.calls.request(
                 audit.auditor, "POST", "/cluster/audits", body, timeout_s=CALL_S, bytes_max=RESULT_BYTES_MAX
             )
             return AuditResult.model_validate_json(content)

@@ -56,7 +56,7 @@ class GuestShards:
 
     async def list_remote(self, guest: str, path: str, method: str = "GET") -> list[Ref]:
         """Return the usable shards that a guest lists, with their makers in `guest`; CallError if it does not."""
-        content = await self._files.calls.ask(guest, method, path, timeout_s=LIST_S, bytes_max=LIST_BYTES_MAX)
+        content = await self._files.calls.request(guest, method, path, timeout_s=LIST_S, bytes_max=LIST_BYTES_MAX)
         try:
             listing = ShardListing.model_validate_json(content)
         except ValidationError:

@@ -145,7 +145,9 @@ class AuditPolicySync:
     async def _request_policy(self, node: str) -> AuditPolicy | None:
         """The policy of another node; None if its release has none."""
         try:
-            content = await self._calls.ask(node, "GET", "/cluster/audit-policy", timeout_s=CALL_S, bytes_max=BYTES_MAX)
+            content = await self._calls.request(
+                node, "GET", "/cluster/audit-policy", timeout_s=CALL_S, bytes_max=BYTES_MAX
+            )
         except CallError as error:
             if "not_found" in error.codes:
                 return None

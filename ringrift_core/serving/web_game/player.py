@@ -16,7 +16,7 @@ from ringrift_core.game.state import Variant
 from ringrift_core.players.level_player import PLAUSIBLE
 from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.search.winning_turn import can_find_wins, winning_decisions
-from ringrift_core.serving.searches import Question, SearchResult
+from ringrift_core.serving.searches import SearchQuery, SearchResult
 from ringrift_core.serving.web_game.candidates import HangDetector
 from ringrift_core.serving.web_game.ladder import Tier
 from ringrift_core.serving.web_game.messages import Caller
@@ -43,7 +43,7 @@ class TierPlayer:
 
     def choose(
         self, position: Position, accepted: list[int], caller: Caller, rng: np.random.Generator
-    ) -> Generator[Question, SearchResult | None, Choice]:
+    ) -> Generator[SearchQuery, SearchResult | None, Choice]:
         """Choose one of the accepted decisions; one that hangs the game only if all do."""
         if self.tier.temperature is not None and (openings := _list_openings(position, accepted)):
             accepted = [int(rng.choice(openings))]
@@ -59,21 +59,21 @@ class TierPlayer:
         candidates = list(islice(filter(is_safe, ranking), count)) or ranking[:count]
         if len(candidates) > 1:
             root_logits = {decision: scores[decision] for decision in candidates}
-            if result := (yield Question(game, self.net, self.tier.sims, self.deadline, root_logits)):
+            if result := (yield SearchQuery(game, self.net, self.tier.sims, self.deadline, root_logits)):
                 return Choice(result.best, result.values, result.sims)
         return Choice(candidates[0], policy.values)
 
-    def evaluate(self, position: Position, sims: int) -> Generator[Question, SearchResult | None, list[float]]:
+    def evaluate(self, position: Position, sims: int) -> Generator[SearchQuery, SearchResult | None, list[float]]:
         """Each agent's chance of winning, at the next decision with a choice."""
         game = _build_game(position)
         game.advance()
         if (outcome := game.outcome) is not None:
             return [float(agent == outcome.winner_agent) for agent in sorted(game.agent_of_seat)]
-        result = (yield Question(game, self.net, sims, self.deadline)) or (yield from self._run_net(game))
+        result = (yield SearchQuery(game, self.net, sims, self.deadline)) or (yield from self._run_net(game))
         return result.values
 
-    def _run_net(self, game: Game) -> Generator[Question, SearchResult | None, SearchResult]:
-        result = yield Question(game, self.net, 0, inf)
+    def _run_net(self, game: Game) -> Generator[SearchQuery, SearchResult | None, SearchResult]:
+        result = yield SearchQuery(game, self.net, 0, inf)
         assert result is not None, "a search without a deadline waits for its slot"
         return result
 

@@ -9,7 +9,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.players.levels import CHAMPION
 from ringrift_core.players.names import EXPERT_V1
 from ringrift_core.serving.judges import Judges
-from ringrift_core.serving.searches import Question, SearchResult
+from ringrift_core.serving.searches import SearchQuery, SearchResult
 from ringrift_core.serving.web_game.candidates import list_accepted
 from ringrift_core.serving.web_game.ladder import EVALUATION, LADDER, Tier
 from ringrift_core.serving.web_game.messages import GameState
@@ -22,7 +22,7 @@ from ringrift_core.serving.web_game.validation import find_violation
 DECODER = msgspec.json.Decoder(Order)
 
 
-def run_order(content: bytes, judges: Judges) -> Generator[Question, SearchResult | None, bytes]:
+def run_order(content: bytes, judges: Judges) -> Generator[SearchQuery, SearchResult | None, bytes]:
     """Yield the searches that an order needs, and return its `OrderResult` as JSON."""
     order = DECODER.decode(content)
     if isinstance(order, ChooseMove):
@@ -34,7 +34,7 @@ def run_order(content: bytes, judges: Judges) -> Generator[Question, SearchResul
     return msgspec.json.encode(result)
 
 
-def _choose_move(order: ChooseMove, judges: Judges) -> Generator[Question, SearchResult | None, OrderResult]:
+def _choose_move(order: ChooseMove, judges: Judges) -> Generator[SearchQuery, SearchResult | None, OrderResult]:
     request, state, caller = order.request, order.request.game_state, order.request.caller
     position = build_position(state)
     if request.player_number != state.current_player:
@@ -51,7 +51,7 @@ def _choose_move(order: ChooseMove, judges: Judges) -> Generator[Question, Searc
 
 def _evaluate_position(
     order: EvaluatePosition, judges: Judges
-) -> Generator[Question, SearchResult | None, OrderResult]:
+) -> Generator[SearchQuery, SearchResult | None, OrderResult]:
     state, seats = order.state, range(1, len(order.state.players) + 1)
     if state.is_over:
         winners = [state.winner] if state.winner in seats else seats

@@ -39,7 +39,7 @@ def test_a_log_is_read_to_its_end_page_by_page(monkeypatch: pytest.MonkeyPatch):
     ]
     with RecordedNode({LOG: pages}) as node:
         assert run(node, "log", "training-1") == "one\ntwo\nthree\n"
-        assert [asked.query["from"] for asked in node.asked] == ["0", "8", "14"]
+        assert [asked.query["from"] for asked in node.requests] == ["0", "8", "14"]
 
 
 def test_whoever_follows_a_job_to_another_node_reads_its_log_there_from_the_beginning(monkeypatch: pytest.MonkeyPatch):
@@ -50,7 +50,7 @@ def test_whoever_follows_a_job_to_another_node_reads_its_log_there_from_the_begi
     ]  # fmt: skip
     with RecordedNode({LOG: pages}) as node:
         assert run(node, "log", "training-1", "--follow") == "one\nnote: training-1 is on b now\nagain\n"
-        assert [asked.query["from"] for asked in node.asked] == ["0", "4", "4", "0", "6"]
+        assert [asked.query["from"] for asked in node.requests] == ["0", "4", "4", "0", "6"]
 
 
 def test_a_job_is_cancelled_with_a_reason_and_the_answer_says_what_comes_next():
@@ -59,11 +59,11 @@ def test_a_job_is_cancelled_with_a_reason_and_the_answer_says_what_comes_next():
     ) as node:
         said = run(node, "cancel", "training-1", "--reason", "too slow")
         assert said == "training-1: cancelled: too slow; its steps are lost\n"
-        assert node.asked[0].body == {"reason": "too slow"}
+        assert node.requests[0].body == {"reason": "too slow"}
 
 
 @pytest.mark.parametrize("words", [["log", "a/b"], ["cancel", ".."], ["a b"]])
 def test_what_is_no_id_is_asked_of_nobody(words: list[str]):
     with RecordedNode({}) as node:
         assert "is not a job id" in run(node, *words, code=2)
-        assert node.asked == []
+        assert node.requests == []

@@ -172,7 +172,7 @@ def test_options_of_the_list_of_voters_stand_behind_what_they_are_for():
 def test_a_question_is_one_request_and_a_picture(command: list[str], path: str, answer: object, words: list[str]):
     with RecordedNode({f"GET {path}": answer}) as node:
         shown = run(node, *command)
-        assert {f"{asked.method} {asked.path}" for asked in node.asked} - {"GET /usage"} == {f"GET {path}"}
+        assert {f"{asked.method} {asked.path}" for asked in node.requests} - {"GET /usage"} == {f"GET {path}"}
         assert [word for word in words if word not in shown] == [], shown
         if command not in (["events"], ["config", "training"]):
             given = answer if isinstance(answer, bytes) else json.dumps(answer).encode()
@@ -223,7 +223,7 @@ def test_what_a_node_says_does_not_steer_the_terminal():
 def test_what_no_node_can_answer_is_not_asked(arguments: list[str]):
     with RecordedNode() as node:
         assert CliRunner().invoke(app, [*arguments, "--url", node.url]).exit_code == 2
-        assert node.asked == []
+        assert node.requests == []
 
 
 def test_what_is_no_node_is_not_printed_as_an_answer():
@@ -250,8 +250,8 @@ def test_events_are_asked_page_by_page_from_where_the_last_one_ended():
         )
         assert [json.loads(line)["seq"] for line in done.stdout.splitlines()] == [3, 4, 5]
         assert "some events after 2 are missing" in done.stderr
-        assert [asked.query["since"] for asked in node.asked] == ["2", "4", "5"]
-        assert {asked.query["types"] for asked in node.asked} == {"A,B"}
+        assert [asked.query["since"] for asked in node.requests] == ["2", "4", "5"]
+        assert {asked.query["types"] for asked in node.requests} == {"A,B"}
 
 
 def test_daemons_are_shown_and_told():
@@ -265,7 +265,7 @@ def test_daemons_are_shown_and_told():
         assert "STATUS_BOARD  running  yes" in shown.output
         told = CliRunner().invoke(ringrift, ["daemons", "STATUS_BOARD", "restart", "--url", node.url])
         assert told.output == "STATUS_BOARD: starting\n"
-        assert node.of("POST /admin/daemons/STATUS_BOARD/restart") == node.asked[-1:]
+        assert node.of("POST /admin/daemons/STATUS_BOARD/restart") == node.requests[-1:]
 
 
 @pytest.mark.parametrize(
@@ -288,7 +288,7 @@ def test_a_net_is_told_to_grow():
         assert run(node, "models", "--game", "hex8_3p", "--grow", "micro") == (
             "training-7 will train the net of hex8_3p as a micro net\n"
         )
-        assert node.asked[-1].body == {"board_type": "hex8", "num_players": 3, "size": "micro"}
+        assert node.requests[-1].body == {"board_type": "hex8", "num_players": 3, "size": "micro"}
         done = CliRunner().invoke(app, ["models", "--grow", "micro", "--url", node.url])
         assert (done.exit_code, "--grow requires --game" in done.output) == (2, True)
 

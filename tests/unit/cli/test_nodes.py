@@ -51,7 +51,7 @@ def test_an_order_is_one_request(words: list[str], order: str, body: object):
     with RecordedNode({f"POST {ORDER}/{order}": said}) as node:
         done = CliRunner().invoke(app, ["nodes", *words, "--url", node.url])
         assert (done.exit_code, done.output) == (0, "gpu-1 is well\n")
-        assert [it.body for it in node.asked] == [body]
+        assert [it.body for it in node.requests] == [body]
         given = CliRunner().invoke(app, ["nodes", *words, "--url", node.url, "--json"])
         assert json.loads(given.output) == {**said, "waits": []}
 
@@ -90,4 +90,4 @@ def test_a_removal_goes_on_while_another_node_becomes_leader():
 def test_what_no_node_can_do_is_not_asked(words: list[str]):
     with RecordedNode() as node:
         assert CliRunner().invoke(app, ["nodes", *words, "--url", node.url]).exit_code == 2
-        assert node.asked == []
+        assert node.requests == []

@@ -355,7 +355,7 @@ def beside_a_loop(root: Path, ask: Callable[[Pipeline], Awaitable[Any]], *, serv
 
 
 def test_with_a_loop_the_request_goes_through_its_socket(tmp_path, nets, monkeypatch):
-    monkeypatch.setattr(promotion_orders, "ASK_S", 0.01)
+    monkeypatch.setattr(promotion_orders, "POLL_S", 0.01)
     said: list[str] = []
 
     async def ask(pipeline: Pipeline) -> tuple[PromotionResult, ClusterState]:
@@ -414,7 +414,7 @@ def a_node(answers: Iterable[tuple[tuple[str, ...], tuple[str, ...]]]) -> Promot
     ],
 )
 def test_sync_to_cluster_waits_for_the_living_and_says_who_has_the_net(monkeypatch, tmp_path, patience_s, text):
-    monkeypatch.setattr(promotion_orders, "ASK_S", 0)
+    monkeypatch.setattr(promotion_orders, "POLL_S", 0)
     node = a_node([(("a",), ("b", "c", "d")), (("a", "b"), ("c", "d")), (("a", "b", "c"), ("d",))])
     monkeypatch.setattr(promotion, "promotion_client", lambda *_: node)
     section = PromotionSettings.model_construct(distribution_timeout_seconds=patience_s)
@@ -449,7 +449,7 @@ def test_champions_are_those_of_all_games_that_a_node_knows():
 
 
 def test_a_short_silence_while_a_leader_is_elected_ends_no_request(monkeypatch):
-    monkeypatch.setattr(promotion_orders, "ASK_S", 0)
+    monkeypatch.setattr(promotion_orders, "POLL_S", 0)
     request = Request(model_path="a.pth", board_type="hex8", num_players=2)
     done = Ticket(number=1, request=request, progress=Progress.DONE, result=PROMOTED).model_dump(mode="json")
     answers: list[dict[str, object] | Exception] = [
@@ -471,7 +471,7 @@ def test_a_short_silence_while_a_leader_is_elected_ends_no_request(monkeypatch):
 @pytest.mark.parametrize("forgotten", [RequestError("no request has the number 1", 404), "another person's"])
 def test_a_new_leader_of_an_earlier_version_gets_the_request_again(monkeypatch, forgotten):
     """It has not heard of it, or has given its number to somebody else."""
-    monkeypatch.setattr(promotion_orders, "ASK_S", 0)
+    monkeypatch.setattr(promotion_orders, "POLL_S", 0)
     request = Request(model_path="a.pth", board_type="hex8", num_players=2)
     other = request.model_copy(update={"model_path": "other.pth"})
     asked: list[str] = []

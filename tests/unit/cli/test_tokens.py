@@ -24,7 +24,7 @@ def test_a_token_to_look_is_printed_as_it_is_typed():
     with RecordedNode({"POST /admin/tokens": {"tokens": [{**ROW, "token": "rrv1.abc", "look": True}]}}) as node:
         made = typed(node, "create", "--look", "--for", "30d")
         assert made == "guest.0123abcd, opens the dashboard, until 2023-11-14 22:13 UTC\n  rrv1.abc\n"
-        assert node.asked[-1].body == {"for_s": 30 * 86_400.0, "uses": 1, "look": True}
+        assert node.requests[-1].body == {"for_s": 30 * 86_400.0, "uses": 1, "look": True}
 
 
 def test_tokens_are_made_listed_and_revoked():
@@ -38,7 +38,7 @@ def test_tokens_are_made_listed_and_revoked():
     ) as node:
         made = typed(node, "create", "--for", "24h", "--uses", "1")
         assert made == "guest.0123abcd, until 2023-11-14 22:13 UTC\n  ringrift-p2p tokens use rr1.abc\n"
-        assert node.asked[-1].body == {"for_s": 86_400.0, "uses": 1}
+        assert node.requests[-1].body == {"for_s": 86_400.0, "uses": 1}
         assert typed(node, "list") == "guest.0123abcd, until 2023-11-14 22:13 UTC\n"
         assert typed(node, "revoke", "guest.0123abcd") == "guest.0123abcd was removed; its name can be used again\n"
         assert typed(node, "list") == "no unused tokens\n"

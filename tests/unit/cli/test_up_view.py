@@ -149,7 +149,7 @@ def test_a_missing_majority_is_shown_only_after_the_start():
 def test_a_job_that_is_queued_again_after_a_restart_is_no_alarm():
     loop = alone()
     job = loop.running_selfplay()
-    result = loop.ask(Join(node=loop.state.jobs.get(job).node, session=99, cores=2))
+    result = loop.submit(Join(node=loop.state.jobs.get(job).node, session=99, cores=2))
     assert [line.weight for line in outcomes_of(loop.state, result) if line.event == "job_lost"] == ["step"]
 
 

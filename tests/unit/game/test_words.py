@@ -7,7 +7,7 @@ import pytest
 
 from ringrift_core.game import Game
 from ringrift_core.game.explain import MEANINGS
-from ringrift_core.game.words import consequences, describe, question
+from ringrift_core.game.words import consequences, describe, turn_prompt
 from tests.positions import position
 
 
@@ -17,12 +17,12 @@ def test_every_legal_ply_of_random_games_is_described_and_every_phase_asks_somet
         game = Game.start(("hex8_2p", "square8_3p")[number % 2])
         while not game.over:
             legal = game.legal_plies()
-            asked.add(re.sub(r"-?\d+,-?\d+", "x,y", question(game, legal)))
+            asked.add(re.sub(r"-?\d+,-?\d+", "x,y", turn_prompt(game, legal)))
             letters = {text.partition(" ")[0]: text for text in legal}
             for letter, text in letters.items():
                 seen[letter] = describe(game.board, game.row, text)
             game.play(legal[rng.integers(len(legal))])
-        assert question(game, []) == "The game is over."
+        assert turn_prompt(game, []) == "The game is over."
     assert MEANINGS.keys() - seen.keys() <= {"RL1", "RL2", "RS", "O1", "O2"}
     assert all(re.match("[a-z]+ ", says + " ") for says in seen.values())
     assert len(asked) >= 10

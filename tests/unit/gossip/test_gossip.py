@@ -14,7 +14,7 @@ from p2p.gossip.events import (
     Superseded,
     Tick,
 )
-from p2p.gossip.frame import Ack, Ask, Ping, PingReqResult, encode
+from p2p.gossip.frame import Ack, Ping, PingReq, PingReqResult, encode
 from p2p.gossip.member import Description, Health, Identity, Reach, Status
 from p2p.gossip.profile import LAN
 from tests.unit.gossip.hand import Table, changes, record, rumour, sent, told
@@ -83,7 +83,7 @@ def test_who_does_not_answer_is_suspect_and_then_dead():
         for peer, message in sent(effects):
             if isinstance(message, Ping) and peer != mute:
                 table.step(Received(peer, encode(Ack(message.number, message.digest))))
-            elif isinstance(message, Ask):
+            elif isinstance(message, PingReq):
                 table.step(Received(peer, encode(PingReqResult(message.number, reached=False))))
         if accused_at is None and table.status(mute) is Status.SUSPECT:
             accused_at = table.now
@@ -106,7 +106,7 @@ def test_a_lost_connection_is_a_reason_to_probe_and_no_verdict():
 def test_others_are_asked_before_a_member_is_suspected():
     table = Table("own", ["a", "b", "c"])
     table.step(Disconnected("a"))
-    asked = sent(table.wait(0.6), Ask)
+    asked = sent(table.wait(0.6), PingReq)
     assert {(peer, it.target) for peer, it in asked if it.target == "a"} == {("b", "a"), ("c", "a")}
     number = next(it.number for _, it in asked if it.target == "a")
     table.step(Received("b", encode(PingReqResult(number, reached=True))))
@@ -116,11 +116,11 @@ def test_others_are_asked_before_a_member_is_suspected():
 
 def test_a_node_probes_for_others():
     table = Table("own", ["a", "b", "c"])
-    ((_, ping),) = sent(table.step(Received("a", encode(Ask(3, "b")))), Ping)
+    ((_, ping),) = sent(table.step(Received("a", encode(PingReq(3, "b")))), Ping)
     assert sent(table.step(Received("b", encode(Ack(ping.number, 0)))), PingReqResult) == [
         ("a", PingReqResult(3, reached=True))
     ]
-    table.step(Received("a", encode(Ask(4, "c"))))
+    table.step(Received("a", encode(PingReq(4, "c"))))
     assert ("a", PingReqResult(4, reached=False)) in sent(table.wait(0.5), PingReqResult)
 
 

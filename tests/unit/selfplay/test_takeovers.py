@@ -12,7 +12,7 @@ from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.selfplay.manifest import KEYS, Manifest, ShardPlayer
 from ringrift_core.selfplay.reader import handle_request
-from ringrift_core.selfplay.reading import Question
+from ringrift_core.selfplay.reading import ShardReadRequest
 from ringrift_core.selfplay.second_search import SIMS_MAX, auditable_samples
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import read_manifest, read_shard, write_shard
@@ -41,7 +41,7 @@ def games():
 
 def audit(folder, games, head=NET_HEAD, **limits):
     return handle_request(
-        Question(shard=write_shard(folder, games, head), replay=True, player="heuristic", share=1, **limits)
+        ShardReadRequest(shard=write_shard(folder, games, head), replay=True, player="heuristic", share=1, **limits)
     )
 
 

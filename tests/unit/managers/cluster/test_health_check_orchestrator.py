@@ -184,10 +184,10 @@ def test_a_node_that_leaves_during_the_look_is_left_out():
 def test_a_silent_node_is_asked_directly_and_left_alone_after_a_while():
     probe = FakeProbe(b=ProbeError("http://b/health cannot be reached: refused"), c=OK, d=Health(status="halted"))
     checks = checks_of(probe)
-    assert asyncio.run(checks.ask_silent({"b", "c", "d", "gone"})) == {
+    assert asyncio.run(checks.probe_silent({"b", "c", "d", "gone"})) == {
         "b": "http://b/health cannot be reached: refused", "c": "it is responding", "d": "halted"
     }  # fmt: skip
     for _ in range(3):
-        found = asyncio.run(checks.ask_silent(["b"]))
+        found = asyncio.run(checks.probe_silent(["b"]))
     assert found["b"] == ("next check in 300 s: failed 3 times, last error: http://b/health cannot be reached: refused")
     assert probe.asked.count("b") == 3

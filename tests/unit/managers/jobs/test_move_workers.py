@@ -57,20 +57,20 @@ def test_a_restarted_worker_keeps_the_index_that_selects_its_gpu():
             async with asyncio.timeout(60):
                 while len(workers.pids) < 2:  # noqa: ASYNC110 - no event says that all have started
                     await asyncio.sleep(0.01)
-            assert {(await workers.ask("move", b"index", game=game)).content for game in (0, 1)} == {b"0", b"1"}
+            assert {(await workers.request("move", b"index", game=game)).content for game in (0, 1)} == {b"0", b"1"}
             with pytest.raises(StorageError):
-                await workers.ask("move", b"crash")
+                await workers.request("move", b"crash")
 
     with_worker(use, 2)
 
 
 def test_a_worker_is_sent_each_champion_once_and_again_after_it_has_failed():
     async def use(workers: MoveWorkers) -> None:
-        told = [(await workers.ask("move", b"", it)).content for it in (OLD, OLD, NEW, NEW)]
+        told = [(await workers.request("move", b"", it)).content for it in (OLD, OLD, NEW, NEW)]
         assert told == [b"old", b"old", b"old new", b"old new"]
         with pytest.raises(StorageError, match="has stopped"):
-            await workers.ask("move", b"crash")
-        assert ((await workers.ask("move", b"", NEW)).content, workers.failures) == (b"new", 1)
+            await workers.request("move", b"crash")
+        assert ((await workers.request("move", b"", NEW)).content, workers.failures) == (b"new", 1)
 
     with_worker(use)
 
@@ -81,9 +81,11 @@ def test_requests_beyond_the_limit_are_refused_and_a_worker_that_hangs_is_replac
     async def use(workers: MoveWorkers) -> None:
         with monkeypatch.context() as impatient:
             impatient.setattr(move_workers, "HANG_S", 0.1)
-            hung, refused = await asyncio.gather(*(workers.ask("move", b"hang") for _ in "ab"), return_exceptions=True)
+            hung, refused = await asyncio.gather(
+                *(workers.request("move", b"hang") for _ in "ab"), return_exceptions=True
+            )
         assert ("hung" in str(hung), type(refused)) == (True, BusyError)
-        assert ((await workers.ask("move", b"")).status, workers.failures) == (200, 1)
+        assert ((await workers.request("move", b"")).status, workers.failures) == (200, 1)
 
     with_worker(use)
 
@@ -92,9 +94,9 @@ def test_a_game_keeps_its_worker_unless_that_is_much_busier():
     async def use(workers: MoveWorkers) -> None:
         while len(workers.pids) < 2:  # noqa: ASYNC110 - the pool has no event for it
             await asyncio.sleep(0.01)
-        await workers.ask("move", b"", OLD, game=1)
-        assert [(await workers.ask("move", b"", game=it)).content for it in (0, 1, 2, 3)] == [b"", b"old"] * 2
-        both = await asyncio.gather(*(workers.ask("move", b"", game=1) for _ in "ab"))
+        await workers.request("move", b"", OLD, game=1)
+        assert [(await workers.request("move", b"", game=it)).content for it in (0, 1, 2, 3)] == [b"", b"old"] * 2
+        both = await asyncio.gather(*(workers.request("move", b"", game=1) for _ in "ab"))
         assert [it.content for it in both] == [b"old", b""]
 
     with_worker(use, 2)
@@ -105,7 +107,7 @@ def test_the_worker_of_a_node_runs_only_while_it_is_needed(monkeypatch: pytest.M
 
     async def use(workers: MoveWorkers) -> None:
         for champion in (OLD, NEW):
-            assert (await workers.ask("move", b"", champion)).content == champion.content
+            assert (await workers.request("move", b"", champion)).content == champion.content
             while workers.pids:  # noqa: ASYNC110 - the pool has no event for it
                 await asyncio.sleep(0.01)
         assert workers.failures == 0
@@ -117,8 +119,8 @@ def test_a_cancelled_request_is_cancelled_in_its_worker():
     async def use(workers: MoveWorkers) -> None:
         await workers.started()
         with pytest.raises(TimeoutError):
-            await asyncio.wait_for(workers.ask("move", b"hang"), 0.01)
-        assert (workers.open_requests, (await workers.ask("move", b"")).content) == (0, b"cancelled 1")
+            await asyncio.wait_for(workers.request("move", b"hang"), 0.01)
+        assert (workers.open_requests, (await workers.request("move", b"")).content) == (0, b"cancelled 1")
 
     with_worker(use)
 
@@ -128,7 +130,7 @@ def test_a_hung_worker_is_replaced_even_if_every_caller_leaves(monkeypatch: pyte
 
     async def use(workers: MoveWorkers) -> None:
         await workers.started()
-        request = asyncio.create_task(workers.ask("move", b"freeze"))
+        request = asyncio.create_task(workers.request("move", b"freeze"))
         await asyncio.sleep(0)
         request.cancel()
         async with asyncio.timeout(60):

@@ -53,7 +53,7 @@ def test_questions_are_answered_in_order_by_one_process(tmp_path: Path):
     async def run() -> None:
         async with running(tmp_path) as play:
             assert play.pid is None
-            answers = await asyncio.gather(*(play.ask(f"{number}") for number in range(20)))
+            answers = await asyncio.gather(*(play.request(f"{number}") for number in range(20)))
             said = [json.loads(answer.content) for answer in answers]
             assert [it[0] for it in said] == [f"{number}" for number in range(20)]
             assert {it[1] for it in said} == {play.pid}
@@ -68,12 +68,12 @@ def test_an_idle_process_is_ended_and_the_next_question_starts_another(tmp_path:
 
     async def run() -> None:
         async with running(tmp_path) as play:
-            await play.ask("games")
+            await play.request("games")
             first = play.pid
             await until_ended(play)
-            await play.ask("games")
+            await play.request("games")
             assert play.pid not in {None, first}
-            await play.ask("state")  # a game in play: people take their time
+            await play.request("state")  # a game in play: people take their time
             await asyncio.sleep(0.5)
             assert play.pid is not None
 
@@ -88,11 +88,11 @@ def test_a_process_that_fails_is_replaced(tmp_path: Path, monkeypatch: pytest.Mo
 
     async def run() -> None:
         async with running(tmp_path) as play:
-            waiting = [asyncio.ensure_future(play.ask(it)) for it in (what, "games")]
+            waiting = [asyncio.ensure_future(play.request(it)) for it in (what, "games")]
             for error in await asyncio.gather(*waiting, return_exceptions=True):
                 assert isinstance(error, StorageError)
                 assert message in str(error)
-            assert (await play.ask("games")).status == 200
+            assert (await play.request("games")).status == 200
 
     asyncio.run(run())
 
@@ -100,9 +100,9 @@ def test_a_process_that_fails_is_replaced(tmp_path: Path, monkeypatch: pytest.Mo
 def test_who_stops_waiting_takes_no_other_answer_away(tmp_path: Path):
     async def run() -> None:
         async with running(tmp_path) as play:
-            gone = asyncio.ensure_future(play.ask("first"))
+            gone = asyncio.ensure_future(play.request("first"))
             await asyncio.sleep(0)
             gone.cancel()
-            assert json.loads((await play.ask("second")).content)[0] == "second"
+            assert json.loads((await play.request("second")).content)[0] == "second"
 
     asyncio.run(run())

@@ -167,7 +167,7 @@ def test_a_check_that_cannot_be_made_is_tried_again_and_blames_nobody(tmp_path: 
     async def story() -> None:
         desk.bring_files()
         assert "verifying the gauntlet games" in desk.decided
-        await until(lambda: desk.cluster.now + AGAIN_S in desk.evidence._asked_at.values())
+        await until(lambda: desk.cluster.now + AGAIN_S in desk.evidence._requested_at.values())
         desk.launcher.full = False
         assert "verifying the gauntlet games" in desk.decided
         desk.cluster.later(AGAIN_S)
@@ -182,7 +182,7 @@ def test_games_that_no_node_has_count_as_never_played(tmp_path: Path):
 
     async def story() -> None:
         assert "verifying the gauntlet games" in desk.decided
-        await until(lambda: bool(desk.evidence._asked_at))
+        await until(lambda: bool(desk.evidence._requested_at))
         desk.cluster.later(MISSING_S + 1)
         await until(lambda: "its games are only on nodes that are not responding" in desk.decided)
 
@@ -227,7 +227,7 @@ def test_a_net_that_downloads_slowly_is_awaited_and_blames_nobody(tmp_path: Path
 
     async def story() -> None:
         assert "verifying" in desk.decided
-        await until(lambda: bool(desk.evidence._asked_at))
+        await until(lambda: bool(desk.evidence._requested_at))
         desk.cluster.later(MISSING_S + 1)
         await asyncio.sleep(0.1)
         assert "verifying" in desk.decided

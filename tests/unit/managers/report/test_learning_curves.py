@@ -91,7 +91,7 @@ def test_a_node_that_takes_over_the_renting_continues_the_spending(tmp_path):
         renting = SimpleNamespace(other=renter, can_rent=True, ledger=ledger)
         node = StandIn(cluster, name, folder=NodeFolder(tmp_path / name))
         cluster.later(60)
-        asyncio.run(SpendingSync(node, renting, SimpleNamespace(ask=serve)).sync())
+        asyncio.run(SpendingSync(node, renting, SimpleNamespace(request=serve)).sync())
         return [dollars for _, dollars in read_spending(node.folder).points]
 
     cluster.join("a")

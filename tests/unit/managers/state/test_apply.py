@@ -54,7 +54,7 @@ def test_a_repeated_command_is_answered_alike_however_the_state_went_on(cluster:
     command = cluster.command(HALT, "a", 1)
     cluster.send(command)
     for body in (RESUME, HALT, RESUME):
-        cluster.ask(body, "b")
+        cluster.submit(body, "b")
     assert cluster.send(command) == Result(accepted=True, seq=1)
     assert cluster.state.halt is None
 
@@ -63,7 +63,7 @@ def test_a_refusal_is_remembered_too(cluster: Commanded):
     command = cluster.command(RESUME, "a", 1)
     refusal = cluster.send(command)
     assert not refusal.accepted
-    cluster.ask(HALT, "b")
+    cluster.submit(HALT, "b")
     assert cluster.send(command) == refusal
     assert cluster.state.halt is not None
 
@@ -89,9 +89,9 @@ def test_of_too_many_clients_the_one_that_was_silent_longest_is_forgotten(
     assert reducer.CLIENTS_MAX == 4096
     monkeypatch.setattr(reducer, "CLIENTS_MAX", 3)
     for client in "abc":
-        cluster.ask(RESUME, client)
-    cluster.ask(RESUME, "a")
-    cluster.ask(RESUME, "d")
+        cluster.submit(RESUME, client)
+    cluster.submit(RESUME, "a")
+    cluster.submit(RESUME, "d")
     assert list(cluster.state.answered) == ["c", "a", "d"]
 
 
@@ -177,9 +177,9 @@ def test_a_command_that_is_refused_half_way_changes_nothing(cluster: Commanded, 
 def test_a_state_is_never_changed_in_place(cluster: Commanded):
     cluster.judged(digest(1))
     before, kept = cluster.state, cluster.machine.dump(cluster.state)
-    cluster.ask(promotion(digest(1), expected=None))
-    cluster.ask(asked.CountData(game=GAME, node="n1", count=DataCount(games=1)))
-    cluster.ask(asked.Leave(node="n1"))
+    cluster.submit(promotion(digest(1), expected=None))
+    cluster.submit(asked.CountData(game=GAME, node="n1", count=DataCount(games=1)))
+    cluster.submit(asked.Leave(node="n1"))
     assert cluster.machine.dump(before) == kept
 
 

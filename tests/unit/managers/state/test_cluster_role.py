@@ -24,7 +24,7 @@ class Nodes(Commanded):
             if self.trouble:
                 raise StorageError(self.trouble)
             self.written.append(body)
-            return self.ask(body, client=f"{node}/{session}/X")
+            return self.submit(body, client=f"{node}/{session}/X")
 
         return ClusterRole(DISTILLATION_LEADER, node, session, self, write, lambda: self.now)
 

@@ -98,8 +98,8 @@ def full() -> ClusterState:
     cluster.do(asked.AddNet(game=GAME_OF_THREE, sha256=a, size_bytes=1, version=0, parent=b, samples_total=5))
     cluster.do(asked.Drain(node="n1"))
     cluster.do(asked.HaltAll(by="me", reason="smöke"))
-    cluster.ask(asked.HaltAll(by="me", reason=""), "refused")
-    cluster.ask(asked.Enqueue(task=selfplay(), priority=1), "queued a job")
+    cluster.submit(asked.HaltAll(by="me", reason=""), "refused")
+    cluster.submit(asked.Enqueue(task=selfplay(), priority=1), "queued a job")
     return cluster.state
 
 

@@ -15,7 +15,7 @@ from tests.commanded import GAME, Commanded, added, digest, gauntlet_outcome
 
 def add_named(cluster, number, name):
     cluster.do(added(digest(number)))
-    return cluster.ask(LabelNet(game=GAME, sha256=digest(number), name=name))
+    return cluster.submit(LabelNet(game=GAME, sha256=digest(number), name=name))
 
 
 def test_names_are_unique_and_limited(monkeypatch):

@@ -10,7 +10,7 @@ from tests.unit.managers.splitting import PLAYED, Splitting
 
 def refused(cluster: Splitting, **changes: object) -> str:
     task = cluster.part_task().model_copy(update=changes)
-    result = cluster.ask(Enqueue(task=task, priority=80, attempts_max=1))
+    result = cluster.submit(Enqueue(task=task, priority=80, attempts_max=1))
     assert not result.accepted
     return result.reason
 
@@ -31,7 +31,7 @@ def test_no_part_is_queued_once_its_gauntlet_has_ended():
     task = cluster.part_task()
     outcome = gauntlet_outcome("failed")
     cluster.do(Complete(job=cluster.gauntlet().id, fence=cluster.fence, outcome=outcome))
-    assert not cluster.ask(Enqueue(task=task, priority=80)).accepted
+    assert not cluster.submit(Enqueue(task=task, priority=80)).accepted
 
 
 def test_a_played_part_changes_nothing_of_what_is_learned():

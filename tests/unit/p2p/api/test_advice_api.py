@@ -14,7 +14,7 @@ from p2p.api import advice_api
 from p2p.api.advice_api import advice_handlers, merged
 from p2p.net.errors import Handler, RequestError
 from p2p.net.json_answer import raw_json_response
-from tests.http_door import Client, FakeDoor, answering, ask
+from tests.http_door import Client, FakeDoor, answering, run_with_client
 from tests.prepared_status import board, status
 from tests.unit.managers.deciders.test_child_jobs import SharedRun
 
@@ -54,7 +54,7 @@ def asked(by_leader: Callable[[Handler], Handler]) -> object:
         assert answer.status == 200
         found.append(await answer.json())
 
-    ask(answering(door, advice_handlers(door, by_leader, machines)), use)
+    run_with_client(answering(door, advice_handlers(door, by_leader, machines)), use)
     return found[0]
 
 

@@ -12,7 +12,7 @@ from managers.state.commands import Drain, Fail, HaltAll, Join
 from p2p.api.cluster_api import ResultCache
 from ringrift_core.registry.admission import admit
 from tests.commanded import GAME, KEY, NODE, alone, digest, rollback
-from tests.http_door import SETTINGS, Client, FakeDoor, answering, ask
+from tests.http_door import SETTINGS, Client, FakeDoor, answering, run_with_client
 from tests.unit.registry.nets import NOW, family
 
 
@@ -35,7 +35,7 @@ def test_jobs_are_listed_those_that_run_first_and_chosen_by_what_they_are():
         assert await ids("kind=gauntlet") == ([ended[0]], 1)
         assert await ids("game=square8_2p") == ([], 0)
 
-    ask(answering(FakeDoor(loop)), use)
+    run_with_client(answering(FakeDoor(loop)), use)
 
 
 @pytest.mark.parametrize("query", ["status=gone", "kind=chess", "game=hex9_2p", "limit=no", "limit=-1"])
@@ -45,7 +45,7 @@ def test_a_wrong_choice_of_jobs_says_what_to_write(query: str):
         assert answer.status == 400
         assert (await answer.json())["error"]["message"]
 
-    ask(answering(FakeDoor()), use)
+    run_with_client(answering(FakeDoor()), use)
 
 
 def test_a_job_tells_its_spec_its_history_and_why_it_waits():
@@ -68,7 +68,7 @@ def test_a_job_tells_its_spec_its_history_and_why_it_waits():
         missing = await client.get("/jobs/nothing")
         assert (missing.status, (await missing.json())["error"]["code"]) == (404, "not_found")
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
 
 
 def test_nodes_are_told_with_who_is_silent_or_drains():
@@ -86,7 +86,7 @@ def test_nodes_are_told_with_who_is_silent_or_drains():
         assert (other["gpus"], other["session"], other["versions"]) == (2, 3, None)
         assert (mine["public_key"], other["public_key"]) == ("", "A" * 43)
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
 
 
 def test_nets_are_listed_with_their_roles_and_found_by_their_first_digits(tmp_path: Path):
@@ -115,7 +115,7 @@ def test_nets_are_listed_with_their_roles_and_found_by_their_first_digits(tmp_pa
         assert statuses == [400, 404, 409, 400]
         assert (await (await client.get("/models?game=square8_2p")).json())["models"] == []
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
 
 
 def test_ratings_are_told_best_first_with_the_games_that_are_remembered():
@@ -135,7 +135,7 @@ def test_ratings_are_told_best_first_with_the_games_that_are_remembered():
         assert (await (await client.get("/elo?game=square8_2p")).json())["games"] == {"square8_2p": []}
         assert (await client.get("/elo?game=chess")).status == 400
 
-    ask(answering(FakeDoor(loop)), use)
+    run_with_client(answering(FakeDoor(loop)), use)
 
 
 def test_settings_are_told_with_who_said_them():
@@ -146,7 +146,7 @@ def test_settings_are_told_with_who_said_them():
         assert found["provenance"] == {"games": "command line"}
         assert {path.partition(".")[0] for path in catalog()} == found["settings"].keys()
 
-    ask(answering(FakeDoor()), use)
+    run_with_client(answering(FakeDoor()), use)
 
 
 def test_a_list_is_made_once_a_second():
@@ -174,4 +174,4 @@ def test_a_halt_is_why_a_job_waits():
     async def use(client: Client) -> None:
         assert (await (await client.get(f"/jobs/{job}")).json())["why"] == "halted by admin: the fan is loud"
 
-    ask(answering(FakeDoor(loop)), use)
+    run_with_client(answering(FakeDoor(loop)), use)

@@ -70,7 +70,7 @@ def test_a_command_may_be_larger_than_other_bodies():
         async with voter() as (_, calls):
             body = b'{"x":"' + b"a" * 100_000 + b'"}'
             with pytest.raises(CallRefused) as refused:
-                await calls.ask("v", "POST", "/cluster/propose", body, timeout_s=SOON_S, bytes_max=1 << 20)
+                await calls.request("v", "POST", "/cluster/propose", body, timeout_s=SOON_S, bytes_max=1 << 20)
             assert refused.value.code == "bad_request"  # read, and no command
 
     asyncio.run(run())
@@ -81,7 +81,7 @@ def test_who_does_not_vote_serves_nobody():
         async with voter(serves=False) as (_, calls):
             for method, path, body in (("GET", "/cluster/watch", b""), ("POST", "/cluster/propose", b"{}")):
                 with pytest.raises(CallRefused) as refused:
-                    await calls.ask("v", method, path, body, timeout_s=SOON_S, bytes_max=1 << 20)
+                    await calls.request("v", method, path, body, timeout_s=SOON_S, bytes_max=1 << 20)
                 assert (refused.value.status, refused.value.code) == (409, "not_voter")
 
     asyncio.run(run())
@@ -92,7 +92,7 @@ def test_numbers_that_are_none_are_refused(query: str):
     async def run() -> None:
         async with voter() as (_, calls):
             with pytest.raises(CallRefused, match="use a number"):
-                await calls.ask("v", "GET", f"/cluster/watch?{query}", timeout_s=SOON_S, bytes_max=1 << 20)
+                await calls.request("v", "GET", f"/cluster/watch?{query}", timeout_s=SOON_S, bytes_max=1 << 20)
 
     asyncio.run(run())
 
@@ -105,7 +105,7 @@ def test_a_voter_that_does_not_know_what_the_node_knew_says_so(monkeypatch: pyte
             body = command(HaltAll(by="w", reason="r"), 1)
             path = f"/cluster/propose?version={consensus.version + 1}"
             with pytest.raises(CallRefused) as refused:
-                await calls.ask("v", "POST", path, body, timeout_s=SOON_S, bytes_max=1 << 20)
+                await calls.request("v", "POST", path, body, timeout_s=SOON_S, bytes_max=1 << 20)
             assert (refused.value.status, refused.value.code) == (503, "behind")
 
     asyncio.run(run())
@@ -114,7 +114,9 @@ def test_a_voter_that_does_not_know_what_the_node_knew_says_so(monkeypatch: pyte
 def test_a_voter_whose_clock_missed_a_sleep_accepts_a_command_with_the_time_of_its_machine():
     async def body() -> None:
         async with voter(slept_s=7200) as (consensus, calls):
-            await calls.ask("v", "POST", "/cluster/propose", command(Leave(node="w"), 1), timeout_s=5, bytes_max=9999)
+            await calls.request(
+                "v", "POST", "/cluster/propose", command(Leave(node="w"), 1), timeout_s=5, bytes_max=9999
+            )
             assert "w" not in consensus.state.members
 
     asyncio.run(body())
@@ -124,7 +126,7 @@ def test_only_followers_that_ask_for_it_get_compressed_responses():
     async def body() -> list[bytes]:
         async with voter() as (_, calls):
             paths = ("/cluster/watch", "/cluster/watch?zlib=1")
-            return [await calls.ask("v", "GET", path, timeout_s=SOON_S, bytes_max=1 << 20) for path in paths]
+            return [await calls.request("v", "GET", path, timeout_s=SOON_S, bytes_max=1 << 20) for path in paths]
 
     plain, compressed = asyncio.run(body())
     assert (msgpack.unpackb(plain)[0], msgpack.unpackb(compressed)[0]) == (DUMP, COMPRESSED)

@@ -16,7 +16,7 @@ from p2p.net.connection_places import ConnectionLimits
 from p2p.net.credentials import Credentials, Token
 from p2p.net.view_token import make_view_token
 from tests.commanded import NODE, Commanded
-from tests.http_door import Client, FakeDoor, answering, ask
+from tests.http_door import Client, FakeDoor, answering, run_with_client
 from tests.unit.managers.events.test_event_journal import read_back
 
 STREAM = {"Accept": "text/event-stream"}
@@ -66,14 +66,14 @@ def test_events_are_read_page_by_page():
             found = await (await client.get(f"/events?{query}")).json()
             assert [row["type"] for row in found["events"]] == types, query
 
-    ask(answering(with_events()), use)
+    run_with_client(answering(with_events()), use)
 
 
 def test_events_that_are_not_kept_are_a_gap():
     async def use(client: Client) -> None:
         assert (await (await client.get("/events?since=1")).json())["gap"] is True
 
-    ask(answering(with_events(read_back(kept_max=1))), use)
+    run_with_client(answering(with_events(read_back(kept_max=1))), use)
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_a_wrong_question_says_what_to_write(query: str, word: str):
         assert answer.status == 400
         assert word in (await answer.json())["error"]["message"]
 
-    ask(answering(with_events()), use)
+    run_with_client(answering(with_events()), use)
 
 
 def test_an_event_is_published_and_comes_back():
@@ -106,7 +106,7 @@ def test_an_event_is_published_and_comes_back():
         assert (row["source"], row["payload"]["config_key"]) == ("a person", "hex8_2p")
         assert row["event_id"] == (await sent.json())["event_id"]
 
-    ask(answering(with_events()), use)
+    run_with_client(answering(with_events()), use)
 
 
 @pytest.mark.parametrize(
@@ -128,7 +128,7 @@ def test_what_is_no_event_is_refused(body: dict[str, object], word: str):
         assert answer.status == 400
         assert word in (await answer.json())["error"]["message"]
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
     assert door.journal.end == before
 
 
@@ -141,7 +141,7 @@ def test_with_an_admin_token_only_admins_publish():
         headers = {"Authorization": "Bearer admin-token-of-a-test"}
         assert (await client.post("/events", json=body, headers=headers)).status == 202
 
-    ask(answering(with_events(), credentials=credentials), use)
+    run_with_client(answering(with_events(), credentials=credentials), use)
 
 
 def test_a_stream_goes_on_behind_the_last_event_that_was_read():
@@ -164,7 +164,7 @@ def test_a_stream_goes_on_behind_the_last_event_that_was_read():
             assert "data" not in await message(answer)
             assert "data" not in await message(answer)
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
 
 
 def test_a_stream_that_cannot_go_on_says_so_and_begins_with_what_there_is():
@@ -174,7 +174,7 @@ def test_a_stream_that_cannot_go_on_says_so_and_begins_with_what_there_is():
             assert (await message(answer))["event"] == "gap"
             assert (await message(answer))["id"] == "4.0"
 
-    ask(answering(with_events(read_back(kept_max=1))), use)
+    run_with_client(answering(with_events(read_back(kept_max=1))), use)
 
 
 def test_a_stream_has_sentences_and_the_same_filters():
@@ -184,7 +184,7 @@ def test_a_stream_has_sentences_and_the_same_filters():
             found = json.loads((await message(answer))["data"])
             assert (found["type"], found["text"]) == ("LOOP_HALTED", "admin halted all jobs: a test.")
 
-    ask(answering(with_events()), use)
+    run_with_client(answering(with_events()), use)
 
 
 def test_a_stream_without_a_cursor_begins_now():
@@ -193,7 +193,7 @@ def test_a_stream_without_a_cursor_begins_now():
             assert (await message(answer))["id"] == "4.0"
             assert (await message(answer))[""] == "heartbeat"
 
-    ask(answering(with_events()), use)
+    run_with_client(answering(with_events()), use)
 
 
 def test_streams_are_few():
@@ -202,7 +202,7 @@ def test_streams_are_few():
             answer = await client.get("/events", headers=STREAM)
             assert (answer.status, (await answer.json())["error"]["code"]) == (503, "unavailable")
 
-    ask(answering(with_events()), use)
+    run_with_client(answering(with_events()), use)
 
 
 def test_people_who_may_only_look_leave_streams_for_others():
@@ -219,7 +219,7 @@ def test_people_who_may_only_look_leave_streams_for_others():
             async with client.get("/events", headers=STREAM) as answer:
                 assert answer.status == 200
 
-    ask(found, use)
+    run_with_client(found, use)
 
 
 def test_a_stream_ends_with_the_session_that_began_it():
@@ -236,7 +236,7 @@ def test_a_stream_ends_with_the_session_that_began_it():
             async with asyncio.timeout(20):
                 assert await answer.content.read() == b""
 
-    ask(found, use)
+    run_with_client(found, use)
 
 
 def test_a_client_that_has_gone_leaves_its_place_long_before_the_next_heartbeat():
@@ -275,7 +275,7 @@ def test_a_stream_that_falls_behind_is_cut_off():
             rest = (await answer.content.read()).decode()
             assert rest.startswith(": cut off")
 
-    ask(found, use)
+    run_with_client(found, use)
 
 
 def test_all_streams_end_with_the_node():
@@ -290,7 +290,7 @@ def test_all_streams_end_with_the_node():
             async with asyncio.timeout(20):
                 await answer.content.read()
 
-    ask(found, use)
+    run_with_client(found, use)
 
 
 def test_the_end_of_what_is_known_is_a_cursor_too():
@@ -302,7 +302,7 @@ def test_the_end_of_what_is_known_is_a_cursor_too():
         assert found == {"events": [], "next": "17", "gap": False}
 
     assert journal.end == (17, LAST)
-    ask(answering(with_events(journal)), use)
+    run_with_client(answering(with_events(journal)), use)
 
 
 def test_the_newest_events_are_read_without_paging():
@@ -311,4 +311,4 @@ def test_the_newest_events_are_read_without_paging():
         assert len(whole["events"]) > 2
         assert newest == whole | {"events": whole["events"][-2:]}
 
-    ask(answering(with_events()), use)
+    run_with_client(answering(with_events()), use)

@@ -53,21 +53,21 @@ def test_a_whole_game_against_the_heuristic_is_played_saved_and_replayed(tmp_pat
     async def run() -> None:
         async with games_node(tmp_path) as node:
             seats = AGAINST_HEURISTIC + AGAINST_HEURISTIC[1:] * (int(key[-2]) - 2)
-            state = await node.ask("POST", "/play", {"game": key, "seats": seats})
+            state = await node.request("POST", "/play", {"game": key, "seats": seats})
             assert state["legal"]
             assert state["asks"].startswith("Place up to 3 rings")
-            await node.ask("POST", f"/play/{state['id']}/save", {}, 409)
+            await node.request("POST", f"/play/{state['id']}/save", {}, 409)
             done = await node.play_out(state, chooser(1))
             replayed(done)
-            saved = await node.ask("POST", f"/play/{state['id']}/save", {})
-            assert saved == await node.ask("POST", f"/play/{state['id']}/save", {})
-            listed = await node.ask("GET", f"/games?game={key}&kind=person")
+            saved = await node.request("POST", f"/play/{state['id']}/save", {})
+            assert saved == await node.request("POST", f"/play/{state['id']}/save", {})
+            listed = await node.request("GET", f"/games?game={key}&kind=person")
             assert [it["id"] for it in listed["games"]] == [saved["id"]]
-            recording = await node.ask("GET", f"/games/{saved['id']}")
+            recording = await node.request("GET", f"/games/{saved['id']}")
             assert recording["plies"] == done["plies"]
             assert (recording["winner"], recording["seats"]) == (done["winner"], done["seats"])
-            assert await node.ask("DELETE", f"/play/{state['id']}") == {"ended": True}
-            await node.ask("GET", f"/play/{state['id']}", status=404)
+            assert await node.request("DELETE", f"/play/{state['id']}") == {"ended": True}
+            await node.request("GET", f"/play/{state['id']}", status=404)
 
     asyncio.run(run())
 
@@ -75,46 +75,46 @@ def test_a_whole_game_against_the_heuristic_is_played_saved_and_replayed(tmp_pat
 async def is_studied_and_taught(node: GamesClient, game_id: str) -> None:
     """The routes for learning work; the game has one ply."""
     for kind in ("puzzles", "reviews"):
-        while (found := await node.ask("POST", f"/{kind}/{game_id}", {}))["progress"] < 1:  # noqa: ASYNC110 - as pages do
+        while (found := await node.request("POST", f"/{kind}/{game_id}", {}))["progress"] < 1:  # noqa: ASYNC110 - as pages do
             await asyncio.sleep(0.02)
     assert [sum(it) for it in found["values"]] == pytest.approx([1, 1], abs=0.01)
-    await node.ask("POST", "/puzzles/0123456789abcdef.0", {}, 404)
-    first = (await node.ask("GET", "/lessons"))["lessons"][0]["id"]
-    solution = (await node.ask("POST", f"/lessons/{first}", {}))["solution"]
-    assert (await node.ask("POST", f"/lessons/{first}", {"plies": [solution]}))["verdict"] == "solved"
-    await node.ask("POST", f"/lessons/{first}", {"plies": ["P 9,9 1"]}, 400)
+    await node.request("POST", "/puzzles/0123456789abcdef.0", {}, 404)
+    first = (await node.request("GET", "/lessons"))["lessons"][0]["id"]
+    solution = (await node.request("POST", f"/lessons/{first}", {}))["solution"]
+    assert (await node.request("POST", f"/lessons/{first}", {"plies": [solution]}))["verdict"] == "solved"
+    await node.request("POST", f"/lessons/{first}", {"plies": ["P 9,9 1"]}, 400)
 
 
 def test_a_choice_is_taken_back_until_the_turn_ends(tmp_path: Path):
     async def run() -> None:
         async with games_node(tmp_path) as node:
-            begun = await node.ask("POST", "/play", {"game": "hex8_2p", "seats": [{"who": "person"}] * 2})
+            begun = await node.request("POST", "/play", {"game": "hex8_2p", "seats": [{"who": "person"}] * 2})
             path = f"/play/{begun['id']}"
             assert not begun["may_undo"]
-            placed = await node.ask("POST", f"{path}/ply", {"text": "p 0,0 2"})
+            placed = await node.request("POST", f"{path}/ply", {"text": "p 0,0 2"})
             assert (placed["phase"], placed["may_undo"], placed["plies"][0]["says"]) == (
                 "move", True, "places 2 rings on 0,0",
             )  # fmt: skip
-            wrong = await node.ask("POST", f"{path}/ply", {"text": "M 0,0>1,0"}, 400)
+            wrong = await node.request("POST", f"{path}/ply", {"text": "M 0,0>1,0"}, 400)
             assert "R091" in wrong["error"]["message"]
-            undone = await node.ask("POST", f"{path}/undo", {})
+            undone = await node.request("POST", f"{path}/undo", {})
             assert (undone["plies"], undone["legal"]) == ([], begun["legal"])
-            await node.ask("POST", f"{path}/undo", {}, 409)
-            await node.ask("POST", f"{path}/ply", {"text": "P 0,0 2"})
-            moved = await node.ask("POST", f"{path}/ply", {"text": "M 0,0>2,0"})
+            await node.request("POST", f"{path}/undo", {}, 409)
+            await node.request("POST", f"{path}/ply", {"text": "P 0,0 2"})
+            moved = await node.request("POST", f"{path}/ply", {"text": "M 0,0>2,0"})
             assert [it["text"] for it in moved["plies"]] == ["M 0,0>2,0", "NL", "NT"]
             assert (moved["to_move"], moved["may_undo"]) == (2, False)
-            await node.ask("POST", f"{path}/undo", {}, 409)
-            hint = await node.ask("POST", f"{path}/hint", {})
+            await node.request("POST", f"{path}/undo", {}, 409)
+            hint = await node.request("POST", f"{path}/hint", {})
             assert sum(hint["values"]) == pytest.approx(1, abs=0.01)
             assert {it["text"] for it in hint["searched"]} <= {it["text"] for it in moved["legal"]}
             advised = next(it for it in moved["legal"] if it["text"] == hint["plies"][0])
             assert hint["says"].startswith(f"In your place, the computer {advised['says']}")
-            await node.ask("POST", f"/reviews/{begun['id']}", {}, 400)
-            assert (await node.ask("POST", f"{path}/takeback", {}))["legal"] == begun["legal"]
-            await node.ask("POST", f"{path}/ply", {"text": "P 0,0 2"})
-            assert (await node.ask("POST", f"{path}/resign", {}))["winner"] == 2
-            await is_studied_and_taught(node, (await node.ask("POST", f"{path}/save", {}))["id"])
+            await node.request("POST", f"/reviews/{begun['id']}", {}, 400)
+            assert (await node.request("POST", f"{path}/takeback", {}))["legal"] == begun["legal"]
+            await node.request("POST", f"{path}/ply", {"text": "P 0,0 2"})
+            assert (await node.request("POST", f"{path}/resign", {}))["winner"] == 2
+            await is_studied_and_taught(node, (await node.request("POST", f"{path}/save", {}))["id"])
 
     asyncio.run(run())
 
@@ -122,18 +122,18 @@ def test_a_choice_is_taken_back_until_the_turn_ends(tmp_path: Path):
 def test_the_expert_plays_on_a_node_without_nets(tmp_path: Path):
     async def run() -> None:
         async with games_node(tmp_path) as node:
-            players = (await node.ask("GET", "/play/players?game=hex8_2p"))["players"]
+            players = (await node.request("GET", "/play/players?game=hex8_2p"))["players"]
             assert [it["who"] for it in players[:2]] == ["expert", "heuristic"]
             assert players[0]["elo"] > players[1]["elo"]
             easy = [{"who": players[-1]["who"], "sims": 4}, {"who": "person"}]
-            state = await node.ask("POST", "/play", {"game": "hex8_2p", "seats": easy})
+            state = await node.request("POST", "/play", {"game": "hex8_2p", "seats": easy})
             state = await node.play_out(state, lambda now: now["legal"][0]["text"])
             assert {it["name"] for it in state["seats"]} == {"beginner level", "person"}
             seats = [{"who": "expert", "sims": 4}, {"who": "person"}]
-            state = await node.ask("POST", "/play", {"game": "hex8_2p", "seats": seats})
+            state = await node.request("POST", "/play", {"game": "hex8_2p", "seats": seats})
             while state["thinking"]:
                 await asyncio.sleep(0.05)
-                state = await node.ask("GET", f"/play/{state['id']}")
+                state = await node.request("GET", f"/play/{state['id']}")
             assert (state["seats"][0]["name"], state["seats"][0]["sims"]) == ("expert", 4)
             assert sum(it["visits"] for it in state["plies"][0]["searched"]) == 4
 
@@ -144,14 +144,14 @@ def test_a_player_may_search_for_a_time(tmp_path: Path):
     async def run() -> None:
         async with games_node(tmp_path) as node:
             seats = [{"who": "heuristic", "seconds": 0.05}, {"who": "person"}]
-            state = await node.ask("POST", "/play", {"game": "hex8_2p", "seats": seats})
+            state = await node.request("POST", "/play", {"game": "hex8_2p", "seats": seats})
             while state["thinking"]:
                 await asyncio.sleep(0.05)
-                state = await node.ask("GET", f"/play/{state['id']}")
+                state = await node.request("GET", f"/play/{state['id']}")
             assert (state["seats"][0]["seconds"], state["seats"][0]["sims"]) == (0.05, None)
             assert sum(it["visits"] for it in state["plies"][0]["searched"]) > 0
             seats[0]["sims"] = 16
-            wrong = await node.ask("POST", "/play", {"game": "hex8_2p", "seats": seats}, 400)
+            wrong = await node.request("POST", "/play", {"game": "hex8_2p", "seats": seats}, 400)
             assert "by sims or by seconds" in str(wrong["error"]["details"])
 
     asyncio.run(run())
@@ -175,10 +175,10 @@ async def is_filtered(node: GamesClient, rows: list[Json]) -> None:
         f"surprise_min={most}": lambda it: it["surprise"] == most,
     }
     for query, passes in filters.items():
-        found = (await node.ask("GET", f"/games?model=abababab&{query}"))["games"]
+        found = (await node.request("GET", f"/games?model=abababab&{query}"))["games"]
         assert found == [it for it in rows if passes(it)] != rows, query
     for query in ("result=won", "result=drawn", "plies_min=-1", "surprise_min=101"):
-        await node.ask("GET", f"/games?{query}", status=400)
+        await node.request("GET", f"/games?{query}", status=400)
 
 
 def test_the_games_of_a_shard_are_listed_replayed_and_played_on(tmp_path: Path):
@@ -186,23 +186,23 @@ def test_the_games_of_a_shard_are_listed_replayed_and_played_on(tmp_path: Path):
         played = played_games("hex8_2p", 12)
         path = await asyncio.to_thread(write_shard, tmp_path / "data" / "shards" / "hex8_2p", played, shard_head())
         async with games_node(tmp_path) as node:
-            first = await node.ask("GET", "/games?model=abababab&limit=5")
-            rest = await node.ask("GET", f"/games?model=abababab&cursor={first['next']}")
+            first = await node.request("GET", "/games?model=abababab&limit=5")
+            rest = await node.request("GET", f"/games?model=abababab&cursor={first['next']}")
             ids = [it["id"] for it in first["games"] + rest["games"]]
             with_net = [f"{path.stem}.{number}" for number, game in enumerate(played) if 1 in game.players]
             assert ids == sorted(with_net)
             await is_filtered(node, first["games"] + rest["games"])
             for number in range(3):
-                recording = await node.ask("GET", f"/games/{path.stem}.{number}")
+                recording = await node.request("GET", f"/games/{path.stem}.{number}")
                 replayed(recording)
                 assert len(recording["plies"]) == played[number].ending.plies
                 assert sum(ply["values"] is not None for ply in recording["plies"]) == len(played[number].targets)
             start = {"id": f"{path.stem}.0", "ply": 9}
-            state = await node.ask("POST", "/play", {"game": "hex8_2p", "seats": AGAINST_HEURISTIC, "from": start})
-            original = (await node.ask("GET", f"/games/{path.stem}.0"))["plies"]
+            state = await node.request("POST", "/play", {"game": "hex8_2p", "seats": AGAINST_HEURISTIC, "from": start})
+            original = (await node.request("GET", f"/games/{path.stem}.0"))["plies"]
             assert [it["text"] for it in state["plies"][:9]] == [it["text"] for it in original[:9]]
             for wrong, status in (("nonsense", 400), ("0123456789abcdef.0", 404), ("0123456789abcdef~n1", 404)):
-                await node.ask("GET", f"/games/{wrong}", status=status)
+                await node.request("GET", f"/games/{wrong}", status=status)
 
     asyncio.run(run())
 
@@ -211,19 +211,19 @@ def test_a_killed_process_costs_the_games_in_play_and_nothing_else(tmp_path: Pat
     async def run() -> None:
         async with games_node(tmp_path) as node:
             body = {"game": "hex8_2p", "seats": AGAINST_HEURISTIC}
-            state = await node.ask("POST", "/play", body)
+            state = await node.request("POST", "/play", body)
             pid = node.server.play.pid
             assert pid is not None
             os.kill(pid, signal.SIGSTOP)  # so that it is killed before it answers, and not before it is asked
-            asking = asyncio.create_task(node.ask("GET", f"/play/{state['id']}", status=503))
-            while not node.server.play._questions:  # noqa: ASYNC110 - it has no event for that
+            asking = asyncio.create_task(node.request("GET", f"/play/{state['id']}", status=503))
+            while not node.server.play._pending:  # noqa: ASYNC110 - it has no event for that
                 await asyncio.sleep(0.01)
             os.kill(pid, signal.SIGKILL)
             lost = await asking
             assert "games in progress are lost" in lost["error"]["message"]
-            gone = await node.ask("GET", f"/play/{state['id']}", status=404)
+            gone = await node.request("GET", f"/play/{state['id']}", status=404)
             assert "start a new" in gone["error"]["message"]
-            assert (await node.ask("POST", "/play", body))["legal"]
+            assert (await node.request("POST", "/play", body))["legal"]
             assert node.server.play.pid != pid
 
     asyncio.run(run())
@@ -242,6 +242,6 @@ def test_a_killed_process_costs_the_games_in_play_and_nothing_else(tmp_path: Pat
 def test_a_game_that_cannot_be_played_is_refused_with_the_reason(tmp_path: Path, body: Json, status: int):
     async def run() -> None:
         async with games_node(tmp_path) as node:
-            assert (await node.ask("POST", "/play", body, status))["error"]["message"]
+            assert (await node.request("POST", "/play", body, status))["error"]["message"]
 
     asyncio.run(run())

@@ -31,7 +31,7 @@ class InThisProcess:
 
     room: RequestHandler
 
-    async def ask(self, what: str, **arguments: object) -> PlayResponse:
+    async def request(self, what: str, **arguments: object) -> PlayResponse:
         return PlayResponse(*self.room.handle(json.loads(json.dumps({"do": what, **arguments}))))
 
 
@@ -88,7 +88,7 @@ async def two_nodes(folder: Path, stems: Mapping[str, tuple[str, ...]]) -> Async
 def test_the_games_of_an_older_node_that_ignores_a_filter_are_filtered_here(tmp_path: Path, monkeypatch):
     played = played_games("hex8_2p", 3)
     write_shard(tmp_path / THERE / "shards" / "hex8_2p", played, shard_head())
-    monkeypatch.setattr("ringrift_core.play.shelf.is_asked", lambda *_: True)
+    monkeypatch.setattr("ringrift_core.play.shelf.matches_query", lambda *_: True)
     longest = max(it.ending.plies for it in played)
 
     async def run() -> None:

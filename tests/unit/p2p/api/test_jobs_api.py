@@ -14,7 +14,7 @@ from managers.state.tasks import TrainingOutcome
 from p2p.api import logs_api
 from p2p.net.node_calls import CallRefused
 from tests.commanded import NODE, Commanded, alone, digest
-from tests.http_door import Client, FakeDoor, answering, ask
+from tests.http_door import Client, FakeDoor, answering, run_with_client
 
 STREAM = {"Accept": "text/event-stream"}
 
@@ -60,7 +60,7 @@ def test_the_log_of_a_job_here_is_read_page_by_page_and_ends_with_the_job(tmp_pa
         assert last == {"lines": ["half"], "next": 12, "ended": True, "node": NODE}
         assert "number from 0" in await message(client, f"/jobs/{job}/log?from=-1", 400)
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
 
 
 def test_the_log_of_a_job_elsewhere_comes_from_its_node():
@@ -81,7 +81,7 @@ def test_the_log_of_a_job_elsewhere_comes_from_its_node():
         assert await message(client, path, 404) == "b does not keep it"
         assert "unknown job nothing" in await message(client, "/jobs/nothing/log", 404)
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
 
 
 def test_a_job_that_went_back_to_the_queue_has_its_log_where_it_ran_last():
@@ -106,7 +106,7 @@ def test_a_job_that_went_back_to_the_queue_has_its_log_where_it_ran_last():
         await client.get(f"/jobs/{job}/log")
         assert door.asked[0] == ("b", f"/jobs/{job}/log?from=0")
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
 
 
 def test_a_log_is_followed_until_the_job_ends_also_when_it_moves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
@@ -140,7 +140,7 @@ def test_a_log_is_followed_until_the_job_ends_also_when_it_moves(tmp_path: Path,
         assert rest.split() == ["event:", "end", "data:", "{}"]
         assert (await client.get(f"/jobs/{job}x/log", headers=STREAM)).status == 404
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
 
 
 # ---- curves ----
@@ -179,7 +179,7 @@ def test_the_curve_of_a_training_is_thinned_out_and_ends_with_its_validation(tmp
         other = loop.running_selfplay()
         assert "is not a training job" in await message(client, f"/jobs/{other}/curve", 404)
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
 
 
 # ---- cancelling ----
@@ -201,4 +201,4 @@ def test_a_cancelled_job_says_what_is_kept_and_what_comes_next():
         assert (await client.post("/admin/jobs/nothing/cancel", json={})).status == 404
         assert (await client.post(path, json={"why": "x"})).status == 400
 
-    ask(answering(FakeDoor(loop)), use)
+    run_with_client(answering(FakeDoor(loop)), use)

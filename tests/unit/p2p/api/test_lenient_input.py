@@ -137,8 +137,8 @@ def test_a_node_accepts_ordinary_queries(tmp_path: Path):
             for route in (route for route in USER_ROUTES if route.queries and "{" not in route.pattern):
                 for query in () if route.forwarded else route.queries:  # this node has no leader
                     word = "Net" if (route.pattern, query.name) == ("/manifest", "kind") else words.get(query.name, "")
-                    await node.ask("GET", f"{route.pattern}?{query.name}={'1.0' if query.number else word}")
+                    await node.request("GET", f"{route.pattern}?{query.name}={'1.0' if query.number else word}")
                     if route.pattern not in {"/curves", "/play/players"}:  # these require a game
-                        await node.ask("GET", f"{route.pattern}?{query.name}=null")
+                        await node.request("GET", f"{route.pattern}?{query.name}=null")
 
     asyncio.run(run())

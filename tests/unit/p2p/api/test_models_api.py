@@ -6,7 +6,7 @@ from managers.state.jobs import Jobs
 from ringrift_core.evaluation.gauntlet_result import write_gauntlet
 from ringrift_core.registry.admission import admit
 from tests.commanded import GAME, HEURISTIC, KEY, NETS, alone, digest, rollback
-from tests.http_door import Client, FakeDoor, answering, ask
+from tests.http_door import Client, FakeDoor, answering, run_with_client
 from tests.unit.managers.verdicts import WEAK, Gated
 from tests.unit.registry.nets import NOW, family
 
@@ -30,7 +30,7 @@ def test_reigns_follow_each_other_and_the_last_one_is_open():
         assert one["reigns"] == [{"from": first, "until": second}, {"from": third, "until": None}]
         assert (await read(client, f"/models/{digest(2)}"))["reigns"] == [{"from": second, "until": third}]
 
-    ask(answering(FakeDoor(loop)), use)
+    run_with_client(answering(FakeDoor(loop)), use)
 
 
 def test_the_gate_of_every_judged_net_has_the_line_to_be_exceeded():
@@ -52,7 +52,7 @@ def test_the_gate_of_every_judged_net_has_the_line_to_be_exceeded():
         error = await read(client, f"/models/{digest(3)}/gate", 404)
         assert "its gauntlet has not finished yet" in str(error)
 
-    ask(answering(FakeDoor(loop)), use)
+    run_with_client(answering(FakeDoor(loop)), use)
 
 
 def test_a_gauntlet_that_the_state_has_forgotten_is_read_from_a_file_here_or_elsewhere(tmp_path: Path):
@@ -70,9 +70,9 @@ def test_a_gauntlet_that_the_state_has_forgotten_is_read_from_a_file_here_or_els
     async def use(client: Client) -> None:
         reports.append(await read(client, path))
 
-    ask(answering(here), use)
+    run_with_client(answering(here), use)
     loop.state = world.state.model_copy(update=forgetful)
-    ask(answering(here), use)
+    run_with_client(answering(here), use)
     known, filed = reports
     assert known["outcome"] == filed["outcome"] == "failed"
     assert known["rows"] == filed["rows"]
@@ -85,7 +85,7 @@ def test_a_gauntlet_that_the_state_has_forgotten_is_read_from_a_file_here_or_els
         empty.elsewhere["b", path] = filed
         assert await read(client, path) == filed
 
-    ask(answering(empty), use_elsewhere)
+    run_with_client(answering(empty), use_elsewhere)
     assert empty.asked == [("gone", path), ("b", path)]
 
 
@@ -113,7 +113,7 @@ def test_a_lineage_goes_through_checkpoints_here_and_elsewhere_and_through_the_s
         door.elsewhere["b", f"/models/{nets[1].sha256}/lineage"] = {"nets": parents}
         assert rows_of(await read(client, path)) == [child, *parents]
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
 
 
 def rows_of(answer: dict[str, object]) -> list[dict[str, object]]:

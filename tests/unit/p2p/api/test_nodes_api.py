@@ -14,7 +14,7 @@ from managers.state.members import LEADER
 from p2p.api.nodes_api import NodeTable, seen_by
 from p2p.net.node_calls import CallRefused
 from tests.commanded import NODE, alone
-from tests.http_door import Client, FakeDoor, answering, ask
+from tests.http_door import Client, FakeDoor, answering, run_with_client
 
 HOT = MachineReport(lacks=(LackRow(kind="heat", text="91 °C", value=91),))
 
@@ -60,7 +60,7 @@ def test_pages_together_have_every_node_once_and_figures_over_all():
             query = f"?limit=2&cursor={page['next']}"
         assert seen == ["a", "b", "c", "d", NODE]
 
-    ask(answering(door_of("d", "c", "b", "a")), use)
+    run_with_client(answering(door_of("d", "c", "b", "a")), use)
 
 
 def test_machines_are_chosen_by_their_cause_and_cut_to_some_fields():
@@ -74,7 +74,7 @@ def test_machines_are_chosen_by_their_cause_and_cut_to_some_fields():
         assert names_in(await answered(client, "?cause=any&limit=1")) == ["a"]
         assert names_in(await answered(client, "?cause=disk")) == []
 
-    ask(answering(door_of("c", "b", "a")), use)
+    run_with_client(answering(door_of("c", "b", "a")), use)
 
 
 @pytest.mark.parametrize("query", ["limit=0", "limit=x", "cause=rain", "fields=mood", "fields=", "cursor=a"])
@@ -84,7 +84,7 @@ def test_a_wrong_wish_says_what_to_write(query: str):
         assert answer.status == 400
         assert (await answer.json())["error"]["message"]
 
-    ask(answering(door_of()), use)
+    run_with_client(answering(door_of()), use)
 
 
 def test_another_node_than_the_leader_passes_on_what_the_leader_knows():
@@ -95,7 +95,7 @@ def test_another_node_than_the_leader_passes_on_what_the_leader_knows():
     async def use(client: Client) -> None:
         assert await answered(client, query.removeprefix("/nodes")) == told
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
     assert door.asked == [("a", query)]
 
 
@@ -143,7 +143,7 @@ def test_without_the_leader_a_node_says_what_it_knows_itself(leader: object):
     async def use(client: Client) -> None:
         assert names_in(await answered(client, "")) == [NODE, "a"]
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
 
 
 def test_the_leader_asks_nobody():
@@ -152,6 +152,6 @@ def test_the_leader_asks_nobody():
     async def use(client: Client) -> None:
         assert names_in(await answered(client, "")) == [NODE, "a"]
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
     assert door.asked == []
     assert json.dumps(door.elsewhere) == "{}"

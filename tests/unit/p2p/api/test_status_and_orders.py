@@ -14,7 +14,7 @@ from p2p.api.routes import BODY_BYTES_MAX
 from p2p.net.errors import RequestError
 from ringrift_core.errors import RulesError, StorageError
 from tests.commanded import NODE, alone
-from tests.http_door import Client, FakeDoor, answering, ask
+from tests.http_door import Client, FakeDoor, answering, run_with_client
 
 
 def test_health_status_and_metrics_are_served():
@@ -38,7 +38,7 @@ def test_health_status_and_metrics_are_served():
         (tasks,) = re.findall(r"^ringrift_tasks (\S+)$", text, re.MULTILINE)
         assert float(tasks) > 0
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
 
 
 @pytest.mark.parametrize(("status", "code"), [("ok", 200), ("halted", 200), ("failing", 503)])
@@ -51,7 +51,7 @@ def test_only_a_node_that_fails_is_unavailable(status: str, code: int):
         assert answer.status == code
         assert (await answer.json())["reasons"] == ["the disk is full"]
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
 
 
 def test_more_peers_than_a_status_shows_are_shown_when_all_are_asked_for():
@@ -67,7 +67,7 @@ def test_more_peers_than_a_status_shows_are_shown_when_all_are_asked_for():
         assert {**full, "peers": []} == {**some, "peers": []}
         assert (await client.get("/status?peers=some")).status == 400
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
 
 
 def test_a_silent_peer_is_shown_as_silent_also_where_a_status_has_no_room_for_it():
@@ -81,7 +81,7 @@ def test_a_silent_peer_is_shown_as_silent_also_where_a_status_has_no_room_for_it
         full = await (await client.get("/status?peers=full")).json()
         assert [row["node_id"] for row in full["peers"] if not row["alive"]] == ["other-1", f"other-{PEERS_MAX + 2}"]
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
 
 
 def test_the_further_ports_answer_those_who_look_after_the_node_and_nothing_else():
@@ -94,7 +94,7 @@ def test_the_further_ports_answer_those_who_look_after_the_node_and_nothing_else
         assert (await client.post("/admin/halt")).status == 404
 
     door = FakeDoor()
-    ask(answering(door), use, aliased=True)
+    run_with_client(answering(door), use, aliased=True)
     assert door.orders == []
 
 
@@ -108,7 +108,7 @@ def test_a_name_of_another_site_that_leads_here_is_refused_and_counted():
         for outer in ("198.51.100.7:33526", "[2001:db8::7]:33526"):  # of its router, which the node does not know
             assert (await client.get("/status", headers={"Host": outer})).status == 200
 
-    ask(found, use)
+    run_with_client(found, use)
 
 
 def test_what_nobody_has_is_counted_under_one_name():
@@ -119,7 +119,7 @@ def test_what_nobody_has_is_counted_under_one_name():
             assert (await client.get(f"/nowhere/{number}")).status == 404
         assert (await client.request("PATCH", "/health")).status == 405
 
-    ask(found, use)
+    run_with_client(found, use)
     assert found.metrics.snapshot().requests == {("other", "GET", "404"): 5, ("other", "other", "405"): 1}
 
 
@@ -137,7 +137,7 @@ def test_a_halt_is_handed_on_with_its_reason_and_repeated_without_harm():
             "reason_code": "already_halted",
         }
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
     assert door.orders == ["the fan is loud", "no reason given"]
 
 
@@ -152,7 +152,7 @@ def test_a_daemon_is_shown_stopped_started_and_restarted():
         assert (await (await client.post("/admin/daemons/JOB_REAPER/restart")).json())["state"] == "running"
         assert (await client.post("/admin/daemons/JOB_REAPER/start")).status == 200
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
     assert door.orders == ["stop JOB_REAPER", "stop JOB_REAPER", "start JOB_REAPER", "start JOB_REAPER"]
 
 
@@ -164,7 +164,7 @@ def test_a_daemon_or_an_order_that_there_is_not_is_not_found(path: str):
         answer = await client.post(path)
         assert (answer.status, (await answer.json())["error"]["code"]) == (404, "not_found")
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
     assert (door.orders, door.states["JOB_REAPER"]) == ([], State.RUNNING)
 
 
@@ -192,7 +192,7 @@ def test_a_body_that_is_none_is_refused_and_orders_nothing(body: bytes, status: 
         assert error["code"] in ({"too_large"} if status == 413 else {"bad_request", "bad_body"})
         assert error["message"]
 
-    ask(answering(door), use)
+    run_with_client(answering(door), use)
     assert door.orders == []
 
 
@@ -201,7 +201,7 @@ def test_an_order_that_cannot_be_written_in_time_says_so():
         answer = await client.post("/admin/resume")
         assert (answer.status, (await answer.json())["error"]["message"]) == (503, "no answer in time")
 
-    ask(answering(FakeDoor()), use)
+    run_with_client(answering(FakeDoor()), use)
 
 
 @pytest.mark.parametrize(
@@ -221,7 +221,7 @@ def test_whatever_a_handler_raises_is_an_answer(error: Exception, status: int, m
         answer = await client.post("/admin/promote")
         assert (answer.status, (await answer.json())["error"]["message"]) == (status, message)
 
-    ask(answering(FakeDoor(), {"POST /admin/promote": fail}), use)
+    run_with_client(answering(FakeDoor(), {"POST /admin/promote": fail}), use)
 
 
 def test_the_table_is_told_as_openapi():
@@ -232,4 +232,4 @@ def test_the_table_is_told_as_openapi():
         refs = {part.split('"')[0] for part in json.dumps(found).split("#/components/schemas/")[1:]}
         assert refs <= found["components"]["schemas"].keys()
 
-    ask(answering(FakeDoor()), use)
+    run_with_client(answering(FakeDoor()), use)

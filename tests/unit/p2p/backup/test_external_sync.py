@@ -31,7 +31,7 @@ class Node:
         self.cluster.join("a")
 
         async def write(body):
-            return self.cluster.ask(body, client="a/1/X")
+            return self.cluster.submit(body, client="a/1/X")
 
         role = ClusterRole(EXTERNAL_SYNC_LEADER, "a", 1, self.cluster, write, lambda: self.cluster.now)
         self.conditions = ConditionRegistry(lambda: self.now)

@@ -50,7 +50,7 @@ MISSING = {"error": {"code": "not_found", "message": "this file does not exist",
 
 @pytest.fixture(autouse=True)
 def at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(promotion_client, "ASK_S", 0.0)
+    monkeypatch.setattr(promotion_client, "POLL_S", 0.0)
     monkeypatch.delenv("RINGRIFT_ADMIN_TOKEN", raising=False)
 
 
@@ -70,10 +70,10 @@ def test_a_net_is_judged_by_a_request_whose_result_is_waited_for(node: RecordedN
     }  # fmt: skip
     result = asyncio.run(PromotionController().evaluate_and_promote(*WISH))
     assert result == PASSED
-    assert node.asked[0].body == {
+    assert node.requests[0].body == {
         "model_path": "models/my_model.pth", "board_type": "hex8", "num_players": 2, "gauntlet_games": 50
     }  # fmt: skip
-    assert [it.path for it in node.asked[1:]] == ["/admin/promote/3"] * 2
+    assert [it.path for it in node.requests[1:]] == ["/admin/promote/3"] * 2
 
 
 def test_an_evaluation_plays_here_and_promotes_nothing(node: RecordedNode, monkeypatch: pytest.MonkeyPatch):
@@ -84,13 +84,13 @@ def test_an_evaluation_plays_here_and_promotes_nothing(node: RecordedNode, monke
     assert (done.success, done.result) == (True, judged)
     with pytest.raises(RingriftError, match="no net"):
         asyncio.run(pipeline_actions.trigger_evaluation(*WISH[:3]))
-    assert node.asked == []
+    assert node.requests == []
 
 
 def test_a_forced_promotion_says_why(node: RecordedNode):
     node.responses = {"POST /admin/promote": (202, DONE)}
     assert asyncio.run(PromotionController.get_instance().force("x.pth", "hex8", 2, "a smoke test")) == PASSED
-    assert {"force": True, "reason": "a smoke test"}.items() <= node.asked[0].body.items()
+    assert {"force": True, "reason": "a smoke test"}.items() <= node.requests[0].body.items()
 
 
 @pytest.mark.parametrize(
@@ -136,14 +136,14 @@ def job(status: str, ended_at: float | None) -> dict[str, object]:
 
 
 def test_a_training_as_a_step_waits_for_its_end(node: RecordedNode, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(pipeline_actions, "ASK_S", 0.0)
+    monkeypatch.setattr(pipeline_actions, "POLL_S", 0.0)
     node.responses = {
         "POST /admin/train": (202, {"job": "training-7"}),
         "GET /jobs/training-7": [job("running", None), job("succeeded", 5.0), job("failed", 9.0)],
     }
     done = asyncio.run(p2p.client.trigger_training("hex8", 2))
     assert (done.success, done.error, done.result.id) == (True, None, "training-7")
-    assert node.asked[0].body == {"board_type": "hex8", "num_players": 2}
+    assert node.requests[0].body == {"board_type": "hex8", "num_players": 2}
     failed = asyncio.run(p2p.client.trigger_training("hex8", 2))
     assert (failed.success, failed.error) == (False, "training-7 failed: the disk is full")
 
@@ -176,7 +176,7 @@ def test_a_champion_is_taken_back(node: RecordedNode):
     node.responses = {"POST /admin/rollback": [back, (409, MISSING)]}
     result = RollbackManager().rollback_model("square8_2p", to_version=3, reason="Manual override")
     assert (result.success, result.to_version) == (True, 3)
-    assert node.asked[0].body == {"model_id": "square8_2p", "to_version": 3, "reason": "Manual override"}
+    assert node.requests[0].body == {"model_id": "square8_2p", "to_version": 3, "reason": "Manual override"}
     refused = RollbackManager().rollback_model("square8_2p", reason="again")
     assert (refused.success, refused.failure_reason) == (False, "this file does not exist")
 
@@ -203,7 +203,7 @@ def test_whether_to_roll_back_and_baselines_are_matters_of_the_node(node: Record
     }
     assert RollbackManager().should_rollback("square8_2p") == (True, "weak")
     RollbackManager().set_baseline("square8_2p", {"elo": 1850})
-    assert node.asked[-1].body == {"metrics": {"elo": 1850}}
+    assert node.requests[-1].body == {"metrics": {"elo": 1850}}
 
 
 def test_thresholds_that_an_older_node_would_ignore_are_refused_with_the_setting(node: RecordedNode):
@@ -225,7 +225,7 @@ def test_a_model_id_is_a_configuration(node: RecordedNode):
     for call in (RollbackManager().should_rollback, RollbackManager().rollback_model):
         with pytest.raises(RulesError):
             call("../admin/halt")
-    assert node.asked == []
+    assert node.requests == []
 
 
 # ---- daemons, loops, health, distribution ----
@@ -244,10 +244,10 @@ def test_daemons_are_started_stopped_and_asked_for(node: RecordedNode):
     }
     manager = get_daemon_manager()
     assert asyncio.run(manager.start_all()) == ("ROLLBACK", "CURRICULUM")
-    assert [it.path for it in node.asked[1:]] == ["/admin/daemons/ROLLBACK/start", "/admin/daemons/CURRICULUM/start"]
+    assert [it.path for it in node.requests[1:]] == ["/admin/daemons/ROLLBACK/start", "/admin/daemons/CURRICULUM/start"]
     asyncio.run(manager.stop(DaemonType.JOB_REAPER))
     asyncio.run(manager.restart("JOB_REAPER"))
-    assert node.asked[-2].path == "/admin/daemons/JOB_REAPER/stop"
+    assert node.requests[-2].path == "/admin/daemons/JOB_REAPER/stop"
     assert manager.get_daemon_status(DaemonType.ROLLBACK).state == "stopped"
     assert set(manager.get_all_daemon_status()) == set(states)
     with pytest.raises(RulesError, match="choose one of CURRICULUM"):
@@ -259,7 +259,7 @@ def test_daemons_are_started_stopped_and_asked_for(node: RecordedNode):
 def test_auto_sync_is_the_daemon_that_brings_shards(node: RecordedNode):
     node.responses = {"POST /admin/daemons/SHARD_SYNC/restart": {"name": "SHARD_SYNC", **daemon("running")}}
     asyncio.run(get_daemon_manager().restart(DaemonType.AUTO_SYNC))
-    assert len(node.asked) == 1
+    assert len(node.requests) == 1
 
 
 def test_an_adapter_starts_its_daemon_when_it_is_down(node: RecordedNode):
@@ -270,7 +270,7 @@ def test_an_adapter_starts_its_daemon_when_it_is_down(node: RecordedNode):
     adapter = get_daemon_adapter(DaemonType.DISTILLATION)
     assert adapter.role == "DISTILLATION_LEADER"
     assert [asyncio.run(adapter.check()) for _ in states] == [True, False]
-    assert [it.path for it in node.asked] == ["/status", "/status", "/admin/daemons/DISTILLATION/start"]
+    assert [it.path for it in node.requests] == ["/status", "/status", "/admin/daemons/DISTILLATION/start"]
     with pytest.raises(RulesError, match=r"exchange\.backup_folder"):
         asyncio.run(get_daemon_adapter(DaemonType.EXTERNAL_SYNC).run())
     with pytest.raises(RulesError, match="VAST_API_KEY"):
@@ -335,7 +335,7 @@ def test_where_the_champion_is_and_waiting_for_it(node: RecordedNode, monkeypatc
     node.responses = {"GET /status": [half, half, whole]}
     assert p2p.client.check_model_availability("canonical_hex8_2p.pth") == {"n1": True, "n2": False}
     asyncio.run(p2p.client.wait_for_model_distribution("canonical_hex8_2p.pth", timeout=300))
-    assert len(node.asked) == 3
+    assert len(node.requests) == 3
     half["model_distribution"][A]["awaited"] = {"n2": {"share": 0.4, "problem": ""}}
     node.responses = {"GET /status": half}
     times = iter([0.0, 301.0])

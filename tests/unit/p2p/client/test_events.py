@@ -107,7 +107,7 @@ def test_what_is_wrong_with_an_event_is_said_before_it_is_sent():
         ):
             with pytest.raises(RulesError):
                 call()
-        assert node.asked == []
+        assert node.requests == []
 
 
 def test_an_event_that_does_not_arrive_is_told_to_who_waits_and_logged_otherwise(caplog: pytest.LogCaptureFixture):
@@ -180,7 +180,7 @@ def test_the_last_events_are_those_that_the_node_remembers():
         assert [(event.seq, event.timestamp, event.type, event.source) for event in found] == [
             (seq, 5.0, DataEventType.TRAINING_STARTED, "n1") for seq in (2, 3, 5)
         ]
-        assert [it.query["since"] for it in node.asked] == ["0", "2", "5"]
+        assert [it.query["since"] for it in node.requests] == ["0", "2", "5"]
 
 
 def test_only_events_of_transitions_have_a_seq():
@@ -193,7 +193,7 @@ def test_only_events_of_transitions_have_a_seq():
 def test_events_after_a_transition_are_asked_for_and_forgotten_ones_are_said():
     with RecordedNode({"GET /events": [{"events": [row(4)], "next": 4}, {**EMPTY, "gap": True}]}) as node:
         assert [event.seq for event in router(node).since(3, 10)] == [4]
-        assert node.asked[0].query == {"since": "3", "limit": "10"}
+        assert node.requests[0].query == {"since": "3", "limit": "10"}
         with pytest.raises(RulesError, match="no longer kept"):
             router(node).since(1)
 
@@ -227,7 +227,7 @@ def test_helpers_publish_what_they_are_named_after(monkeypatch: pytest.MonkeyPat
         p2p.client.emit_training_started("hex8_2p", "trainer", steps=5)
         p2p.client.emit_training_completed("hex8_2p", final_loss=0.5)
         p2p.client.publish("training.failed", {"config": "hex8_2p", "reason": "x"})
-        bodies = [(it.body["type"], it.body["source"]) for it in node.asked]
+        bodies = [(it.body["type"], it.body["source"]) for it in node.requests]
     assert bodies == [("TRAINING_STARTED", "trainer"), ("TRAINING_COMPLETED", "client"), ("TRAINING_FAILED", "client")]
 
 

@@ -46,11 +46,11 @@ def test_the_token_is_shown_to_the_node_and_to_nobody_else(monkeypatch: pytest.M
     with RecordedNode({"GET /hello": {"text": "a"}, "GET /away": (302, {})}) as node:
         monkeypatch.setenv("RINGRIFT_P2P_URL", node.url)
         node_http().get("/hello", Hello)
-        assert "Authorization" not in node.asked[0].headers
+        assert "Authorization" not in node.requests[0].headers
         monkeypatch.setenv("RINGRIFT_ADMIN_TOKEN", "a" * 20)
         assert "a" * 20 not in repr(node_http())
         node_http().get("/hello", Hello)
-        assert node.asked[1].headers["Authorization"] == f"Bearer {'a' * 20}"
+        assert node.requests[1].headers["Authorization"] == f"Bearer {'a' * 20}"
         with pytest.raises(NodeUnreachable, match="302"):
             node_http().get("/away", Hello)
         assert node.of("GET /elsewhere") == []
@@ -61,7 +61,7 @@ def test_a_proxy_of_the_environment_does_not_see_the_token(monkeypatch: pytest.M
         monkeypatch.setenv("http_proxy", proxy.url)
         monkeypatch.setenv("no_proxy", "")
         NodeHttp(node.url, "a" * 20).get("/hello", Hello)
-        assert proxy.asked == []
+        assert proxy.requests == []
 
 
 @pytest.mark.parametrize(

@@ -59,7 +59,7 @@ class Voters:
     sequence: int = 0
     lost: int = 0  # answers to proposals that are lost
 
-    async def ask(
+    async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
         self.asked.append(f"{node} {path.partition('?')[0]}")
@@ -189,14 +189,14 @@ def test_a_doubt_while_the_state_is_loaded_changes_nothing():
         async with voters("v1", settings=SMALL) as found:
             for number in range(20):
                 await found.do(joining(number))
-            follower, ask = following(found), found.ask
+            follower, ask = following(found), found.request
 
             async def doubted(node: str, method: str, path: str, body: bytes = b"", **limits: float) -> bytes:
                 if "offset=" in path:  # a further part of the snapshot
                     follower.leave_voter(node)
                 return await ask(node, method, path, body, **limits)
 
-            found.ask = doubted
+            found.request = doubted
             async with follower:
                 await caught_up(follower, found)
             assert any("offset=" in path for path in found.paths)

@@ -122,7 +122,7 @@ def test_a_guest_writes_only_the_log_of_its_own_attempt_and_reads_no_log_of_a_no
     async def send(sender, **fields):
         body = json.dumps({"fence": scene.job.fence, "lines": ["\x1b[2J\n"], "end": 5, "failure": "x"} | fields)
         async with scene.mesh.calls(sender) as calls:
-            await calls.ask(
+            await calls.request(
                 NODE, "POST", f"/cluster/log-tails/{scene.job.id}", body.encode(), timeout_s=30, bytes_max=9
             )
 
@@ -139,7 +139,7 @@ def test_a_guest_writes_only_the_log_of_its_own_attempt_and_reads_no_log_of_a_no
         await send(GUEST, lines=["rewritten"])
         assert (await scene.get("log-tails"))["tails"][0]["lines"] == ["?[2J?"]
         with pytest.raises(CallRefused, match="403"):
-            await scene.calls.ask(NODE, "GET", f"/nodes/{NODE}/log", timeout_s=30, bytes_max=9)
+            await scene.calls.request(NODE, "GET", f"/nodes/{NODE}/log", timeout_s=30, bytes_max=9)
 
     assert rank_holders(scene.loop.state, ()) == [NODE]
     scene.run(steps)
@@ -157,7 +157,7 @@ def test_uploads_become_rarer_in_a_large_cluster_and_stop_for_an_old_holder(scen
             raise CallRefused(node, status, "not_found", "there is no such path", {})
 
     async def steps():
-        shipper = scene.create_shipper(SimpleNamespace(ask=ask))
+        shipper = scene.create_shipper(SimpleNamespace(request=ask))
         for _ in range(int(2000 / TICK_S)):
             scene.log.write(b"progress\n")
             await shipper.ship()

@@ -6,8 +6,6 @@ import numpy as np
 
 from p2p.membership.bootstrap import (
     Adoption,
-    Ask,
-    Asked,
     Bootstrap,
     BootstrapInput,
     BootstrapTiming,
@@ -23,6 +21,8 @@ from p2p.membership.bootstrap import (
     Locate,
     Located,
     Missed,
+    ProposalReceived,
+    QueryPeer,
     SendCard,
     TimePassed,
 )
@@ -86,7 +86,7 @@ class World:
                         del self.lives[name]
                         return
                     self.step(name, Kept(adoption))
-                case Ask(address, adoption):
+                case QueryPeer(address, adoption):
                     self.ask(name, address, adoption)
                 case SendCard(ticket, card):
                     self.responses[ticket] = card
@@ -122,7 +122,7 @@ class World:
             return self.lives[address].card
         self.tickets += 1
         ticket = self.tickets
-        self.step(address, Asked(adoption, ticket, f"{name}:1"))
+        self.step(address, ProposalReceived(adoption, ticket, f"{name}:1"))
         return self.responses.pop(ticket, None)
 
     def enter(self, name: str, entry: Entry) -> None:

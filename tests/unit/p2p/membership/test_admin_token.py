@@ -31,7 +31,7 @@ class Cluster(Commanded):
     async def check(self, node: str, own: str | None) -> None:
         async def write(body):
             self.now += 2
-            return self.ask(body, client=node)
+            return self.submit(body, client=node)
 
         local = StandIn(self, node, write=write, leads=self.leader == node)
         await AdminToken(local, SimpleNamespace(is_voter=True), self.tokens(node, own)).check()

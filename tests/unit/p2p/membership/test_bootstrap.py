@@ -8,8 +8,6 @@ from hypothesis import strategies as st
 from p2p.membership.bootstrap import (
     NOBODY_REACHED,
     Adoption,
-    Ask,
-    Asked,
     Bootstrap,
     BootstrapInput,
     Card,
@@ -23,6 +21,8 @@ from p2p.membership.bootstrap import (
     Locate,
     Located,
     Missed,
+    ProposalReceived,
+    QueryPeer,
     SendCard,
     TimePassed,
     expected,
@@ -201,12 +201,12 @@ def test_alone_a_node_founds_at_once_after_its_id_is_kept():
 
 def test_an_id_is_kept_before_it_is_answered_and_the_second_one_is_not_taken():
     node = blank("a:1")
-    assert node.step(0.0, Asked(X, 1)) == [Keep(X)]
-    assert node.step(0.0, Asked(Y, 2)) == []
+    assert node.step(0.0, ProposalReceived(X, 1)) == [Keep(X)]
+    assert node.step(0.0, ProposalReceived(Y, 2)) == []
     assert node.card.adopted is None
     answers = [it for it in node.step(0.0, Kept(X)) if isinstance(it, SendCard)]
     assert [(it.ticket, it.card.adopted) for it in answers] == [(1, X), (2, X)]
-    assert blank("a:1", adopted=X).step(0.0, Asked(Y, 3))[0] == SendCard(3, blank("a:1", adopted=X).card)
+    assert blank("a:1", adopted=X).step(0.0, ProposalReceived(Y, 3))[0] == SendCard(3, blank("a:1", adopted=X).card)
 
 
 def test_a_cluster_that_a_peer_is_in_is_joined_and_not_another_one_founded():
@@ -224,10 +224,10 @@ def test_two_clusters_or_another_one_than_was_adopted_are_for_a_person():
     node.step(0.0, heard("a", cluster="1" * 32))
     both = blank("a:1", "c:1")
     both._peers["c:1"].card, both._peers["c:1"].heard_s = heard("c", cluster="2" * 32).card, 0.0
-    assert not [it for it in both.step(0.0, heard("a", cluster="1" * 32)) if not isinstance(it, Ask)]
+    assert not [it for it in both.step(0.0, heard("a", cluster="1" * 32)) if not isinstance(it, QueryPeer)]
     assert "never merged" in both.waits_for
     other = blank("a:1", adopted=Y)
-    assert not [it for it in other.step(0.0, heard("a", cluster="1" * 32)) if not isinstance(it, Ask)]
+    assert not [it for it in other.step(0.0, heard("a", cluster="1" * 32)) if not isinstance(it, QueryPeer)]
     assert "has adopted 2222" in other.waits_for
 
 
@@ -235,21 +235,23 @@ def test_a_node_that_nobody_reaches_proposes_in_the_name_of_a_peer_and_tells_it(
     node = Bootstrap(BootstrapInput("b", "0" * 16, ("c:1", "d:1"), 2, "9" * 32, 0.0), None)
     node.step(0.0, heard("d"))
     assert node.step(0.1, heard("c")) == [Locate()]
-    assert not [it for it in node.step(0.2, TimePassed()) if not isinstance(it, Ask)], "it is tried once"
+    assert not [it for it in node.step(0.2, TimePassed()) if not isinstance(it, QueryPeer)], "it is tried once"
     theirs = Adoption(cluster_id="9" * 32, proposer="c")
     assert node.step(0.3, Located(reached=False)) == [Keep(theirs)]
     node.step(0.4, Kept(theirs))
-    assert node.step(2.0, TimePassed()) == [Ask("c:1", theirs), Ask("d:1")]
+    assert node.step(2.0, TimePassed()) == [QueryPeer("c:1", theirs), QueryPeer("d:1")]
 
 
 def test_who_asks_for_the_proposed_id_counts_although_it_is_not_reached():
     node = blank("a:1")
     theirs = Adoption(cluster_id="1" * 32, proposer="b")
-    assert node.step(0.0, Asked(theirs, 1, "a:1")) == [Keep(theirs)]
+    assert node.step(0.0, ProposalReceived(theirs, 1, "a:1")) == [Keep(theirs)]
     assert not [it for it in node.step(0.1, Kept(theirs)) if isinstance(it, Enter)]
     for address in ("", "x:1"):
-        assert not [it for it in node.step(1.0, Asked(theirs, 2, address)) if isinstance(it, Enter)], "not in the list"
-    assert node.step(1.1, Asked(theirs, 3, "a:1"))[-1] == Enter(Entry(EntryKind.FOUNDER, "1" * 32))
+        assert not [it for it in node.step(1.0, ProposalReceived(theirs, 2, address)) if isinstance(it, Enter)], (
+            "not in the list"
+        )
+    assert node.step(1.1, ProposalReceived(theirs, 3, "a:1"))[-1] == Enter(Entry(EntryKind.FOUNDER, "1" * 32))
 
 
 def test_nobody_proposes_before_every_peer_has_answered_or_was_missed():
@@ -293,7 +295,7 @@ def test_a_node_that_finds_itself_in_the_list_does_not_count_itself_twice():
     assert (node.expect, node.own, node.answering) == (2, {"b:1"}, ("a:1",))
     node.step(0.2, Missed("c:1", "down"))
     node.step(0.2, Missed("d:1", "down"))
-    assert "b:1" not in [it.address for it in node.step(9.0, heard("a")) if isinstance(it, Ask)]
+    assert "b:1" not in [it.address for it in node.step(9.0, heard("a")) if isinstance(it, QueryPeer)]
 
 
 @pytest.mark.parametrize(
@@ -305,9 +307,9 @@ def test_a_majority_of_the_list_and_this_node_is_expected(peers: int, said: int 
 
 def test_a_node_that_expects_zero_joins_a_cluster_but_never_helps_to_found_one():
     worker = blank("p:1", "q:1", node="a", expect=0)
-    events = (heard("p"), heard("q"), Asked(X, 1), TimePassed())
+    events = (heard("p"), heard("q"), ProposalReceived(X, 1), TimePassed())
     effects = [effect for second in range(60) for event in events for effect in worker.step(second, event)]
-    assert {type(effect) for effect in effects} == {Ask, SendCard}
+    assert {type(effect) for effect in effects} == {QueryPeer, SendCard}
     assert worker.step(60, heard("p", cluster=X.cluster_id)) == [Keep(X)]
     worker.step(60, Kept(X))
     assert worker.entered.kind is EntryKind.FOLLOWER

@@ -31,7 +31,7 @@ class Receiver:
             self.router, self, SimpleNamespace(peers=tuple), self.mesh, self.seal("c"), lambda: WALL
         )  # type: ignore[arg-type]
 
-    async def ask(self, node: str, method: str, path: str, body: bytes = b"", **_: float) -> bytes:
+    async def request(self, node: str, method: str, path: str, body: bytes = b"", **_: float) -> bytes:
         if node not in self.old:
             raise Unreachable(node, "it is down")
         it = self.old[node]

@@ -72,7 +72,7 @@ class Cluster:
             command = Command(client="a", sequence=self.sequence, at=1000.0, body=body)
             assert (await self.consensus.propose(encode(command), SOON_S)).accepted
 
-    async def ask(
+    async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
         assert (method, path) == ("POST", "/cluster/heartbeat?gauges=1&extended=1")
@@ -306,7 +306,7 @@ def test_gauges_go_only_to_nodes_that_ask_for_them():
             mesh.calls("w") as calls,
         ):
             paths = ("/cluster/heartbeat", PATH)
-            return [await calls.ask("v", "POST", it, content, timeout_s=60.0, bytes_max=4096) for it in paths]
+            return [await calls.request("v", "POST", it, content, timeout_s=60.0, bytes_max=4096) for it in paths]
 
     for_released, for_present = asyncio.run(body())
     assert ReleasedResponse.model_validate_json(for_released).word.jobs["j"].progress == "step 3 of 9"
@@ -368,7 +368,7 @@ def test_the_leader_takes_reports_of_members_in_their_session(session: int, know
         ):
 
             async def tell() -> bytes:
-                return await calls.ask("v", "POST", "/cluster/heartbeat", content, timeout_s=SOON_S, bytes_max=4096)
+                return await calls.request("v", "POST", "/cluster/heartbeat", content, timeout_s=SOON_S, bytes_max=4096)
 
             good, content = content, content.replace(b'"gpus":null', b'"gpus":{"devices":[' + ODD_GPU + b"]}")
             with pytest.raises(CallRefused, match="beyond 1,125,899,906,842,624") as refused:

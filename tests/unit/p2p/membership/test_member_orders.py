@@ -47,12 +47,12 @@ class Leader:
         return self.cluster.state
 
     async def write(self, body: Body) -> Result:
-        return self.cluster.ask(body)
+        return self.cluster.submit(body)
 
     async def only_at(self, node: str) -> tuple[Ref, ...] | None:
         return self.files.get(node, ())
 
-    async def ask(
+    async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
         if self.refusal == "down":

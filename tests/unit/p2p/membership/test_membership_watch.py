@@ -23,7 +23,7 @@ class Others:
     now: float = 0.0
     asked: int = 0
 
-    async def ask(
+    async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
         self.asked += 1

@@ -26,10 +26,10 @@ def test_a_peer_of_this_cluster_is_asked_again_after_a_while_and_any_other_at_ea
     peers = Peers(here=OWN, there=OTHER, new=None)
     watch = PeerWatch("me", tuple(peers.clusters), SimpleNamespace(state=ClusterState(cluster_id=OWN)))
     for _ in range(SETTLED_LOOKS):
-        asyncio.run(watch.ask_peers(peers))
+        asyncio.run(watch.check_peers(peers))
         (remark,) = (condition.summary for condition in watch.conditions)
         assert "the peer there (there) is in the cluster bbb" in remark
     assert [peers.asked.count(it) for it in peers.clusters] == [1, SETTLED_LOOKS, SETTLED_LOOKS]
     peers.clusters["here"] = OTHER
-    asyncio.run(watch.ask_peers(peers))
+    asyncio.run(watch.check_peers(peers))
     assert len(watch.conditions) == 2

@@ -60,7 +60,7 @@ class Others:
     merged_with: list[Contact] = field(default_factory=list)
     now: float = 100.0
 
-    async def ask(
+    async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
         assert (method, path, body) == ("GET", "/cluster/standing", b"")

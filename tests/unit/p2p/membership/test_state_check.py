@@ -48,7 +48,7 @@ class Node:
         self.version += 1
         self.applied(before, self.state, None)
 
-    async def ask(self, node: str, *_: object, **__: object) -> bytes:
+    async def request(self, node: str, *_: object, **__: object) -> bytes:
         if node not in self.others:
             raise CallTimedOut(node, "no answer")
         return self.others[node].check.own.model_dump_json().encode()

@@ -40,7 +40,7 @@ def build_upgrade(state, responses):
         settings=SimpleNamespace(jobs=SimpleNamespace(lease_seconds=30)),
         consensus=SimpleNamespace(write_problem="no majority"),
     )
-    return upgrade.ClusterUpgrade(local, SimpleNamespace(ask=ask))
+    return upgrade.ClusterUpgrade(local, SimpleNamespace(request=ask))
 
 
 def test_finalizing_names_old_and_offline_members():

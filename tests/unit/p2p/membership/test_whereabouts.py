@@ -32,7 +32,7 @@ class Others:
     async def keep(self, addresses: tuple[str, ...]) -> None:
         self.kept.append(addresses)
 
-    async def ask(
+    async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
         del timeout_s, bytes_max

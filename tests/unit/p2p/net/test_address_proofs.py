@@ -136,9 +136,9 @@ def test_a_stranger_gets_nothing_but_the_question_and_the_member_its_call(releas
             there = f"127.0.0.1:{server.port}"
             addresses = {"b": (there, *mesh.addresses["b"]), GUEST: (there, *mesh.addresses["b"])}
             async with NodeCalls(caller, addresses.__getitem__, CircuitBreaker(), is_there=proofs.is_there) as calls:
-                assert await calls.ask("b", "GET", "/jobs", timeout_s=5.0, bytes_max=100) == b"jobs"
+                assert await calls.request("b", "GET", "/jobs", timeout_s=5.0, bytes_max=100) == b"jobs"
                 with pytest.raises(Unreachable, match="did not prove its identity"):
-                    await calls.ask(GUEST, "GET", "/jobs", timeout_s=5.0, bytes_max=100)
+                    await calls.request(GUEST, "GET", "/jobs", timeout_s=5.0, bytes_max=100)
         assert seen == [("/cluster/proof", None)] * 2
 
     asyncio.run(test())

@@ -162,7 +162,7 @@ def test_a_command_far_from_the_voters_clock_is_refused_with_the_machines_time()
 def test_a_command_whose_answer_was_lost_may_be_asked_again_whatever_has_happened_since():
     cluster, mine, _ = working()
     body = Release(job=mine, fence=cluster.job(mine).fence, reason="r")
-    cluster.ask(body, client="w/1/X")
+    cluster.submit(body, client="w/1/X")
     assert refused(body, cluster) == ""
     assert refused(body, cluster, client="w/1/Y") == "not_allowed"
 

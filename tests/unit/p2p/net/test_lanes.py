@@ -41,7 +41,7 @@ def test_a_node_sends_commands_while_its_file_calls_hang_and_after_they_have_fai
             return web.Response(body=b"ok")
 
         def post(calls, route: str, timeout_s: float):
-            return calls.ask("owner", "POST", f"/cluster/{route}", timeout_s=timeout_s, bytes_max=10)
+            return calls.request("owner", "POST", f"/cluster/{route}", timeout_s=timeout_s, bytes_max=10)
 
         app = web.Application()
         app.router.add_post("/cluster/{route}", handle)

@@ -37,7 +37,7 @@ def mesh(**ahead_s: float) -> Mesh:
 
 
 async def ask(calls: NodeCalls, path: str = "/jobs?kind=a%20b", bytes_max: int = 1000, timeout_s: float = 5.0) -> bytes:
-    return await calls.ask("b", "GET", path, timeout_s=timeout_s, bytes_max=bytes_max)
+    return await calls.request("b", "GET", path, timeout_s=timeout_s, bytes_max=bytes_max)
 
 
 def run(made: Mesh, test: Callable[[NodeCalls], Awaitable[None]], breaker: CircuitBreaker | None = None) -> None:
@@ -95,7 +95,7 @@ def test_nodes_that_did_not_answer_are_named_once():
     async def test(calls: NodeCalls) -> None:
         await ask(calls)
         with pytest.raises(Unreachable):
-            await calls.ask("c", "GET", "/jobs", timeout_s=5.0, bytes_max=1000)
+            await calls.request("c", "GET", "/jobs", timeout_s=5.0, bytes_max=1000)
         assert (calls.take_failed(), calls.take_failed()) == ({"c"}, set())
 
     run(mesh(), test)
@@ -104,7 +104,7 @@ def test_nodes_that_did_not_answer_are_named_once():
 def test_a_refusal_has_status_code_and_words():
     async def test(calls: NodeCalls) -> None:
         with pytest.raises(CallRefused) as caught:
-            await calls.ask("b", "POST", "/admin/halt", b"{}", timeout_s=5.0, bytes_max=100)
+            await calls.request("b", "POST", "/admin/halt", b"{}", timeout_s=5.0, bytes_max=100)
         assert (caught.value.status, caught.value.code, caught.value.node) == (403, "not_allowed", "b")
         assert "worker may not POST /admin/halt" in str(caught.value)
 
@@ -307,7 +307,7 @@ def test_an_order_that_may_have_been_taken_is_not_sent_to_another_address():
         async with made.raw("b", app), made.calls("a") as calls:
             made.addresses["b"] *= 2
             with pytest.raises(Unreachable):
-                await calls.ask("b", "POST", "/admin/halt", b"{}", timeout_s=5.0, bytes_max=100)
+                await calls.request("b", "POST", "/admin/halt", b"{}", timeout_s=5.0, bytes_max=100)
 
     asyncio.run(inside())
     assert taken == [b"{}"]
@@ -348,7 +348,7 @@ def test_what_aiohttp_repeats_has_its_whole_body_again():
         app.add_routes([web.put("/jobs", breaking_at(2, taken))])
         async with made.raw("b", app), made.calls("a") as calls:
             for _ in range(2):
-                assert await calls.ask("b", "PUT", "/jobs", body, timeout_s=5, bytes_max=100) == b"there"
+                assert await calls.request("b", "PUT", "/jobs", body, timeout_s=5, bytes_max=100) == b"there"
 
     asyncio.run(inside())
     assert [it for _, it in taken] == [body] * 3

@@ -45,7 +45,7 @@ class Node:
         self.relays = relays
 
     async def ask(self, node: str, path: str = "/jobs", method: str = "GET", body: bytes = b"") -> bytes:
-        return await self.calls.ask(node, method, path, body, timeout_s=WAIT_S, bytes_max=1 << 26)
+        return await self.calls.request(node, method, path, body, timeout_s=WAIT_S, bytes_max=1 << 26)
 
     def parked(self, node: str) -> int:
         """How many connections of a node wait here."""
@@ -271,7 +271,7 @@ def test_only_members_may_park_and_only_as_themselves():
             writer.close()
             with pytest.raises(CallRefused, match="Upgrade: tcp"):
                 await b.ask("a", "/cluster/relay")
-            connection = await b.relays._ask("a", "/cluster/relay")
+            connection = await b.relays._open_tunnel("a", "/cluster/relay")
             await asyncio.get_running_loop().sock_sendall(connection, READY)
             await until(lambda: a.parked("b"))
             assert a.relays.relay._nodes.keys() == {"b"}

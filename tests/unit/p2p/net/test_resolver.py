@@ -52,7 +52,7 @@ def dns(monkeypatch):
 
 async def connect_http(host, port):
     async with HttpClient() as http:
-        await http.ask("GET", f"{host}:{port}", "/", limits=aiohttp.ClientTimeout(), bytes_max=100)
+        await http.request("GET", f"{host}:{port}", "/", limits=aiohttp.ClientTimeout(), bytes_max=100)
 
 
 async def connect_raft(host, port):
@@ -113,7 +113,7 @@ def test_a_connection_to_the_wrong_node_is_not_reused(dns, by_name):
         async with mesh.serving("c", {"GET /jobs": jobs}) as server, mesh.calls("a") as calls:
             mesh.addresses["b"] = (f"{dns.name if by_name else '127.0.0.1'}:{server.port}",)
             with pytest.raises(Unreachable) as refusal:
-                await calls.ask("b", "GET", "/jobs", timeout_s=30, bytes_max=100)
+                await calls.request("b", "GET", "/jobs", timeout_s=30, bytes_max=100)
             assert refusal.value.codes == {"other_host" if by_name else "other_audience"}
             await until(lambda: not server.runner.server.connections, limit_s=8)
 

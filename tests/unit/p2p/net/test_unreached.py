@@ -28,7 +28,7 @@ async def remark_on(address: str, tls: ssl.SSLContext | None) -> str:
         with pytest.raises(PeerError) as raised:
             await calls.who(address)
         assert raised.value.code in TLS_FAULTS
-        await watch.ask_peers(calls)
+        await watch.check_peers(calls)
     (remark,) = (condition.message for condition in watch.conditions)
     return remark
 

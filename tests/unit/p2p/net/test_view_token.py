@@ -48,19 +48,19 @@ def test_it_reads_changes_nothing_and_ends_with_its_open_connections():
     async def run() -> None:
         known = ClusterTokens(tokens(), "a", cluster, lambda: cluster.now)
         async with guarded_node(cluster=known, limits=ConnectionLimits(headers_s=600)) as node:
-            begun = await node.ask("POST", "/session", body=json.dumps({"token": token}).encode())
+            begun = await node.request("POST", "/session", body=json.dumps({"token": token}).encode())
             session = {"Cookie": begun.headers["Set-Cookie"].partition(";")[0]}
             for shown in (bearer(token), session):
-                assert json.loads((await node.ask("GET", "/status", FAR | shown)).body) == {"principal": "viewer"}
-                assert (await node.ask("GET", "/admin/promote", FAR | shown)).code == "not_allowed"
-                assert (await node.ask("POST", "/admin/halt", FAR | shown, b"{}")).code == "not_allowed"
+                assert json.loads((await node.request("GET", "/status", FAR | shown)).body) == {"principal": "viewer"}
+                assert (await node.request("GET", "/admin/promote", FAR | shown)).code == "not_allowed"
+                assert (await node.request("POST", "/admin/halt", FAR | shown, b"{}")).code == "not_allowed"
 
             reader, writer = await asyncio.open_connection("127.0.0.1", node.port)
             writer.write(f"GET /status HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\r\n".encode())
             assert (await reader.readline()).startswith(b"HTTP/1.1 200")
             cluster.do(Leave(node=record.name))
-            assert (await node.ask("GET", "/status", FAR | bearer(token))).code == "wrong_token"
-            assert (await node.ask("GET", "/status", FAR | session)).code == "session_over"
+            assert (await node.request("GET", "/status", FAR | bearer(token))).code == "wrong_token"
+            assert (await node.request("GET", "/status", FAR | session)).code == "session_over"
             async with asyncio.timeout(60):
                 await reader.read()
             writer.close()

@@ -120,7 +120,7 @@ def test_a_change_that_loses_a_race_is_proposed_again(cluster):
     async def overtaken(body):
         if STEPS not in cluster.values:
             cluster.set({STEPS: 9})
-        return cluster.ask(body)
+        return cluster.submit(body)
 
     sync = cluster.start("a", {"seed": 3}, write=overtaken)
     assert cluster.values == {"seed": 2, STEPS: 9}
@@ -144,7 +144,7 @@ def test_a_failing_write_is_a_condition_until_it_succeeds(cluster):
     async def write(body):
         if errors:
             raise errors.pop()
-        return cluster.ask(body)
+        return cluster.submit(body)
 
     sync = cluster.start("a", {"seed": 3}, write=write)
     assert [condition.detail for condition in sync.conditions()] == ["the disk is full"]
@@ -197,7 +197,7 @@ def test_before_finalization_explicit_values_and_the_defaults_of_voters_conflict
 
     for name, own in loaded.items():
         local, sync = cluster.create(name, explicit_values(own.settings), settings=own.settings, status=LocalStatus())
-        checks[name] = local, SettingsConflicts(local, sync, SimpleNamespace(ask=ask), lambda: cluster.later(1000))
+        checks[name] = local, SettingsConflicts(local, sync, SimpleNamespace(request=ask), lambda: cluster.later(1000))
     cluster.do(TakeRole(role="LEADER", node="a", session=1, lease_s=60))
     cluster.do(SetVoters(voters=("a", "voter")))
     for _, check in [*checks.values()] * 2:
@@ -216,7 +216,7 @@ def test_a_comparison_that_keeps_failing_is_logged_once(tmp_path, caplog):
     cluster = Nodes(tmp_path, schema=1)
     cluster.create("b", {})
     local, sync = cluster.create("a", {}, settings=load(environment={}).settings, status=LocalStatus())
-    check = SettingsConflicts(local, sync, SimpleNamespace(ask=ask), iter(range(0, 10**6, 1000)).__next__)
+    check = SettingsConflicts(local, sync, SimpleNamespace(request=ask), iter(range(0, 10**6, 1000)).__next__)
     caplog.set_level("WARNING", "p2p.node.settings_conflicts")
     warnings = []
     for _ in range(6):

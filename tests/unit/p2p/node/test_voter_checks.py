@@ -41,7 +41,7 @@ class Node:
         given: Any = (self, self, consensus, self.heartbeat)
         self.checks = VoterChecks(*given, lambda: self.now)
 
-    async def ask(self, node: str, *_: object, **__: object) -> bytes:
+    async def request(self, node: str, *_: object, **__: object) -> bytes:
         raise self.responses.get(node, CallTimedOut(node, "no complete response within 3 s"))
 
     def hear(self, *nodes: str, ahead_s: float = 0.0) -> None:

@@ -15,7 +15,7 @@ class ScriptedCalls:
         self._responses = deque(answers)
         self.asked: list[tuple[Endpoint, tuple[str, ...], Any]] = []  # with the ids, and the query or the body
 
-    async def ask(self, endpoint: Endpoint, *ids: str, query: Any = None, body: Any = None) -> Reply:
+    async def request(self, endpoint: Endpoint, *ids: str, query: Any = None, body: Any = None) -> Reply:
         self.asked.append((endpoint, ids, dict(query) if body is None and query is not None else body))
         expected, status, content = self._responses.popleft()
         assert expected == endpoint

@@ -13,7 +13,7 @@ from p2p.rental import provider_calls
 from p2p.rental.provider_calls import Endpoint, ProviderCalls
 
 KEY = "secret-key-0123456789"
-LIST = Endpoint("GET", "/machines/{}/", 3.0, is_question=True)
+LIST = Endpoint("GET", "/machines/{}/", 3.0, is_idempotent=True)
 RENT = Endpoint("PUT", "/asks/{}/", 3.0, limit_s=0.3)
 
 
@@ -64,7 +64,7 @@ def status(code, text="{}", **headers):
 
 def test_a_call_has_its_path_its_query_and_the_key_in_a_header():
     provider = Provider(status(200, '{"a": 1}'))
-    reply = provider.use(lambda calls: calls.ask(LIST, "a/b", query={"limit": "25"}))
+    reply = provider.use(lambda calls: calls.request(LIST, "a/b", query={"limit": "25"}))
     assert (reply.status, reply.content) == (200, b'{"a": 1}')
     assert provider.calls == [(100.0, "GET /v2/machines/a%2Fb/?limit=25", f"Bearer {KEY}")]
 
@@ -73,8 +73,8 @@ def test_calls_of_an_endpoint_take_turns_with_a_pause_and_do_not_hold_up_others(
     provider = Provider(status(200))
 
     async def work(calls):
-        await asyncio.gather(*(calls.ask(LIST, str(it)) for it in range(3)))
-        await calls.ask(RENT, "1")
+        await asyncio.gather(*(calls.request(LIST, str(it)) for it in range(3)))
+        await calls.request(RENT, "1")
 
     provider.use(work)
     assert provider.times() == [0, 3, 6, 6]
@@ -82,68 +82,68 @@ def test_calls_of_an_endpoint_take_turns_with_a_pause_and_do_not_hold_up_others(
 
 def test_a_question_is_repeated_after_growing_waits_and_an_order_never():
     provider = Provider(status(429, "too frequent"), status(502), "cut", status(200))
-    assert provider.use(lambda calls: calls.ask(LIST, "1")).status == 200
+    assert provider.use(lambda calls: calls.request(LIST, "1")).status == 200
     waits = [after - before for before, after in zip(provider.times(), provider.times()[1:], strict=False)]
     assert [3 <= waits[0] <= 4, 4 <= waits[1] <= 8, 8 <= waits[2] <= 16] == [True] * 3
     for answer in (status(429), status(500), status(200)):
         provider = Provider(answer)
-        provider.use(lambda calls: calls.ask(RENT, "1"))
+        provider.use(lambda calls: calls.request(RENT, "1"))
         assert len(provider.calls) == 1
     for answer, why in (("cut", "disconnected"), ("hang", "no response within 0.3 s")):
         provider = Provider(answer)
         with pytest.raises(ProviderError, match=why) as error:
-            provider.use(lambda calls: calls.ask(RENT, "1"))
+            provider.use(lambda calls: calls.request(RENT, "1"))
         assert len(provider.calls) == 1
         assert not isinstance(error.value, OrderRefusedError)  # it may have taken effect
 
 
 def test_a_question_is_given_up_in_the_end():
     provider = Provider(status(503))
-    assert provider.use(lambda calls: calls.ask(LIST, "1")).status == 503
+    assert provider.use(lambda calls: calls.request(LIST, "1")).status == 503
     assert len(provider.calls) == 1 + len(provider_calls.WAITS_S)
 
 
 def test_retry_after_is_obeyed_also_by_the_next_caller():
     provider = Provider(status(429, Retry_After="50"), status(200))
-    provider.use(lambda calls: calls.ask(LIST, "1"))
+    provider.use(lambda calls: calls.request(LIST, "1"))
     assert provider.times() == [0, 50]
     provider = Provider(status(429, Retry_After="1000"), status(200))
     with pytest.raises(OrderRefusedError, match="for 1000 s"):
-        provider.use(lambda calls: calls.ask(LIST, "1"))
+        provider.use(lambda calls: calls.request(LIST, "1"))
     provider = Provider(status(429, Retry_After="50"), status(200))
 
     async def order_twice(calls):
-        assert (await calls.ask(RENT, "1")).status == 429
+        assert (await calls.request(RENT, "1")).status == 429
         with pytest.raises(OrderRefusedError, match="for 50 s"):
-            await calls.ask(RENT, "1")
+            await calls.request(RENT, "1")
 
     provider.use(order_twice)
     provider = Provider(status(429, Retry_After="Wed, 21 Oct 2026 07:28:00 GMT"), status(200))
-    provider.use(lambda calls: calls.ask(LIST, "1"))
+    provider.use(lambda calls: calls.request(LIST, "1"))
     assert len(provider.calls) == 2
 
 
 def test_answers_are_bounded(monkeypatch):
     monkeypatch.setattr(provider_calls, "RESPONSE_BYTES_MAX", 1000)
     with pytest.raises(ProviderError, match="more than 1000 bytes"):
-        Provider(status(200, "x" * 1001)).use(lambda calls: calls.ask(RENT, "1"))
+        Provider(status(200, "x" * 1001)).use(lambda calls: calls.request(RENT, "1"))
 
 
 def test_redirects_are_not_followed():
     provider = Provider(status(302, Location="/elsewhere"))
-    assert provider.use(lambda calls: calls.ask(LIST, "1")).status == 302
+    assert provider.use(lambda calls: calls.request(LIST, "1")).status == 302
     assert len(provider.calls) == 1
 
 
 def test_the_key_is_in_no_message_answer_or_log(caplog):
     caplog.set_level(logging.DEBUG)
     provider = Provider(status(401, f'{{"error": "bad key {KEY}"}}'))
-    assert provider.use(lambda calls: calls.ask(LIST, "1")).content == b'{"error": "bad key (key)"}'
+    assert provider.use(lambda calls: calls.request(LIST, "1")).content == b'{"error": "bad key (key)"}'
     assert KEY not in caplog.text
 
     async def nowhere():
         async with ProviderCalls("cloud", "http://127.0.0.1:1", Token(KEY, "test"), sleep=provider.sleep) as calls:
-            await calls.ask(RENT, "1")
+            await calls.request(RENT, "1")
 
     with pytest.raises(ProviderError, match=r"cloud: PUT /asks/.*: Connection refused"):
         asyncio.run(nowhere())
@@ -151,8 +151,8 @@ def test_the_key_is_in_no_message_answer_or_log(caplog):
 
 def test_an_account_wide_limit_spaces_the_calls_of_different_endpoints():
     async def work(calls):
-        await calls.ask(LIST, "a")
-        await calls.ask(Endpoint("DELETE", "/machines/{}/", 3.0), "a")
+        await calls.request(LIST, "a")
+        await calls.request(Endpoint("DELETE", "/machines/{}/", 3.0), "a")
 
     provider = Provider(status(200))
     provider.use(work, spacing_s=1.0)

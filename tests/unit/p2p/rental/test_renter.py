@@ -61,7 +61,7 @@ class Fleet(NoCluster):
     async def drain(self, node):
         return await asyncio.sleep(5, True)
 
-    async def ask(self, node, *_, **__):
+    async def request(self, node, *_, **__):
         if not self.has_counters or node not in self._running:
             raise CallError(node, "no response")
         machine = self._running[node]

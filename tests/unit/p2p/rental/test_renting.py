@@ -50,7 +50,7 @@ class Nodes:
     async def stop(self, name: str) -> None:
         await self.running.pop(name).__aexit__()
 
-    async def ask(self, node, method, path, body=b"", *, timeout_s, bytes_max) -> bytes:
+    async def request(self, node, method, path, body=b"", *, timeout_s, bytes_max) -> bytes:
         if node not in self.running:
             raise CallError(f"{node} is silent")
         return self.running[node].ledger.model_dump_json().encode()

@@ -116,13 +116,13 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
             async def playing() -> tuple[str | None, str | None]:
                 await follower.refresh()
                 copied = champions.player(GAME)
-                return (await node.ask("POST", "/move", MOVE))["player"]["sha256"], copied and copied.sha256
+                return (await node.request("POST", "/move", MOVE))["player"]["sha256"], copied and copied.sha256
 
             assert await playing() == (None, None)
-            refused = await node.ask("POST", "/move", {**MOVE, "player": "champion"}, 409)
+            refused = await node.request("POST", "/move", {**MOVE, "player": "champion"}, 409)
             assert refused["error"]["code"] == "no_champion"
             cluster.crowned(first)
-            await node.ask("POST", "/move", MOVE, 503)  # its file has not come yet
+            await node.request("POST", "/move", MOVE, 503)  # its file has not come yet
             files.add_blob(first, nets[first])
             assert (await playing(), follower.problem) == ((first, first), "")
             cluster.crowned(second)
@@ -133,7 +133,7 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
             monkeypatch.setattr(node_champions, "promotion_elo", lambda *_: 1234.0)
             await follower.refresh()
             assert champions.player(GAME).elo == 1234
-            await node.ask("GET", f"/champions/{first}", status=404)
+            await node.request("GET", f"/champions/{first}", status=404)
             assert champions.cluster_id == "c1"
             monkeypatch.setattr(LocalConsensus, "write_problem", "no majority")
             fresh = Server(NodeSource(urls[1], None), tmp_path / "fresh")
