@@ -105,8 +105,8 @@ class Node:
         get_paths = ("/health", "/health/", "/status", "/jobs/{number}", "/admin/promote", "/secrets")
         get_paths += ("/costs", "/config", "/cluster/rental")
         app.add_routes([web.get(path, self.handle) for path in get_paths])
-        orders = ("/admin/halt", "/admin/promote", "/admin/{anything}", "/secrets")
-        app.add_routes([web.post(path, self.handle) for path in orders])
+        post_paths = ("/admin/halt", "/admin/promote", "/admin/{anything}", "/secrets")
+        app.add_routes([web.post(path, self.handle) for path in post_paths])
         app.add_routes(mounted(session_handlers(gate, secrets.token_bytes)))
         return app
 

@@ -86,7 +86,7 @@ class FakeDoor:
         )
         self.content = encode_status(self.status)
         self.is_well = Health(status="ok")
-        self.orders: list[str] = []
+        self.actions: list[str] = []
         self.states = {"JOB_REAPER": State.RUNNING}
 
     @property
@@ -138,8 +138,8 @@ class FakeDoor:
             raise TimeoutError
         if not isinstance(body, HaltAll):
             return self.loop.submit(body)
-        self.orders.append(body.reason)
-        if len(self.orders) == 1:
+        self.actions.append(body.reason)
+        if len(self.actions) == 1:
             return Result(accepted=True, seq=7)
         refusal = CommandRefusal.create(RefusalCode.ALREADY_HALTED, by="admin")
         return Result(accepted=False, seq=7, reason="halted already", refusal=refusal)
@@ -151,13 +151,13 @@ class FakeDoor:
         }
 
     async def start(self, name: str) -> None:
-        if self.states[name] is State.RUNNING and "broken" in self.orders:
+        if self.states[name] is State.RUNNING and "broken" in self.actions:
             raise RulesError(f"{name} cannot be started")
-        self.orders.append(f"start {name}")
+        self.actions.append(f"start {name}")
         self.states[name] = State.RUNNING
 
     async def stop(self, name: str) -> None:
-        self.orders.append(f"stop {name}")
+        self.actions.append(f"stop {name}")
         self.states[name] = State.STOPPED
 
 

@@ -41,6 +41,6 @@ class Ref(PeerMessage):
         return self.sha256[:STEM_DIGITS]
 
     @property
-    def order(self) -> tuple[int, str]:
+    def sort_key(self) -> tuple[int, str]:
         """The sort key for newest first."""
         return -self.at, self.sha256

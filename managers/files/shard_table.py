@@ -178,7 +178,7 @@ class ShardTable:
         if any(changed) or is_first:
             found = {ref.sha256: ref for scanned in folders for _, ref in scanned}
             self._by_digest = found | {ref.manifest: ref for ref in found.values() if ref.manifest}
-            self._refs = tuple(sorted(found.values(), key=lambda ref: ref.order))
+            self._refs = tuple(sorted(found.values(), key=lambda ref: ref.sort_key))
         if is_first and not self._folder.shard_index.exists():  # it is lost, and old shards may have no copies any more
             self.announce(ref.stem for ref in self._refs if ref.own)
         self._scanned_at = self._monotonic()

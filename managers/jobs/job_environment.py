@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from config.environment import BACKGROUND_JOB, GPU_LEASES, SECRETS
 from managers.jobs.process_group import MARK
-from managers.state.ports import Order
+from managers.state.ports import LaunchRequest
 
 THREADS = ("OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS", "NUMEXPR_NUM_THREADS", "NUMBA_NUM_THREADS")
 DEVICES = "CUDA_VISIBLE_DEVICES"
@@ -12,13 +12,13 @@ ORDER = "CUDA_DEVICE_ORDER"  # CUDA numbers devices by speed by default, but NVM
 MANY_THREADS = frozenset({"training"})  # the kinds that use all their cores in one process
 
 
-def job_environment(inherited: Mapping[str, str], order: Order, mark: str) -> dict[str, str]:
+def job_environment(inherited: Mapping[str, str], request: LaunchRequest, mark: str) -> dict[str, str]:
     """The inherited variables without secrets, with the threads and the GPUs that the job was granted."""
     environment = {name: value for name, value in inherited.items() if name not in SECRETS}
-    threads = order.cores if order.kind in MANY_THREADS else 1
-    own = {DEVICES: order.gpu or "", ORDER: "PCI_BUS_ID", MARK: mark}
-    if order.gpu_leases is not None:
-        own[GPU_LEASES] = str(order.gpu_leases.absolute())
-    if order.is_background:
+    threads = request.cores if request.kind in MANY_THREADS else 1
+    own = {DEVICES: request.gpu or "", ORDER: "PCI_BUS_ID", MARK: mark}
+    if request.gpu_leases is not None:
+        own[GPU_LEASES] = str(request.gpu_leases.absolute())
+    if request.is_background:
         own[BACKGROUND_JOB] = "1"
     return environment | dict.fromkeys(THREADS, str(threads)) | own

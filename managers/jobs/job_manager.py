@@ -48,7 +48,7 @@ from managers.state.ports import (
     Launcher,
     LaunchError,
     LaunchMemoryError,
-    Order,
+    LaunchRequest,
     Report,
     Usage,
 )
@@ -141,7 +141,7 @@ class JobHost:
         is_excluded = self.is_guest or settings.uses_slurm or settings.training.machines == 1
         return None if is_excluded else settings.training.trusted_network
 
-    async def order(self, job: Job, cores: int, gpus: str = "") -> Order:
+    async def prepare_launch(self, job: Job, cores: int, gpus: str = "") -> LaunchRequest:
         """Make the folders of a job and return the launcher's order for it; StorageError when they cannot be made."""
         kept = self.folder
         settings = self.settings
@@ -168,7 +168,7 @@ class JobHost:
             with suppress(StorageError):  # on a disk without links it plays with this net until it ends
                 await asyncio.to_thread(lead_to, given.link, kept.net(given.net))
                 spec = spec.model_copy(update={"model": str(given.link)})
-        return Order(
+        return LaunchRequest(
             name=job.id,
             fence=job.fence,
             kind=job.process_kind,
@@ -463,8 +463,10 @@ class JobManager:
         """Start one selfplay process, perhaps on standby; call `free_gpus` when it has ended or failed to start."""
         if uses_gpu(process.task) and (devices := self.gpus.devices()):
             if is_open_ended(process) and not self.host.settings.uses_slurm:
-                order = await self.host.order(process, process.cores, name_of(devices[0]))  # the pool chooses the GPU
-                return await self._pool.start(order, process.game)
+                request = await self.host.prepare_launch(
+                    process, process.cores, name_of(devices[0])
+                )  # the pool chooses the GPU
+                return await self._pool.start(request, process.game)
             self.gpus.take(process.id, process.kind, preemptible=False)
         return await self._launch(process)
 
@@ -475,7 +477,7 @@ class JobManager:
 
     async def _launch(self, process: Job) -> Child:
         gpus = names_of(self.gpus.granted(process.id))
-        return await self.launcher.start(await self.host.order(process, process.cores, gpus))
+        return await self.launcher.start(await self.host.prepare_launch(process, process.cores, gpus))
 
     def _note_gpus(self, running: ActiveJob) -> None:
         """Record which GPUs a job has now; those of selfplay change while it runs."""

@@ -11,7 +11,7 @@ from typing import IO
 from managers.jobs.process_ending import ErrorTail, ending_of
 from managers.jobs.process_group import Exit, Load, ProcessGroup
 from managers.jobs.reports import REPORT_BYTES_MAX, ActivityTracker, LineCutter, ReportLines, ReportQueue, report_of
-from managers.state.ports import EndCause, Ending, Order, Report, Usage
+from managers.state.ports import EndCause, Ending, LaunchRequest, Report, Usage
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
 
 CHUNK_BYTES = 64 << 10  # read from a pipe at once
@@ -28,13 +28,13 @@ class LocalChild:
 
     def __init__(
         self,
-        order: Order,
+        request: LaunchRequest,
         group: ProcessGroup,
         write: Callable[[bytes], Awaitable[None]],
         monotonic: Callable[[], float],
     ) -> None:
         """`write` appends to the job's log."""
-        self.order = order
+        self.request = request
         self.group = group
         self.exited: asyncio.Future[Exit] = asyncio.get_running_loop().create_future()
         self._ended: asyncio.Future[Ending] = asyncio.get_running_loop().create_future()
@@ -42,7 +42,7 @@ class LocalChild:
         self._monotonic = monotonic
         self._queue = ReportQueue()
         self._tail = ErrorTail()
-        self._lines = ReportLines(order.kind)
+        self._lines = ReportLines(request.kind)
         self._activity = ActivityTracker(monotonic())
         self._end_cause: tuple[EndCause, str] | None = None  # why the node ended it, if it did
         self._load = Load(0, 0.0)
@@ -51,7 +51,7 @@ class LocalChild:
     @property
     def name(self) -> str:
         """The job's name."""
-        return self.order.name
+        return self.request.name
 
     @property
     def pid(self) -> int:

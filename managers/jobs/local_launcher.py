@@ -39,7 +39,7 @@ from managers.jobs.memory_kills import MemoryKills
 from managers.jobs.process_ending import too_large, too_silent
 from managers.jobs.process_group import Load, ProcessGroup, sample
 from managers.runtime.hardware import boot_id
-from managers.state.ports import EndCause, LaunchError, Leftover, Order
+from managers.state.ports import EndCause, LaunchError, LaunchRequest, Leftover
 from ringrift_core.errors import InvariantError, PreconditionError, StorageError
 from ringrift_core.storage import make_folder, write_whole
 
@@ -128,13 +128,13 @@ class LocalLauncher:
                 self._writer.shutdown(wait=False)
                 self._sampler.shutdown(wait=False, cancel_futures=True)
 
-    async def start(self, order: Order) -> LocalChild:
+    async def start(self, order: LaunchRequest) -> LocalChild:
         """Start a job; see `managers.state.ports.Launcher.start`."""
         if order.folder.parent != self._jobs_folder:
             raise InvariantError(f"job {order.name}: {order.folder} is not in {self._jobs_folder}")
         if order.name in self._starting or order.name in self._children:
             raise PreconditionError(f"job {order.name} is already running here: stop it first")
-        if any(order.folder == child.order.folder for child in self._children.values()):
+        if any(order.folder == child.request.folder for child in self._children.values()):
             raise PreconditionError(f"job {order.name}: another job is running in {order.folder}")
         self._starting.add(order.name)
         try:
@@ -173,42 +173,42 @@ class LocalLauncher:
                 threading.Thread(target=_end_spawned, args=(spawning,), name="launcher-abandon").start()
             raise
 
-    def _spawn(self, order: Order, job_log: JobLog) -> ProcessGroup:
+    def _spawn(self, request: LaunchRequest, job_log: JobLog) -> ProcessGroup:
         """Start a job's process; runs in the writer thread.
 
         The record is written first, so that the next session finds the process whenever this node is killed.
         """
         self._memory_kills.look()
         mark = secrets.token_hex(16)
-        environment = job_environment(self._environment, order, mark)
-        make_folder(order.folder)
-        for leftover in sweep_folders([order.folder], self._settings.stop_s):
+        environment = job_environment(self._environment, request, mark)
+        make_folder(request.folder)
+        for leftover in sweep_folders([request.folder], self._settings.stop_s):
             if not leftover.ended:
                 raise LaunchError(
-                    f"job {order.name}: processes {leftover.pids} of an earlier attempt cannot be stopped"
+                    f"job {request.name}: processes {leftover.pids} of an earlier attempt cannot be stopped"
                 )
-        spec = order.folder / SPEC
-        record = JobRecord(name=order.name, fence=order.fence, mark=mark, spec=str(spec), boot_id=boot_id())
-        write_whole(spec, order.spec)
-        write_record(order.folder, record)
+        spec = request.folder / SPEC
+        record = JobRecord(name=request.name, fence=request.fence, mark=mark, spec=str(spec), boot_id=boot_id())
+        write_whole(spec, request.spec)
+        write_record(request.folder, record)
         prune(self._log_folder, self._settings.logs_max)
-        job_log.write(f"[fence {order.fence}]\n".encode())
+        job_log.write(f"[fence {request.fence}]\n".encode())
         try:
             group = ProcessGroup([*self._command, str(spec)], environment)
         except LaunchError:
-            remove_record(order.folder)
+            remove_record(request.folder)
             raise
         with suppress(StorageError):  # the disk is full: the process can still be found by its mark
-            write_record(order.folder, with_process(record, group.pid))
+            write_record(request.folder, with_process(record, group.pid))
         return group
 
-    def _adopt(self, order: Order, group: ProcessGroup, job_log: JobLog) -> LocalChild:
+    def _adopt(self, request: LaunchRequest, group: ProcessGroup, job_log: JobLog) -> LocalChild:
         async def write(content: bytes) -> None:
             await self._in_writer(partial(job_log.write, content))
 
-        child = LocalChild(order, group, write, self._monotonic)
+        child = LocalChild(request, group, write, self._monotonic)
         reaping = (child, self._memory_kills, asyncio.get_running_loop())
-        reaper = threading.Thread(target=_reap, args=reaping, name=f"reap-{order.name}")
+        reaper = threading.Thread(target=_reap, args=reaping, name=f"reap-{request.name}")
         reaper.daemon = True
         try:
             reaper.start()
@@ -216,18 +216,18 @@ class LocalLauncher:
             group.signal(signal.SIGKILL)
             self._writer.submit(group.wait)
             child.abandon()
-            raise LaunchError(f"job {order.name}: cannot start a thread; run fewer jobs here") from None
+            raise LaunchError(f"job {request.name}: cannot start a thread; run fewer jobs here") from None
         if not self._open:  # the launcher was closed while this job was started
             group.signal(signal.SIGKILL)
             child.abandon()
             raise InvariantError("the launcher is not running")
-        self._children[order.name] = child
-        self._tasks.create_task(self._attend(child), name=f"job-{order.name}")
+        self._children[request.name] = child
+        self._tasks.create_task(self._attend(child), name=f"job-{request.name}")
         return child
 
     async def _attend(self, child: LocalChild) -> None:
         try:
-            await child.attend(partial(self._in_writer, partial(remove_record, child.order.folder)))
+            await child.attend(partial(self._in_writer, partial(remove_record, child.request.folder)))
         finally:
             child.abandon()
             del self._children[child.name]  # before those that wait for its end continue
@@ -260,9 +260,9 @@ class LocalLauncher:
     def _judge(self, child: LocalChild) -> None:
         if child.ending:
             return
-        usage, max_bytes, hang_s = child.usage(), child.order.memory_bytes_max, self._get_hang_s()
+        usage, max_bytes, hang_s = child.usage(), child.request.memory_bytes_max, self._get_hang_s()
         if max_bytes is not None and usage.rss_bytes > max_bytes:
-            why = too_large(child.order.kind, usage.rss_bytes, max_bytes)
+            why = too_large(child.request.kind, usage.rss_bytes, max_bytes)
             self._tasks.create_task(child.end(EndCause.MEMORY, why, 0.0))
         elif usage.silent_s > hang_s:
             self._tasks.create_task(child.end(EndCause.HANG, too_silent(hang_s), self._settings.stop_s))

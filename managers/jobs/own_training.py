@@ -64,8 +64,8 @@ class OwnTraining:
         try:
             await self._inputs.fetch(job)
             gpus = await self.jobs.gpus.acquire(job.id, job.task)
-            order = await self.jobs.host.order(job, job.cores, names_of(gpus))
-            child = await self.jobs.launcher.start(replace(order, is_background=True))
+            request = await self.jobs.host.prepare_launch(job, job.cores, names_of(gpus))
+            child = await self.jobs.launcher.start(replace(request, is_background=True))
             try:
                 return await self._attend(child)
             finally:

@@ -15,7 +15,7 @@ from math import inf
 from managers.jobs.gpu_grants import POLL_S, GpuGrants, names_of
 from managers.jobs.team import TOTALS
 from managers.state.apply import seed_of
-from managers.state.ports import Child, EndCause, Ending, Launcher, LaunchError, Order, Report, Usage
+from managers.state.ports import Child, EndCause, Ending, Launcher, LaunchError, LaunchRequest, Report, Usage
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.spec import SelfplaySpec
 
@@ -36,18 +36,18 @@ class SelfplayPool:
         self._rotated_at: float | None = None
         self._uses_cores = False
 
-    async def start(self, order: Order, game: str) -> Child:
+    async def start(self, request: LaunchRequest, game: str) -> Child:
         """As `Launcher.start`, but the pool chooses the GPU, and the process may begin on standby.
 
         The caller reads the child's reports to their end, and passes them to `GpuGrants.check_report`.
         """
-        self._games[order.name] = game
+        self._games[request.name] = game
         self._scheduled_at = -inf
-        process = PooledProcess(self, order)
+        process = PooledProcess(self, request)
         try:
             await process.launch()
         except BaseException:
-            self.remove(order.name)
+            self.remove(request.name)
             raise
         return process
 
@@ -97,8 +97,8 @@ class SelfplayPool:
 class PooledProcess:
     """Implements Child for a process that is launched and stopped as its placement changes; totals span launches."""
 
-    def __init__(self, pool: SelfplayPool, order: Order) -> None:
-        self._pool, self._order = pool, order
+    def __init__(self, pool: SelfplayPool, request: LaunchRequest) -> None:
+        self._pool, self._request = pool, request
         self._child: Child | None = None
         self._gpu = ""  # of the latest launch
         self._launches = 0
@@ -111,7 +111,7 @@ class PooledProcess:
     @property
     def name(self) -> str:
         """The name of the process."""
-        return self._order.name
+        return self._request.name
 
     @property
     def pid(self) -> int:
@@ -126,13 +126,13 @@ class PooledProcess:
             self._pool.requeue_if_revoked(self.name)
             if self._is_stopped or (gpu := self._pool.placement(self.name)) is None:
                 return
-            order = replace(self._order, gpu=gpu or None)
+            request = replace(self._request, gpu=gpu or None)
             if self._launches:  # the same seed would play the same openings again
-                spec = SelfplaySpec.model_validate_json(order.spec)
+                spec = SelfplaySpec.model_validate_json(request.spec)
                 spec = spec.model_copy(update={"seed": seed_of(str(spec.seed), self._launches)})
-                order = replace(order, spec=spec.model_dump_json().encode())
+                request = replace(request, spec=spec.model_dump_json().encode())
             self._gpu, self._launches, self._is_moving = gpu, self._launches + 1, False
-            self._child = await self._pool.launcher.start(order)
+            self._child = await self._pool.launcher.start(request)
 
     async def reports(self) -> AsyncIterator[Report]:
         """Yield the reports of each launch, and progress with `standby` 1 in between."""

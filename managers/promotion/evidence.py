@@ -32,7 +32,7 @@ from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord
-from managers.state.ports import Child, Launcher, Order, StateSource
+from managers.state.ports import Child, Launcher, LaunchRequest, StateSource
 from managers.state.tasks import GauntletOutcome, GauntletTask
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet
@@ -222,7 +222,7 @@ class Evidence:
         name = f"{OWN}evidence-{stem}"
         folder = self._folder.job(name)
         child = await self._launcher.start(
-            Order(name=name, fence=0, kind="evidence", spec=spec.model_dump_json().encode(), folder=folder)
+            LaunchRequest(name=name, fence=0, kind="evidence", spec=spec.model_dump_json().encode(), folder=folder)
         )
         try:
             fault = await _fault_in(child)

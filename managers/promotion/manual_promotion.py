@@ -218,16 +218,16 @@ class ManualPromotion:
 
     async def _propose(self, request: Request, net: AdmittedNet) -> str:
         """Propose the command for a request; returns why it is refused, or ""."""
-        order = self._order_of(request, net)
-        if isinstance(order, str):
-            return order
-        if net.sha256 not in self._consensus.state.learner(order.game).nets:
+        command = self._build_command(request, net)
+        if isinstance(command, str):
+            return command
+        if net.sha256 not in self._consensus.state.learner(command.game).nets:
             await self._intake.require_readable(net, self._consensus.state)
-            await self._proposer.propose(AddNet(game=order.game, **net.model_dump(exclude={"rules_digest"})))
-        response = await self._proposer.propose(order)
+            await self._proposer.propose(AddNet(game=command.game, **net.model_dump(exclude={"rules_digest"})))
+        response = await self._proposer.propose(command)
         return "" if response.accepted else response.reason
 
-    def _order_of(self, request: Request, net: AdmittedNet) -> Judge | Promote | str:
+    def _build_command(self, request: Request, net: AdmittedNet) -> Judge | Promote | str:
         """The command for a request; otherwise why it is refused, or "" if the state has all that it needs."""
         state, settings = self._consensus.state, self._controller.settings
         game, short = str(request.key), net.sha256[:16]

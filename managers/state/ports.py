@@ -118,7 +118,7 @@ class EndCause(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class LaunchRequest:
     """A job to run on this node. RulesError for an invalid name or GPU and for numbers out of range."""
 
     name: str
@@ -206,7 +206,7 @@ class Child(Protocol):
 class Launcher(Protocol):
     """Starts jobs as processes on this node."""
 
-    async def start(self, order: Order) -> Child:
+    async def start(self, request: LaunchRequest) -> Child:
         """Start a job. StorageError when its files cannot be written, LaunchError when no process can be started.
 
         RulesError when this node cannot run the order, such as a job that runs already. A start that is cancelled

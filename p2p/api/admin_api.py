@@ -38,7 +38,7 @@ def admin_handlers(node: NodeFacade) -> Handlers:
             DaemonsResponse(daemons={name: daemon_row(it) for name, it in node.local.services.items()})
         )
 
-    async def order(request: web.Request) -> web.Response:
+    async def control_daemon(request: web.Request) -> web.Response:
         await body_of(request, EmptyBody)
         name, action = request.match_info["name"], request.match_info["action"]
         if action not in ACTIONS:
@@ -55,7 +55,7 @@ def admin_handlers(node: NodeFacade) -> Handlers:
         "POST /admin/halt": halt,
         "POST /admin/resume": resume,
         "GET /admin/daemons": daemons,
-        "POST /admin/daemons/{name}/{action}": order,
+        "POST /admin/daemons/{name}/{action}": control_daemon,
     }
 
 

@@ -61,7 +61,7 @@ async def as_it_is(content: bytes) -> bytes:
 class Translation:
     """Converts bodies between names that only this node knows and names that all nodes know."""
 
-    order: Translate = as_it_is  # the body of the request
+    request: Translate = as_it_is  # the body of the request
     response: Translate = as_it_is  # the body of the leader's response
     refusal: Translate = as_it_is  # the same if the leader refuses
 
@@ -102,15 +102,15 @@ class Forwarder:
             if not self._local.leads:
                 return await self._forward(request, translation)
             if request.method not in SAFE_METHODS:
-                await self._check_order(request)
+                await self._require_admin_token(request)
             return await handler(request)
 
         return handle
 
-    async def _check_order(self, request: web.Request) -> None:
+    async def _require_admin_token(self, request: web.Request) -> None:
         """RequestError if the cluster takes no orders from the sender of a request that this node has admitted."""
         shown = self._credential(request).get("Authorization", "")
-        if not await self._cluster.takes_orders(bearer_of(shown)):
+        if not await self._cluster.accepts_admin_token(bearer_of(shown)):
             text = (
                 f"the cluster accepts changes only with its admin token, and {self._node} has a different token or none"
             )
@@ -139,8 +139,8 @@ class Forwarder:
                 f"too many requests ({TOGETHER_MAX}) are waiting for the leader; try again", 503, code="busy"
             )
         async with self._slots:
-            content = await translation.order(await request.read())
-            status, kind, body = await self._call_leader(_Order(request, content, shown), leader, address)
+            content = await translation.request(await request.read())
+            status, kind, body = await self._call_leader(_ForwardedRequest(request, content, shown), leader, address)
         if status == 401 and "Authorization" not in request.headers:  # the user has shown no token that could be wrong
             raise _not_leader(
                 leader, f"it does not accept the token of {self._node}" if shown else _no_token(self._node)
@@ -156,11 +156,11 @@ class Forwarder:
         token = (grant and grant.token) or self._credentials.token_of(request[PRINCIPAL])
         return {} if token is None else {"Authorization": f"Bearer {token.reveal()}"}
 
-    async def _call_leader(self, order: "_Order", leader: Member, address: str) -> HttpResponse:
+    async def _call_leader(self, call: "_ForwardedRequest", leader: Member, address: str) -> HttpResponse:
         doubting = asyncio.get_running_loop().call_later(DOUBT_S, self._voters.doubt, leader.node)
         try:
             return await wait_while_possible(
-                self._send_request(order, address), lambda: self._why_useless(leader), RESPONSE_S
+                self._send_request(call, address), lambda: self._why_useless(leader), RESPONSE_S
             )
         except aiohttp.ClientConnectorError as error:
             why = f"{one_line(str(error))}{_also(self._local.consensus.write_problem)}"
@@ -180,19 +180,19 @@ class Forwarder:
             return f"{present.node} is now the leader"
         return self._voters.why_nobody_can_write
 
-    async def _send_request(self, order: "_Order", address: str) -> HttpResponse:
+    async def _send_request(self, call: "_ForwardedRequest", address: str) -> HttpResponse:
         return await self._http.request(
-            order.request.method,
+            call.request.method,
             address,
-            order.request.raw_path,
-            order.content,
+            call.request.raw_path,
+            call.content,
             limits=aiohttp.ClientTimeout(total=RESPONSE_S, sock_connect=CONNECT_S),
             bytes_max=RESPONSE_BYTES_MAX,
-            headers={**order.credential, FORWARDED_BY: self._node},
+            headers={**call.credential, FORWARDED_BY: self._node},
         )
 
 
-class _Order(NamedTuple):
+class _ForwardedRequest(NamedTuple):
     """A request that is forwarded."""
 
     request: web.Request

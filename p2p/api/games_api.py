@@ -35,7 +35,7 @@ from ringrift_core.play.records import (
     LiveGamesResponse,
     Result,
     after_cursor,
-    order,
+    newest_first_key,
     page_of,
 )
 
@@ -99,7 +99,7 @@ class Games:
             LiveGamesResponse.model_validate_json(own),
             *await self._query_nodes(nodes, request, LiveGamesResponse),
         ]
-        rows = sorted(unique(row for response in pages for row in response.games), key=order)
+        rows = sorted(unique(row for response in pages for row in response.games), key=newest_first_key)
         return LiveGamesResponse(games=tuple(rows)).model_dump_json().encode()
 
     async def _live_game(self, request: web.Request) -> web.Response:

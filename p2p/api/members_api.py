@@ -15,7 +15,13 @@ from typing import Protocol
 from aiohttp import web
 
 from p2p.api.forms import EmptyBody
-from p2p.membership.member_orders import MachineOrder, MemberOrders, MemberResponse, PauseRequest, RemoveMemberRequest
+from p2p.membership.member_orders import (
+    MemberAdmin,
+    MemberResponse,
+    PauseRequest,
+    RemoveMemberRequest,
+    SetPausedRequest,
+)
 from p2p.net.errors import Handler, body_of
 from p2p.net.json_answer import Handlers, json_response
 
@@ -33,31 +39,31 @@ class OwnNode(Protocol):
     def draining(self) -> bool:
         """Whether it is draining."""
 
-    async def ordered(self, order: MachineOrder) -> MemberResponse:
+    async def ordered(self, request: SetPausedRequest) -> MemberResponse:
         """Pause it, or end its pause."""
 
 
-def member_handlers(orders: MemberOrders, own: OwnNode) -> Handlers:
+def member_handlers(admin: MemberAdmin, own: OwnNode) -> Handlers:
     """The handlers, by route."""
 
     async def drain(request: web.Request) -> web.Response:
         await body_of(request, EmptyBody)
-        return json_response(await orders.drain(request.match_info["node"]))
+        return json_response(await admin.drain(request.match_info["node"]))
 
     async def pause(request: web.Request) -> web.Response:
         body = await body_of(request, PauseRequest)
-        return json_response(await orders.pause(request.match_info["node"], body.for_s))
+        return json_response(await admin.pause(request.match_info["node"], body.for_s))
 
     async def resume(request: web.Request) -> web.Response:
         await body_of(request, EmptyBody)
-        return json_response(await orders.resume(request.match_info["node"]))
+        return json_response(await admin.resume(request.match_info["node"]))
 
     async def remove(request: web.Request) -> web.Response:
         body = await body_of(request, RemoveMemberRequest)
-        return json_response(await orders.remove(request.match_info["node"], with_results=body.with_results))
+        return json_response(await admin.remove(request.match_info["node"], with_results=body.with_results))
 
     async def ordered(request: web.Request) -> web.Response:
-        return json_response(await own.ordered(await body_of(request, MachineOrder)))
+        return json_response(await own.ordered(await body_of(request, SetPausedRequest)))
 
     return {
         "POST /admin/nodes/{node}/drain": drain,
@@ -75,13 +81,13 @@ def own_first(handlers: Handlers, own: OwnNode) -> Handlers:
         if request.match_info["node"] != own.node:
             return await handlers[PAUSE](request)
         body = await body_of(request, PauseRequest)
-        return json_response(await own.ordered(MachineOrder(paused=True, for_s=body.for_s)))
+        return json_response(await own.ordered(SetPausedRequest(paused=True, for_s=body.for_s)))
 
     async def resume(request: web.Request) -> web.StreamResponse:
         if request.match_info["node"] != own.node:
             return await handlers[RESUME](request)
         await body_of(request, EmptyBody)
-        response = await own.ordered(MachineOrder(paused=False))
+        response = await own.ordered(SetPausedRequest(paused=False))
         return await handlers[RESUME](request) if own.draining else json_response(response)
 
     replaced: dict[str, Handler] = {PAUSE: pause, RESUME: resume}

@@ -23,7 +23,7 @@ from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.serving.orders import Task, may_be_for_champion, order_of, players_of
+from ringrift_core.serving.orders import Task, may_be_for_champion, players_of, resolve_move_spec
 from ringrift_core.serving.records import (
     MoveRequest,
     PositionRequest,
@@ -68,11 +68,11 @@ def move_handlers(workers: MoveWorkers, champions: Champions) -> Handlers:
         now, body = time.monotonic(), await body_of(request, MoveRequest)
         champion = await champions.champion(str(body.key)) if may_be_for_champion(body) else None
         try:
-            order = order_of(body, task, champion and champion.player, now)
+            search = resolve_move_spec(body, task, champion and champion.player, now)
         except UnplayableError as error:
             raise RequestError(str(error), 409, code=error.code) from None
         async with cancel_on_disconnect(request):
-            response = await workers.request(task, json_of(order), champion and champion.file, game_number(body))
+            response = await workers.request(task, json_of(search), champion and champion.file, game_number(body))
         return raw_json_response(content_of(response))
 
     async def position(request: web.Request) -> web.Response:

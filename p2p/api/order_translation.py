@@ -40,7 +40,7 @@ SIGNS_OF_EARLIER = (b".pth: there is no such file", b"to_sha256")  # in refusals
 ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
-class OrderTranslation:
+class NetPathTranslator:
     """Translates between one node and its leader."""
 
     def __init__(self, node: NodeFacade, catalogue: Catalogue) -> None:

@@ -48,7 +48,10 @@ class PlayApi:
             "GET /play/players": self._players,
             "GET /play/{id}": self._state,
             "POST /play/{id}/ply": self._ply,
-            **{f"POST /play/{{id}}/{what}": self._order for what in ("undo", "takeback", "resign", "hint", "save")},
+            **{
+                f"POST /play/{{id}}/{what}": self._run_game_action
+                for what in ("undo", "takeback", "resign", "hint", "save")
+            },
             "DELETE /play/{id}": self._end,
         }
 
@@ -157,7 +160,7 @@ class PlayApi:
             found_in(await self._play.request("ply", table=request.match_info["id"], text=body.text))
         )
 
-    async def _order(self, request: web.Request) -> web.Response:
+    async def _run_game_action(self, request: web.Request) -> web.Response:
         """Do what the last part of the path names."""
         await body_of(request, EmptyBody)
         what = request.path.rpartition("/")[2]

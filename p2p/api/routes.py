@@ -46,7 +46,7 @@ from p2p.membership.bootstrap import Adoption, Card
 from p2p.membership.event_seal import SharedEvent
 from p2p.membership.heartbeat import HeartbeatResponse
 from p2p.membership.invitation import CreateTokensRequest, TokensResponse
-from p2p.membership.member_orders import MachineOrder, MemberResponse, PauseRequest
+from p2p.membership.member_orders import MemberResponse, PauseRequest, SetPausedRequest
 from p2p.membership.reach import DialBackRequest, KeyProofRequest, Proof, Reached
 from p2p.membership.state_check import StateDigests
 from p2p.membership.upgrade_status import FinalizeRequest, FinalizeResponse, SupportedSchema, UpgradeStatus
@@ -467,7 +467,7 @@ ROUTES = (
     Route("POST", "/cluster/runs/{job}/team", NODES, "sent by nodes of 0.3.0 to plan a shared run; the plan is "
           "always one machine", TeamPlan, RunPace),
     Route("POST", "/cluster/pause", frozenset({Principal.VOTER}), "pause or resume this node, on the leader's order",
-          MemberResponse, MachineOrder),
+          MemberResponse, SetPausedRequest),
     get("/cluster/voters", "the voters, their leader, any missing voters, and what a pending voter change is "
         "waiting for; queries the other voters", VotersResponse, READERS),
     get("/cluster/standing", "whether this node is a voter, and its view of the other voters", VoterReport, NODES),

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from managers.state.commands import Body
     from p2p.node.running import NodeWish
 
-ORDER = {"halt": "halted", "resume": "resumed"}
+DONE_MESSAGES = {"halt": "halted", "resume": "resumed"}
 T = TypeVar("T")
 
 
@@ -67,7 +67,7 @@ def loop(
     for remark in loaded.remarks:
         typer.echo(f"note: {remark}", err=True)
     if halt or resume:
-        order(loaded.settings, "halt" if halt else "resume", reason, as_json=as_json, url=url)
+        print_halt_or_resume(loaded.settings, "halt" if halt else "resume", reason, as_json=as_json, url=url)
     elif status:
         show_status(loaded.settings, as_json=as_json)
     elif watch:
@@ -233,7 +233,9 @@ async def stored_status(settings: "Settings") -> "Status":
         return status_of(sight)
 
 
-def order(settings: "Settings", name: str, reason: str, *, as_json: bool, url: str | None = None) -> None:
+def print_halt_or_resume(
+    settings: "Settings", name: str, reason: str, *, as_json: bool, url: str | None = None
+) -> None:
     """Halt or resume through a node, or in its folder if none runs, and print the result."""
     import json
 
@@ -241,7 +243,7 @@ def order(settings: "Settings", name: str, reason: str, *, as_json: bool, url: s
     if as_json:
         typer.echo(json.dumps({"changed": changed, "reason": why}))
     else:
-        typer.echo(ORDER[name] if changed else why)
+        typer.echo(DONE_MESSAGES[name] if changed else why)
 
 
 def ordered(settings: "Settings", name: str, reason: str, url: str | None = None) -> tuple[bool, str]:

@@ -65,7 +65,7 @@ def drain(
     as_json: AsGivenOption = False,
 ) -> None:
     """Give a node no new jobs, let its jobs finish and copy its files; then its machine can be switched off."""
-    _order(choose_node(url, data_dir), node, "drain", wait=wait, as_json=as_json)
+    _run_node_action(choose_node(url, data_dir), node, "drain", wait=wait, as_json=as_json)
 
 
 @nodes.command()
@@ -81,7 +81,7 @@ def pause(
     On that machine itself, this works even while the cluster has no leader.
     """
     body: dict[str, object] = {} if for_time is None else {"for_s": seconds_of(for_time)}
-    _order(choose_node(url, data_dir), node, "pause", body, as_json=as_json)
+    _run_node_action(choose_node(url, data_dir), node, "pause", body, as_json=as_json)
 
 
 @nodes.command("unretire", help="The same as `resume`.")
@@ -90,7 +90,7 @@ def resume(
     node: NodeArgument, url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False
 ) -> None:
     """Let a node accept jobs again after a pause or a drain."""
-    _order(choose_node(url, data_dir), node, "resume", as_json=as_json)
+    _run_node_action(choose_node(url, data_dir), node, "resume", as_json=as_json)
 
 
 @nodes.command()
@@ -103,7 +103,7 @@ def remove(
 ) -> None:
     """Remove a node and its key from the cluster, which frees its name. If it is still running, it exits."""
     body: dict[str, object] = {"with_results": True} if with_results else {}
-    _order(choose_node(url, data_dir), node, "remove", body, wait=True, as_json=as_json)
+    _run_node_action(choose_node(url, data_dir), node, "remove", body, wait=True, as_json=as_json)
 
 
 @nodes.command()
@@ -151,17 +151,17 @@ def _check_name(node: str) -> str:
     return node
 
 
-def _order(
+def _run_node_action(
     target: NodeTarget,
     node: str,
-    order: str,
+    action: str,
     body: Mapping[str, object] = MappingProxyType({}),
     *,
     wait: bool = False,
     as_json: bool,
 ) -> None:
     """Send an order, again and again until it is done if `wait` is set; print how it goes."""
-    path, shown = f"/admin/nodes/{_check_name(node)}/{order}", ""
+    path, shown = f"/admin/nodes/{_check_name(node)}/{action}", ""
     content = call_node(target, path, "POST", dict(body))
     while True:
         progress = as_object(content)

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from config.loading import Loaded
     from config.node_section import NodeSettings
     from config.yaml_file import Plain
-    from p2p.local_cluster.nodes import ClusterOrder, ClusterResult
+    from p2p.local_cluster.nodes import ClusterResult, LocalClusterSpec
     from p2p.local_cluster.plan import NodePlan, SharedOptions
 
 FOLDER = Path("out/cluster")
@@ -77,9 +77,9 @@ def up(
                 f"note: {stranger} is left over from a larger cluster and was not started; use --nodes to start it",
                 err=True,
             )
-        order = order_of(loaded, plans, shared, minutes, until_champion=until_champion)
-        order = replace(order, stays=stay and sys.stdout.isatty())
-        raise typer.Exit(run(order, node.data_dir.absolute(), plain=plain, as_json=as_json))
+        spec = build_cluster_spec(loaded, plans, shared, minutes, until_champion=until_champion)
+        spec = replace(spec, stays=stay and sys.stdout.isatty())
+        raise typer.Exit(run(spec, node.data_dir.absolute(), plain=plain, as_json=as_json))
 
 
 # ---- before anything is started ----
@@ -163,18 +163,18 @@ def left_over(plans: "tuple[NodePlan, ...]") -> list[str]:
     return sorted(path.name for path in folder.glob("node-*") if path.is_dir() and path.name not in known)
 
 
-def order_of(
+def build_cluster_spec(
     loaded: "Loaded",
     plans: "tuple[NodePlan, ...]",
     shared: "SharedOptions",
     minutes: float | None,
     *,
     until_champion: bool,
-) -> "ClusterOrder":
+) -> "LocalClusterSpec":
     """Put together what `run` needs."""
     from config.environment import process_environment
     from p2p.local_cluster.child import node_environment
-    from p2p.local_cluster.nodes import ClusterOrder
+    from p2p.local_cluster.nodes import LocalClusterSpec
     from p2p.local_cluster.plan import arguments_of
     from p2p.net.tls import client_context
     from ringrift_core.kernel_cache import KernelSet, can_cache, is_compiled
@@ -182,7 +182,7 @@ def order_of(
     settings, folder = loaded.settings, plans[0].folder.parent
     tls = plans[0].tls
     missing = settings.node.computes and can_cache() and not is_compiled(KernelSet.ALL)
-    return ClusterOrder(
+    return LocalClusterSpec(
         plans=plans,
         arguments={plan.name: arguments_of(plan, shared) for plan in plans},
         environment=node_environment(process_environment()),
@@ -198,7 +198,7 @@ def order_of(
 # ---- while it runs ----
 
 
-def run(order: "ClusterOrder", folder: Path, *, plain: bool, as_json: bool) -> int:
+def run(spec: "LocalClusterSpec", folder: Path, *, plain: bool, as_json: bool) -> int:
     """Run the cluster and show it; returns the exit code."""
     import asyncio
     import resource
@@ -212,15 +212,15 @@ def run(order: "ClusterOrder", folder: Path, *, plain: bool, as_json: bool) -> i
     with ExitStack() as stack:
         stack.enter_context(logging_to(folder / "logs", debug=False))
         screen = screen_of(stack, CLUSTER, JsonClusterScreen if as_json else None, plain=plain)
-        screen.show_message(f"dashboard: {order.plans[0].url}/dashboard (available as soon as the nodes have started)")
+        screen.show_message(f"dashboard: {spec.plans[0].url}/dashboard (available as soon as the nodes have started)")
         screen.show_message(
-            f"{len(order.plans)} nodes are training {', '.join(order.games)} in {folder}; press Ctrl-C to stop"
+            f"{len(spec.plans)} nodes are training {', '.join(spec.games)} in {folder}; press Ctrl-C to stop"
         )
-        if (first := order.plans[0]).tls is not None:
+        if (first := spec.plans[0]).tls is not None:
             screen.show_message(f"to query a node: SSL_CERT_FILE={first.tls[0]} ringrift-p2p status --url {first.url}")
-        ending = asyncio.run(run_cluster(order, screen))
+        ending = asyncio.run(run_cluster(spec, screen))
     used = resource.getrusage(resource.RUSAGE_CHILDREN)
-    files = canonical_files(order, ending)
+    files = canonical_files(spec, ending)
     cpu_s = used.ru_utime + used.ru_stime
     if as_json:
         line = EndLine(code=ending.code, reached=ending.reached, seconds=ending.seconds, cpu_s=cpu_s, files=files)
@@ -230,13 +230,13 @@ def run(order: "ClusterOrder", folder: Path, *, plain: bool, as_json: bool) -> i
     return ending.code
 
 
-def canonical_files(order: "ClusterOrder", ending: "ClusterResult") -> dict[str, tuple[str, ...]]:
+def canonical_files(spec: "LocalClusterSpec", ending: "ClusterResult") -> dict[str, tuple[str, ...]]:
     """Paths of the installed champions on the nodes, by game."""
     from p2p.local_cluster.cluster_view import installed
 
     return {
         game: found
-        for game in order.games
+        for game in spec.games
         if (
             found := tuple(
                 str(node.plan.folder / "models" / f"canonical_{game}.pth")

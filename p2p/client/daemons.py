@@ -63,15 +63,15 @@ class DaemonManager:
 
     async def start(self, daemon: str) -> None:
         """Start a daemon; nothing changes if it runs already. RulesError for an unknown one."""
-        await asyncio.to_thread(_order, daemon, "start")
+        await asyncio.to_thread(_send_daemon_action, daemon, "start")
 
     async def stop(self, daemon: str) -> None:
         """Stop a daemon, and before it those that depend on it; they stay down until they are started."""
-        await asyncio.to_thread(_order, daemon, "stop")
+        await asyncio.to_thread(_send_daemon_action, daemon, "stop")
 
     async def restart(self, daemon: str) -> None:
         """Stop and start a daemon."""
-        await asyncio.to_thread(_order, daemon, "restart")
+        await asyncio.to_thread(_send_daemon_action, daemon, "restart")
 
     def get_daemon_status(self, daemon: str) -> DaemonRow:
         """The status of a daemon; RulesError for an unknown one."""
@@ -129,7 +129,7 @@ def _explain_absence(name: str) -> None:
         raise PreconditionError(f"this node does not run {name}: {ABSENCE_REASONS[name]}")
 
 
-def _order(daemon: str, action: str) -> None:
+def _send_daemon_action(daemon: str, action: str) -> None:
     """Start, stop or restart a daemon; RulesError for an unknown one."""
     try:
         node_http().post(f"/admin/daemons/{segment(_known(daemon))}/{action}", DaemonResponse, {})

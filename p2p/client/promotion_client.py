@@ -34,7 +34,7 @@ GATE = "/admin/promote"
 POLL_S = 1.0  # between two polls
 SILENCES_MAX = 30  # failed polls in a row, after which the last error is raised
 NOT_FOUND, UNAVAILABLE = 404, 503  # HTTP status of an unknown request, and while there is no leader
-ORDER_S = 60.0  # for an answer: the leader may have to write the order and to install a net first
+REQUEST_S = 60.0  # for an answer: the leader may have to write the order and to install a net first
 
 ShowMessage = Callable[[str], None]  # prints a message
 ResponseT = TypeVar("ResponseT", bound=BaseModel)
@@ -54,14 +54,14 @@ def promotion_client(http: NodeHttp | None, data_dir: Path) -> "PromotionClient"
 
 def _through_socket(data_dir: Path) -> AskNode:
     async def ask(method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
-        return await request(data_dir, method, path, body, timeout_s=ORDER_S)
+        return await request(data_dir, method, path, body, timeout_s=REQUEST_S)
 
     return ask
 
 
 def over_http(http: NodeHttp) -> AskNode:
     """Ask a node over HTTP."""
-    patient = replace(http, timeout_s=ORDER_S)
+    patient = replace(http, timeout_s=REQUEST_S)
 
     async def ask(method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
         response: dict[str, object] = json.loads(await asyncio.to_thread(patient.ask, method, path, body))

@@ -214,5 +214,5 @@ def _contents(folders: Iterable[ScannedFolder], shards: Iterable[Ref]) -> Conten
     """Keep one reference for each digest."""
     found = {ref.sha256: (ref, scanned.folder / name) for scanned in folders for name, ref in scanned}
     listed = (ref for ref, _ in found.values() if ref.kind != "part")  # the state names the nodes that have parts
-    refs = tuple(sorted((*shards, *listed), key=lambda ref: ref.order))
+    refs = tuple(sorted((*shards, *listed), key=lambda ref: ref.sort_key))
     return Contents(refs, {sha256: path for sha256, (_, path) in found.items()}, root_of(refs))

@@ -119,12 +119,12 @@ class ModelKeeper:
         self._problems = {file: problem for file, problem in self._problems.items() if file in missing}
         self._here = frozenset(champions_of(state).values()) - {file.name for file in missing}
         fetched, deadline = 0, monotonic() + TURN_S
-        for file in sorted(missing, key=self._fetch_order):
+        for file in sorted(missing, key=self._fetch_priority):
             if others and file not in self._paused and monotonic() < deadline:
                 fetched += await self._fetch(file, others)
         return fetched
 
-    def _fetch_order(self, file: MissingFile) -> tuple[bool, bool, float]:
+    def _fetch_priority(self, file: MissingFile) -> tuple[bool, bool, float]:
         return file.is_archival, file.kind == "net", self._served_at.get(file.game, 0.0)
 
     @property

@@ -62,7 +62,7 @@ class PeerManifest:
         """Return the manifest with the newest files, `most` of them."""
         if len(self.refs) <= most:
             return self
-        newest = sorted(self.refs.values(), key=lambda ref: ref.order)[:most]
+        newest = sorted(self.refs.values(), key=lambda ref: ref.sort_key)[:most]
         return replace(self, refs={ref.sha256: ref for ref in newest}, is_cut=True)
 
     def merged_with(self, page: ManifestPage) -> "PeerManifest | None":

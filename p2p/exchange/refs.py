@@ -103,7 +103,7 @@ def page_of(refs: Sequence[Ref], cursor: str | None, limit: int = PAGE_MAX) -> t
         found = CURSOR.fullmatch(cursor)
         if found is None:
             raise ValueError("invalid cursor for this list")
-        first = bisect_right(refs, (-int(found[1]), found[2]), key=lambda ref: ref.order)
+        first = bisect_right(refs, (-int(found[1]), found[2]), key=lambda ref: ref.sort_key)
     page = tuple(refs[first : first + limit])
     more = first + limit < len(refs)
     return page, f"{page[-1].at}-{page[-1].sha256}" if more else None

@@ -148,7 +148,7 @@ def wanted_here(known: Holders, mine: Collection[str], alive: LivingNodes) -> li
         ref = places[0][1]
         if alive.me in takers(ref, places, alive):
             found.append(ref)
-    return sorted(found, key=lambda ref: ref.order)
+    return sorted(found, key=lambda ref: ref.sort_key)
 
 
 def merged_shards(
@@ -176,7 +176,7 @@ def affordable(held: Iterable[Ref], wanted: Iterable[Ref], quota_bytes: int) -> 
     held = list(held)
     here = {ref.sha256 for ref in held}
     left, fetch, drop = quota_bytes, [], []
-    for ref in sorted([*held, *wanted], key=lambda ref: ref.order):
+    for ref in sorted([*held, *wanted], key=lambda ref: ref.sort_key):
         left -= ref.size_bytes
         if left >= 0 and ref.sha256 not in here:
             fetch.append(ref)

@@ -112,7 +112,7 @@ def unneeded(mine: Iterable[Ref], elsewhere: Collection[str], rows_made: Mapping
     `elsewhere`: digests that other nodes hold; `rows_made`: by configuration, by the whole cluster.
     """
     left = {game: WINDOWS * window_rows(rows) for game, rows in rows_made.items()}
-    newest_first, old = sorted(mine, key=lambda it: it.order), list[Ref]()
+    newest_first, old = sorted(mine, key=lambda it: it.sort_key), list[Ref]()
     merged = {stem for ref in newest_first for stem in ref.parts}
     for ref in newest_first:
         if left[ref.game] <= 0:

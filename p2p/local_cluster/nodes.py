@@ -60,7 +60,7 @@ class ClusterScreen(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class ClusterOrder:
+class LocalClusterSpec:
     """What to run, and until when."""
 
     plans: tuple[NodePlan, ...]
@@ -85,19 +85,19 @@ class ClusterResult:
     view: LocalClusterView
 
 
-async def run_cluster(order: ClusterOrder, screen: ClusterScreen) -> ClusterResult:
+async def run_cluster(spec: LocalClusterSpec, screen: ClusterScreen) -> ClusterResult:
     """Run until a signal arrives, time is up, every node has the champions, or every node has failed too often."""
     stop = Stop()
     with signals(stop, screen):
-        async with HttpClient(order.trust) as http:
-            return await LocalCluster(order, screen, http).run(stop)
+        async with HttpClient(spec.trust) as http:
+            return await LocalCluster(spec, screen, http).run(stop)
 
 
 class LocalCluster:
     """The node processes of one order, and what is known of them."""
 
-    def __init__(self, order: ClusterOrder, screen: ClusterScreen, http: HttpClient) -> None:
-        self._order = order
+    def __init__(self, spec: LocalClusterSpec, screen: ClusterScreen, http: HttpClient) -> None:
+        self._spec = spec
         self._screen = screen
         self._began = time.monotonic()
         self._kill_now = asyncio.Event()
@@ -107,9 +107,9 @@ class LocalCluster:
         self._news = NewOutcomes()
         self._given_up: set[str] = set()
         self._supervisor: Supervisor | None = None
-        self._pollers = {plan.name: StatusPoller(plan, http) for plan in order.plans}
-        self._children = {plan.name: self._child(plan) for plan in order.plans}
-        self._kernels = None if order.kernels_log is None else self._compiler(order.kernels_log)
+        self._pollers = {plan.name: StatusPoller(plan, http) for plan in spec.plans}
+        self._children = {plan.name: self._child(plan) for plan in spec.plans}
+        self._kernels = None if spec.kernels_log is None else self._compiler(spec.kernels_log)
 
     async def run(self, stop: Stop) -> ClusterResult:
         """Start everything, watch it until the cluster should end, and stop it."""
@@ -117,15 +117,15 @@ class LocalCluster:
         async with Supervisor(
             list(self._services()), np.random.default_rng(), on_change=self._on_status
         ) as self._supervisor:
-            await self._until(stop.requested, self._reached, self._hopeless, minutes=self._order.minutes)
-            if self._order.stays and self._reached.is_set() and not stop.requested.is_set():
+            await self._until(stop.requested, self._reached, self._hopeless, minutes=self._spec.minutes)
+            if self._spec.stays and self._reached.is_set() and not stop.requested.is_set():
                 self._screen.show_message(self._ready_text)
                 await self._until(stop.requested, self._hopeless)
             view, reached = self.view(), self._reached.is_set()
             if not stop.requested.is_set():
                 self._screen.show_message(self._why_it_ends(view))
-        code = stop.code if stop.requested.is_set() and not (self._order.stays and reached) else 0
-        if self._order.until_champion and not reached and not stop.requested.is_set():
+        code = stop.code if stop.requested.is_set() and not (self._spec.stays and reached) else 0
+        if self._spec.until_champion and not reached and not stop.requested.is_set():
             code = NOT_REACHED
         if self._hopeless.is_set():
             code = NOT_REACHED
@@ -135,12 +135,12 @@ class LocalCluster:
         """The present state of the cluster."""
         states = {} if self._supervisor is None else self._supervisor.status()
         compiling = KERNELS in states and states[KERNELS].state is State.RUNNING
-        is_ready = self._order.stays and self._reached.is_set()
+        is_ready = self._spec.stays and self._reached.is_set()
         return LocalClusterView(
-            nodes=tuple(self._node(plan, states.get(plan.name)) for plan in self._order.plans),
-            games=self._order.games,
+            nodes=tuple(self._node(plan, states.get(plan.name)) for plan in self._spec.plans),
+            games=self._spec.games,
             uptime_s=time.monotonic() - self._began,
-            goal="a champion on every node" if self._order.until_champion and not is_ready else "",
+            goal="a champion on every node" if self._spec.until_champion and not is_ready else "",
             ready=self._ready_text if is_ready else "",
             kernels="compiling the rules of the game, only once on this machine" if compiling else "",
             has_started=self._has_started,
@@ -149,9 +149,9 @@ class LocalCluster:
     # ---- services ----
 
     def _services(self) -> Iterable[Service]:
-        for plan in self._order.plans:
+        for plan in self._spec.plans:
             run = partial(self._run_node, plan)
-            stop_s = self._order.drain_s + KILL_S
+            stop_s = self._spec.drain_s + KILL_S
             yield Service(name=plan.name, run=run, budget=BUDGET, stop_timeout_s=stop_s)
             yield Service(name=f"{plan.name} IS ASKED", run=partial(self._poll, plan))
         yield Service(name="PICTURE", run=self._draw)
@@ -185,7 +185,7 @@ class LocalCluster:
             for outcome in self._news.of(view.leading):
                 self._screen.show_outcome(outcome)
             self._screen.show(view)
-            if self._order.until_champion and self._has_started and next(missing_champions(view), None) is None:
+            if self._spec.until_champion and self._has_started and next(missing_champions(view), None) is None:
                 self._reached.set()
 
         await every(POLL_S, draw, timeout_s=POLL_S, beat=beat)
@@ -199,7 +199,7 @@ class LocalCluster:
 
     @property
     def _ready_text(self) -> str:
-        address = f"{self._order.plans[0].url}/dashboard#games/new/against/{self._order.games[0]}/champion"
+        address = f"{self._spec.plans[0].url}/dashboard#games/new/against/{self._spec.games[0]}/champion"
         return f"Your champion is ready: play it at {address} (training continues until you press Ctrl-C)"
 
     async def _until(self, *events: asyncio.Event, minutes: float | None = None) -> None:
@@ -216,8 +216,8 @@ class LocalCluster:
             return "all nodes have failed too many times; stopping"
         if self._reached.is_set():
             return "every node has installed the champions; stopping"
-        missing = "; ".join(missing_champions(view)) if self._order.until_champion else ""
-        return f"{self._order.minutes:g} minutes have passed{f', but {missing}' if missing else ''}; stopping"
+        missing = "; ".join(missing_champions(view)) if self._spec.until_champion else ""
+        return f"{self._spec.minutes:g} minutes have passed{f', but {missing}' if missing else ''}; stopping"
 
     # ---- state and messages ----
 
@@ -255,15 +255,15 @@ class LocalCluster:
     def _child(self, plan: NodePlan) -> ClusterProcess:
         return ClusterProcess(
             "p2p",
-            self._order.arguments[plan.name],
+            self._spec.arguments[plan.name],
             log=plan.log,
-            environment=self._order.environment,
-            grace_s=self._order.drain_s,
+            environment=self._spec.environment,
+            grace_s=self._spec.drain_s,
             kill_now=self._kill_now,
         )
 
     def _compiler(self, log: Path) -> ClusterProcess:
-        environment, hurry = self._order.environment, self._kill_now
+        environment, hurry = self._spec.environment, self._kill_now
         return ClusterProcess(
             KERNELS_MODULE, [], log=log, environment=environment, grace_s=KERNELS_GRACE_S, kill_now=hurry
         )

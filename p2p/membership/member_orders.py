@@ -1,4 +1,4 @@
-"""MemberOrders: drains, pauses, resumes and removes members on request; runs on the leader.
+"""MemberAdmin: drains, pauses, resumes and removes members on request; runs on the leader.
 
 `drain` and `remove` take time, because jobs end, files are copied and another node takes over a vote. Each call does
 the next step that is possible and says what is left, so the caller repeats it until `done`. Nothing is remembered in
@@ -40,7 +40,7 @@ class PauseRequest(StateRecord):
     for_s: Annotated[float, Field(gt=0, le=PAUSE_S_MAX)] | None = None
 
 
-class MachineOrder(PauseRequest):
+class SetPausedRequest(PauseRequest):
     """The leader's order to a node: to pause, or to end its pause."""
 
     paused: bool
@@ -61,7 +61,7 @@ class MemberResponse(StateRecord):
     waits: tuple[Text, ...] = ()  # what is left until it is done
 
 
-class MemberOrders:
+class MemberAdmin:
     """Carries out orders about members; RequestError for one that is impossible says what to do instead."""
 
     def __init__(self, local: "LocalNode", voters: "VoterView", exchange: "Exchange", calls: Calls) -> None:
@@ -85,7 +85,7 @@ class MemberOrders:
     async def pause(self, node: str, for_s: float | None) -> MemberResponse:
         """Have another node give back its jobs, so that its machine is free for its owner."""
         self._member(node)
-        return await self._order(node, MachineOrder(paused=True, for_s=for_s))
+        return await self._send_pause_request(node, SetPausedRequest(paused=True, for_s=for_s))
 
     async def resume(self, node: str) -> MemberResponse:
         """Give a node jobs again: ends a drain and a pause."""
@@ -95,7 +95,7 @@ class MemberOrders:
         if (why := self._local.silent.get(node)) is not None:
             text = f"{node} is {why}; it will get jobs again when it is back, unless it is paused"
             return MemberResponse(node=node, done=True, text=text)
-        return await self._order(node, MachineOrder(paused=False))
+        return await self._send_pause_request(node, SetPausedRequest(paused=False))
 
     async def remove(self, node: str, *, with_results: bool = False) -> MemberResponse:
         """Forget a node, with its key; a voter first gives its place to another node, if there is one.
@@ -206,9 +206,9 @@ class MemberOrders:
             [f"other nodes are copying {len(files)} files that exist nowhere else ({size_mb:.1f} MB)"] if files else []
         )
 
-    async def _order(self, node: str, order: MachineOrder) -> MemberResponse:
-        body = order.model_dump_json().encode()
-        here = f"ringrift-p2p nodes {'pause' if order.paused else 'resume'} {node}"
+    async def _send_pause_request(self, node: str, request: SetPausedRequest) -> MemberResponse:
+        body = request.model_dump_json().encode()
+        here = f"ringrift-p2p nodes {'pause' if request.paused else 'resume'} {node}"
         try:
             content = await self._calls.request(
                 node, "POST", PAUSE, body, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX
@@ -216,7 +216,7 @@ class MemberOrders:
         except CallRefused as error:
             if error.code != "not_found":
                 raise RequestError(f"{error}; run this on that machine: {here}", 503) from None
-            if order.paused:
+            if request.paused:
                 raise RequestError(
                     f"{node} runs an earlier version, which cannot pause: drain it instead", 409
                 ) from None

@@ -68,7 +68,7 @@ class ClusterTokens:
         record = self._state().admin_token
         return record is not None and record.digest == digest
 
-    async def takes_orders(self, text: str | None) -> bool:
+    async def accepts_admin_token(self, text: str | None) -> bool:
         """Whether the cluster accepts orders from a caller with this token, or with none."""
         present = self._state().admin_token
         return present is None or (text is not None and await self._hash_token(text) == present.digest)

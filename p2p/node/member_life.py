@@ -19,7 +19,7 @@ from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from p2p.exchange.exchange import Exchange
 from p2p.membership.heartbeat import Heartbeat
-from p2p.membership.member_orders import MachineOrder, MemberResponse
+from p2p.membership.member_orders import MemberResponse, SetPausedRequest
 from p2p.membership.membership_watch import MembershipStatus, MembershipWatch, describe_removed_guest, removed_text
 from p2p.membership.peer_calls import ProofCalls
 from p2p.membership.resting import REMOVED_FACT
@@ -82,15 +82,15 @@ class MemberLife:
         member = self._local.state.members.get(self.node)
         return member is not None and member.draining
 
-    async def ordered(self, order: MachineOrder) -> MemberResponse:
+    async def ordered(self, request: SetPausedRequest) -> MemberResponse:
         """Pause this node or end its pause; returns when the machine is free, or after FREE_S."""
         pause, node = self._local.machine.pause, self.node
-        if order.paused:
-            await pause.begin(self._kept, order.for_s)
+        if request.paused:
+            await pause.begin(self._kept, request.for_s)
         else:
             await pause.end(self._kept)
         self._pause_changed()
-        if not order.paused:
+        if not request.paused:
             return MemberResponse(node=node, done=True, text=f"{node} is accepting jobs again")
         with suppress(TimeoutError):
             async with asyncio.timeout(FREE_S):

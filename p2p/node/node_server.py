@@ -52,7 +52,7 @@ from p2p.api.node_champions import NodeChampions
 from p2p.api.node_facade import NodeFacade
 from p2p.api.nodes_api import NodeTable, nodes_handlers
 from p2p.api.notify_api import notify_handlers
-from p2p.api.order_translation import OrderTranslation
+from p2p.api.order_translation import NetPathTranslator
 from p2p.api.play_api import PlayApi
 from p2p.api.probes import probe_handlers
 from p2p.api.promotion_api import promotion_handlers
@@ -177,7 +177,7 @@ class NodeServer:
         """The handlers of all routes, by route; those that only the leader can answer are forwarded to it."""
         handlers = {**self._for_users(gate, metrics), **self._for_nodes()}
         translations = {
-            **OrderTranslation(self._facade, self.node.exchange.catalogue).by_route,
+            **NetPathTranslator(self._facade, self.node.exchange.catalogue).by_route,
             **upgrade_translations(self.node.upgrade),
             **settings_translations(self._facade),
         }
@@ -216,7 +216,7 @@ class NodeServer:
             **NodeChampions(facade).handlers(self.moves),
             **games.handlers,
             **LearningApi(self.play, games).handlers,
-            **member_handlers(node.orders, node.life),
+            **member_handlers(node.member_admin, node.life),
             **upgrade_handlers(node.upgrade, self._forwarder.wrap, node.settings_sync.reconcile),
             **sync_handlers(node.exchange),
             **costs_handlers(node.renting, elsewhere),

@@ -48,7 +48,7 @@ from p2p.membership.event_spread import EventSpread
 from p2p.membership.heartbeat import Clocks, Heartbeat
 from p2p.membership.invitation import collect_pins
 from p2p.membership.kept import add_reached, keep_contacts
-from p2p.membership.member_orders import MemberOrders
+from p2p.membership.member_orders import MemberAdmin
 from p2p.membership.membership_watch import refuse_removed
 from p2p.membership.peer_calls import ProofCalls
 from p2p.membership.peer_watch import PeerWatch
@@ -217,7 +217,7 @@ class Node:
         keep = partial(add_reached, basics.kept)
         self.whereabouts = Whereabouts(settings.node, basics.key.text, calls, local, keep, link.relays)
         self.life = MemberLife(link, pipeline, exchange, self._heartbeat, self.whereabouts)
-        self.orders = MemberOrders(local, self.voters, exchange, calls)
+        self.member_admin = MemberAdmin(local, self.voters, exchange, calls)
         self.upgrade = ClusterUpgrade(local, calls)
         self._peers = strangers(settings.node.peers, own_addresses(settings.node))
         self.peer_watch = PeerWatch(name, self._peers, local)
@@ -235,7 +235,7 @@ class Node:
 
         # rented machines and backups
         keys = keys_of(process_environment()) if duty == EVERYTHING else {}
-        self.renting = Renting(local, self.orders, keys, calls, exchange.withdrawn)
+        self.renting = Renting(local, self.member_admin, keys, calls, exchange.withdrawn)
         role, hours = local.role(EXTERNAL_SYNC_LEADER), settings.exchange.backup_hours
         targets = () if settings.exchange.backup_folder is None else (settings.exchange.backup_folder.absolute(),)
         self._backups = tuple(ExternalSync(folder.root, path, hours, role, run.clock, local.duties) for path in targets)

@@ -102,12 +102,12 @@ def dry_run(settings: Settings, request: Request, show_message: ShowMessage) -> 
     return dry_run_result(job.task, outcome)
 
 
-async def rollback(settings: Settings, order: RollbackSection, http: NodeHttp | None = None) -> RollbackResult:
+async def rollback(settings: Settings, request: RollbackSection, http: NodeHttp | None = None) -> RollbackResult:
     """Make an earlier version champion again and block the present champion."""
     with suppress(NotRunning):
-        return await promotion_client(http, settings.node.data_dir).roll_back(order)
+        return await promotion_client(http, settings.node.data_dir).roll_back(request)
     async with _own_node(settings, REQUESTS) as node:
-        return await node.rollback.rollback_model(order.game, order.to_version, order.reason, order.to_sha256)
+        return await node.rollback.rollback_model(request.game, request.to_version, request.reason, request.to_sha256)
 
 
 async def games_with_champions(settings: Settings, http: NodeHttp | None = None) -> tuple[str, ...]:

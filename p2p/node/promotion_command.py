@@ -142,9 +142,9 @@ def game_of_net(path: Path, default: ConfigKey) -> ConfigKey:
     return default
 
 
-def roll_back(settings: Settings, order: RollbackSection, *, as_json: bool, http: NodeHttp | None = None) -> int:
+def roll_back(settings: Settings, request: RollbackSection, *, as_json: bool, http: NodeHttp | None = None) -> int:
     """Roll a champion back, print the result and return the exit code."""
-    result = ended_by_signals(rollback(settings, order, http))
+    result = ended_by_signals(rollback(settings, request, http))
     if as_json:
         typer.echo(result.model_dump_json())
     elif result.success:

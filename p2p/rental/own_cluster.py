@@ -14,7 +14,7 @@ from managers.state.commands import Body, Drain
 from managers.state.members import RENTER
 from p2p.membership.bootstrap import Contact, contacts_in
 from p2p.membership.invitation import invite
-from p2p.membership.member_orders import MemberOrders
+from p2p.membership.member_orders import MemberAdmin
 from p2p.net.errors import RequestError
 from p2p.rental.own_package import Package
 from p2p.rental.reachability import is_reached
@@ -32,7 +32,7 @@ class OwnCluster:
     def __init__(
         self,
         node: LocalNode,
-        orders: MemberOrders,
+        orders: MemberAdmin,
         apis: Collection[str],
         package: Package | None,
         observe: Callable[[], Observations] | None = None,

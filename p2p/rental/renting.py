@@ -31,7 +31,7 @@ from managers.runtime.service import Beat, Service
 from managers.state.cluster_role import ClusterRole
 from managers.state.members import RENTER, RoleLease
 from p2p.consensus.following import Calls
-from p2p.membership.member_orders import MemberOrders
+from p2p.membership.member_orders import MemberAdmin
 from p2p.net.credentials import Token
 from p2p.net.node_calls import CallError
 from p2p.rental.accounts import URLS, open_account
@@ -66,7 +66,7 @@ class Renting:
     def __init__(
         self,
         node: LocalNode,
-        orders: MemberOrders,
+        orders: MemberAdmin,
         keys: Mapping[str, Token],
         calls: Calls,
         withdrawn: Container[str] = (),

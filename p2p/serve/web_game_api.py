@@ -24,7 +24,7 @@ from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.serving.web_game import messages, responses
 from ringrift_core.serving.web_game.ladder import EVALUATION, LADDER, Tier
 from ringrift_core.serving.web_game.messages import BODY_BYTES_MAX, GameState
-from ringrift_core.serving.web_game.orders import ChooseMove, EvaluatePosition, Order, OrderResult, ValidateMove
+from ringrift_core.serving.web_game.orders import ChooseMove, EvaluatePosition, ValidateMove, WebTask, WebTaskResult
 
 UPLOAD_S = 30.0  # the game's limit for a whole request
 UPLOADS_BYTES_MAX = 16 * BODY_BYTES_MAX  # being received at once; a game server sends up to 16 requests
@@ -69,10 +69,10 @@ class WebGameApi:
         tier, champion, detail = LADDER[body.difficulty], None, None
         try:
             champion = await self._find_champion(tier, body.game_state)
-            order = ChooseMove(champion.file.sha256 if champion else None, start + tier.think_time_ms / 1000, body)
-            result = await self._run(request, order, body.game_state, champion)
+            task = ChooseMove(champion.file.sha256 if champion else None, start + tier.think_time_ms / 1000, body)
+            result = await self._run(request, task, body.game_state, champion)
         except RulesError as error:
-            result, detail = OrderResult(), str(error)
+            result, detail = WebTaskResult(), str(error)
             self._metrics.count_null_move()
             if self._warnings.take(time.monotonic()):
                 logger.warning("no move for game %r, so the game plays a random one: %r", body.game_state.id, detail)
@@ -106,25 +106,25 @@ class WebGameApi:
             raise RequestError("the query is invalid", details=(str(error),)) from None
         return _respond(responses.build_ladder_response(query, self._champions.player, self._now()))
 
-    async def _evaluate(self, request: web.Request, state: GameState) -> tuple[OrderResult, Champion | None]:
+    async def _evaluate(self, request: web.Request, state: GameState) -> tuple[WebTaskResult, Champion | None]:
         champion = await self._find_champion(EVALUATION, state)
         deadline = time.monotonic() + EVALUATION.think_time_ms / 1000
-        order = EvaluatePosition(champion.file.sha256 if champion else None, deadline, state)
-        return await self._run(request, order, state, champion), champion
+        task = EvaluatePosition(champion.file.sha256 if champion else None, deadline, state)
+        return await self._run(request, task, state, champion), champion
 
     async def _find_champion(self, tier: Tier, state: GameState) -> Champion | None:
         return await self._champions.champion(str(state.key)) if tier.uses_champion else None
 
     async def _run(
-        self, request: web.Request, order: Order, state: GameState, champion: Champion | None
-    ) -> OrderResult:
+        self, request: web.Request, task: WebTask, state: GameState, champion: Champion | None
+    ) -> WebTaskResult:
         """The result from a worker; RulesError if it cannot handle the position."""
-        content = msgspec.json.encode(order)
+        content = msgspec.json.encode(task)
         async with cancel_on_disconnect(request):
             response = await self._workers.request("web_game", content, champion and champion.file, hash(state.id))
         if response.status == 400:
             raise InvalidArgumentError(msgspec.json.decode(response.content)["message"])
-        return msgspec.json.decode(content_of(response), type=OrderResult)
+        return msgspec.json.decode(content_of(response), type=WebTaskResult)
 
     async def _read(self, request: web.Request, schema: type[Body], bytes_max: int = BODY_BYTES_MAX) -> Body:
         size = bytes_max if request.content_length is None else request.content_length

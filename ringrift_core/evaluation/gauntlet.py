@@ -157,7 +157,7 @@ class GameGauntlet:
         check_opponents(candidate, opponents)
         prepare_folder(self._folder)
         rows: list[GauntletRow] = []
-        for number, opponent in enumerate(in_playing_order(opponents)):
+        for number, opponent in enumerate(sort_opponents(opponents)):
             rows.append(self._row(number, candidate, opponent, now, progress))
             if not rows[-1].passes:
                 break
@@ -260,7 +260,7 @@ def joined(chunks: Sequence[ChunkRange], at_once_max: int) -> tuple[ChunkRange, 
     return tuple(found)
 
 
-def in_playing_order(opponents: Sequence[GauntletOpponent]) -> list[GauntletOpponent]:
+def sort_opponents(opponents: Sequence[GauntletOpponent]) -> list[GauntletOpponent]:
     """Sort opponents in the order in which they are played: cheap ones first."""
     return sorted(opponents, key=lambda one: tuple(OpponentRole).index(one.role))
 

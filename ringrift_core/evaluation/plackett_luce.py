@@ -37,18 +37,18 @@ class Strengths:
     covariance: FloatArray  # [agents + players, agents + players], valid for differences only
 
 
-def fit(orders: Rankings, agents: int, precision: float) -> Strengths:
+def fit(rankings: Rankings, agents: int, precision: float) -> Strengths:
     """The most probable strengths, with Gaussian priors of `precision` > 0 around the mean of agents and of seats."""
-    players = orders.agents.shape[1]
+    players = rankings.agents.shape[1]
     prior = _prior(agents, players, precision)
     strengths = np.zeros(agents + players)
-    value, gradient, information = _judge(orders, strengths, prior)
+    value, gradient, information = _judge(rankings, strengths, prior)
     for _ in range(ROUNDS_MAX):
         step = cho_solve(cho_factor(information), gradient)
         if np.abs(step).max() < STEP_MIN:
             covariance = cho_solve(cho_factor(information), np.eye(len(strengths)))
             return Strengths(strengths[:agents], strengths[agents:], covariance)
-        while (judged := _judge(orders, strengths + step, prior))[0] < value - 1e-9 * abs(value):
+        while (judged := _judge(rankings, strengths + step, prior))[0] < value - 1e-9 * abs(value):
             step /= 2
         strengths = strengths + step
         value, gradient, information = judged
@@ -63,16 +63,16 @@ def _prior(agents: int, players: int, precision: float) -> FloatArray:
     return precision * np.eye(agents + players) + kinds.T @ kinds
 
 
-def _judge(orders: Rankings, strengths: FloatArray, prior: FloatArray) -> tuple[float, FloatArray, FloatArray]:
+def _judge(rankings: Rankings, strengths: FloatArray, prior: FloatArray) -> tuple[float, FloatArray, FloatArray]:
     """The logarithm of the posterior, its gradient and its negative Hessian."""
-    games, players = orders.agents.shape
+    games, players = rankings.agents.shape
     number = len(strengths)
-    places = (orders.agents, orders.seats + number - players)  # each player has two parameters
+    places = (rankings.agents, rankings.seats + number - players)  # each player has two parameters
     sums = strengths[places[0]] + strengths[places[1]]
     value = -0.5 * strengths @ prior @ strengths
     slope = np.zeros((games, players))
     curve = np.zeros((games, players, players))
-    weights = orders.weights
+    weights = rankings.weights
     for place in range(players - 1):
         left = sums[:, place:]
         top = left.max(axis=1)

@@ -118,14 +118,14 @@ def rate(tally: Tally, virtual_draws: float = VIRTUAL_DRAWS) -> Ratings:
     if not tally.finishes:
         raise PreconditionError(f"no games of {tally.key} to rate")
     agents = tuple(sorted({agent for finish in tally.finishes for agent in finish.agents}))
-    orders = orders_of(tally, agents)
-    strengths = fit(orders, len(agents), virtual_draws * PRECISION_OF_A_DRAW)
+    rankings = build_rankings(tally, agents)
+    strengths = fit(rankings, len(agents), virtual_draws * PRECISION_OF_A_DRAW)
     played = tally.played()
     centre = ANCHOR if ANCHOR in agents else max(agents, key=lambda agent: played[agent])
-    return Ratings(tally, agents, _links(orders, len(agents), agents.index(centre)), strengths)
+    return Ratings(tally, agents, _links(rankings, len(agents), agents.index(centre)), strengths)
 
 
-def orders_of(tally: Tally, agents: tuple[str, ...]) -> Rankings:
+def build_rankings(tally: Tally, agents: tuple[str, ...]) -> Rankings:
     """Convert finishes to orders without ties; a tie counts in equal parts for each order that it allows."""
     number = {agent: index for index, agent in enumerate(agents)}
     games: dict[tuple[tuple[int, ...], tuple[int, ...]], float] = {}
@@ -151,12 +151,12 @@ def _allowed(places: tuple[int, ...]) -> list[tuple[int, ...]]:
     ]
 
 
-def _links(orders: Rankings, agents: int, centre: int) -> tuple[Connection, ...]:
+def _links(rankings: Rankings, agents: int, centre: int) -> tuple[Connection, ...]:
     """Link of each agent to `centre`; without a prior only agents connected by wins both ways get finite ratings.
 
     This condition is due to Ford (1957).
     """
-    ahead, behind = _beaten(orders, agents)
+    ahead, behind = _beaten(rankings, agents)
     graph = csr_array((np.ones(len(ahead)), (ahead, behind)), shape=(agents, agents))
     met = connected_components(graph, directed=False)[1]
     both = connected_components(graph, directed=True, connection="strong")[1]
@@ -170,8 +170,8 @@ def _links(orders: Rankings, agents: int, centre: int) -> tuple[Connection, ...]
     )
 
 
-def _beaten(orders: Rankings, agents: int) -> tuple[IndexArray, IndexArray]:
+def _beaten(rankings: Rankings, agents: int) -> tuple[IndexArray, IndexArray]:
     """Distinct pairs of agents, as two arrays: the first finished ahead of the second at least once."""
-    first, second = np.triu_indices(orders.agents.shape[1], 1)
-    pairs = np.unique(orders.agents[:, first].ravel() * agents + orders.agents[:, second].ravel())
+    first, second = np.triu_indices(rankings.agents.shape[1], 1)
+    pairs = np.unique(rankings.agents[:, first].ravel() * agents + rankings.agents[:, second].ravel())
     return pairs // agents, pairs % agents

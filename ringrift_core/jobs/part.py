@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 
 from ringrift_core.blob import chunk_digests
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.gauntlet import GameGauntlet, in_playing_order
+from ringrift_core.evaluation.gauntlet import GameGauntlet, sort_opponents
 from ringrift_core.evaluation.parts import PURPOSE
 from ringrift_core.evaluation.series import SeriesHooks
 from ringrift_core.evaluation.stored_match import write_match
@@ -33,7 +33,7 @@ def run_part(spec: PartSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
     prepare_folder(spec.out)
     stopped = DeviceReport(stopped, emit, [candidate.judge])
     gauntlet = GameGauntlet(key, settings_of(whole), spec.out, SeriesHooks(beat=stop_check(stopped)))
-    rows = in_playing_order(opponents)
+    rows = sort_opponents(opponents)
     ends = {0, *(last for _, last in gauntlet.chunks(rows[spec.row].role))} if spec.row < len(rows) else set()
     if spec.first >= spec.last or not ends >= {spec.first, spec.last}:
         raise InvalidArgumentError(

@@ -297,7 +297,7 @@ class DecisivePositionsResponse(PlayRecord):
     positions: tuple[DecidedPosition, ...]
 
 
-def order(row: GameHead) -> tuple[float, str]:
+def newest_first_key(row: GameHead) -> tuple[float, str]:
     """The sort key for newest first, the same on every node."""
     return -row.at, row.id
 
@@ -315,10 +315,10 @@ def after_cursor(cursor: str) -> tuple[float, str]:
 
 def page_of(rows: Iterable[GameRow], end: str, limit: int) -> GamesResponse:
     """The first `limit` of some rows that are complete up to the cursor `end`; "": no more rows follow."""
-    found = sorted(rows, key=order)
+    found = sorted(rows, key=newest_first_key)
     if end:
         at, game_id = after_cursor(end)
-        found = [row for row in found if order(row) <= (-at, game_id)]
+        found = [row for row in found if newest_first_key(row) <= (-at, game_id)]
     if len(found) > limit:
         end = cursor_at(found[limit - 1].at, found[limit - 1].id)
     return GamesResponse(games=tuple(found[:limit]), next=end or None)

@@ -27,11 +27,11 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
 from ringrift_core.serving.answers import compute_move, describe_position
 from ringrift_core.serving.judges import Judges
-from ringrift_core.serving.orders import CANCEL, MoveOrder, order_of
+from ringrift_core.serving.orders import CANCEL, MoveSpec, resolve_move_spec
 from ringrift_core.serving.records import MoveRequest, PositionRequest, UnplayableError
 from ringrift_core.serving.replays import Replays
 from ringrift_core.serving.searches import IDLE_S, Searches, SearchQuery, SearchResult
-from ringrift_core.serving.web_game.tasks import run_order
+from ringrift_core.serving.web_game.tasks import run_web_task
 
 INTAKE_S = 0.02  # for new requests between two steps of the searches
 READ_BYTES = 1 << 20
@@ -105,9 +105,9 @@ class Worker:
         if task == "position":
             return describe_position(self._replays.game(PositionRequest.model_validate(json.loads(content))))
         if task == "web_game":
-            return self._continue(number, run_order(content, self._judges), None)
-        order = MoveOrder.model_validate(json.loads(content))  # pydantic's own parser refuses deep nesting
-        answering = compute_move(self._replays.game(order.form), order, self._judges.of(order), task, self._clock)
+            return self._continue(number, run_web_task(content, self._judges), None)
+        spec = MoveSpec.model_validate(json.loads(content))  # pydantic's own parser refuses deep nesting
+        answering = compute_move(self._replays.game(spec.form), spec, self._judges.of(spec), task, self._clock)
         return self._continue(number, answering, None)
 
     def _continue(self, number: int, answering: Answering, result: SearchResult | None) -> Response | None:
@@ -148,8 +148,8 @@ class Worker:
 def rehearse(judges: Judges) -> None:
     """Answer one request to nobody: it loads the kernels, for which the first callers would wait a second."""
     worker = Worker(judges, io.BytesIO())
-    order = order_of(REHEARSAL, "move", None, monotonic()).model_dump_json().encode()
-    worker.receive(b"0 move %d\n%s" % (len(order), order))
+    spec = resolve_move_spec(REHEARSAL, "move", None, monotonic()).model_dump_json().encode()
+    worker.receive(b"0 move %d\n%s" % (len(spec), spec))
     while worker.is_busy:
         worker.step()
 

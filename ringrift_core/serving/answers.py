@@ -23,7 +23,7 @@ from ringrift_core.players.level_player import plausible_ids
 from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.search.limit import FIRST_SIMS
 from ringrift_core.search.settings import AnySettings, PuctSettings, SearchSettings
-from ringrift_core.serving.orders import MoveOrder
+from ringrift_core.serving.orders import MoveSpec
 from ringrift_core.serving.records import (
     SIMS_MAX,
     ConsideredPly,
@@ -64,7 +64,7 @@ def describe_position(start: Game) -> PositionResponse:
     )
 
 
-def compute_move(start: Game, order: MoveOrder, judge: NamedEvaluator, task: str, clock: Clock) -> Answering:
+def compute_move(start: Game, spec: MoveSpec, judge: NamedEvaluator, task: str, clock: Clock) -> Answering:
     """Choose a ply in the position of `start`; UnplayableError if that game is over."""
     if start.outcome is not None:
         raise UnplayableError("game_over", f"the game is over: seat {start.outcome.winner} has won {ending(start)}")
@@ -72,22 +72,22 @@ def compute_move(start: Game, order: MoveOrder, judge: NamedEvaluator, task: str
     game.advance()
     if game.outcome is not None:
         values = [float(agent == game.outcome.winner_agent) for agent in sorted(game.agent_of_seat)]
-        return _build_response(order, start, game, values, [_forced(start, game, values)], 0)
-    settings = PUCT_SETTINGS[task] if order.search == PuctSettings.VERSION else SearchSettings()
-    search = partial(_searched, game, judge, settings, until=order.until, clock=clock)
+        return _build_response(spec, start, game, values, [_forced(start, game, values)], 0)
+    settings = PUCT_SETTINGS[task] if spec.search == PuctSettings.VERSION else SearchSettings()
+    search = partial(_searched, game, judge, settings, until=spec.until, clock=clock)
     if game.plies:  # the ply is forced, so the chances are those at the next choice; a move needs no search for them
-        found = yield from search(order.sims if task == "analysis" else 0)
-        return _build_response(order, start, game, found.values, [_forced(start, game, found.values)], found.sims)
-    found = yield from search(order.sims)
-    chosen = _chosen(found, order)
+        found = yield from search(spec.sims if task == "analysis" else 0)
+        return _build_response(spec, start, game, found.values, [_forced(start, game, found.values)], found.sims)
+    found = yield from search(spec.sims)
+    chosen = _chosen(found, spec)
     others = [_considered(start, found, it) for it in _ranked(found, CONSIDERED[task]) if it != chosen]
     game.decide_legal(chosen)
     game.advance()
     while not game.plies:  # a recovery slide takes up to three decisions
-        game.decide_legal(_chosen((yield from search(order.sims)), order))
+        game.decide_legal(_chosen((yield from search(spec.sims)), spec))
         game.advance()
     plies = [_considered(start, found, chosen, game), *others][: CONSIDERED[task]]
-    return _build_response(order, start, game, found.values, plies, found.sims)
+    return _build_response(spec, start, game, found.values, plies, found.sims)
 
 
 def _continuation(game: Game, forced: Iterable[str]) -> dict[str, Any]:
@@ -124,11 +124,11 @@ def _searched(
     return best
 
 
-def _chosen(found: SearchResult, order: MoveOrder) -> int:
-    if order.temperature is None:
+def _chosen(found: SearchResult, spec: MoveSpec) -> int:
+    if spec.temperature is None:
         return found.best
     legal = Ragged(np.array(found.ids, np.uint16), np.array([0, len(found.ids)]))
-    return int(plausible_ids(legal, np.log(found.priors), order.temperature, np.random.default_rng(order.form.seed))[0])
+    return int(plausible_ids(legal, np.log(found.priors), spec.temperature, np.random.default_rng(spec.form.seed))[0])
 
 
 def _ranked(found: SearchResult, count: int) -> list[int]:
@@ -166,7 +166,7 @@ def _forced(start: Game, game: Game, values: list[float]) -> ConsideredPly:
 
 
 def _build_response(
-    order: MoveOrder, start: Game, game: Game, values: list[float], plies: list[ConsideredPly], sims: int
+    spec: MoveSpec, start: Game, game: Game, values: list[float], plies: list[ConsideredPly], sims: int
 ) -> MoveResponse:
     chosen = plies[0]
     return MoveResponse(
@@ -178,9 +178,9 @@ def _build_response(
         chances=_by_seat(start, values),
         considered=tuple(plies),
         line=chosen.line,
-        player=order.player,
+        player=spec.player,
         sims=sims,
-        search=order.search,
+        search=spec.search,
     )
 
 

@@ -14,7 +14,7 @@ from ringrift_core.nn.net_evaluator import NetEvaluator, all_finite
 from ringrift_core.nn.tuning import choose_device, make_evaluator, random_positions, replace_net
 from ringrift_core.players.levels import CHAMPION
 from ringrift_core.players.roster import NamedEvaluator, judge_of
-from ringrift_core.serving.orders import MoveOrder
+from ringrift_core.serving.orders import MoveSpec
 from ringrift_core.serving.records import ServedPlayer
 
 TRIAL_POSITIONS = 16
@@ -38,9 +38,9 @@ class Judges:
             Net(ConfigKey("hex8", 2), "nano", NET_VERSION)
         )  # loads the kernels of nets before the first request
 
-    def of(self, order: MoveOrder) -> NamedEvaluator:
+    def of(self, spec: MoveSpec) -> NamedEvaluator:
         """The evaluator for an order; StorageError if its champion is not the one that was loaded last."""
-        return self.get(order.form.key, order.evaluator, order.player.sha256)
+        return self.get(spec.form.key, spec.evaluator, spec.player.sha256)
 
     def get(self, key: ConfigKey, name: str, champion_sha256: str | None = None) -> NamedEvaluator:
         """The evaluator with a name; errors as `of`."""

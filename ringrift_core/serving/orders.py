@@ -17,7 +17,7 @@ CANCEL = "cancel"  # in place of a task: stops the request with the same number
 Task = Literal["move", "analysis", "position", "web_game", "net"]  # "net": the content is the file of a champion
 
 
-class MoveOrder(BaseModel):
+class MoveSpec(BaseModel):
     """A request with everything that it leaves open filled in."""
 
     form: MoveRequest
@@ -34,21 +34,21 @@ def may_be_for_champion(request: MoveRequest) -> bool:
     return (request.level or request.player or CHAMPION) == CHAMPION
 
 
-def order_of(request: MoveRequest, task: Task, champion: ServedPlayer | None, now: float) -> MoveOrder:
+def resolve_move_spec(request: MoveRequest, task: Task, champion: ServedPlayer | None, now: float) -> MoveSpec:
     """The order for a request that came at `now`; RulesError or UnplayableError if its player is not available."""
     key, until = request.key, now + (request.ms or MS_MAX) / 1000
     if request.level is not None and request.level != CHAMPION:
         level = level_of(key, request.level)
         player = ServedPlayer(name=level.name, elo=level.elo)
         temperature = None if level.sims else level.temperature
-        return MoveOrder(
+        return MoveSpec(
             form=request, player=player, evaluator=EXPERT_V1, sims=level.sims, temperature=temperature, until=until
         )
     player = _strongest(key, champion) if request.player is None else _named(request.player, key, champion)
     usual = ANALYSIS_SIMS if task == "analysis" else NET_SIMS
     sims = usual if request.sims is None and request.ms is None else request.sims
     search = request.search or NEWEST_SEARCH
-    return MoveOrder(form=request, player=player, evaluator=player.name, sims=sims, search=search, until=until)
+    return MoveSpec(form=request, player=player, evaluator=player.name, sims=sims, search=search, until=until)
 
 
 def players_of(key: ConfigKey, champion: ServedPlayer | None) -> GamePlayers:

@@ -20,7 +20,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.parent import end_with_parent
 from ringrift_core.training.batch_encoder import BatchEncoder, row_starts
 from ringrift_core.training.batch_file import BatchFile
-from ringrift_core.training.loader_order import LoaderOrder
+from ringrift_core.training.loader_order import LoaderSpec
 from ringrift_core.training.stream import Cursor
 
 AHEAD_BYTES = 32 << 20  # of batches that wait; replaying takes most of the time, so more would hardly help
@@ -37,31 +37,31 @@ class TrainingEnded(Exception):  # noqa: N818 - nothing is wrong
 class Loader:
     """Prepares every n-th block of a stream."""
 
-    def __init__(self, order: LoaderOrder, file: BatchFile, ring: tuple[int, int], reports: int) -> None:
+    def __init__(self, spec: LoaderSpec, file: BatchFile, ring: tuple[int, int], reports: int) -> None:
         """`ring`: where steps come from and go to; `reports`: where messages go to."""
-        self._order, self._file, self._ring, self._reports = order, file, ring, reports
-        self._stream = order.stream()
-        self._encoder = BatchEncoder(ConfigKey.parse(order.window.config_key), order.net_version)
+        self._spec, self._file, self._ring, self._reports = spec, file, ring, reports
+        self._stream = spec.stream()
+        self._encoder = BatchEncoder(ConfigKey.parse(spec.window.config_key), spec.net_version)
         self._sent = self._taken = 0  # batches
         self._slots = AHEAD_LEAST
 
     def run(self) -> None:
         """Prepare blocks until the training ends."""
-        at, number = self._order.cursor, 0
+        at, number = self._spec.cursor, 0
         while True:
-            if number % self._order.loaders == self._order.loader:
+            if number % self._spec.loaders == self._spec.loader:
                 self._prepare(at)
             at, number = self._stream.after(at), number + 1
 
     def _prepare(self, at: Cursor) -> None:
         """Prepare the batches of a block from a cursor on."""
-        order, block = self._order, self._stream.block(at)
+        spec, block = self._spec, self._stream.block(at)
         first = receive(self._ring[0])
         with suppress(BrokenPipeError):  # a dead loader is noticed by the training, after it has used up this block
             send(self._ring[1], first + max(0, len(block) - at.batch))
-        mine = slice(order.rank, None, order.ranks)
+        mine = slice(spec.rank, None, spec.ranks)
         for number in range(at.batch, len(block)):
-            symmetries = self._encoder.symmetries_of_step(order.batch, order.seed, first + number - at.batch)
+            symmetries = self._encoder.symmetries_of_step(spec.batch, spec.seed, first + number - at.batch)
             arrays = self._encoder.encode(block.take(number, mine), symmetries[mine])
             slot = self._free_slot()
             size = self._file.write(slot, {**arrays, "starts": row_starts(arrays)})
@@ -101,10 +101,10 @@ def main() -> int:
     file, *ring = map(int, sys.argv[1:])
     reports = os.dup(1)
     os.dup2(2, 1)  # what a library prints must not look like a message
-    order = LoaderOrder.model_validate_json(os.pread(file, os.fstat(file).st_size, 0))
+    spec = LoaderSpec.model_validate_json(os.pread(file, os.fstat(file).st_size, 0))
     os.ftruncate(file, 0)
     try:
-        Loader(order, BatchFile(file), (ring[0], ring[1]), reports).run()
+        Loader(spec, BatchFile(file), (ring[0], ring[1]), reports).run()
     except RingriftError as error:
         print(f"error: {error}", file=sys.stderr)  # noqa: T201
         return 2

@@ -8,7 +8,7 @@ from ringrift_core.training.stream import Cursor, SampleStream
 from ringrift_core.training.window import ShardStore, Window
 
 
-class LoaderOrder(BaseModel):
+class LoaderSpec(BaseModel):
     """The batches of a run from a cursor on, of which each of `loaders` processes prepares every n-th block."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")

@@ -19,7 +19,7 @@ from ringrift_core.errors import RingriftError, StorageError, TrainingError
 from ringrift_core.training.batch_file import BatchFile
 from ringrift_core.training.batches import Batch, BatchBuilder
 from ringrift_core.training.loader import BARREN, TrainingEnded, receive, send
-from ringrift_core.training.loader_order import LoaderOrder
+from ringrift_core.training.loader_order import LoaderSpec
 from ringrift_core.training.memory_file import create_memory_file
 from ringrift_core.training.rank import Rank
 from ringrift_core.training.stream import SampleStream
@@ -46,7 +46,7 @@ class LoaderPool:
             send(ring[0][1], self._step)
             for number in range(self._count):
                 pipes = ring[number][0], ring[(number + 1) % self._count][1]
-                loader = LoaderProcess(self._order(number), pipes)
+                loader = LoaderProcess(self._build_loader_spec(number), pipes)
                 self._running.callback(loader.end)
                 self._loaders.append(loader)
         except BaseException:
@@ -78,9 +78,9 @@ class LoaderPool:
             turn += 1
         raise stream.too_few_rows()
 
-    def _order(self, number: int) -> LoaderOrder:
+    def _build_loader_spec(self, number: int) -> LoaderSpec:
         stream, rank = self._stream, self._rank
-        return LoaderOrder(
+        return LoaderSpec(
             folders=stream.store.folders,
             window=stream.window,
             batch=stream.batch,
@@ -98,13 +98,13 @@ class LoaderPool:
 class LoaderProcess:
     """One loader, as the process that trains sees it."""
 
-    def __init__(self, order: LoaderOrder, ring: tuple[int, int]) -> None:
+    def __init__(self, spec: LoaderSpec, ring: tuple[int, int]) -> None:
         """Start it, in its own group: a signal to the job's group asks the job to save, which needs batches."""
         self._descriptor = create_memory_file("ringrift-batches")
         self._errors = create_memory_file("ringrift-errors")
         try:
             with open(self._descriptor, "wb", closefd=False) as file:
-                file.write(order.model_dump_json().encode())
+                file.write(spec.model_dump_json().encode())
             descriptors = (self._descriptor, *ring)
             self._process = subprocess.Popen(  # noqa: S603 - our own module
                 [sys.executable, "-P", *PROGRAM, *map(str, descriptors)],

@@ -74,8 +74,8 @@ class Survey:
         for stem in list(self._unread):
             self._read(stem)
 
-    def in_order(self, choice: ShardChoice) -> Iterator[FoundShard]:
-        """Yield what `ShardChoice.in_order` would for all shards, and read manifests as they are needed."""
+    def iter_by_priority(self, choice: ShardChoice) -> Iterator[FoundShard]:
+        """Yield what `ShardChoice.iter_by_priority` would for all shards, and read manifests as they are needed."""
         for drawn in (True, False):
             ready = [(newest_first(it), it) for stem, it in self._found.items() if choice.draws(stem) is drawn]
             heapify(ready)

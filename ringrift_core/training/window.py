@@ -172,7 +172,7 @@ def commit_window(
         choice = replace(choice, rows_made=sum(it.rows for it in survey.found))
     with ThreadPoolExecutor(cores) as pool:
         inspector = ShardInspector(pool, cores)
-        ordered = inspector.checked_ahead(_nets_first(survey.in_order(choice)))
+        ordered = inspector.checked_ahead(_nets_first(survey.iter_by_priority(choice)))
         chosen = choice.choose(ordered, inspector.accepts)
         pool.shutdown(cancel_futures=True)
     refused = sorted([*((path.name, reason) for path, reason in survey.refused.items()), *inspector.refused.values()])

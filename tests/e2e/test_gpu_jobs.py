@@ -19,7 +19,7 @@ from managers.pipeline import Pipeline
 from managers.runtime.gpu_probe import GpuProbe
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import AddNet, Enqueue, Promote
-from managers.state.ports import Order
+from managers.state.ports import LaunchRequest
 from managers.state.tasks import TrainingTask
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.selfplay.shard import write_shard
@@ -97,7 +97,7 @@ def test_selfplay_computes_on_both_gpus_and_training_on_one(tmp_path: Path):
 def test_a_grant_that_is_dropped_on_the_way_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """One job has a PyTorch that knows no GPU, the other one's environment was made without the variable."""
 
-    def dropping(inherited: Mapping[str, str], order: Order, mark: str) -> dict[str, str]:
+    def dropping(inherited: Mapping[str, str], order: LaunchRequest, mark: str) -> dict[str, str]:
         made = job_environment(inherited, order, mark)
         if order.gpu == A:
             return made | {"RINGRIFT_PLANTED": "cpu-torch"}

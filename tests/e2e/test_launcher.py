@@ -19,7 +19,7 @@ from managers.jobs.leftovers import RECORD, SPEC
 from managers.jobs.local_child import LocalChild
 from managers.jobs.local_launcher import LauncherSettings, LocalLauncher
 from managers.jobs.memory_kills import MemoryKills
-from managers.state.ports import Child, EndCause, Ending, Launcher, LaunchError, Order, Report
+from managers.state.ports import Child, EndCause, Ending, Launcher, LaunchError, LaunchRequest, Report
 from ringrift_core.errors import InvariantError, RulesError, StorageError
 from tests.killer import killed
 from tests.tidy import ROOT
@@ -47,7 +47,7 @@ class Node:
         )
 
     async def start(self, name: str = "job", spec: bytes = b"{}", memory_bytes_max: int | None = None) -> LocalChild:
-        order = Order(name, 1, "selfplay", spec, self.jobs / name, memory_bytes_max=memory_bytes_max)
+        order = LaunchRequest(name, 1, "selfplay", spec, self.jobs / name, memory_bytes_max=memory_bytes_max)
         return await self.launcher.start(order)
 
 
@@ -339,7 +339,7 @@ def test_a_job_that_cannot_be_started_is_an_error_and_leaves_no_record(tmp_path:
         node = Node(tmp_path)
         async with LocalLauncher(node.jobs, node.logs, command=["/nowhere/python"]) as launcher:
             with pytest.raises(LaunchError, match="/nowhere/python: cannot be started"):
-                await launcher.start(Order("job", 1, "selfplay", b"", node.jobs / "job"))
+                await launcher.start(LaunchRequest("job", 1, "selfplay", b"", node.jobs / "job"))
             assert not (node.jobs / "job" / RECORD).exists()
         node.jobs.rename(tmp_path / "old")
         node.jobs.write_text("a file stands here")
@@ -347,7 +347,7 @@ def test_a_job_that_cannot_be_started_is_an_error_and_leaves_no_record(tmp_path:
             with pytest.raises(StorageError, match="cannot be written"):
                 await node.start()
             with pytest.raises(InvariantError, match="is not in"):
-                await node.launcher.start(Order("job", 1, "selfplay", b"", tmp_path))
+                await node.launcher.start(LaunchRequest("job", 1, "selfplay", b"", tmp_path))
 
     run(work())
 
@@ -465,7 +465,7 @@ def test_a_job_takes_the_place_of_what_an_earlier_attempt_left(tmp_path: Path):
 def test_a_real_job_says_what_is_wrong_with_its_spec(tmp_path: Path):
     async def work() -> Ending:
         async with LocalLauncher(tmp_path / "jobs", tmp_path / "logs") as launcher:
-            order = Order("real", 7, "selfplay", b'{"game": "chess_2p"}', tmp_path / "jobs" / "real")
+            order = LaunchRequest("real", 7, "selfplay", b'{"game": "chess_2p"}', tmp_path / "jobs" / "real")
             return await (await launcher.start(order)).wait()
 
     ending = run(work())

@@ -19,7 +19,7 @@ import psutil
 
 from managers.jobs import leftovers
 from managers.jobs.local_launcher import LauncherSettings, LocalLauncher
-from managers.state.ports import Order
+from managers.state.ports import LaunchRequest
 from tests.killer import Line, say
 from tests.killer.processes import die, exit_code, fork, living, slay
 
@@ -68,7 +68,7 @@ async def live(folder: Path, instant: str) -> None:
     """Start a job; the process dies on the way, at the latest when the job has reported."""
     async with LocalLauncher(folder / "jobs", folder / "logs", SETTINGS, command=COMMAND) as launcher:
         arm(instant)
-        child = await launcher.start(Order("job", 1, "selfplay", b"{}", folder / "jobs" / "job"))
+        child = await launcher.start(LaunchRequest("job", 1, "selfplay", b"{}", folder / "jobs" / "job"))
         async for _ in child.reports():
             if instant.endswith(" s"):
                 await asyncio.sleep(1)

@@ -57,7 +57,7 @@ class Shard:
         return self.sha256[:16]
 
     @property
-    def order(self) -> tuple[float, str]:
+    def sort_key(self) -> tuple[float, str]:
         return -self.at, self.sha256
 
 

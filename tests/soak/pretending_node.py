@@ -14,7 +14,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Self
 
-from managers.state.ports import EndCause, Ending, Leftover, Order, Report, Usage
+from managers.state.ports import EndCause, Ending, LaunchRequest, Leftover, Report, Usage
 from p2p.cli.node import main
 from p2p.node import orchestrator
 from tests.exchange_files import NOON, put_shard
@@ -28,7 +28,7 @@ SHARD_GAMES = 2  # as `put_shard` says
 class Pretender:
     """In place of the process of a job."""
 
-    def __init__(self, order: Order) -> None:
+    def __init__(self, order: LaunchRequest) -> None:
         self.name, self.pid = order.name, os.getpid()
         self._out = Path(json.loads(order.spec)["out"]) if order.kind == "selfplay" else None
         self._stopped = asyncio.Event()
@@ -75,7 +75,7 @@ class PretendingLauncher:
     async def __aexit__(self, *_: object) -> None:
         """Nothing is left."""
 
-    async def start(self, order: Order) -> Pretender:
+    async def start(self, order: LaunchRequest) -> Pretender:
         """Start nothing."""
         return Pretender(order)
 

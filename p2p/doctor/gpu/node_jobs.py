@@ -40,10 +40,10 @@ class NodeJobs:
         """Offer the pool a process for each core with a GPU slot; it launches as many as it has use for."""
         gpus = len(self.gpus())
         for number in range(min(cores, gpus * slots_per_device(cores, gpus, self._host.settings))):
-            order = await self._host.order(trial_job(f"selfplay-{number}", task), 1, name_of(self.gpus()[0]))
+            launch = await self._host.prepare_launch(trial_job(f"selfplay-{number}", task), 1, name_of(self.gpus()[0]))
             # compiling would stall the job and change its memory in the middle of a measurement
-            spec = SelfplaySpec.model_validate_json(order.spec).model_copy(update={"may_compile": False})
-            child = await self._pool.start(replace(order, spec=spec.model_dump_json().encode()), task.game)
+            spec = SelfplaySpec.model_validate_json(launch.spec).model_copy(update={"may_compile": False})
+            child = await self._pool.start(replace(launch, spec=spec.model_dump_json().encode()), task.game)
             self._watch(task.kind, child)
 
     async def start_training(self, task: TrainingTask, size: str, cores: int) -> None:
@@ -51,8 +51,8 @@ class NodeJobs:
 
         async def start(name: str) -> None:
             if granted := await self._grants.acquire(name, task, size, devices=1):
-                order = await self._host.order(trial_job(name, task), cores, name_of(granted[0]))
-                self._watch(task.kind, await self._launcher.start(order))
+                launch = await self._host.prepare_launch(trial_job(name, task), cores, name_of(granted[0]))
+                self._watch(task.kind, await self._launcher.start(launch))
 
         await asyncio.gather(*(start(f"training-{gpu.index}") for gpu in self.gpus()))
 

@@ -24,7 +24,7 @@ from managers.jobs.local_launcher import JOB_COMMAND, LocalLauncher
 from managers.runtime.gpu_probe import Gpu, GpuProbe, Gpus
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
-from managers.state.ports import Child, Order, Report
+from managers.state.ports import Child, LaunchRequest, Report
 from managers.state.tasks import SelfplayTask, TrainingTask
 from p2p.doctor.facts import Fact
 from p2p.doctor.gpu.job_watch import JobWatch
@@ -161,8 +161,8 @@ class Trial:
     async def _prepare(self, jobs: LocalLauncher, nets: LocalLauncher) -> str:
         """Play games for training and make a net; returns its digest."""
         games = SelfplayTask(game=self._plan.game, model="heuristic", games=GAMES, sims=0)
-        playing = await jobs.start(await self._host.order(trial_job("games", games), 1))
-        made = await self._done(await nets.start(self._net_order("make", only_make=True)), self._plan.begin_s)
+        playing = await jobs.start(await self._host.prepare_launch(trial_job("games", games), 1))
+        made = await self._done(await nets.start(self._build_net_launch("make", only_make=True)), self._plan.begin_s)
         sha256 = str(made["sha256"])
         await asyncio.to_thread(shutil.copy, self._made, self._folder.net(sha256))  # selfplay alternates between both
         done = await self._done(playing, self._plan.begin_s)
@@ -173,7 +173,9 @@ class Trial:
     def _made(self) -> Path:
         return self._folder.models / "versions" / "made.pth"
 
-    def _net_order(self, name: str, gpu: Gpu | None = None, sha256: str = "", *, only_make: bool = False) -> Order:
+    def _build_net_launch(
+        self, name: str, gpu: Gpu | None = None, sha256: str = "", *, only_make: bool = False
+    ) -> LaunchRequest:
         plan = self._plan
         spec = NetSpec(
             game=plan.game,
@@ -184,11 +186,11 @@ class Trial:
             only_make=only_make,
         )
         content, folder = spec.model_dump_json().encode(), self._folder.job(name)
-        return Order(name, 1, "net", content, folder, gpu=None if gpu is None else name_of(gpu))
+        return LaunchRequest(name, 1, "net", content, folder, gpu=None if gpu is None else name_of(gpu))
 
     async def _bare(self, nets: LocalLauncher, gpu: Gpu, sha256: str, limit_s: float) -> BareNet:
         try:
-            child = await nets.start(self._net_order(f"net-{gpu.index}", gpu, sha256))
+            child = await nets.start(self._build_net_launch(f"net-{gpu.index}", gpu, sha256))
             report = await self._done(child, limit_s)
         except TrialTimeoutError as error:
             return BareNet(trouble=f"the test of the net {error}; try again when the GPU is idle, and check dmesg")

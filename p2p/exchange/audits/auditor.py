@@ -65,7 +65,7 @@ class Auditor:
         games = min(request.games_max, ceil(request.share * sum(ref.games for ref in refs)))
         compared, error, deadline = Comparison(), "", monotonic() + request.limit_s
         read_games = auditable = 0
-        for ref in _order_shards(refs, request)[:SHARDS_MAX]:
+        for ref in _sort_shards_for_audit(refs, request)[:SHARDS_MAX]:
             if games <= 0 or monotonic() >= deadline or Suspicion().accuses(compared):
                 break
             try:
@@ -113,10 +113,10 @@ class Auditor:
         return content
 
 
-def _order_shards(refs: Sequence[Ref], request: AuditRequest) -> list[Ref]:
+def _sort_shards_for_audit(refs: Sequence[Ref], request: AuditRequest) -> list[Ref]:
     """Newest first for a confirmation, because a fault may be recent; else at random, weighted by samples."""
     if request.is_confirmation:
-        return sorted(refs, key=lambda ref: (ref.sha256 != request.shard, ref.order))
+        return sorted(refs, key=lambda ref: (ref.sha256 != request.shard, ref.sort_key))
     return sorted(refs, key=lambda ref: secrets.SystemRandom().expovariate(ref.rows))
 
 

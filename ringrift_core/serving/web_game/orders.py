@@ -5,20 +5,20 @@ from msgspec import Struct
 from ringrift_core.serving.web_game.messages import GameState, Move, MoveRequest, ValidationRequest
 
 
-class SearchOrder(Struct, frozen=True, tag=True):
+class SearchTask(Struct, frozen=True, tag=True):
     """An order that needs a net."""
 
     champion_sha256: str | None  # None: expert-v1
     deadline: float  # by time.monotonic(), which all processes of a machine share
 
 
-class ChooseMove(SearchOrder, frozen=True):
+class ChooseMove(SearchTask, frozen=True):
     """Choose a move."""
 
     request: MoveRequest
 
 
-class EvaluatePosition(SearchOrder, frozen=True):
+class EvaluatePosition(SearchTask, frozen=True):
     """Estimate each seat's chance of winning."""
 
     state: GameState
@@ -30,10 +30,10 @@ class ValidateMove(Struct, frozen=True, tag=True):
     request: ValidationRequest
 
 
-Order = ChooseMove | EvaluatePosition | ValidateMove
+WebTask = ChooseMove | EvaluatePosition | ValidateMove
 
 
-class OrderResult(Struct, frozen=True):
+class WebTaskResult(Struct, frozen=True):
     """The result of any order."""
 
     chances: tuple[float, ...] = ()  # of winning, by seat

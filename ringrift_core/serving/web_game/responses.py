@@ -12,7 +12,7 @@ from ringrift_core.players.names import EXPERT
 from ringrift_core.serving.records import ServedPlayer
 from ringrift_core.serving.web_game.ladder import LADDER
 from ringrift_core.serving.web_game.messages import ChoiceRequest, GameState, LadderQuery, MoveRequest, SeatRequest
-from ringrift_core.serving.web_game.orders import OrderResult
+from ringrift_core.serving.web_game.orders import WebTaskResult
 
 DIGITS = 4
 # These requests have no position, so each choice has a rule of thumb: the option with the highest score is selected.
@@ -34,7 +34,7 @@ Response = dict[str, object]
 
 
 def build_move_response(
-    request: MoveRequest, result: OrderResult, champion: ServedPlayer | None, elapsed_s: float
+    request: MoveRequest, result: WebTaskResult, champion: ServedPlayer | None, elapsed_s: float
 ) -> Response:
     """The response of `/ai/move`; the move is null if the result is empty."""
     tier = LADDER[request.difficulty]
@@ -51,7 +51,9 @@ def build_move_response(
     }
 
 
-def build_position_response(state: GameState, result: OrderResult, champion: ServedPlayer | None, now: str) -> Response:
+def build_position_response(
+    state: GameState, result: WebTaskResult, champion: ServedPlayer | None, now: str
+) -> Response:
     """The response of `/ai/evaluate_position`; `now` is in ISO 8601."""
     return {
         "engine_profile": _format_model_id(champion),
@@ -64,13 +66,13 @@ def build_position_response(state: GameState, result: OrderResult, champion: Ser
     }
 
 
-def build_score_response(request: SeatRequest, result: OrderResult) -> Response:
+def build_score_response(request: SeatRequest, result: WebTaskResult) -> Response:
     """The response of `/ai/evaluate`; RulesError if the game does not have the seat."""
     breakdown = _describe_seat(request.game_state, result, request.player_number)
     return {"score": breakdown["totalEval"], "breakdown": breakdown}
 
 
-def build_validation_response(result: OrderResult) -> Response:
+def build_validation_response(result: WebTaskResult) -> Response:
     """The response of `/rules/evaluate_move`. With `next_state`, the game would apply the move twice."""
     return {"valid": result.violation is None, "validation_error": result.violation}
 
@@ -115,7 +117,7 @@ def _describe_tier(key: ConfigKey, difficulty: int, champion: ServedPlayer | Non
     }
 
 
-def _describe_seat(state: GameState, result: OrderResult, seat: int) -> dict[str, float]:
+def _describe_seat(state: GameState, result: WebTaskResult, seat: int) -> dict[str, float]:
     players = state.players
     own = next((player for player in players if player.player_number == seat), None)
     if own is None or seat > len(players):
@@ -128,7 +130,7 @@ def _describe_seat(state: GameState, result: OrderResult, seat: int) -> dict[str
     }
 
 
-def _compute_margin(result: OrderResult, seat: int) -> float:
+def _compute_margin(result: WebTaskResult, seat: int) -> float:
     """The seat's chance of winning above an equal share, in percentage points."""
     return round(100 * (result.chances[seat - 1] - 1 / len(result.chances)), 2)
 

@@ -14,28 +14,28 @@ from ringrift_core.serving.web_game.candidates import list_accepted
 from ringrift_core.serving.web_game.ladder import EVALUATION, LADDER, Tier
 from ringrift_core.serving.web_game.messages import GameState
 from ringrift_core.serving.web_game.moves import encode_move
-from ringrift_core.serving.web_game.orders import ChooseMove, EvaluatePosition, Order, OrderResult, SearchOrder
+from ringrift_core.serving.web_game.orders import ChooseMove, EvaluatePosition, SearchTask, WebTask, WebTaskResult
 from ringrift_core.serving.web_game.player import TierPlayer
 from ringrift_core.serving.web_game.positions import build_position, current_turn
 from ringrift_core.serving.web_game.validation import find_violation
 
-DECODER = msgspec.json.Decoder(Order)
+DECODER = msgspec.json.Decoder(WebTask)
 
 
-def run_order(content: bytes, judges: Judges) -> Generator[SearchQuery, SearchResult | None, bytes]:
-    """Yield the searches that an order needs, and return its `OrderResult` as JSON."""
-    order = DECODER.decode(content)
-    if isinstance(order, ChooseMove):
-        result = yield from _choose_move(order, judges)
-    elif isinstance(order, EvaluatePosition):
-        result = yield from _evaluate_position(order, judges)
+def run_web_task(content: bytes, judges: Judges) -> Generator[SearchQuery, SearchResult | None, bytes]:
+    """Yield the searches that an order needs, and return its `WebTaskResult` as JSON."""
+    task = DECODER.decode(content)
+    if isinstance(task, ChooseMove):
+        result = yield from _choose_move(task, judges)
+    elif isinstance(task, EvaluatePosition):
+        result = yield from _evaluate_position(task, judges)
     else:
-        result = OrderResult(violation=find_violation(order.request.game_state, order.request.move))
+        result = WebTaskResult(violation=find_violation(task.request.game_state, task.request.move))
     return msgspec.json.encode(result)
 
 
-def _choose_move(order: ChooseMove, judges: Judges) -> Generator[SearchQuery, SearchResult | None, OrderResult]:
-    request, state, caller = order.request, order.request.game_state, order.request.caller
+def _choose_move(task: ChooseMove, judges: Judges) -> Generator[SearchQuery, SearchResult | None, WebTaskResult]:
+    request, state, caller = task.request, task.request.game_state, task.request.caller
     position = build_position(state)
     if request.player_number != state.current_player:
         raise RulesError(f"seat {state.current_player} is to move, not seat {request.player_number}")
@@ -44,22 +44,22 @@ def _choose_move(order: ChooseMove, judges: Judges) -> Generator[SearchQuery, Se
     if not accepted:
         raise RulesError(f"the game's {caller} cannot play any of the legal recovery moves")
     rng = np.random.default_rng(None if request.seed is None else (abs(request.seed), len(state.move_history)))
-    player = _build_player(LADDER[request.difficulty], order, state, judges)
+    player = _build_player(LADDER[request.difficulty], task, state, judges)
     choice = yield from player.choose(position, accepted, caller, rng)
-    return OrderResult(tuple(choice.chances), encode_move(position, (choice.decision,), caller), choice.sims)
+    return WebTaskResult(tuple(choice.chances), encode_move(position, (choice.decision,), caller), choice.sims)
 
 
 def _evaluate_position(
-    order: EvaluatePosition, judges: Judges
-) -> Generator[SearchQuery, SearchResult | None, OrderResult]:
-    state, seats = order.state, range(1, len(order.state.players) + 1)
+    task: EvaluatePosition, judges: Judges
+) -> Generator[SearchQuery, SearchResult | None, WebTaskResult]:
+    state, seats = task.state, range(1, len(task.state.players) + 1)
     if state.is_over:
         winners = [state.winner] if state.winner in seats else seats
-        return OrderResult(tuple((seat in winners) / len(winners) for seat in seats))
-    player = _build_player(EVALUATION, order, state, judges)
-    return OrderResult(tuple((yield from player.evaluate(build_position(state), EVALUATION.sims))))
+        return WebTaskResult(tuple((seat in winners) / len(winners) for seat in seats))
+    player = _build_player(EVALUATION, task, state, judges)
+    return WebTaskResult(tuple((yield from player.evaluate(build_position(state), EVALUATION.sims))))
 
 
-def _build_player(tier: Tier, order: SearchOrder, state: GameState, judges: Judges) -> TierPlayer:
-    name = EXPERT_V1 if order.champion_sha256 is None else CHAMPION
-    return TierPlayer(tier, judges.get(state.key, name, order.champion_sha256), order.deadline)
+def _build_player(tier: Tier, task: SearchTask, state: GameState, judges: Judges) -> TierPlayer:
+    name = EXPERT_V1 if task.champion_sha256 is None else CHAMPION
+    return TierPlayer(tier, judges.get(state.key, name, task.champion_sha256), task.deadline)

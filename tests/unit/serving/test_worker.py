@@ -21,7 +21,7 @@ from ringrift_core.search.turn_solver import can_win
 from ringrift_core.serving import searches
 from ringrift_core.serving.__main__ import REHEARSAL, Worker
 from ringrift_core.serving.judges import Judges
-from ringrift_core.serving.orders import order_of
+from ringrift_core.serving.orders import resolve_move_spec
 from ringrift_core.serving.records import MoveRequest, ServedPlayer
 from tests.tidy import ROOT
 from tests.unit.nn.cpu_as_gpu import CpuAsGpu
@@ -52,7 +52,7 @@ class Asked:
         return number
 
     def order(self, task: str = "move", champion: ServedPlayer | None = None, **form) -> int:
-        order = order_of(MoveRequest(**form), task, champion, self.now())
+        order = resolve_move_spec(MoveRequest(**form), task, champion, self.now())
         return self.send(task, order.model_dump_json().encode())
 
     def answer(self, number: int, status: int = 200) -> dict:

@@ -141,7 +141,7 @@ def test_a_run_reads_as_many_manifests_after_50_million_rows_as_after_5_million(
     for count in (500, 5000):
         read.clear()
         choice = ShardChoice(count * ROWS, 300 * 256, 1)
-        mine = choice.choose(Survey([folder_of(tmp_path / str(count), count, 0.0)], KEY).in_order(choice))
+        mine = choice.choose(Survey([folder_of(tmp_path / str(count), count, 0.0)], KEY).iter_by_priority(choice))
         found.append((len(read), sum(it.rows for it in mine)))
     assert found == [(ROWS_LEAST // ROWS, ROWS_LEAST)] * 2
 
@@ -151,7 +151,7 @@ def test_a_folder_is_read_in_the_order_of_the_choice(tmp_path):
     own, copies = folder_of(tmp_path / "own", 200), folder_of(tmp_path / "copies", 100, 5.0)
     for seed in range(5):
         choice = ShardChoice(10**9, 300 * 256, seed)
-        order = [it.sha256 for it in Survey([own, copies], KEY).in_order(choice)]
+        order = [it.sha256 for it in Survey([own, copies], KEY).iter_by_priority(choice)]
         everything = Survey([copies, own], KEY)
         everything.read_all()
         assert order == [it.sha256 for it in choice.in_order(everything.found)]

@@ -18,7 +18,17 @@ from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Assign, Body, Cancel, Command, Enqueue, Fail, HaltAll, Release, ResumeAll, decode
 from managers.state.jobs import Job
 from managers.state.machine import StateMachine
-from managers.state.ports import EndCause, Ending, JobInputs, LaunchError, Leftover, NoJobInputs, Order, Report, Usage
+from managers.state.ports import (
+    EndCause,
+    Ending,
+    JobInputs,
+    LaunchError,
+    LaunchRequest,
+    Leftover,
+    NoJobInputs,
+    Report,
+    Usage,
+)
 from managers.state.proposer import Proposer
 from managers.state.tasks import CanaryTask
 from ringrift_core.errors import StorageError
@@ -66,7 +76,7 @@ class State:
 class FakeChild:
     """A process that reports and ends as it is told."""
 
-    def __init__(self, order: Order, *, stuck: bool) -> None:
+    def __init__(self, order: LaunchRequest, *, stuck: bool) -> None:
         self.name, self.pid, self.order, self._stuck = order.name, 2, order, stuck
         self.stops = 0
         self._reports: asyncio.Queue[Report | None] = asyncio.Queue()
@@ -103,7 +113,7 @@ class FakeLauncher:
     stuck: bool = False  # they do not end when they are told to
     full: bool = False  # no process can be started
 
-    async def start(self, order: Order) -> FakeChild:
+    async def start(self, order: LaunchRequest) -> FakeChild:
         if self.full:
             raise LaunchError("no memory")
         self.children.append(FakeChild(order, stuck=self.stuck))

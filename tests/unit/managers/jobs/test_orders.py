@@ -6,12 +6,12 @@ import pytest
 
 from managers.jobs.job_environment import job_environment
 from managers.jobs.process_group import MARK, members
-from managers.state.ports import Order
+from managers.state.ports import LaunchRequest
 from ringrift_core.errors import RulesError
 
 
-def order(name: str = "j1", kind: str = "selfplay", *, cores: int = 1, gpu: str | None = None) -> Order:
-    return Order(name, 1, kind, b"{}", Path("jobs") / name[:50], cores=cores, gpu=gpu)
+def order(name: str = "j1", kind: str = "selfplay", *, cores: int = 1, gpu: str | None = None) -> LaunchRequest:
+    return LaunchRequest(name, 1, kind, b"{}", Path("jobs") / name[:50], cores=cores, gpu=gpu)
 
 
 @pytest.mark.parametrize("name", ["", "../x", "a/b", ".hidden", "-x", "a b", "x" * 101, "ü"])

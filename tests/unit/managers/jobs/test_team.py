@@ -9,7 +9,7 @@ import pytest
 from managers.jobs import job_manager
 from managers.runtime.gpu_probe import Gpu
 from managers.state.commands import Cancel
-from managers.state.ports import EndCause, LaunchError, Order
+from managers.state.ports import EndCause, LaunchError, LaunchRequest
 from tests.commanded import A, Commanded, selfplay
 from tests.unit.managers.jobs.test_job_manager import FakeChild, Node, run, until
 
@@ -67,7 +67,7 @@ def test_a_team_that_cannot_start_all_its_processes_leaves_none(tmp_path: Path, 
     node, name = with_team(tmp_path)
     start = type(node.launcher).start
 
-    async def only_two(launcher: object, order: Order) -> FakeChild:
+    async def only_two(launcher: object, order: LaunchRequest) -> FakeChild:
         if len(node.launcher.children) == 2:
             raise LaunchError("no memory")
         return await start(launcher, order)

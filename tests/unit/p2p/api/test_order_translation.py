@@ -16,7 +16,7 @@ from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import Request, Ticket, number_of
 from p2p.api import order_translation
 from p2p.api.forwarding import FORWARDED_BY, Translation
-from p2p.api.order_translation import EARLIER, NOT_HERE_YET, OrderTranslation
+from p2p.api.order_translation import EARLIER, NOT_HERE_YET, NetPathTranslator
 from p2p.exchange.catalogue import Catalogue
 from p2p.net.errors import RequestError
 from ringrift_core.commands.net import export
@@ -44,11 +44,11 @@ def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
 def follower(pipeline: Pipeline) -> tuple[Catalogue, Mapping[str, Translation]]:
     """What a node has for others to fetch, and its translations."""
     catalogue = Catalogue(pipeline.node.folder, pipeline.files.counter.shards, time.monotonic)
-    return catalogue, OrderTranslation(facade_of(pipeline), catalogue).by_route
+    return catalogue, NetPathTranslator(facade_of(pipeline), catalogue).by_route
 
 
 async def told(translation: Translation, body: Mapping[str, object]) -> Any:
-    return json.loads(await translation.order(json.dumps(body).encode()))
+    return json.loads(await translation.request(json.dumps(body).encode()))
 
 
 @pytest.mark.parametrize("route", ["POST /admin/promote", "POST /admin/distribute-model"])

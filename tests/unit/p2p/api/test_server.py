@@ -126,7 +126,7 @@ def test_a_copy_of_a_folder_does_not_lead_to_the_loop_of_the_original(runtime: P
                 await request(copied, "POST", "/admin/halt", {"reason": "the copy shall be halted"})
 
     asyncio.run(run())
-    assert door.orders == []
+    assert door.actions == []
 
 
 @pytest.mark.parametrize("content", [b"", b"{", b'{"pid": "x"}', b"\xff" * 10, b"x" * 100_000])
@@ -153,7 +153,7 @@ def test_a_loop_is_found_by_its_folder_and_only_while_it_runs(runtime: Path, tmp
             await request(tmp_path, "GET", "/health")
 
     asyncio.run(run())
-    assert door.orders == ["why"]
+    assert door.actions == ["why"]
     assert notes[1:] == [
         "node.metrics_port is 0: this port is disabled",
         "node.health_port is 0: this port is disabled",

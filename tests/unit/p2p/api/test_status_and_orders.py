@@ -95,7 +95,7 @@ def test_the_further_ports_answer_those_who_look_after_the_node_and_nothing_else
 
     door = FakeDoor()
     run_with_client(answering(door), use, aliased=True)
-    assert door.orders == []
+    assert door.actions == []
 
 
 def test_a_name_of_another_site_that_leads_here_is_refused_and_counted():
@@ -138,7 +138,7 @@ def test_a_halt_is_handed_on_with_its_reason_and_repeated_without_harm():
         }
 
     run_with_client(answering(door), use)
-    assert door.orders == ["the fan is loud", "no reason given"]
+    assert door.actions == ["the fan is loud", "no reason given"]
 
 
 def test_a_daemon_is_shown_stopped_started_and_restarted():
@@ -153,7 +153,7 @@ def test_a_daemon_is_shown_stopped_started_and_restarted():
         assert (await client.post("/admin/daemons/JOB_REAPER/start")).status == 200
 
     run_with_client(answering(door), use)
-    assert door.orders == ["stop JOB_REAPER", "stop JOB_REAPER", "start JOB_REAPER", "start JOB_REAPER"]
+    assert door.actions == ["stop JOB_REAPER", "stop JOB_REAPER", "start JOB_REAPER", "start JOB_REAPER"]
 
 
 @pytest.mark.parametrize("path", ["/admin/daemons/NOBODY/stop", "/admin/daemons/JOB_REAPER/paint"])
@@ -165,7 +165,7 @@ def test_a_daemon_or_an_order_that_there_is_not_is_not_found(path: str):
         assert (answer.status, (await answer.json())["error"]["code"]) == (404, "not_found")
 
     run_with_client(answering(door), use)
-    assert (door.orders, door.states["JOB_REAPER"]) == ([], State.RUNNING)
+    assert (door.actions, door.states["JOB_REAPER"]) == ([], State.RUNNING)
 
 
 HOSTILE: list[tuple[bytes, int]] = [
@@ -193,7 +193,7 @@ def test_a_body_that_is_none_is_refused_and_orders_nothing(body: bytes, status: 
         assert error["message"]
 
     run_with_client(answering(door), use)
-    assert door.orders == []
+    assert door.actions == []
 
 
 def test_an_order_that_cannot_be_written_in_time_says_so():

@@ -61,7 +61,7 @@ def test_coroutines_ask_the_node_from_whatever_loop(tmp_path: Path):
         daemons = get_daemon_manager()
         await daemons.stop("JOB_REAPER")
         await asyncio.to_thread(asyncio.run, daemons.start("JOB_REAPER"))
-        assert door.orders == ["stop JOB_REAPER", "start JOB_REAPER"]
+        assert door.actions == ["stop JOB_REAPER", "start JOB_REAPER"]
         assert (await get_health_check_orchestrator().check_node_health(NODE)).status == "healthy"
         with pytest.raises(RulesError, match="unknown daemon"):
             await daemons.stop("NO_SUCH")

@@ -28,7 +28,7 @@ def page(refs: list[Ref], shown: list[Ref]) -> ManifestPage:
 
 
 def test_pages_together_are_the_list_each_once_whatever_comes_between():
-    refs = sorted((ref(number, at=number // 3) for number in range(1000)), key=lambda it: it.order)
+    refs = sorted((ref(number, at=number // 3) for number in range(1000)), key=lambda it: it.sort_key)
     seen: list[Ref] = []
     cursor = None
     while True:
@@ -36,7 +36,7 @@ def test_pages_together_are_the_list_each_once_whatever_comes_between():
         seen += found
         if cursor is None:
             break
-        refs = sorted([*refs, ref(5000 + len(seen), at=9999)], key=lambda it: it.order)  # newer than all
+        refs = sorted([*refs, ref(5000 + len(seen), at=9999)], key=lambda it: it.sort_key)  # newer than all
     assert [it.sha256 for it in seen] == [it.sha256 for it in refs if int(it.sha256, 16) < 1000]
 
 

@@ -38,7 +38,7 @@ class Cluster(Commanded):
 
     async def obeys(self, node: str, own: str | None, *shown: str | None) -> list[bool]:
         """Whether a leader takes orders with these tokens."""
-        return [await self.tokens(node, own).takes_orders(it) for it in shown]
+        return [await self.tokens(node, own).accepts_admin_token(it) for it in shown]
 
 
 def test_a_single_node_and_a_cluster_without_tokens_obey_everybody():

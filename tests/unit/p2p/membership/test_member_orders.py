@@ -14,7 +14,7 @@ from managers.state.cluster_state import Result
 from managers.state.commands import Body, Complete, CountData, SetVoters, TakeRole
 from managers.state.learners import DataCount
 from managers.state.members import LEADER
-from p2p.membership.member_orders import MemberOrders, MemberResponse
+from p2p.membership.member_orders import MemberAdmin, MemberResponse
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallRefused, Unreachable
 from tests.commanded import GAME, Commanded, training, training_outcome
@@ -40,7 +40,7 @@ class Leader:
         self.withdrawn: list[str] = []
         self.refusal = ""  # code with which nodes refuse calls
         withdrawn = SimpleNamespace(add=lambda node, _why: self.withdrawn.append(node))
-        self.orders = MemberOrders(self, self, SimpleNamespace(handover=self, withdrawn=withdrawn), self)
+        self.orders = MemberAdmin(self, self, SimpleNamespace(handover=self, withdrawn=withdrawn), self)
 
     @property
     def state(self):

@@ -9,7 +9,7 @@ from config.environment import SECRETS, ConfigError, overridden, secret_of
 from config.loading import load
 from config.node_section import NodeSettings
 from managers.jobs.job_environment import job_environment
-from managers.state.ports import Order
+from managers.state.ports import LaunchRequest
 from p2p.net.credentials import Credentials, Token, bearer_of, load_credentials
 from p2p.net.principals import Principal
 
@@ -140,7 +140,7 @@ def test_a_secret_is_no_setting_has_no_source_and_is_in_no_remark():
 def test_a_job_gets_no_secret():
     tokens, keys = {"RINGRIFT_ADMIN_TOKEN", "RINGRIFT_CLUSTER_AUTH_TOKEN"}, {"VAST_API_KEY", "RUNPOD_API_KEY"}
     assert set(SECRETS) == tokens | keys | {"RINGRIFT_SERVE_NOTIFY_URL"}
-    order = Order(name="j", fence=1, kind="selfplay", spec=b"{}", folder=Path("j"))
+    order = LaunchRequest(name="j", fence=1, kind="selfplay", spec=b"{}", folder=Path("j"))
     environment = job_environment(dict.fromkeys(SECRETS, ADMIN) | {"PATH": "/bin"}, order, "mark")
     assert ADMIN not in environment.values()
     assert environment["PATH"] == "/bin"

@@ -15,10 +15,10 @@ from ringrift_core.serving.judges import Judges
 from ringrift_core.serving.web_game.candidates import HangDetector, list_accepted
 from ringrift_core.serving.web_game.ladder import LADDER
 from ringrift_core.serving.web_game.messages import Caller, MoveRequest, Point
-from ringrift_core.serving.web_game.orders import ChooseMove, OrderResult
+from ringrift_core.serving.web_game.orders import ChooseMove, WebTaskResult
 from ringrift_core.serving.web_game.player import TierPlayer
 from ringrift_core.serving.web_game.positions import build_position
-from ringrift_core.serving.web_game.tasks import run_order
+from ringrift_core.serving.web_game.tasks import run_web_task
 
 # Leaving 2,0 joins the markers to a line of five.
 GAP = {"s": {"2,0": "11", "7,7": "1", "0,6": "2"}, "m": dict.fromkeys(["0,0", "1,0", "3,0", "4,0"], 1), "t": [0, 0]}
@@ -29,10 +29,10 @@ def judges() -> Judges:
     return Judges("cpu")
 
 
-def choose(judges: Judges, bodies: list[dict], deadline: float = 1e18) -> list[OrderResult]:
+def choose(judges: Judges, bodies: list[dict], deadline: float = 1e18) -> list[WebTaskResult]:
     orders = [msgspec.json.encode(ChooseMove(None, deadline, msgspec.convert(body, MoveRequest))) for body in bodies]
-    results = run_concurrently([run_order(order, judges) for order in orders])
-    return [msgspec.json.decode(result, type=OrderResult) for result in results]
+    results = run_concurrently([run_web_task(order, judges) for order in orders])
+    return [msgspec.json.decode(result, type=WebTaskResult) for result in results]
 
 
 def test_no_difficulty_completes_a_long_line(judges: Judges):
