@@ -22,7 +22,7 @@ from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.evaluation.intervals import clopper_pearson
 from ringrift_core.evaluation.odds import share_at, share_of_elo
 from ringrift_core.evaluation.sprt import Sprt
-from ringrift_core.evaluation.thresholds import GAMES_MIN, GateRow, OpponentRole, PassRule, alpha_of, gate_rows
+from ringrift_core.evaluation.thresholds import GAMES_MIN, MatchupRule, OpponentRole, PassRule, alpha_of, matchup_rules
 
 Floats = NDArray[np.float64]
 Ints = NDArray[np.int64]
@@ -197,7 +197,7 @@ def kl(share: float, other: float) -> float:
     return share * log(share / other) + (1 - share) * log((1 - share) / (1 - other))
 
 
-def row_report(row: GateRow, players: int, model: str, trials: int, rng: np.random.Generator) -> Report:
+def row_report(row: MatchupRule, players: int, model: str, trials: int, rng: np.random.Generator) -> Report:
     """Size and power for one opponent and model: without a cap, stopped at the cap, and evaluated as in a gauntlet."""
     sprt = Sprt(row.h0, row.h1)
     report: Report = {"opponent": row.opponent, "players": players, "model": model, "h0": row.h0, "h1": row.h1}
@@ -227,7 +227,7 @@ def allowed(verdicts: NDArray[np.int8], needs: PassRule) -> NDArray[np.bool_]:
     return np.asarray(verdicts > 0 if needs is PassRule.PROOF else verdicts >= 0)
 
 
-def small_alpha(row: GateRow, players: int, model: str, rng: np.random.Generator) -> Report:
+def small_alpha(row: MatchupRule, players: int, model: str, rng: np.random.Generator) -> Report:
     """Size at the alpha of the last candidate against a champion, which is too small to be counted directly.
 
     It is found by importance sampling: candidates are drawn at H1 and weighted by the likelihood ratio of H0 to H1.
@@ -252,7 +252,7 @@ def small_alpha(row: GateRow, players: int, model: str, rng: np.random.Generator
 
 def reign(players: int, model: str, chances: Floats, trials: int, rng: np.random.Generator) -> Report:
     """Test equal candidates one after the other against one champion; measure how often any is promoted."""
-    row = gate_rows(players)[OpponentRole.CHAMPION]
+    row = matchup_rules(players)[OpponentRole.CHAMPION]
     gauntlet = Looks(-(-GAMES_MIN // players), LOOK_BLOCKS, row.cap // players)
     report: Report = {"players": players, "model": model, "candidates": REIGN}
     for name, looks in (("uncapped", Looks()), ("gauntlet", gauntlet)):
@@ -265,7 +265,7 @@ def reign(players: int, model: str, chances: Floats, trials: int, rng: np.random
     return report
 
 
-def plain(test: type[PlainGsprt], row: GateRow, players: int, rng: np.random.Generator) -> Report:
+def plain(test: type[PlainGsprt], row: MatchupRule, players: int, rng: np.random.Generator) -> Report:
     """Size of a plain GSPRT on independent games: evaluated from the first block on, and from GAMES_MIN games on."""
     report: Report = {"test": test.__name__, "opponent": row.opponent, "players": players}
     chances = chances_of("independent", row.h0, players)
@@ -278,7 +278,7 @@ def plain(test: type[PlainGsprt], row: GateRow, players: int, rng: np.random.Gen
 
 def anchor_losses(players: int, elo: int, trials: int) -> Report:
     """How often a gauntlet stops a candidate that is weaker than an anchor; games are independent."""
-    row = gate_rows(players)[OpponentRole.ANCHOR]
+    row = matchup_rules(players)[OpponentRole.ANCHOR]
     chances = chances_of("independent", share_at(share_of_elo(elo), players), players)
     looks = Looks(-(-GAMES_MIN // players), LOOK_BLOCKS, row.cap // players)
     tests = play(Sprt(row.h0, row.h1), chances, trials, looks, np.random.default_rng(SEED))
@@ -288,7 +288,7 @@ def anchor_losses(players: int, elo: int, trials: int) -> Report:
 def everything(trials: int, rng: np.random.Generator) -> Report:
     """Simulate all opponents, numbers of players and models."""
     started = perf_counter()
-    cases = [(row, players) for players in (2, 3, 4) for row in gate_rows(players).values()]
+    cases = [(row, players) for players in (2, 3, 4) for row in matchup_rules(players).values()]
     return {
         "trials": trials,
         "rows": [row_report(row, players, model, trials, rng) for row, players in cases for model in MODELS],

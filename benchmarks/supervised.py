@@ -28,7 +28,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.training.batches import BatchBuilder
 from ringrift_core.training.losses import losses_of
-from ringrift_core.training.stream import SampleRows, draw_rows, joined, rows_of
+from ringrift_core.training.stream import TrainingSamples, add_training_targets, draw_sample_indices, joined
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
 CPU = torch.device("cpu")
@@ -50,14 +50,14 @@ class Variant(BaseModel, extra="forbid"):
     seed: int = 1
 
 
-def load_samples(folder: Path) -> tuple[SampleRows, SampleRows]:
+def load_samples(folder: Path) -> tuple[TrainingSamples, TrainingSamples]:
     """The samples for training, and those of held-out games."""
     training, held_out = [], []
     for path in sorted(folder.rglob("*.npz")):
         shard = read_shard(path)
         samples = shard.samples(0, len(shard))
         rows, is_held = (
-            rows_of(samples, TrainerSettings(steps=1).root_share),
+            add_training_targets(samples, TrainerSettings(steps=1).root_share),
             samples.row_of[:, 0] % HELD_OUT_EVERY == 0,
         )
         training.append(rows.take(np.flatnonzero(~is_held)))
@@ -65,7 +65,7 @@ def load_samples(folder: Path) -> tuple[SampleRows, SampleRows]:
     return joined(training), joined(held_out)
 
 
-def train(key: ConfigKey, variant: Variant, rows: SampleRows) -> Trainer:
+def train(key: ConfigKey, variant: Variant, rows: TrainingSamples) -> Trainer:
     """Train until the variant's CPU time is spent, which includes encoding."""
     torch.manual_seed(variant.seed)
     net = Net(key, variant.size, variant.version)
@@ -75,16 +75,18 @@ def train(key: ConfigKey, variant: Variant, rows: SampleRows) -> Trainer:
     trainer = Trainer(net, TrainerSettings(steps=SCHEDULE_STEPS, learning_rate=variant.learning_rate), CPU)
     rows = rows.take(np.arange(len(rows))[: variant.samples])
     trainer.step(*builder.assemble(rows.take(np.arange(2)), np.zeros(2, np.int64)), rate=0.0)  # loads the kernels
-    started, draws = process_time(), draw_rows(rows, rng)
+    started, draws = process_time(), draw_sample_indices(rows, rng)
     while (spent_s := process_time() - started) < variant.seconds:
-        chosen, draws = np.split(draws if len(draws) >= variant.batch else draw_rows(rows, rng), [variant.batch])
+        chosen, draws = np.split(
+            draws if len(draws) >= variant.batch else draw_sample_indices(rows, rng), [variant.batch]
+        )
         batch = builder.assemble(rows.take(chosen), builder.symmetries(len(chosen), rng))
         trainer.step(*batch, rate=trainer.rate_at(int(SCHEDULE_STEPS * spent_s / variant.seconds)))
     return trainer
 
 
 @torch.no_grad()
-def validate(net: Net, rows: SampleRows) -> dict[str, float]:
+def validate(net: Net, rows: TrainingSamples) -> dict[str, float]:
     """The policy and value losses, and the share of value units that are never positive."""
     builder, forward = BatchBuilder(net.key, CPU, net.arch.version), CpuLearner(net)
     means, peaks = [], []

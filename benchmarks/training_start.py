@@ -31,7 +31,7 @@ def cost(folder: Path, rows: int) -> dict[str, float]:
     store, choice = ShardStore((folder,)), ShardChoice(rows, SAMPLES, seed=1)
     began = process_time()
     window = commit_window(store, KEY, datetime.now(UTC), None, choice)
-    return {"rows": rows, "read_rows": window.rows, "cpu_s": round(process_time() - began, 2)}
+    return {"rows": rows, "read_rows": window.sample_count, "cpu_s": round(process_time() - began, 2)}
 
 
 def main() -> None:

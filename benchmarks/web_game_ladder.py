@@ -71,7 +71,7 @@ def play_game(
     start, rng, upper_seat = Game.start(key, swap=False), np.random.default_rng(number), 1 + number % 2
     position, decisions, has_long_line, claim_turn = Position(start.board, start.row), [], False, 0
     while legal := position.legal():
-        reset_rounds(position.row)
+        reset_rounds(position.state)
         has_claimed_region = claim_turn == position.read[at.TURN]
         accepted = list_accepted(position, caller, has_claimed_region=has_claimed_region) or legal[-1:]
         decision = accepted[0]

@@ -11,7 +11,7 @@ from config.net_sizes import NET_VERSION
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.state import row_words
+from ringrift_core.game.state import state_length
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointHead
 from ringrift_core.nn.encoder import Encoder
@@ -54,7 +54,7 @@ def save_net(net: Net, path: str | Path) -> str:
 def encode(net: Net, positions: Samples | GameBatch) -> Inputs:
     """The argument for `net(...)`, on the net's device; RulesError for positions of another game."""
     board, states = Board.of(net.key.board_type), positions.states.copy()  # kernels take writable arrays only
-    if states.shape[1] != row_words(board, net.key.players):
+    if states.shape[1] != state_length(board, net.key.players):
         raise InvalidArgumentError(f"this net plays {net.key}, but the positions are from another game")
     legal = positions.legal if isinstance(positions, Samples) else positions.legal()
     arrays = Encoder(board, net.arch.version).encode(

@@ -24,8 +24,8 @@ from managers.state.tasks import (
     CanaryOutcome,
     CanaryTask,
     GateOptions,
+    GauntletMatchup,
     GauntletOutcome,
-    GauntletRow,
     GauntletTask,
     JobOutcome,
     SelfplayOutcome,
@@ -46,7 +46,7 @@ NODE = "here"  # the node of `alone()`
 START = 1_000_000.0  # seconds: the clock of a new cluster
 INVITED_PREFIX = "guest.00"
 GATE = GateOptions()
-ROWS = 1000  # that a training knows of unless a test says so
+SAMPLES = 1000  # that a training knows of unless a test says so
 TRAINING_TICKS, GAUNTLET_TICKS = 60, 120  # how long these jobs take unless a test says so
 
 
@@ -196,7 +196,7 @@ class Commanded:
     ) -> str:
         """A new training of the current net; by default over the rows that were counted, if there are any."""
         learner = self.learner(game)
-        task = training(game, learner.current, gate, rows_made or ROWS)
+        task = training(game, learner.current, gate, rows_made or SAMPLES)
         if rows_made is None and learner.total.games:
             task = task.model_copy(update={"rows_made": learner.total.rows, "games_made": learner.total.games})
         return self.queued(task, priority=70)
@@ -285,7 +285,7 @@ def selfplay_outcome() -> SelfplayOutcome:
 
 
 def training(
-    game: str = GAME, parent: str | None = None, gate: GateOptions | None = None, rows_made: int = ROWS
+    game: str = GAME, parent: str | None = None, gate: GateOptions | None = None, rows_made: int = SAMPLES
 ) -> TrainingTask:
     """A training over so many rows."""
     return TrainingTask(
@@ -312,7 +312,7 @@ def gauntlet_outcome(
 ) -> GauntletOutcome:
     """A verdict over one row against the frozen player."""
     players = ConfigKey.parse(game).players
-    row = GauntletRow(
+    matchup = GauntletMatchup(
         opponent="heuristic",
         sha256=HEURISTIC,
         games=20 * players,
@@ -328,7 +328,7 @@ def gauntlet_outcome(
             "result": result,
             "verdict": verdict,
             "reason": "as it went",
-            "rows": (row,),
+            "rows": (matchup,),
             "ratings": ratings,
         }
     )

@@ -2,7 +2,7 @@
 
 from config.schema import Settings
 from managers.cluster.gpu_efficiency import POLL_S, EfficiencyMeter, GpuEfficiency
-from managers.cluster.machine_records import GpuRow, NodeGpus
+from managers.cluster.machine_records import GpuReport, NodeGpus
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import PRESENT
 from managers.jobs.job_progress import JobGauge, JobProgress
@@ -42,7 +42,7 @@ class Fleet:
             jobs = (RunningJob(job=name, fence=getattr(self.cluster, job)(name, node), word=progress),)
         if job == "running":
             self.games[node] = 0.0
-        gpu = GpuRow(
+        gpu = GpuReport(
             index=0, name="GPU", uuid="u", memory_bytes=None, memory_free_bytes=None, busy_percent=busy_percent,
             trouble="", jobs=tuple(running.job for running in jobs),
         )  # fmt: skip

@@ -14,7 +14,7 @@ from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.jobs.training import run_training
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_manifest, write_shard
-from ringrift_core.training.stream import SampleRows, SampleStream
+from ringrift_core.training.stream import SampleStream, TrainingSamples
 from ringrift_core.training.window import ShardStore, Window, commit_window
 from tests.played_games import played_games, shard_head
 
@@ -36,7 +36,7 @@ def shard(folder: Path, played: Sequence[PlayedGame] | None = None, *, key: str 
     return write_shard(folder, games(key) if played is None else played, shard_head(key, **head))
 
 
-def rows_in(*paths: Path) -> int:
+def count_samples(*paths: Path) -> int:
     """Rows of shards, by their manifests."""
     return sum(read_manifest(path).counts.samples for path in paths)
 
@@ -52,10 +52,10 @@ def stream_of(*folders: Path, key: str = KEY, **changes: Any) -> SampleStream:
     return SampleStream(ShardStore(folders), window_of(*folders, key=key), **given)
 
 
-def all_rows(*folders: Path, key: str = KEY) -> SampleRows:
+def all_samples(*folders: Path, key: str = KEY) -> TrainingSamples:
     """A whole pass over the rows for training, each once and in no drawn order."""
     stream = stream_of(*folders, key=key)
-    return stream._rows(stream._segments)
+    return stream._load_training_samples(stream._segments)
 
 
 def spec(data: Path, out: Path, **changes: Any) -> TrainingSpec:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner
 from managers.state.tasks import TrainingTask
-from ringrift_core.training.window_size import window_rows
+from ringrift_core.training.window_size import replay_window_size
 
 FIRST_GAME_S = 1200.0  # for a job to finish a game: it plays thousands in lockstep, and large boards take long
 SPARE_RUNS = 2  # for the new samples of this many runs, unused draws are carried over
@@ -84,7 +84,7 @@ class UntrainedSamples:
         learner, trained, skipped, overdue = state.learner(game), 0.0, 0.0, 0
         self._totals.append((at, learner.total.rows))
         if (new := learner.trained_rows - self._trained) > 0:
-            window = window_rows(learner.trained_rows)
+            window = replay_window_size(learner.trained_rows)
             draws = self._spare_draws + (_latest_draws(state, learner) or window)
             used = min(new, window, draws)
             self._spare_draws = min(window, new * SPARE_RUNS, draws - used)

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
-from managers.cluster.machine_records import GpuRow
+from managers.cluster.machine_records import GpuReport
 from managers.cluster.sightings import NodeReport
 from managers.runtime.gpu_monitor import IDLE_SHARE
 from managers.state.jobs import Job, JobStatus
@@ -66,7 +66,7 @@ def _used_share(member: Member, report: NodeReport) -> float:
     return sum(map(_device_share, devices)) / len(devices)
 
 
-def _device_share(device: GpuRow) -> float:
+def _device_share(device: GpuReport) -> float:
     """A GPU always waits for its jobs at times, so its load matters only when it is mostly idle."""
     if device.trouble or not device.jobs:
         return 0.0

@@ -47,7 +47,7 @@ class NodeResources(StateRecord):
     unfit: Line = ""  # why no job is started there
 
 
-class GpuRow(StateRecord):
+class GpuReport(StateRecord):
     """A GPU that a node may use; what its driver does not tell is None."""
 
     index: int
@@ -65,11 +65,11 @@ class GpuRow(StateRecord):
 class NodeGpus(StateRecord):
     """The GPUs of a node and what its jobs do with them."""
 
-    devices: Annotated[tuple[GpuRow, ...], Field(max_length=GPUS_MAX)] = ()
+    devices: Annotated[tuple[GpuReport, ...], Field(max_length=GPUS_MAX)] = ()
     astray: Line = ""  # a job that computes elsewhere than on the device that it was granted, and what to do
 
 
-class LackRow(StateRecord):
+class MachineCondition(StateRecord):
     """A condition of a machine as heartbeats of all releases encode it."""
 
     kind: Annotated[str, Field(max_length=40)]  # a key of LACK_TYPES, or one that only newer nodes know
@@ -78,7 +78,7 @@ class LackRow(StateRecord):
     for_s: Annotated[float, Field(ge=0, le=FOR_S_MAX)] = 0.0  # how long it has lasted
 
     @classmethod
-    def encode(cls, condition: Condition, now: float) -> "LackRow":
+    def encode(cls, condition: Condition, now: float) -> "MachineCondition":
         """The row for one of `LocalMachine.conditions`."""
         kind = LACK_KINDS.get((condition.type, condition.reason), "disk")  # a full disk shares its kind with a forecast
         for_s = min(max(0.0, now - (condition.since or now)), FOR_S_MAX)
@@ -96,7 +96,7 @@ class MachineReport(StateRecord):
     processor: Line = ""  # its model
     cores: Count = 0  # all of the machine, whatever the node may use
     boot_id: Annotated[str, Field(max_length=64)] = ""  # the same for all nodes on one machine; "": not known
-    lacks: Annotated[tuple[LackRow, ...], Field(max_length=LACKS_MAX)] = ()
+    lacks: Annotated[tuple[MachineCondition, ...], Field(max_length=LACKS_MAX)] = ()
     unreached: Annotated[dict[Name, Line], Field(max_length=UNREACHED_MAX)] = Field(
         default_factory=dict
     )  # nodes that it could not call several times in a row, and why

@@ -12,8 +12,8 @@ from managers.cluster.machine_records import (
     GPUS_MAX,
     LACKS_MAX,
     UNREACHED_MAX,
-    GpuRow,
-    LackRow,
+    GpuReport,
+    MachineCondition,
     MachineReport,
     NodeGpus,
     NodeResources,
@@ -41,7 +41,7 @@ def report_of(
     breaker: CircuitBreaker,
 ) -> NodeReport:
     """The report as of now; `champions` are those that are installed, `breaker` is that of calls to other nodes."""
-    gpus = gpu_rows(machine.resources, {name: it.gpus for name, it in jobs.running.items()})
+    gpus = build_gpu_reports(machine.resources, {name: it.gpus for name, it in jobs.running.items()})
     return NodeReport(
         session=session,
         versions=PRESENT,
@@ -59,7 +59,7 @@ def report_of(
     )
 
 
-def gpu_rows(found: Resources | None, granted: Mapping[str, tuple[int, ...]]) -> tuple[GpuRow, ...]:
+def build_gpu_reports(found: Resources | None, granted: Mapping[str, tuple[int, ...]]) -> tuple[GpuReport, ...]:
     """The GPUs of a node with the jobs that they were `granted` to, by job."""
     jobs: dict[int, list[str]] = {}
     for name, gpus in granted.items():
@@ -67,8 +67,8 @@ def gpu_rows(found: Resources | None, granted: Mapping[str, tuple[int, ...]]) ->
             jobs.setdefault(gpu, []).append(name)
     devices = () if found is None else found.gpus.devices[:GPUS_MAX]
     return tuple(
-        GpuRow(
-            **{name: value for name, value in asdict(gpu).items() if name in GpuRow.model_fields},
+        GpuReport(
+            **{name: value for name, value in asdict(gpu).items() if name in GpuReport.model_fields},
             jobs=tuple(jobs.get(gpu.index, ())[:GPU_JOBS_MAX]),
         )
         for gpu in devices
@@ -94,5 +94,5 @@ def _machine(machine: LocalMachine, breaker: CircuitBreaker) -> MachineReport:
     unreached, found = {it.target: it.reason for it in islice(failing, UNREACHED_MAX)}, machine.resources
     if found is None:
         return MachineReport(unreached=unreached)
-    lacks = tuple(LackRow.encode(condition, wall_time()) for condition in machine.conditions)
+    lacks = tuple(MachineCondition.encode(condition, wall_time()) for condition in machine.conditions)
     return MachineReport(**asdict(found.hardware), lacks=lacks[:LACKS_MAX], unreached=unreached)

@@ -9,7 +9,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.cluster.machine_records import GpuRow, NodeResources
+from managers.cluster.machine_records import GpuReport, NodeResources
 from managers.runtime.node_store import ResourceSample
 from managers.state.record import StateRecord, Time
 
@@ -82,7 +82,7 @@ class UsageHistory:
         return {name: list(map(_decode, column)) for name, column in columns.items() if column.strip(GAP)}
 
 
-def pack_report(resources: NodeResources, gpus: Iterable[GpuRow]) -> bytes:
+def pack_report(resources: NodeResources, gpus: Iterable[GpuReport]) -> bytes:
     """The sample in a heartbeat."""
     loads = [gpu.busy_percent for gpu in gpus if gpu.busy_percent is not None and not gpu.trouble]
     return _pack(resources, resources, sum(loads) / len(loads) if loads else None)

@@ -26,7 +26,7 @@ SCREENED_SHARE = 1 / 8  # of a known guest's new games at most, so that slow mac
 CONFIRMED_GAMES = 256  # at most; about 60 prove a fault
 SCREENING_S, CONFIRMATION_S = 30.0, 240.0  # after which an auditor starts no further search
 HISTORY_S = 3600.0  # age of the oldest games in a sample
-KNOWN_ROWS = 150  # that were compared without an alarm, before a guest may confirm the faults of others
+TRUSTED_SAMPLES = 150  # that were compared without an alarm, before a guest may confirm the faults of others
 QUORUM = 2  # guests that must confirm a fault
 QUORUM_WAIT_S = 60.0  # for such guests, before an own node does it
 OWN_DUTY = 0.25  # share of its time in which an own node audits, with one thread
@@ -198,7 +198,7 @@ class AuditSchedule:
         if case is None:
             able = [it for it in peers if it != guest]
         else:
-            able = [it for it in peers if it not in case.confirmed_by and self._guests[it].rows >= KNOWN_ROWS]
+            able = [it for it in peers if it not in case.confirmed_by and self._guests[it].rows >= TRUSTED_SAMPLES]
         if able or (case is not None and now - case.opened_at < QUORUM_WAIT_S):
             return able
         return [it for it in own if self._rests_until.get(it, 0.0) <= now]
@@ -208,7 +208,7 @@ def _build_request(guest: str, history: _History, now: float) -> AuditRequest:
     oldest = max(0.0, now - HISTORY_S)
     if history.case is not None:
         return AuditRequest(guest=guest, after=oldest, is_confirmation=True, shard=history.case.shard)
-    share = SCREENED_SHARE if history.rows >= KNOWN_ROWS else 1.0
+    share = SCREENED_SHARE if history.rows >= TRUSTED_SAMPLES else 1.0
     return AuditRequest(guest=guest, after=max(oldest, history.screened_until), share=share)
 
 

@@ -8,7 +8,7 @@ from config.schema import Settings
 from config.sections import GPU_SLOTS_MAX
 from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, Task, TrainingTask, process_task
 
-ROWS_PER_DEVICE = 1024  # of a batch: with fewer, several devices are not faster than one
+SAMPLES_PER_DEVICE = 1024  # of a batch: with fewer, several devices are not faster than one
 GPU_WAIT_S = 600.0  # for a GPU to recover or its machine to restart, before learning continues on CPUs
 
 
@@ -24,7 +24,7 @@ def devices_of(task: Task) -> int:
     if task.kind == "trial":
         return 1
     task = process_task(task)
-    return max(1, task.batch // ROWS_PER_DEVICE) if isinstance(task, TrainingTask) else 1
+    return max(1, task.batch // SAMPLES_PER_DEVICE) if isinstance(task, TrainingTask) else 1
 
 
 def slots_per_device(cores: int, gpus: int, settings: Settings) -> int:

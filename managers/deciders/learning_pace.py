@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from config.schema import Settings
 from config.sections import MACHINES_MAX
-from managers.deciders.gpu_slots import ROWS_PER_DEVICE, devices_of
+from managers.deciders.gpu_slots import SAMPLES_PER_DEVICE, devices_of
 from managers.deciders.net_traffic import net_interval_s
 from managers.deciders.training_machines import RUN_S, SHARE_S, concurrent_runs, training_gpus
 from managers.deciders.trusted_network import DDP_SHARE_S, TrustedNetwork
@@ -23,7 +23,7 @@ from managers.state.jobs import Job, Jobs, JobStatus
 from managers.state.tasks import NET_FREE_EVALUATORS, TrainingOutcome, TrainingTask
 from ringrift_core.jobs.spec import searches_of
 from ringrift_core.nn.net_size import cost_of
-from ringrift_core.training.window_size import window_rows
+from ringrift_core.training.window_size import replay_window_size
 
 PASSES = 2.0  # how often each new row is drawn
 SLACK = 0.9  # of what `training.passes` allows, where that is less: a run that wants all of it would wait for ever
@@ -36,7 +36,7 @@ STEPS_MAX = 4000  # of a run; batches are larger where it has more samples
 STEPS_LEAST = 100  # that a run keeps when its batch is enlarged for more GPUs
 GPUS_PER_TRAINER = 20  # of the cluster for each one that trains; KataGo had 10, AlphaZero 80
 TRAINERS = (2, 4, 8)  # numbers of GPUs that divide a batch
-GROUP_BATCH_MAX = TRAINERS[-1] * ROWS_PER_DEVICE
+GROUP_BATCH_MAX = TRAINERS[-1] * SAMPLES_PER_DEVICE
 CPU_COST_PER_S = 5e9  # samples per second of a run on one core, times the cost of its net; until that is measured
 SIMS_LEAST, SIMS_MAX = 16, 2048
 BEHIND = 1.5  # searches get deeper when training would have to be this many times faster
@@ -114,7 +114,7 @@ class LearningPace:
             # Helpers start again for each net, so two shared runs are slower than the measured one.
             starting_s = SHARE_S * (1 - 1 / self.speedup(state, game))
             most *= (CONTEST_S - starting_s) / RUN_S / cost
-            samples = min(most, max(samples, window_rows(learner.total.rows)))
+            samples = min(most, max(samples, replay_window_size(learner.total.rows)))
         batch = training.batch_size
         if batch == "auto":
             # A smaller batch gets fewer GPUs and fills them less, so its steps may be no faster than those measured.
@@ -150,16 +150,18 @@ class LearningPace:
                 / speed.growth
                 * min(speed.latest_at - speed.since, max(RUN_S, self._interval_s(state, game)))
             )
-            load = max(load, BEHIND * new_rows / max(1, window_rows(state.learner(game).total.rows + int(new_rows))))
+            load = max(
+                load, BEHIND * new_rows / max(1, replay_window_size(state.learner(game).total.rows + int(new_rows)))
+            )
         # With mixed searches or a net that has grown, this is a lower bound: enough to deepen, but not to go back.
-        load /= self._rows(max(SIMS_LEAST, min(lately, default=sims)))
+        load /= self._samples_per_sim(max(SIMS_LEAST, min(lately, default=sims)))
         load = max(load, self._present_load(state, game, speed))
         is_exact = lately <= {sims} and all(other.growth == 1 for other in competing.values())
-        while sims < SIMS_MAX and load * self._rows(sims) > BEHIND:
+        while sims < SIMS_MAX and load * self._samples_per_sim(sims) > BEHIND:
             sims *= 2
         # Rows are counted in bursts, so the minute between two short runs can show half of the true rate.
-        load = max(load, self._load(replace(speed, rows_per_s=speed.mean_rows_per_s)) / self._rows(sims))
-        while is_exact and sims > SIMS_LEAST and load * self._rows(sims // 2) < AHEAD:
+        load = max(load, self._load(replace(speed, rows_per_s=speed.mean_rows_per_s)) / self._samples_per_sim(sims))
+        while is_exact and sims > SIMS_LEAST and load * self._samples_per_sim(sims // 2) < AHEAD:
             sims = max(SIMS_LEAST, sims // 2)
         return sims
 
@@ -174,7 +176,7 @@ class LearningPace:
         rows_per_s = (state.learner(game).total.rows - run.task.rows_made) / (state.now - run.queued_at + COUNT_LAG_S)
         searches = takewhile(lambda search: search.until >= run.queued_at, _searches(state, game))
         sims = max(SIMS_LEAST, min((search.sims for search in searches), default=0))
-        return self._load(replace(speed, rows_per_s=rows_per_s)) / self._rows(sims)
+        return self._load(replace(speed, rows_per_s=rows_per_s)) / self._samples_per_sim(sims)
 
     def _runs(self, state: ClusterState) -> int:
         if self._concurrent[0] is not state.members:
@@ -186,7 +188,7 @@ class LearningPace:
         is_auto = self.settings.training.steps == self.settings.training.batch_size == "auto"
         return PASSES * speed.rows_per_s / speed.growth / speed.samples_per_s / (speed.reserve if is_auto else 1)
 
-    def _rows(self, sims: int) -> float:
+    def _samples_per_sim(self, sims: int) -> float:
         """Rows for each simulation; only full searches make rows."""
         selfplay = self.settings.selfplay
         cheap, full = searches_of(sims, selfplay.cheap_sims, selfplay.full_share)
@@ -216,7 +218,7 @@ def _reserve(state: ClusterState, settings: Settings, job: Job, task: TrainingTa
 
 def _batch(samples: float, steps_max: float, trainers: int) -> int:
     """The smallest batch that needs at most `steps_max` steps, and uses all `trainers` if STEPS_LEAST remain."""
-    filling = trainers * ROWS_PER_DEVICE if trainers > 1 else 0
+    filling = trainers * SAMPLES_PER_DEVICE if trainers > 1 else 0
     batch, wanted = BATCH_LEAST, min(filling, samples / STEPS_LEAST)
     while 2 * batch <= max(BATCH_MAX, filling) and (samples / batch > steps_max or 2 * batch <= wanted):
         batch *= 2
@@ -267,13 +269,13 @@ def _speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, Spee
             since=earlier.queued_at,
             latest_at=latest.queued_at,
             on_gpu=run.sized_for == "gpu",
-            mean_rows_per_s=_mean_rows_per_s(found),
+            mean_rows_per_s=_mean_selfplay_rate(found),
             speedup=_speedup(job, run) if job.id in shared else 1.0,
         )
         yield game, speed
 
 
-def _mean_rows_per_s(runs: Sequence[tuple[Job, TrainingTask]]) -> float:
+def _mean_selfplay_rate(runs: Sequence[tuple[Job, TrainingTask]]) -> float:
     """The rate of new rows over RUN_S, or two intervals if that is longer, up to the first of `runs`: the latest."""
     latest, task = runs[0]
     recent = sum(latest.queued_at - job.queued_at <= RUN_S for job, _ in runs)

@@ -179,7 +179,7 @@ class SelfplayScheduler:
             selfplay.bootstrap == "heuristic"
             and learner.current is None
             and learner.untrained.games >= max(1, selfplay.bootstrap_games)
-            and self._training.lack_of_rows(state, game, now) is None
+            and self._training.data_shortage(state, game, now) is None
             and not self._may_lack_games(state, game, now)
         )
 

@@ -32,7 +32,7 @@ from managers.state.schema import NotFinalizedError
 from managers.state.tasks import GateOptions, RivalTask, TrainingTask
 from ringrift_core.errors import RulesError
 from ringrift_core.training.budget import steps_of_run
-from ringrift_core.training.window_size import WINDOW_MIN, window_rows
+from ringrift_core.training.window_size import WINDOW_MIN, replay_window_size
 
 TRAINING_PRIORITY = 70
 GAUNTLET_PRIORITY = 80
@@ -169,7 +169,7 @@ class TrainingCoordinator:
         rows = max(0, total.rows - learner.lost_rows) if parent is None else total.rows
         steps = steps_of_run(
             rows_total=rows,
-            window=window_rows(rows),
+            window=replay_window_size(rows),
             samples_before=0 if parent is None else parent.samples_total,
             batch=run.batch,
             passes=training.passes,
@@ -194,7 +194,7 @@ class TrainingCoordinator:
             **training.hyperparameters | {"learning_rate": rate},
         )
 
-    def lack_of_rows(self, state: ClusterState, game: str, now: float) -> str | None:
+    def data_shortage(self, state: ClusterState, game: str, now: float) -> str | None:
         """Why the rows do not allow the next run: too few, or too old; None when they do."""
         hours, newest = self._settings.training.max_age_hours, state.learner(game).total.newest_at
         if hours and newest and now - newest > 3600 * hours:
@@ -236,7 +236,7 @@ class TrainingCoordinator:
             return f"{since} of {least} new games"
         if (rest_s := self._pace.next_run_at(state, game) - now) > 0:
             return f"the next run can start in {rest_s:.0f} s"
-        return self.lack_of_rows(state, game, now)
+        return self.data_shortage(state, game, now)
 
     @property
     def _judges_each(self) -> bool:

@@ -13,14 +13,14 @@ from typing import NamedTuple
 from config.networks import is_in_network
 from config.schema import Settings
 from config.sections import MACHINES_MAX
-from managers.deciders.gpu_slots import ROWS_PER_DEVICE
+from managers.deciders.gpu_slots import SAMPLES_PER_DEVICE
 from managers.deciders.training_machines import runs_at_once
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import JobCause
 from managers.state.members import Member
 
 DDP_SHARE_S = 60.0  # of work for each machine; helpers must fetch the window, and the run restarts to admit them
-ROWS_PER_CPU_RANK = 64  # of a batch; with fewer, exchanging gradients takes too much of a step
+SAMPLES_PER_CPU_RANK = 64  # of a batch; with fewer, exchanging gradients takes too much of a step
 SLOW_PAUSE_S = 3 * 3600.0  # a slow group costs about one run, so retrying wastes a few percent
 
 
@@ -110,7 +110,7 @@ class TrustedNetwork:
         return "has hardware that recently slowed a run down" if member.gpu_model in self.slow_models else ""
 
     def _batch_limit(self, host: Member, batch: int) -> GroupSize:
-        per_rank = 1 if not self._is_auto else ROWS_PER_DEVICE if host.gpus else ROWS_PER_CPU_RANK
+        per_rank = 1 if not self._is_auto else SAMPLES_PER_DEVICE if host.gpus else SAMPLES_PER_CPU_RANK
         per_machine = per_rank * max(1, local_devices(host, batch))
         if batch < 2 * per_machine:
             return GroupSize(1, f"its batch of {batch} fits one machine (training.batch_size)")
@@ -131,5 +131,5 @@ class TrustedNetwork:
 
 def local_devices(member: Member, batch: int) -> int:
     """How many of a machine's GPUs a run uses: as many as its batch fills and divides."""
-    most = min(member.gpus, max(1, batch // ROWS_PER_DEVICE))
+    most = min(member.gpus, max(1, batch // SAMPLES_PER_DEVICE))
     return next((count for count in range(most, 0, -1) if batch % count == 0), 0)

@@ -145,7 +145,7 @@ def _judged(job: Job, found: GauntletOutcome) -> TypedPayloads:
     assert isinstance(job.task, GauntletTask)
     if job.task.form.dry_run:  # a subscriber might promote the net
         return
-    rates = {row.opponent: row.share for row in found.rows}
+    rates = {matchup.opponent: matchup.share for matchup in found.rows}
     shared: Payload = {
         "config_key": job.game,
         "model_sha256": job.task.candidate,
@@ -160,9 +160,9 @@ def _judged(job: Job, found: GauntletOutcome) -> TypedPayloads:
         {
             **shared,
             "job_id": job.id,
-            "games_played": sum(row.games for row in found.rows),
-            "win_rate": sum(row.wins for row in found.rows) / sum(row.games for row in found.rows),
-            "opponent_results": {f"{row.opponent} {row.sha256[:8]}": row.share for row in found.rows},
+            "games_played": sum(matchup.games for matchup in found.rows),
+            "win_rate": sum(matchup.wins for matchup in found.rows) / sum(matchup.games for matchup in found.rows),
+            "opponent_results": {f"{matchup.opponent} {matchup.sha256[:8]}": matchup.share for matchup in found.rows},
             "passed": passed,
             "elo": mine,
         },

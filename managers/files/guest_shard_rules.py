@@ -10,7 +10,7 @@ from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingTask
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 from ringrift_core.selfplay.manifest import Manifest
 from ringrift_core.selfplay.search_settings import net_search_settings
-from ringrift_core.training.window_size import window_rows
+from ringrift_core.training.window_size import replay_window_size
 
 BUILT_IN_PLAYERS = {HEURISTIC_V1_DIGEST: "heuristic", UNIFORM_DIGEST: "random"}  # that no file describes
 COUNT_LAG_S = 1200.0  # from a shard to its count, at most: the nodes of a large cluster report rarely
@@ -31,7 +31,7 @@ def window_start(state: ClusterState, game: str, node: str = "") -> float:
     trials = (job.task for job in state.jobs.on(node) if job.task.kind == "trial" and job.game == game)
     running += [run.rows_made for trial in trials for run in trial.runs]
     rows = min([state.learner(game).total.rows, *running])
-    first_row = rows - window_rows(rows)
+    first_row = rows - replay_window_size(rows)
     for job in reversed(state.jobs.finished.values()):
         if isinstance(job.task, TrainingTask) and job.game == game and job.task.rows_made <= first_row:
             return max(0.0, job.queued_at - COUNT_LAG_S)

@@ -119,7 +119,7 @@ class DataCounter:
             return Decision()
         total, pending = counted.total, counted.pending
         newest = 0.0 if total.newest_at is None else total.newest_at.timestamp()
-        count = DataCount(games=total.games, rows=total.rows, evaluations=total.evaluations, newest_at=newest)
+        count = DataCount(games=total.games, rows=total.samples, evaluations=total.evaluations, newest_at=newest)
         known = learner.data.get(node, DataCount())
         indexed, count = count, _add_counts(count, self._unindexed.get(learner.game, DataCount()))
         if count.games < known.games and pending:

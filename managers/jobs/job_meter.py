@@ -25,7 +25,7 @@ NETS = frozenset({OpponentRole.CHAMPION.value, OpponentRole.ANCHOR.value})  # ga
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class MatchupForecast:
     """The games against one opponent: those that are played, and how many will follow."""
 
     role: str
@@ -35,7 +35,7 @@ class Row:
     most: float
 
     @classmethod
-    def ahead(cls, role: str) -> "Row":
+    def ahead(cls, role: str) -> "MatchupForecast":
         """A row that has not begun."""
         return cls(role, 0, GAMES_MIN, USUAL_GAMES[role], CAPS[role])
 
@@ -56,7 +56,7 @@ class JobMeter:
     def __init__(self, task: Task) -> None:
         self._task = task
         self._points: deque[tuple[float, float]] = deque(maxlen=POINTS_MAX)  # seconds, steps or games
-        self._rows: dict[tuple[str, str], Row] = {}  # by role and name
+        self._matchups: dict[tuple[str, str], MatchupForecast] = {}  # by role and name
         self._qualified = 0.0  # games
         self._resumed = 0.0  # games of an earlier attempt, which take no time
         self._began = (0.0, 0.0, 0.0)  # seconds, games and their cost when this attempt began to play
@@ -117,14 +117,16 @@ class JobMeter:
             return None
         if report["event"] == "qualified":
             self._qualified = games
-        elif isinstance(role, str) and role in CAPS and len(self._rows) < POINTS_MAX:
-            self._rows[role, str(report.get("name"))] = _row_of(role, games, report)
+        elif isinstance(role, str) and role in CAPS and len(self._matchups) < POINTS_MAX:
+            self._matchups[role, str(report.get("name"))] = _forecast_matchup(role, games, report)
             won = _share(number(report, "wins"), games) if role == OpponentRole.HEURISTIC else won
         else:
             return None
-        rows = list(self._all_rows(task))
-        played, done = sum(it.played for it in rows), sum(it.played * it.cost for it in rows)
-        least, likely, most = (sum(getattr(it, name) * it.cost for it in rows) for name in ("least", "likely", "most"))
+        matchups = list(self._all_matchups(task))
+        played, done = sum(it.played for it in matchups), sum(it.played * it.cost for it in matchups)
+        least, likely, most = (
+            sum(getattr(it, name) * it.cost for it in matchups) for name in ("least", "likely", "most")
+        )
         if played <= self._resumed:
             self._began = (spent_s, played, done)
         share = min(NEARLY, done / (done + likely))
@@ -136,14 +138,14 @@ class JobMeter:
         per_s = _bounded((played - played_before) / (spent_s - began_s))
         return JobGauge(share=share, per_s=per_s, run=run, heuristic_share=won)
 
-    def _all_rows(self, task: GauntletTask) -> Iterator[Row]:
+    def _all_matchups(self, task: GauntletTask) -> Iterator[MatchupForecast]:
         """The qualification, the rows that have begun, of which only the last continues, and those ahead."""
-        begun = list(self._rows.values())
-        yield Row(OpponentRole.CHAMPION.value, self._qualified, 0, 0, 0)
-        yield from (Row(it.role, it.played, 0, 0, 0) for it in begun[:-1])
+        begun = list(self._matchups.values())
+        yield MatchupForecast(OpponentRole.CHAMPION.value, self._qualified, 0, 0, 0)
+        yield from (MatchupForecast(it.role, it.played, 0, 0, 0) for it in begun[:-1])
         yield from begun[-1:]
         roles = roles_of(has_champion=task.champion is not None, anchors=len(task.anchors))
-        yield from map(Row.ahead, roles[len(begun) :])
+        yield from map(MatchupForecast.ahead, roles[len(begun) :])
 
     def _per_s(self, spent_s: float, count: float) -> float | None:
         """How fast a count has risen recently; None until it has."""
@@ -155,15 +157,17 @@ class JobMeter:
         return _bounded((count - first) / (spent_s - began_s)) if count > first and spent_s > began_s else None
 
 
-def _row_of(role: str, games: float, report: Report) -> Row:
+def _forecast_matchup(role: str, games: float, report: Report) -> MatchupForecast:
     """A row that continues until its log-likelihood ratio, growing as it has so far, reaches a bound."""
     llr, cap = number(report, "llr") or 0.0, number(report, "cap") or CAPS[role]
     bound = number(report, "high" if llr > 0 else "low") or 0.0
     most, reached = max(0.0, cap - games), llr / bound if bound else 0.0
     if reached >= 1:
-        return Row(role, games, 0, 0, 0)
+        return MatchupForecast(role, games, 0, 0, 0)
     least = min(most, CHUNK_GAMES)
-    return Row(role, games, least, min(most, max(least, games / reached - games)) if reached > 0 else most, most)
+    return MatchupForecast(
+        role, games, least, min(most, max(least, games / reached - games)) if reached > 0 else most, most
+    )
 
 
 def _run(spent_s: float, left_s: float, least_s: float | None = None, most_s: float | None = None) -> RunTime:

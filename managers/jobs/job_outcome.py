@@ -17,8 +17,8 @@ from managers.state.tasks import (
     CanaryBlocks,
     CanaryOutcome,
     CanaryTask,
+    GauntletMatchup,
     GauntletOutcome,
-    GauntletRow,
     GauntletTask,
     HelperTask,
     JobOutcome,
@@ -92,8 +92,8 @@ def _outcome(job: Job, done: dict[str, object]) -> JobOutcome:
             raise ValueError("a helper runs until it is stopped")
         case GauntletTask():
             fields = {name: done[name] for name in ("result", "verdict", "reason")}
-            rows = [GauntletRow.model_validate(_only(row, GauntletRow)) for row in _list(done["rows"])]
-            return GauntletOutcome.model_validate({**fields, "rows": rows, "ratings": _ratings(done)})
+            matchups = [GauntletMatchup.model_validate(_only(row, GauntletMatchup)) for row in _list(done["rows"])]
+            return GauntletOutcome.model_validate({**fields, "rows": matchups, "ratings": _ratings(done)})
         case PartTask():
             return PartOutcome.model_validate({name: done[name] for name in ("sha256", "games")})
         case TrialTask():
@@ -110,7 +110,7 @@ def _ratings(done: dict[str, object]) -> list[AgentRating]:
     return known[:RATINGS_MAX]
 
 
-def _only(report: Report, record: type[GauntletRow | CanaryBlocks | AgentRating]) -> dict[str, object]:
+def _only(report: Report, record: type[GauntletMatchup | CanaryBlocks | AgentRating]) -> dict[str, object]:
     """The fields of a report that a record has."""
     return {name: value for name, value in report.items() if name in record.model_fields}
 

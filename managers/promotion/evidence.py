@@ -206,8 +206,8 @@ class Evidence:
     def _is_complete(self, stem: str, job: Job) -> bool:
         """Whether a result and its matches are here; works on the disk."""
         with suppress(StorageError):
-            rows = self.result(job.game, stem).rows
-            matches = (self._folder.results(job.game) / f"{row.match}.json" for row in rows)
+            matchups = self.result(job.game, stem).rows
+            matches = (self._folder.results(job.game) / f"{matchup.match}.json" for matchup in matchups)
             return all(path.exists() for path in matches)
         return False
 
@@ -242,7 +242,7 @@ def is_foreign(state: ClusterState, job: Job) -> bool:
 def blocks_of_others(state: ClusterState, gauntlet: Job) -> Iterator[Blocks]:
     """The blocks of a gauntlet that machines of others have played."""
     if is_foreign(state, gauntlet) and isinstance(gauntlet.task, GauntletTask):
-        yield from ((row, 0, BLOCKS_MAX) for row in range(3 + len(gauntlet.task.anchors)))
+        yield from ((matchup, 0, BLOCKS_MAX) for matchup in range(3 + len(gauntlet.task.anchors)))
         return
     for part in parts_of(state, gauntlet):
         if part.status is JobStatus.SUCCEEDED and is_foreign(state, part):

@@ -14,7 +14,7 @@ from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.ratings import rating_of
 from managers.state.record import Digest, Elo, Game, SearchVersion, StateRecord, Stem, Text
 from managers.state.schema import since
-from managers.state.tasks import GateOptions, GauntletOutcome, GauntletRow, GauntletTask, OpponentResult, Share
+from managers.state.tasks import GateOptions, GauntletMatchup, GauntletOutcome, GauntletTask, OpponentResult, Share
 from managers.state.wording import net_reason
 
 REQUESTED_PRIORITY = 90  # of a gauntlet that a person waits for: above those of the loop
@@ -69,13 +69,14 @@ def dry_run_result(task: GauntletTask, outcome: GauntletOutcome) -> PromotionRes
 
 def opponent_results(outcome: GauntletOutcome) -> tuple[OpponentResult, ...]:
     """The results against all opponents of a gauntlet."""
-    return tuple(OpponentResult.model_validate(row.model_dump(exclude={"blocks"})) for row in outcome.rows)
+    return tuple(OpponentResult.model_validate(matchup.model_dump(exclude={"blocks"})) for matchup in outcome.rows)
 
 
-def win_rates(rows: Iterable[GauntletRow]) -> dict[str, float]:
+def win_rates(matchups: Iterable[GauntletMatchup]) -> dict[str, float]:
     """The share of games won, by opponent; anchors by their digests."""
     return {
-        f"anchor {row.sha256[:DIGEST_CHARS]}" if row.opponent == "anchor" else row.opponent: row.share for row in rows
+        f"anchor {matchup.sha256[:DIGEST_CHARS]}" if matchup.opponent == "anchor" else matchup.opponent: matchup.share
+        for matchup in matchups
     }
 
 

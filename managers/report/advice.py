@@ -28,7 +28,7 @@ JOBS = Remedy(label="View jobs", view="jobs")
 FETCH = Remedy(label="Fetch it now", method="POST", path="/admin/sync", body={"what": "models"})
 
 
-class RowStyle(NamedTuple):
+class AdviceStyle(NamedTuple):
     """How conditions of one type are shown."""
 
     id: str  # a template over `node`, `game` and `subject`; conditions with equal ids share a row
@@ -38,33 +38,35 @@ class RowStyle(NamedTuple):
 
 
 STYLES = {  # the ids are released. Types without a style are shown if they need attention
-    **{condition_type: RowStyle(f"danger {kind} {{node}}{{game}}") for condition_type, kind in FINDING_KINDS.items()},
-    ConditionType.HALTED: RowStyle("halted", "bad", RESUME),
-    ConditionType.QUORUM_LOST: RowStyle("majority", "bad", MACHINES),
-    ConditionType.NODE_FAILING: RowStyle("failing", "bad"),
-    ConditionType.NO_COMPUTE: RowStyle("machines", "bad", MACHINES),
-    ConditionType.NODE_DOWN: RowStyle("machines down", "warn", MACHINES, "{count} machines are down."),
-    ConditionType.NODE_UNSCHEDULABLE: RowStyle(
+    **{
+        condition_type: AdviceStyle(f"danger {kind} {{node}}{{game}}") for condition_type, kind in FINDING_KINDS.items()
+    },
+    ConditionType.HALTED: AdviceStyle("halted", "bad", RESUME),
+    ConditionType.QUORUM_LOST: AdviceStyle("majority", "bad", MACHINES),
+    ConditionType.NODE_FAILING: AdviceStyle("failing", "bad"),
+    ConditionType.NO_COMPUTE: AdviceStyle("machines", "bad", MACHINES),
+    ConditionType.NODE_DOWN: AdviceStyle("machines down", "warn", MACHINES, "{count} machines are down."),
+    ConditionType.NODE_UNSCHEDULABLE: AdviceStyle(
         "machines", "warn", MACHINES, "{count} machines are not accepting jobs."
     ),
-    ConditionType.NODE_SLOW: RowStyle("slow", "warn", MACHINES, "{count} machines are slower than they should be."),
-    ConditionType.SERVICE_DOWN: RowStyle("services {node}", plural="{count} services of {node} are down."),
-    ConditionType.PEER_MISCONFIGURED: RowStyle("danger peers"),
-    ConditionType.GPU_TIME_WASTED: RowStyle("waste", "warn", MACHINES),
-    ConditionType.GPU_DEGRADED: RowStyle("gpus", "warn", MACHINES, "{count} problems with GPUs."),
-    ConditionType.CHAMPION_NOT_INSTALLED: RowStyle("canonical {game} {node}"),
-    ConditionType.RESULTS_REJECTED: RowStyle("doubted {node}", "bad", MACHINES),
-    ConditionType.NET_UNAVAILABLE: RowStyle("lost {game}", "warn", MODELS),
-    ConditionType.SHARED_TRAINING_DEGRADED: RowStyle("helpers {node}"),
-    ConditionType.CANDIDATES_REJECTED: RowStyle("stuck", "bad", MODELS, "{count} boards are not improving."),
-    ConditionType.CHAMPION_REGRESSED: RowStyle("regression {game}", "bad", MODELS),
-    ConditionType.SELFPLAY_STALLED: RowStyle("waits selfplay", "bad", JOBS),
-    ConditionType.TRAINING_STALLED: RowStyle("waits training", "bad", JOBS),
-    ConditionType.EVALUATION_STALLED: RowStyle("waits gauntlet", "bad", JOBS),
-    ConditionType.PROMOTION_STALLED: RowStyle("waits promotion", "bad", MODELS),
-    ConditionType.WORK_STUCK: RowStyle("waits {subject}", "bad", JOBS, "{work} of {games} is stuck."),
-    ConditionType.GAMES_UNAVAILABLE: RowStyle("missing {game} {subject}", "warn", MACHINES),
-    ConditionType.ROLLBACKS_PAUSED: RowStyle("held {game}", "warn", MODELS),
+    ConditionType.NODE_SLOW: AdviceStyle("slow", "warn", MACHINES, "{count} machines are slower than they should be."),
+    ConditionType.SERVICE_DOWN: AdviceStyle("services {node}", plural="{count} services of {node} are down."),
+    ConditionType.PEER_MISCONFIGURED: AdviceStyle("danger peers"),
+    ConditionType.GPU_TIME_WASTED: AdviceStyle("waste", "warn", MACHINES),
+    ConditionType.GPU_DEGRADED: AdviceStyle("gpus", "warn", MACHINES, "{count} problems with GPUs."),
+    ConditionType.CHAMPION_NOT_INSTALLED: AdviceStyle("canonical {game} {node}"),
+    ConditionType.RESULTS_REJECTED: AdviceStyle("doubted {node}", "bad", MACHINES),
+    ConditionType.NET_UNAVAILABLE: AdviceStyle("lost {game}", "warn", MODELS),
+    ConditionType.SHARED_TRAINING_DEGRADED: AdviceStyle("helpers {node}"),
+    ConditionType.CANDIDATES_REJECTED: AdviceStyle("stuck", "bad", MODELS, "{count} boards are not improving."),
+    ConditionType.CHAMPION_REGRESSED: AdviceStyle("regression {game}", "bad", MODELS),
+    ConditionType.SELFPLAY_STALLED: AdviceStyle("waits selfplay", "bad", JOBS),
+    ConditionType.TRAINING_STALLED: AdviceStyle("waits training", "bad", JOBS),
+    ConditionType.EVALUATION_STALLED: AdviceStyle("waits gauntlet", "bad", JOBS),
+    ConditionType.PROMOTION_STALLED: AdviceStyle("waits promotion", "bad", MODELS),
+    ConditionType.WORK_STUCK: AdviceStyle("waits {subject}", "bad", JOBS, "{work} of {games} is stuck."),
+    ConditionType.GAMES_UNAVAILABLE: AdviceStyle("missing {game} {subject}", "warn", MACHINES),
+    ConditionType.ROLLBACKS_PAUSED: AdviceStyle("held {game}", "warn", MODELS),
 }
 HEADLINE_TYPES = frozenset({ConditionType.NO_IMPROVEMENT, ConditionType.CHAMPION_ROLLED_BACK})  # they have no row
 FIXED_COSTS = {ConditionType.HALTED: "all work", ConditionType.QUORUM_LOST: "all training and promotions"}
@@ -118,15 +120,15 @@ def _visible(conditions: Sequence[Condition]) -> Iterator[Condition]:
             yield condition
 
 
-def _style(condition: Condition) -> RowStyle:
+def _style(condition: Condition) -> AdviceStyle:
     if condition.forwarded:  # a member chooses neither the headline nor a button
-        return RowStyle(f"{MEMBER_ROW} {condition.type}", "warn", MACHINES)
+        return AdviceStyle(f"{MEMBER_ROW} {condition.type}", "warn", MACHINES)
     if condition.type is ConditionType.WORK_STUCK and condition.subject not in LEARNING:
         return STYLES[condition.type]._replace(level="warn")
     if condition.type is ConditionType.SELFPLAY_STALLED and condition.reason == "Overdue":
         return STYLES[condition.type]._replace(id="no games")
     level: Literal["bad", "warn"] = "bad" if condition.severity is Severity.CRITICAL else "warn"
-    return STYLES.get(condition.type) or RowStyle(f"danger {condition.type} {{node}}", level)
+    return STYLES.get(condition.type) or AdviceStyle(f"danger {condition.type} {{node}}", level)
 
 
 def _render(status: Status, row_id: str, group: Sequence[Condition], cost: str) -> AdviceRow:
@@ -159,7 +161,7 @@ def _describe_one(condition: Condition) -> tuple[str, str]:
     return text, sentence(condition.detail)
 
 
-def _describe_group(style: RowStyle, group: Sequence[Condition]) -> tuple[str, str]:
+def _describe_group(style: AdviceStyle, group: Sequence[Condition]) -> tuple[str, str]:
     first = group[0]
     if not style.plural:
         text, detail = _describe_one(first)

@@ -95,7 +95,7 @@ class WaitRow(StateRecord):
     lacks_memory: bool = False  # a machine with more memory could do it
 
 
-class CauseRow(StateRecord):
+class SlowdownCause(StateRecord):
     """Why a machine plays less than it should."""
 
     kind: CauseKind
@@ -146,12 +146,12 @@ def render_wait(condition: Condition) -> WaitRow:
     )
 
 
-def render_causes(conditions: Iterable[Condition], node: str) -> Iterator[CauseRow]:
+def render_causes(conditions: Iterable[Condition], node: str) -> Iterator[SlowdownCause]:
     """The rows for those conditions of a machine that have a released kind."""
     for condition in conditions:
         if kind := CAUSE_KINDS.get(condition.type) or CAUSE_KINDS.get(condition.reason):
             button = _cause_button(condition, node)
-            yield CauseRow(
+            yield SlowdownCause(
                 kind=kind, text=condition.summary, value=condition.value, since=condition.since, remedy=button
             )
 

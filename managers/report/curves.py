@@ -107,6 +107,6 @@ def _results(state: ClusterState, game: str) -> Iterator[TrainedNet | TestedNet]
                 )  # fmt: skip
             case GauntletTask() as task, GauntletOutcome() as outcome:
                 version = state.learner(game).version_of(task.candidate)
-                for row in (it for it in outcome.rows if it.opponent == "heuristic"):
-                    shares = {name: round(getattr(row, name), 3) for name in ("share", "low", "high")}
+                for matchup in (it for it in outcome.rows if it.opponent == "heuristic"):
+                    shares = {name: round(getattr(matchup, name), 3) for name in ("share", "low", "high")}
                     yield TestedNet(at=at, version=version, **shares)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from config.schema import Settings
 from managers.deciders.learning_pace import BATCH_LEAST, BEGIN_S
-from managers.jobs.job_meter import Row, roles_of
+from managers.jobs.job_meter import MatchupForecast, roles_of
 from managers.report.estimate import UNKNOWN, Estimate
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
@@ -50,8 +50,10 @@ class FirstGuess:
             return self._around(self._training_s(game, job))
         if kind != "gauntlet":
             return UNKNOWN
-        rows = map(Row.ahead, roles_of(has_champion=self.state.learner(game).champion is not None, anchors=0))
-        return self._around(sum(it.likely * it.cost for it in rows) * scale_to_board(game, GAUNTLET_GAME))
+        matchups = map(
+            MatchupForecast.ahead, roles_of(has_champion=self.state.learner(game).champion is not None, anchors=0)
+        )
+        return self._around(sum(it.likely * it.cost for it in matchups) * scale_to_board(game, GAUNTLET_GAME))
 
     def compiling(self, share: float) -> Estimate:
         """Until the kernels are compiled, of which this share is ready."""

@@ -6,7 +6,7 @@ what the nodes themselves have noticed (managers/runtime/gpu_monitor.py).
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from managers.cluster.machine_records import GpuRow, MachineReport, NodeGpus
+from managers.cluster.machine_records import GpuReport, MachineReport, NodeGpus
 from managers.deciders.gpu_slots import uses_gpu
 from managers.jobs.gpu_memory import needed_bytes
 from managers.runtime.condition import Condition
@@ -49,7 +49,7 @@ def _degraded(node: str, subject: str, message: str) -> Condition:
     return Condition(type=ConditionType.GPU_DEGRADED, message=message, remedy=remedy, node=node, subject=subject)
 
 
-def gpu_words(gpu: GpuRow) -> str:
+def gpu_words(gpu: GpuReport) -> str:
     """A short text about a GPU; figures that its driver does not give are "unknown"."""
     if gpu.trouble:
         return f"GPU {gpu.index} {gpu.name}: {gpu.trouble}"
@@ -71,7 +71,7 @@ def waits_s(job: Job, now: float) -> float:
     return now - max(job.queued_at, job.not_before)
 
 
-def _idle(node: str, idle: list[GpuRow], beside: Job | None, queued: Job | None) -> str:
+def _idle(node: str, idle: list[GpuReport], beside: Job | None, queued: Job | None) -> str:
     """The text of a condition about a node's idle GPUs; "" when no work waits for them."""
     job = beside or queued
     if job is None or not idle:

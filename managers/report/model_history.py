@@ -20,7 +20,7 @@ from managers.state.tasks import (
 )
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet
-from ringrift_core.evaluation.thresholds import OpponentRole, Thresholds, gate_rows
+from ringrift_core.evaluation.thresholds import OpponentRole, Thresholds, matchup_rules
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_version import ModelVersion
@@ -28,7 +28,7 @@ from ringrift_core.registry.model_version import ModelVersion
 ANCESTORS_MAX = 500
 
 
-class GateRow(OpponentResult):
+class GateMatchup(OpponentResult):
     """The games of a candidate against one opponent, and the share of first places that it had to exceed."""
 
     threshold: float | None  # None: the gauntlet was played with settings that are not a valid gate
@@ -43,7 +43,7 @@ class GateReport(StateRecord):
     outcome: Literal["passed", "failed", "undecided"]
     reason: Line
     at: float  # when it ended, unix seconds
-    rows: tuple[GateRow, ...]
+    rows: tuple[GateMatchup, ...]
 
 
 class Ancestor(StateRecord):
@@ -68,9 +68,9 @@ def gate_of_state(state: ClusterState, game: str, sha256: str) -> GateReport | N
         task, outcome = job.task, job.outcome
         if isinstance(task, GauntletTask) and task.candidate == sha256 and isinstance(outcome, GauntletOutcome):
             limits = thresholds_of(game, task.form)
-            rows = tuple(
-                GateRow(threshold=limits.get(row.opponent), **row.model_dump(exclude={"blocks"}))
-                for row in outcome.rows
+            matchups = tuple(
+                GateMatchup(threshold=limits.get(matchup.opponent), **matchup.model_dump(exclude={"blocks"}))
+                for matchup in outcome.rows
             )
             return GateReport(
                 sha256=sha256,
@@ -79,7 +79,7 @@ def gate_of_state(state: ClusterState, game: str, sha256: str) -> GateReport | N
                 outcome=outcome.verdict,
                 reason=outcome.reason,
                 at=job.ended_at or job.queued_at,
-                rows=rows,
+                rows=matchups,
             )
     return None
 
@@ -87,15 +87,15 @@ def gate_of_state(state: ClusterState, game: str, sha256: str) -> GateReport | N
 def gate_of_file(folder: NodeFolder, game: str, stem: str) -> GateReport:
     """A stored gauntlet; StorageError if this node does not have it, or it is damaged."""
     found: GauntletResult = read_gauntlet(folder.gauntlet(game, stem))
-    rows = (
-        GateRow(
-            opponent=row.opponent.value,
-            sha256=row.agent.sha256,
-            threshold=row.h0,
-            outcome=row.outcome.value,
-            **row.model_dump(include={"games", "wins", "share", "low", "high"}),
+    matchups = (
+        GateMatchup(
+            opponent=matchup.opponent.value,
+            sha256=matchup.agent.sha256,
+            threshold=matchup.h0,
+            outcome=matchup.outcome.value,
+            **matchup.model_dump(include={"games", "wins", "share", "low", "high"}),
         )
-        for row in found.rows
+        for matchup in found.rows
     )
     return GateReport(
         sha256=found.candidate.sha256,
@@ -104,7 +104,7 @@ def gate_of_file(folder: NodeFolder, game: str, stem: str) -> GateReport:
         outcome=found.verdict.value,
         reason=found.reason,
         at=found.created_at.timestamp(),
-        rows=tuple(rows),
+        rows=tuple(matchups),
     )
 
 
@@ -112,10 +112,10 @@ def thresholds_of(game: str, gate: GateOptions) -> dict[str, float]:
     """The share of first places that a candidate must exceed, by opponent; {} for an invalid gate."""
     try:
         thresholds = Thresholds(random=gate.random, heuristic=gate.heuristic, champion=gate.champion)
-        rows = gate_rows(ConfigKey.parse(game).players, thresholds)
+        matchups = matchup_rules(ConfigKey.parse(game).players, thresholds)
     except RulesError:
         return {}
-    return {role.value: rows[role].h0 for role in OpponentRole}
+    return {role.value: matchups[role].h0 for role in OpponentRole}
 
 
 def lineage(state: ClusterState, registry: ModelRegistry, game: str, sha256: str) -> tuple[Ancestor, ...]:

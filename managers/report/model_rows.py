@@ -155,9 +155,9 @@ def _games_of(state: ClusterState, game: str) -> Iterator[tuple[str, int]]:
             continue
         match job.outcome:
             case GauntletOutcome() as outcome:
-                met = [(row.sha256, row.games) for row in outcome.rows]
+                met = [(matchup.sha256, matchup.games) for matchup in outcome.rows]
                 candidate = getattr(job.task, "candidate", "")
-                met.append((candidate, sum(row.games for row in outcome.rows)))
+                met.append((candidate, sum(matchup.games for matchup in outcome.rows)))
             case CanaryOutcome() as outcome:
                 met = [(it.opponent, _games(game, len(it.wins))) for it in outcome.blocks]
                 met.append((getattr(job.task, "model", ""), sum(games for _, games in met)))

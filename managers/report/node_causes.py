@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from statistics import median_high
 
-from managers.cluster.machine_records import GpuRow, MachineReport
+from managers.cluster.machine_records import GpuReport, MachineReport
 from managers.cluster.sightings import Seen
-from managers.report.condition_rows import CAUSE_KINDS, CauseRow, render_causes
+from managers.report.condition_rows import CAUSE_KINDS, SlowdownCause, render_causes
 from managers.report.status_records import NodeRow
 from managers.report.words import counted, lasting, listed
 from managers.runtime.condition import Condition
@@ -217,7 +217,7 @@ def is_free(row: NodeRow) -> bool:
     return not row.unfit and all(cause.kind not in SLOWING | {"work"} for cause in row.causes)
 
 
-def slowing(row: NodeRow) -> CauseRow | None:
+def slowing(row: NodeRow) -> SlowdownCause | None:
     """What holds back a machine that takes jobs; None for one that plays about what it should."""
     if not row.alive or row.unfit or row.draining:
         return None
@@ -240,7 +240,7 @@ def neighbours(members: Mapping[str, Member], machines: Mapping[str, MachineRepo
     }
 
 
-def gpu_names(devices: Iterable[GpuRow]) -> list[str]:
+def gpu_names(devices: Iterable[GpuReport]) -> list[str]:
     """GPUs in a few words, such as `2 x RTX 4090`."""
     counts = Counter(device.name for device in devices if device.name)
     found = []

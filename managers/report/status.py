@@ -13,7 +13,7 @@ from config.schema import Settings
 from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.machine_records import Versions
 from managers.cluster.net_reports import NO_REPORTS, NetReports
-from managers.cluster.own_report import gpu_rows
+from managers.cluster.own_report import build_gpu_reports
 from managers.cluster.sightings import NOTHING, Seen
 from managers.cluster.versions import PRESENT
 from managers.deciders.learning_pace import LearningPace
@@ -514,7 +514,7 @@ def _own(sight: Sight) -> SelfStatus:
         cpu_percent=found.cpu_percent if math.isfinite(found.cpu_percent) else 0.0,
         unfit=found.unfit,
         unfit_reason=found.unfit_reason,
-        gpus=gpu_rows(found, {name: it.gpus for name, it in sight.work.items()}),
+        gpus=build_gpu_reports(found, {name: it.gpus for name, it in sight.work.items()}),
         gpus_total=len(found.gpus.devices),
         gpu_trouble=found.gpus.trouble,
     )

@@ -8,14 +8,14 @@ from typing import Literal
 from pydantic import Field
 
 from managers.cluster.gpu_efficiency import GpuEfficiency
-from managers.cluster.machine_records import GpuRow, NodeResources, Versions
+from managers.cluster.machine_records import GpuReport, NodeResources, Versions
 from managers.cluster.net_reports import AwaitedNet, NetReceipt
 from managers.events.event_journal import EventRow
 from managers.events.outcomes import OutcomeLine
 from managers.files.shard_table import MissingShards
 from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import Ticket
-from managers.report.condition_rows import CauseRow, FindingRow, WaitRow
+from managers.report.condition_rows import FindingRow, SlowdownCause, WaitRow
 from managers.runtime.condition import Condition
 from managers.runtime.duty import DutyStatus
 from managers.runtime.health import Health
@@ -246,11 +246,11 @@ class NodeRow(StateRecord):
     clock_ahead_s: float | None = None  # of the leader's clock; None as for `resources`
     games_per_h: float | None = None  # new ones that count; None: not measured yet, as the next
     speed: float | None = None  # at its jobs, relative to the fastest node at each: 1 is as fast
-    gpu_devices: tuple[GpuRow, ...] = ()  # of this node and, while it leads, of the others by their heartbeats
+    gpu_devices: tuple[GpuReport, ...] = ()  # of this node and, while it leads, of the others by their heartbeats
     # The next three only in `/nodes` (node_causes.py); those of other nodes as the leader knows them
     hardware: Line = ""  # processor, cores and GPUs in a few words; the same for comparable machines
     expected_per_h: float | None = None  # new games that it should make; None: no other machine shows it yet
-    causes: tuple[CauseRow, ...] = ()  # why it makes fewer
+    causes: tuple[SlowdownCause, ...] = ()  # why it makes fewer
 
 
 class SelfStatus(StateRecord):
@@ -265,7 +265,7 @@ class SelfStatus(StateRecord):
     cpu_percent: float | None
     unfit: Line = ""  # why no job is started here
     unfit_reason: str = ""  # the same for programs, where known
-    gpus: tuple[GpuRow, ...] = ()  # that this node may use
+    gpus: tuple[GpuReport, ...] = ()  # that this node may use
     gpus_total: int = 0
     gpu_trouble: Line = ""  # why nothing, or nothing new, is known about them
 

@@ -47,7 +47,7 @@ class BreakerStatus:
 
 
 @dataclass(frozen=True, slots=True)
-class BreakerRow:
+class StoredCircuit:
     """A target's circuit as it is stored on disk."""
 
     target: str
@@ -152,15 +152,15 @@ class CircuitBreaker:
             for target, it in sorted(self._records.items())
         )
 
-    def rows(self, wall: float) -> tuple[BreakerRow, ...]:
+    def rows(self, wall: float) -> tuple[StoredCircuit, ...]:
         """The state of the breaker for each target, to store on disk; `wall` is the present time in unix seconds."""
         now = self._clock()
         return tuple(
-            BreakerRow(target, it.failures, it.reason, None if it.retry_at is None else wall + it.retry_at - now)
+            StoredCircuit(target, it.failures, it.reason, None if it.retry_at is None else wall + it.retry_at - now)
             for target, it in sorted(self._records.items())
         )
 
-    def restore(self, rows: Iterable[BreakerRow], wall: float) -> None:
+    def restore(self, rows: Iterable[StoredCircuit], wall: float) -> None:
         """Load circuits that were stored before a restart; none stays open for longer than `reset_timeout_seconds`."""
         now = self._clock()
         for row in list(rows)[:TARGETS_MAX]:

@@ -6,7 +6,7 @@ Nothing depends on them: when the file cannot be written, this is a condition, a
 import logging
 from collections.abc import Callable, Iterator
 
-from managers.runtime.circuit_breaker import BreakerRow, CircuitBreaker
+from managers.runtime.circuit_breaker import CircuitBreaker, StoredCircuit
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import every
@@ -46,7 +46,7 @@ class NodeKeeper:
         self._sampled = 0
         self._epoch = 0
         self._sampled_at = float("-inf")
-        self._rows: tuple[BreakerRow, ...] = ()
+        self._saved_circuits: tuple[StoredCircuit, ...] = ()
         self._trouble = ""
 
     async def restore(self) -> None:
@@ -97,7 +97,7 @@ class NodeKeeper:
                     history_conditions(samples, refusals, found.disk_floor_bytes, now)
                 )
             self._sampled += 1
-        rows = self._breaker.rows(now)
-        if [(it.target, it.failures) for it in rows] != [(it.target, it.failures) for it in self._rows]:
-            await self._state_manager.save_breakers(rows)
-            self._rows = rows
+        circuits = self._breaker.rows(now)
+        if [(it.target, it.failures) for it in circuits] != [(it.target, it.failures) for it in self._saved_circuits]:
+            await self._state_manager.save_breakers(circuits)
+            self._saved_circuits = circuits

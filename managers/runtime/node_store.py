@@ -14,7 +14,7 @@ from dataclasses import astuple, dataclass
 from pathlib import Path
 from typing import Any
 
-from managers.runtime.circuit_breaker import BreakerRow
+from managers.runtime.circuit_breaker import StoredCircuit
 from managers.runtime.resource_watch import Resources
 from ringrift_core.database import connect, storage_errors
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
@@ -141,7 +141,7 @@ class NodeStore:
     def facts(self) -> dict[str, Json]:
         """All stored facts by name: the table node_meta."""
         try:
-            return {name: json.loads(value) for name, value in self._rows("SELECT name, value FROM node_meta")}
+            return {name: json.loads(value) for name, value in self._query("SELECT name, value FROM node_meta")}
         except (ValueError, TypeError) as error:
             raise StorageError(
                 f"{self.path}: damaged: a stored value is not valid JSON ({error}); {DAMAGED}"
@@ -149,27 +149,29 @@ class NodeStore:
 
     def epoch(self) -> int:
         """The highest epoch that was ever seen, 0 before the first."""
-        found = self._rows("SELECT CAST(value AS INTEGER) FROM node_meta WHERE name = ?", EPOCH)
+        found = self._query("SELECT CAST(value AS INTEGER) FROM node_meta WHERE name = ?", EPOCH)
         return int(found[0][0]) if found else 0
 
     def samples(self, since: float) -> tuple[ResourceSample, ...]:
         """Samples since a time (unix seconds), the oldest first."""
-        rows = self._rows("SELECT * FROM resource_samples WHERE at >= ? ORDER BY minute", since)
+        rows = self._query("SELECT * FROM resource_samples WHERE at >= ? ORDER BY minute", since)
         return tuple(ResourceSample(*columns) for _minute, *columns in rows)
 
     def refusals(self) -> tuple[RefusalCount, ...]:
         """How many requests were refused, by hour and error code."""
-        return tuple(RefusalCount(*row) for row in self._rows("SELECT hour, code, count FROM refusals"))
+        return tuple(RefusalCount(*row) for row in self._query("SELECT hour, code, count FROM refusals"))
 
-    def breakers(self) -> tuple[BreakerRow, ...]:
+    def breakers(self) -> tuple[StoredCircuit, ...]:
         """The stored states of the circuit breakers."""
-        return tuple(BreakerRow(*row) for row in self._rows("SELECT target, failures, reason, retry_at FROM breakers"))
+        return tuple(
+            StoredCircuit(*row) for row in self._query("SELECT target, failures, reason, retry_at FROM breakers")
+        )
 
     def records(self, kind: str) -> dict[str, str]:
         """The records of one kind by name, in the order in which they were written."""
-        if not self._rows("SELECT 1 FROM sqlite_master WHERE name = 'records'"):
+        if not self._query("SELECT 1 FROM sqlite_master WHERE name = 'records'"):
             return {}
-        return dict(self._rows("SELECT name, value FROM records WHERE kind = ? ORDER BY id", kind))
+        return dict(self._query("SELECT name, value FROM records WHERE kind = ? ORDER BY id", kind))
 
     def close(self) -> None:
         """Close the file. Idempotent."""
@@ -178,7 +180,7 @@ class NodeStore:
             with suppress(sqlite3.Error):  # everything that was acknowledged is on the disk
                 connection.close()
 
-    def _rows(self, query: str, *given: object) -> list[Any]:
+    def _query(self, query: str, *given: object) -> list[Any]:
         with storage_errors(self.path, NAME, DAMAGED):
             return self._opened().execute(query, given).fetchall()
 
@@ -286,7 +288,7 @@ def add_refusals(code: str, count: int, at: float) -> StoreAction:
     return act
 
 
-def put_breakers(rows: Iterable[BreakerRow]) -> StoreAction:
+def put_breakers(rows: Iterable[StoredCircuit]) -> StoreAction:
     """Return a database action that replaces the stored states of the circuit breakers."""
     values = [astuple(row) for row in rows]
 

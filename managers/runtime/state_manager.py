@@ -22,7 +22,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
-from managers.runtime.circuit_breaker import BreakerRow
+from managers.runtime.circuit_breaker import StoredCircuit
 from managers.runtime.node_store import (
     EPOCH,
     Json,
@@ -128,11 +128,11 @@ class StateManager:
         """The refusals of the last 7 days, by hour and code."""
         return await self._read(NodeStore.refusals)
 
-    async def save_breakers(self, rows: Iterable[BreakerRow]) -> None:
+    async def save_breakers(self, rows: Iterable[StoredCircuit]) -> None:
         """Store circuits, replacing all stored ones."""
         await self._write(put_breakers(rows))
 
-    async def breakers(self) -> tuple[BreakerRow, ...]:
+    async def breakers(self) -> tuple[StoredCircuit, ...]:
         """The stored circuits."""
         return await self._read(NodeStore.breakers)
 

@@ -380,9 +380,9 @@ def baselines_of(state: ClusterState, game: str, candidate: str, evidence: str |
             and (job.game, job.task.candidate, job.outcome.result) == (game, candidate, evidence)
         ):
             return tuple(
-                learn.Baseline(opponent=row.sha256, blocks=row.blocks)
-                for row in job.outcome.rows
-                if row.opponent == "heuristic" and any(row.blocks) and len(row.blocks) == players + 1
+                learn.Baseline(opponent=matchup.sha256, blocks=matchup.blocks)
+                for matchup in job.outcome.rows
+                if matchup.opponent == "heuristic" and any(matchup.blocks) and len(matchup.blocks) == players + 1
             )
     return ()
 

@@ -290,7 +290,7 @@ class OpponentResult(StateRecord):
     outcome: Literal["passed", "failed", "undecided"]
 
 
-class GauntletRow(OpponentResult):
+class GauntletMatchup(OpponentResult):
     """The result against one opponent, as the state keeps it."""
 
     blocks: tuple[Count, ...] = ()  # in how many blocks the candidate won 0, 1, .. P games
@@ -303,7 +303,7 @@ class GauntletOutcome(StateRecord):
     result: Stem
     verdict: Literal["passed", "failed", "undecided"]
     reason: Text
-    rows: Annotated[tuple[GauntletRow, ...], Field(min_length=1)]
+    rows: Annotated[tuple[GauntletMatchup, ...], Field(min_length=1)]
     ratings: tuple[AgentRating, ...] = ()
 
 

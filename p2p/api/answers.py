@@ -130,7 +130,7 @@ class NodeUsageResponse(UsageSeries):
     note: Line = ""  # set if the samples do not come from the machine itself
 
 
-class CurveRow(StateRecord):
+class LossCurvePoint(StateRecord):
     """Means since the point before; the losses of the validation at the end are named `validation_...`."""
 
     step: int
@@ -142,7 +142,7 @@ class CurveRow(StateRecord):
 class LossCurveResponse(StateRecord):
     """The curve of a training run."""
 
-    points: tuple[CurveRow, ...]
+    points: tuple[LossCurvePoint, ...]
     steps: int  # that the run makes in all
 
 

@@ -17,7 +17,7 @@ from managers.state.commands import Cancel
 from managers.state.jobs import Job, JobStatus
 from managers.state.run_history import LOSSES
 from managers.state.tasks import TrainingOutcome, TrainingTask
-from p2p.api.answers import CurveRow, JobResponse, JobsResponse, LossCurveResponse
+from p2p.api.answers import JobResponse, JobsResponse, LossCurvePoint, LossCurveResponse
 from p2p.api.cluster_api import digits_of, game_of, in_thread, made, one_of
 from p2p.api.elsewhere import Elsewhere
 from p2p.api.forms import NO_REASON, CancelJobRequest
@@ -124,7 +124,7 @@ def _curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> LossCurveR
                 f"the files of {job.id} have been deleted, or the job has not run any training steps yet", 404
             ) from None
         points = ()
-    rows = (CurveRow(step=it.step, at=it.at, loss=dict(it.loss), rows_per_s=it.rows_per_s) for it in points)
+    rows = (LossCurvePoint(step=it.step, at=it.at, loss=dict(it.loss), rows_per_s=it.rows_per_s) for it in points)
     return LossCurveResponse(points=tuple(rows), steps=next(_steps(job, work)))
 
 
@@ -134,7 +134,7 @@ def _replicated_curve(source: NodeFacade, job: Job) -> LossCurveResponse | None:
         return None
     losses = [(sample.step, sample.model_dump(include=set(LOSSES))) for sample in run.curve]
     losses.append((run.steps, {f"validation_{name}": loss for name, loss in run.validation.items()}))
-    rows = (CurveRow(step=step, at=None, loss=loss, rows_per_s=None) for step, loss in losses if loss)
+    rows = (LossCurvePoint(step=step, at=None, loss=loss, rows_per_s=None) for step, loss in losses if loss)
     return LossCurveResponse(points=tuple(rows), steps=run.steps)
 
 

@@ -22,12 +22,12 @@ def node_app(handlers: Handlers, gate: Gate, metrics: RequestMetrics, *, aliased
     """An application with these handlers; with `aliased`, only those that the monitoring ports serve."""
     middlewares = [counting_middleware(metrics), error_middleware, guard(gate), first_release_responses]
     app = web.Application(middlewares=middlewares, client_max_size=BODY_BYTES_MAX)
-    rows = [route for route in ROUTES if route.aliased] if aliased else ROUTES
-    app.add_routes(mounted(handlers, rows))
+    routes = [route for route in ROUTES if route.aliased] if aliased else ROUTES
+    app.add_routes(mounted(handlers, routes))
     return app
 
 
-def mounted(handlers: Handlers, rows: Iterable[Route] = ROUTES) -> list[web.RouteDef]:
+def mounted(handlers: Handlers, routes: Iterable[Route] = ROUTES) -> list[web.RouteDef]:
     """The aiohttp routes of all rows that have a handler; InvariantError for a handler without a row."""
     known = {f"{route.method} {route.pattern}" for route in ROUTES}
     if strange := sorted(handlers.keys() - known):
@@ -36,7 +36,7 @@ def mounted(handlers: Handlers, rows: Iterable[Route] = ROUTES) -> list[web.Rout
         web.route(route.method, route.pattern, handler)
         if route.method != "GET"
         else web.get(route.pattern, handler)  # takes HEAD too
-        for route in rows
+        for route in routes
         if (handler := handlers.get(f"{route.method} {route.pattern}")) is not None
     ]
 

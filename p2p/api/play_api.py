@@ -22,7 +22,7 @@ from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.play.records import PlayerRow, PlayersResponse, SeatRow
+from ringrift_core.play.records import PlayerRow, PlayersResponse, SeatInfo
 from ringrift_core.players.levels import CHAMPION, LEVELS, PREFIX, Level, level_of
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_ELOS, NET_SIMS
 from ringrift_core.search.settings import NEWEST_SEARCH
@@ -85,10 +85,10 @@ class PlayApi:
     async def _seated(self, seat: SeatPlayerSpec, key: ConfigKey) -> dict[str, object]:
         """A player as the child process takes it."""
         if seat.who == PERSON:
-            return {"who": PERSON, "row": SeatRow(name=PERSON).model_dump()}
+            return {"who": PERSON, "row": SeatInfo(name=PERSON).model_dump()}
         if seat.who in BUILT_IN_PLAYERS:
             known = BUILT_IN_PLAYERS[seat.who]
-            row = SeatRow(name=known.label, sha256=known.sha256)
+            row = SeatInfo(name=known.label, sha256=known.sha256)
             if seat.who == SEARCHING and (seat.sims or seat.seconds):
                 row = row.model_copy(
                     update={"sims": seat.sims or None, "seconds": seat.seconds, "search": NEWEST_SEARCH}
@@ -96,10 +96,10 @@ class PlayApi:
             return {"who": seat.who, "row": row.model_dump()}
         if seat.who.startswith(PREFIX):
             name = _level_name(level_of(key, seat.who.removeprefix(PREFIX)))
-            return {"who": seat.who, "row": SeatRow(name=name).model_dump()}
+            return {"who": seat.who, "row": SeatInfo(name=name).model_dump()}
         sims = NET_SIMS if seat.sims is None and seat.seconds is None else seat.sims
         if seat.who == EXPERT:
-            row = SeatRow(name=EXPERT, sims=sims, seconds=seat.seconds, search=NEWEST_SEARCH)
+            row = SeatInfo(name=EXPERT, sims=sims, seconds=seat.seconds, search=NEWEST_SEARCH)
             return {"who": EXPERT, "row": row.model_dump()}
         sha256 = self._node.state.learner(str(key)).champion if seat.who == CHAMPION else seat.who
         if sha256 is None:
@@ -111,7 +111,7 @@ class PlayApi:
                 await self._node.intake.inputs.net(str(key), net.sha256)
             except RingriftError as error:
                 raise RequestError(f"the file of this net cannot be fetched: {error}", 503) from error
-        row = SeatRow(
+        row = SeatInfo(
             name=_name(net),
             sha256=net.sha256,
             version=net.generation,

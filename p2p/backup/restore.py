@@ -85,12 +85,12 @@ def for_new_cluster(state: ClusterState, cluster_id: str) -> ClusterState:
     alone = state.model_copy(update={"voters": (), "roles": {}, "admin_token": None, "answered": {}})
     for number, node in enumerate((*state.members, *state.invitations, *state.view_tokens), 1):
         alone, _ = apply(alone, Command(client=CLIENT, sequence=number, at=alone.now, body=Leave(node=node)))
-    learners = {game: _in_one_row(learner, state.cluster_id) for game, learner in alone.learners.items()}
+    learners = {game: _merge_node_data_counts(learner, state.cluster_id) for game, learner in alone.learners.items()}
     leap = {"cluster_id": cluster_id, "learners": learners, "answered": {}, "seq": alone.seq + SEQ_LEAP}
     return alone.model_copy(update=leap)
 
 
-def _in_one_row(learner: Learner, cluster_id: str) -> Learner:
+def _merge_node_data_counts(learner: Learner, cluster_id: str) -> Learner:
     """Count the data of all old nodes under one name, since a new node with an old name counts from zero."""
     return learner.model_copy(update={"data": {f"{CLIENT}.{cluster_id}": learner.total}}) if learner.data else learner
 

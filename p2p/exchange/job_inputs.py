@@ -18,7 +18,7 @@ from managers.files.ref import Ref
 from managers.files.shard_table import shard_path
 from managers.jobs.distillation import NAME as DISTILLATION
 from managers.jobs.job_manager import OWN
-from managers.jobs.lost_games import GamesLostError, count_required_rows
+from managers.jobs.lost_games import GamesLostError, count_required_samples
 from managers.state.jobs import Job
 from managers.state.learners import DataCount
 from managers.state.ports import LaunchError
@@ -160,10 +160,10 @@ class ExchangeInputs:
 
     async def _require_games(self, job: Job, task: TrainingTask) -> None:
         """Raise GamesLostError if too few of the games that a new run was queued for are here."""
-        if required_rows := count_required_rows(self._node.state, job):
+        if required := count_required_samples(self._node.state, job):
             refs = await self._files.table.refs(at_once=True)
             available = await asyncio.to_thread(self._count_available, task, refs)
-            if available.rows < required_rows:
+            if available.rows < required:
                 if errors := self._files.table.io_errors:  # unreadable games are not lost
                     raise StorageError(errors[0])
                 raise GamesLostError(available)

@@ -239,8 +239,8 @@ def files_of_leader(state: ClusterState, folder: NodeFolder) -> Iterator[Missing
             continue
         yield MissingFile("net", learner.game, net.sha256, maker_of(state, learner.game, net.sha256))
         with suppress(StorageError):  # it is not here yet
-            for row in read_gauntlet(folder.gauntlet(learner.game, net.gauntlet)).rows:
-                yield MissingFile("match", learner.game, row.match, _judge_of(state, net.gauntlet))
+            for matchup in read_gauntlet(folder.gauntlet(learner.game, net.gauntlet)).rows:
+                yield MissingFile("match", learner.game, matchup.match, _judge_of(state, net.gauntlet))
 
 
 def _judge_of(state: ClusterState, stem: str) -> str | None:

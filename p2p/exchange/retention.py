@@ -17,7 +17,7 @@ from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic
 from p2p.exchange.node_files import NodeFiles
-from ringrift_core.training.window_size import window_rows
+from ringrift_core.training.window_size import replay_window_size
 
 LOOK_S = 60.0
 LOOK_TIMEOUT_S = 600.0
@@ -60,8 +60,8 @@ class Retention:
         listed = self._files.peers.holders_by_digest("shard")
         elsewhere = {sha256 for sha256, found in listed.items() if not self._node.state.is_guest(found[0][0])}
         chosen, missing = list[Ref](), lacking + FREED_GB * GB
-        rows_made = {game: self._node.state.learner(game).total.rows for game in {it.game for it in mine}}
-        for ref in unneeded(mine, elsewhere, rows_made):
+        samples_made = {game: self._node.state.learner(game).total.rows for game in {it.game for it in mine}}
+        for ref in unneeded(mine, elsewhere, samples_made):
             if missing <= 0:
                 break
             chosen.append(ref)
@@ -106,12 +106,12 @@ def lacking_bytes(node: LocalNode) -> int:
     return int((node.settings.node.disk_floor_gb + SPARE_GB) * GB) - shutil.disk_usage(node.folder.root).free
 
 
-def unneeded(mine: Iterable[Ref], elsewhere: Collection[str], rows_made: Mapping[str, int]) -> list[Ref]:
+def unneeded(mine: Iterable[Ref], elsewhere: Collection[str], samples_made: Mapping[str, int]) -> list[Ref]:
     """The shards that are older than any window of a training, in the order in which to delete them.
 
-    `elsewhere`: digests that other nodes hold; `rows_made`: by configuration, by the whole cluster.
+    `elsewhere`: digests that other nodes hold; `samples_made`: by configuration, by the whole cluster.
     """
-    left = {game: WINDOWS * window_rows(rows) for game, rows in rows_made.items()}
+    left = {game: WINDOWS * replay_window_size(rows) for game, rows in samples_made.items()}
     newest_first, old = sorted(mine, key=lambda it: it.sort_key), list[Ref]()
     merged = {stem for ref in newest_first for stem in ref.parts}
     for ref in newest_first:

@@ -25,7 +25,7 @@ from p2p.net.refusal import Refusal
 
 ROLES = {RENTER, DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER}  # which every node may take
 APART_MAX_S = 60.0  # between a command's time and the voter's clock; the state's time never goes backward
-ROWS_PER_S_MAX = 500_000  # of an audited guest: several times what eight GPUs make with the smallest net
+SAMPLES_PER_S_MAX = 500_000  # of an audited guest: several times what eight GPUs make with the smallest net
 COUNT_SLACK_S = 10.0  # shards of the same second may come in two counts
 
 Right = Callable[[Any, str, ClusterState], bool]
@@ -57,7 +57,7 @@ def _refuse_guest_count(body: asked.CountData, state: ClusterState, now: float, 
     known, count = state.learner(body.game).data.get(body.node, DataCount()), body.count
     elapsed_s = max(0.0, count.newest_at - (known.newest_at or member.joined_at)) + COUNT_SLACK_S
     growth = max(count.rows - known.rows, count.games - known.games)
-    if count.newest_at > now + 2 * APART_MAX_S or growth > ROWS_PER_S_MAX * elapsed_s:
+    if count.newest_at > now + 2 * APART_MAX_S or growth > SAMPLES_PER_S_MAX * elapsed_s:
         return Refusal(OUT_OF_BOUNDS, 403, f"{body.node} reports more games than a machine can have played by now")
     return None
 

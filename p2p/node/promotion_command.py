@@ -173,9 +173,9 @@ def text_of(result: PromotionResult) -> str:
     lines = []
     if result.met:
         lines.append(HEAD)
-    for who, row in zip(result.win_rates, result.met, strict=True):
-        bounds = f"{row.low:.1%}-{row.high:.1%}"
-        lines.append(f"{who:22} {row.games:6} {row.wins:6} {row.share:7.1%}  {bounds:15} {row.outcome}")
+    for who, matchup in zip(result.win_rates, result.met, strict=True):
+        bounds = f"{matchup.low:.1%}-{matchup.high:.1%}"
+        lines.append(f"{who:22} {matchup.games:6} {matchup.wins:6} {matchup.share:7.1%}  {bounds:15} {matchup.outcome}")
     if result.elo is not None and result.elo_margin is not None:
         lines.append(f"Elo {result.elo:.0f} +- {result.elo_margin:.0f}")
     lines.append(summary_line(result.model_copy(update={"win_rates": {}})))

@@ -242,28 +242,28 @@ class Vast:
         """Do nothing: this provider never terminates a machine on its own."""
 
 
-def _offer(row: _Offer, *, spot: bool) -> MachineOffer:
-    least = row.min_bid or 0.0
+def _offer(offer: _Offer, *, spot: bool) -> MachineOffer:
+    least = offer.min_bid or 0.0
     bid = max(BID_DOLLARS[0], math.ceil(round(least * BID_SHARE * 1000, 6)) / 1000) if spot else 0.0
-    disk = max(0.0, row.dph_total - least) if row.storage_total_cost is None else row.storage_total_cost
+    disk = max(0.0, offer.dph_total - least) if offer.storage_total_cost is None else offer.storage_total_cost
     return MachineOffer(
         provider=NAME,
-        offer_id=str(row.id),
-        gpu=row.gpu_name or "",
-        gpus=row.num_gpus,
-        cores=int(row.cpu_cores_effective or 1),
+        offer_id=str(offer.id),
+        gpu=offer.gpu_name or "",
+        gpus=offer.num_gpus,
+        cores=int(offer.cpu_cores_effective or 1),
         spot=spot,
-        dollars_per_hour=bid + disk if spot else row.dph_total,
-        host=str(row.machine_id),
+        dollars_per_hour=bid + disk if spot else offer.dph_total,
+        host=str(offer.machine_id),
         bid=bid,
-        traffic_price=row.traffic_price,
+        traffic_price=offer.traffic_price,
         hardware=Hardware(
-            compute_capability=row.compute_cap and row.compute_cap / CAPABILITY_SCALE,
-            gpu_memory_gb=row.gpu_ram and row.gpu_ram / MB_PER_GB,
-            memory_gb=row.cpu_ram and row.cpu_ram / MB_PER_GB,
-            disk_gb=row.disk_space,
-            download_mbit=row.inet_down,
-            upload_mbit=row.inet_up,
+            compute_capability=offer.compute_cap and offer.compute_cap / CAPABILITY_SCALE,
+            gpu_memory_gb=offer.gpu_ram and offer.gpu_ram / MB_PER_GB,
+            memory_gb=offer.cpu_ram and offer.cpu_ram / MB_PER_GB,
+            disk_gb=offer.disk_space,
+            download_mbit=offer.inet_down,
+            upload_mbit=offer.inet_up,
         ),
     )
 
@@ -293,33 +293,35 @@ def _content(offer: MachineOffer, order: MachineOrder) -> Mapping[str, object]:
     return {**content, "price": offer.bid} if offer.spot else content
 
 
-def _machine(row: _Instance) -> Machine:
-    status = _status(row)
-    host, ports = (row.public_ipaddr or "").strip(), row.ports or {}
+def _machine(instance: _Instance) -> Machine:
+    status = _status(instance)
+    host, ports = (instance.public_ipaddr or "").strip(), instance.ports or {}
     named = f"[{host}]" if ":" in host else host
     doors = {inner.removesuffix("/tcp"): doors[0].port for inner, doors in ports.items() if doors}
     runs = status in {MachineStatus.STARTING, MachineStatus.RUNNING, MachineStatus.UNKNOWN}
-    price = row.dph_total if runs or row.storage_total_cost is None else row.storage_total_cost
+    price = instance.dph_total if runs or instance.storage_total_cost is None else instance.storage_total_cost
     return Machine(
         provider=NAME,
-        machine_id=str(row.id),
-        name=row.label or "",
+        machine_id=str(instance.id),
+        name=instance.label or "",
         status=status,
         dollars_per_hour=price or 0.0,
-        started_at=row.start_date,
-        spot=bool(row.is_bid),
-        host="" if row.machine_id is None else str(row.machine_id),
+        started_at=instance.start_date,
+        spot=bool(instance.is_bid),
+        host="" if instance.machine_id is None else str(instance.machine_id),
         addresses={int(inner): f"{named}:{outer}" for inner, outer in doors.items() if host and inner.isdecimal()},
-        remark=one_line(row.status_msg or row.actual_status or ""),
-        traffic_price=FREE if row.inet_down_cost is None else row.traffic_price,  # FREE keeps the offer's price
+        remark=one_line(instance.status_msg or instance.actual_status or ""),
+        traffic_price=FREE
+        if instance.inet_down_cost is None
+        else instance.traffic_price,  # FREE keeps the offer's price
     )
 
 
-def _status(row: _Instance) -> MachineStatus:
-    if {row.cur_state, row.intended_status, row.next_state or "stopped"} == {"stopped"}:
+def _status(instance: _Instance) -> MachineStatus:
+    if {instance.cur_state, instance.intended_status, instance.next_state or "stopped"} == {"stopped"}:
         return MachineStatus.STOPPED
-    status = STATUSES.get(row.actual_status or "", MachineStatus.UNKNOWN)
-    message = (row.status_msg or "").lower()
+    status = STATUSES.get(instance.actual_status or "", MachineStatus.UNKNOWN)
+    message = (instance.status_msg or "").lower()
     gives_up = status is MachineStatus.STARTING and any(it in message for it in GIVES_UP)
     return MachineStatus.FAILED if gives_up else status
 

@@ -62,12 +62,12 @@ def measure(key: ConfigKey, judge: Timed, sims: int, slots: int, seed: int) -> S
     batch.play_random(np.random.default_rng(seed).integers(1, 1 << 30, 2 * slots), PLIES)
     batch.advance()
     batch = batch.copy(np.flatnonzero(~batch.over)[:slots])
-    rows = np.arange(len(batch))
+    indices = np.arange(len(batch))
     search = GumbelSearch(batch.board, key.players, len(batch), SearchSettings())
     seeds = np.random.default_rng(seed).integers(1, LEHMER_MODULUS, len(batch))
     started = perf_counter()
-    search.begin(rows, batch.states.copy(), np.full(len(batch), sims), seeds)
-    roots = search.run(judge, rows)
+    search.begin(indices, batch.states.copy(), np.full(len(batch), sims), seeds)
+    roots = search.run(judge, indices)
     seconds = perf_counter() - started
     counters = search.counters
     simulations = int(roots.visits.sum())

@@ -64,8 +64,8 @@ class Feed:
     def batches(self) -> Iterator[tuple[Inputs, Targets]]:
         """Yield batches without end."""
         rng = np.random.default_rng(1)
-        for rows in self.stream.batches():
-            yield self.assembler.assemble(rows, self.assembler.symmetries(len(rows), rng))
+        for samples in self.stream.batches():
+            yield self.assembler.assemble(samples, self.assembler.symmetries(len(samples), rng))
 
 
 def bench_train(

@@ -8,7 +8,7 @@ from pathlib import Path
 from config.environment import gauntlet_games, promotion_rates
 from ringrift_core.commands.progress import progress
 from ringrift_core.commands.workers import SIGNALLED
-from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, RowProgress, opponents_of
+from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, MatchupProgress, opponents_of
 from ringrift_core.evaluation.gauntlet_result import GauntletResult
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
@@ -54,7 +54,10 @@ def gauntlet(arguments: GauntletArguments, *, as_json: bool) -> int:
     with progress() as line:
         try:
             result = runner.run(
-                candidate, opponents, datetime.now(UTC), lambda row: line.show(progress_line(arguments.candidate, row))
+                candidate,
+                opponents,
+                datetime.now(UTC),
+                lambda matchup: line.show(progress_line(arguments.candidate, matchup)),
             )
         except KeyboardInterrupt:
             line.remark("stopped without a result; finished matches are saved")
@@ -78,7 +81,7 @@ def settings_of(arguments: GauntletArguments) -> GauntletSettings:
     )
 
 
-def progress_line(candidate: str, progress: RowProgress) -> str:
+def progress_line(candidate: str, progress: MatchupProgress) -> str:
     """Describe the progress of a row in one line."""
     low, high = progress.bounds
     return (
@@ -90,11 +93,11 @@ def progress_line(candidate: str, progress: RowProgress) -> str:
 def table(result: GauntletResult) -> str:
     """The result row by row, and the verdict."""
     lines = [f"{result.candidate.name} on {result.config_key}, seed {result.seed}, {result.book.name}", HEAD]
-    for row in result.rows:
-        low, high = Sprt(row.h0, row.h1, row.alpha, row.beta).bounds
+    for matchup in result.rows:
+        low, high = Sprt(matchup.h0, matchup.h1, matchup.alpha, matchup.beta).bounds
         lines.append(
-            f"{row.opponent:10} {row.agent.name[:28]:28} {row.games:5} {row.wins:5} {row.share:6.1%}  "
-            f"{f'{row.low:.1%}-{row.high:.1%}':14} {row.h0:6.1%} {row.h1:6.1%} {row.llr:6.2f}  "
-            f"{f'{low:.2f} .. {high:.2f}':14} {row.outcome}"
+            f"{matchup.opponent:10} {matchup.agent.name[:28]:28} {matchup.games:5} {matchup.wins:5} {matchup.share:6.1%}  "
+            f"{f'{matchup.low:.1%}-{matchup.high:.1%}':14} {matchup.h0:6.1%} {matchup.h1:6.1%} {matchup.llr:6.2f}  "
+            f"{f'{low:.2f} .. {high:.2f}':14} {matchup.outcome}"
         )
     return "\n".join([*lines, f"{result.verdict}: {result.reason}"])

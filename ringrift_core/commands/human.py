@@ -90,8 +90,8 @@ class Human:
         return numbered or plies_meant(line, plies)
 
     def _listed(self, game: Game, plies: Sequence[str]) -> str:
-        self._menu, row = plies[:LISTED], game.row
-        lines = [f"{number:4}  {describe(game.board, row, ply)}" for number, ply in enumerate(self._menu, 1)]
+        self._menu, state = plies[:LISTED], game.row
+        lines = [f"{number:4}  {describe(game.board, state, ply)}" for number, ply in enumerate(self._menu, 1)]
         return "\n".join(lines) + _more(plies)
 
     def _handle_command(self, game: Game, line: str, hint: str) -> str:

@@ -62,7 +62,9 @@ def _absent_matches(gauntlet: Path) -> list[str]:
     folder = gauntlet.resolve().parent.parent
     if not (folder.parent.parent / NODE_DATABASE).exists():
         return []
-    return [row.match for row in read_gauntlet(gauntlet).rows if not (folder / f"{row.match}.json").exists()]
+    return [
+        matchup.match for matchup in read_gauntlet(gauntlet).rows if not (folder / f"{matchup.match}.json").exists()
+    ]
 
 
 @contextmanager

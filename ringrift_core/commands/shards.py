@@ -183,7 +183,7 @@ def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -
 def _shown_choices(shard: Shard, number: int) -> tuple[Game, list[str], list[ShownChoice]]:
     """The game played to its end, the plies before its first choice, and its choices."""
     samples = shard.samples(number, number + 1)
-    rows = {int(choice): row for row, (_, choice) in enumerate(samples.row_of)}
+    sample_at = {int(choice): sample for sample, (_, choice) in enumerate(samples.row_of)}
     offsets = shard.replayer().choice_offsets
     played = slice(offsets[number], offsets[number + 1])
     head = shard.manifest.head
@@ -197,9 +197,9 @@ def _shown_choices(shard: Shard, number: int) -> tuple[Game, list[str], list[Sho
         game.decide(action)
         game.advance()
         targets = []
-        if choice in rows:
-            offset = samples.legal.offsets[rows[choice]]
-            ids = samples.legal[rows[choice]]
+        if choice in sample_at:
+            offset = samples.legal.offsets[sample_at[choice]]
+            ids = samples.legal[sample_at[choice]]
             policy = samples.policy[offset : offset + len(ids)]
             best = np.argsort(-policy, kind="stable")[:BEST_SHOWN]
             targets = [(int(ids[i]), round(float(policy[i]), 4)) for i in best]

@@ -91,11 +91,11 @@ def progress_line(spec: TrainingSpec, reports: dict[str, dict[str, Any]]) -> str
     window, progress = reports.get("window"), reports.get("progress")
     if window is None:
         return f"{spec.game}: checking the shards"
-    rows = f"{spec.game}: {window['rows']} of {window['rows_total']} rows"
+    prefix = f"{spec.game}: {window['rows']} of {window['rows_total']} rows"
     if progress is None:
-        return f"{rows}, starting"
+        return f"{prefix}, starting"
     return (
-        f"{rows}, step {progress['step']} of {progress['steps']}, policy {progress['policy']:.3f}, "
+        f"{prefix}, step {progress['step']} of {progress['steps']}, policy {progress['policy']:.3f}, "
         f"value {progress['value']:.3f}, {progress['samples_per_s']:.0f} samples/s"
     )
 

@@ -26,10 +26,10 @@ from ringrift_core.game.state import (
     PHASE_CODES,
     PHASE_NAMES,
     REASONS,
-    Row,
+    StateVector,
     Variant,
     codes,
-    new_row,
+    initial_state,
     per_seat,
     rings_at,
     write_state,
@@ -151,7 +151,7 @@ def verify_vector(vector: dict[str, Any], status: str) -> bool:
         raise
     if move["type"] == "process_line" and not move.get("formedLines"):
         move = {**move, "formedLines": [line_of(position, vector["input"]["state"], move.get("lineIndex", 0))]}
-    before = position.row.copy()
+    before = position.state.copy()
     moves = [move] + [
         {**segment, "type": "continue_capture_segment", "to": segment["landing"]}
         for segment in vector["input"].get("expectedChainSequence", [])
@@ -190,7 +190,7 @@ def read_position(state: dict[str, Any], move: dict[str, Any]) -> Position:
     def text(key: str) -> str:
         return board.cell_text[cell_of(board, key)]
 
-    row = new_row(board, Variant(players, board.line_length(players), swap=False))
+    array = initial_state(board, Variant(players, board.line_length(players), swap=False))
     phase = PHASE_CODES[PHASE_NAMES.index(state["currentPhase"])]
     document = {
         **counts,
@@ -200,15 +200,15 @@ def read_position(state: dict[str, Any], move: dict[str, Any]) -> Position:
         "p": state["currentPlayer"],
         "f": phase,
     }
-    write_state(board, row, document, complete=False)
+    write_state(board, array, document, complete=False)
     if phase in {"cp", "cc"}:
-        row[at.ACTIVE] = cell_of(board, move["from"])
+        array[at.ACTIVE] = cell_of(board, move["from"])
     if move["type"] == "eliminate_rings_from_stack":  # the state lacks what is due; the move implies it
-        row[at.LINE_DUE] = phase == "lp"
-        row[at.REGION_DUE] = phase == "tp"
-        row[at.RECOVERY_TURN] = move.get("eliminationContext") == "recovery"
-    shift_thresholds(board, row, state)
-    return Position(board, row)
+        array[at.LINE_DUE] = phase == "lp"
+        array[at.REGION_DUE] = phase == "tp"
+        array[at.RECOVERY_TURN] = move.get("eliminationContext") == "recovery"
+    shift_thresholds(board, array, state)
+    return Position(board, array)
 
 
 def line_of(position: Position, state: dict[str, Any], index: int) -> dict[str, Any]:
@@ -228,17 +228,17 @@ def line_of(position: Position, state: dict[str, Any], index: int) -> dict[str, 
     return {"positions": [board.cell_text[cell] for cell in sorted(found)[index][-1]]}
 
 
-def shift_thresholds(board: Board, row: Row, state: dict[str, Any], sign: int = 1) -> None:
+def shift_thresholds(board: Board, array: StateVector, state: dict[str, Any], sign: int = 1) -> None:
     """Shift the counters that decide victory, so that a threshold given in the state replaces the normal one.
 
     Territory is compared between seats as well, where an equal shift cancels out with two seats only.
     """
-    players = int(row[at.SEATS])
+    players = int(array[at.SEATS])
     seats = slice(1, players + 1)
     rings, territory = board.rings_to_win(players), board.territory_to_win(players)
-    row[at.ELIMINATED :][seats] += sign * (rings - int(state.get("victoryThreshold", rings)))
+    array[at.ELIMINATED :][seats] += sign * (rings - int(state.get("victoryThreshold", rings)))
     if players == 2:
-        row[at.TERRITORY :][seats] += sign * (territory - int(state.get("territoryVictoryThreshold", territory)))
+        array[at.TERRITORY :][seats] += sign * (territory - int(state.get("territoryVictoryThreshold", territory)))
 
 
 def play_move(position: Position, move: dict[str, Any]) -> bool:
@@ -341,11 +341,13 @@ def finish_turn(position: Position) -> None:
         position.apply(position.legal()[0])
 
 
-def differences(position: Position, before: Row, vector: dict[str, Any], moves: list[dict[str, Any]]) -> list[str]:
+def differences(
+    position: Position, before: StateVector, vector: dict[str, Any], moves: list[dict[str, Any]]
+) -> list[str]:
     """Describe the assertions that do not hold."""
-    before, after = before.copy(), Position(position.board, position.row.copy())
-    for row in (before, after.row):
-        shift_thresholds(position.board, row, vector["input"]["state"], sign=-1)
+    before, after = before.copy(), Position(position.board, position.state.copy())
+    for array in (before, after.state):
+        shift_thresholds(position.board, array, vector["input"]["state"], sign=-1)
     values = _values(after, before)
     if "captureTarget" in moves[0]:
         values |= _chain_values(position, moves)
@@ -356,21 +358,21 @@ def differences(position: Position, before: Row, vector: dict[str, Any], moves: 
     ]
 
 
-def _values(position: Position, before: Row) -> dict[str, Any]:
-    row, board = position.row, position.board
-    over = bool(row[at.REASON])
-    stacks, markers, collapsed = _counts(board, row)
+def _values(position: Position, before: StateVector) -> dict[str, Any]:
+    array, board = position.state, position.board
+    over = bool(array[at.REASON])
+    stacks, markers, collapsed = _counts(board, array)
     _, markers_before, collapsed_before = _counts(board, before)
     values: dict[str, Any] = {
-        "currentPlayer": int(row[at.PLAYER]),
-        "currentPhase": "game_over" if over else PHASE_NAMES[row[at.PHASE]],
+        "currentPlayer": int(array[at.PLAYER]),
+        "currentPhase": "game_over" if over else PHASE_NAMES[array[at.PHASE]],
         "gameStatus": "completed" if over else "active",
         "stackCount": stacks,
         "markerCount": markers,
         "collapsedCount": collapsed,
-        "victoryWinner": int(row[at.WINNER]) or None,
-        "victoryReason": TRACE_REASONS.get(REASONS[row[at.REASON]]),
-        "extractionCount": sum(per_seat(row, at.ELIMINATED)) - sum(per_seat(before, at.ELIMINATED)),
+        "victoryWinner": int(array[at.WINNER]) or None,
+        "victoryReason": TRACE_REASONS.get(REASONS[array[at.REASON]]),
+        "extractionCount": sum(per_seat(array, at.ELIMINATED)) - sum(per_seat(before, at.ELIMINATED)),
         "noLineCollapse": collapsed == collapsed_before,
         "markersCreated": markers - markers_before,
     }
@@ -379,14 +381,14 @@ def _values(position: Position, before: Row) -> dict[str, Any]:
         (at.ELIMINATED, "EliminatedRings"),
         (at.TERRITORY, "TerritorySpaces"),
     ):
-        for seat, value in enumerate(per_seat(row, block), 1):
+        for seat, value in enumerate(per_seat(array, block), 1):
             values[f"player{seat}{name}"] = value
     return values
 
 
-def _counts(board: Board, row: Row) -> tuple[int, int, int]:
+def _counts(board: Board, array: StateVector) -> tuple[int, int, int]:
     """Stacks, markers and collapsed cells."""
-    kinds = codes(board, row)
+    kinds = codes(board, array)
     return (
         sum(at.STACK < code <= at.STACK_LAST for code in kinds),
         sum(at.EMPTY < code <= at.MARKER_LAST for code in kinds),
@@ -396,12 +398,12 @@ def _counts(board: Board, row: Row) -> tuple[int, int, int]:
 
 def _chain_values(position: Position, moves: list[dict[str, Any]]) -> dict[str, Any]:
     """Computed values for the assertions about a capture chain."""
-    board, row = position.board, position.row
-    rings = rings_at(board, row, cell_of(board, moves[-1]["to"]))
+    board, array = position.board, position.state
+    rings = rings_at(board, array, cell_of(board, moves[-1]["to"]))
     targets = {cell_of(board, move["captureTarget"]) for move in moves}
     return {
         "totalCapturesInChain": len(moves),
         "finalStackHeight": len(rings),
         "finalStackController": int(rings[-1]) if rings else None,
-        "targetStacksRemaining": sum(rings_at(board, row, cell) != "" for cell in targets),
+        "targetStacksRemaining": sum(rings_at(board, array, cell) != "" for cell in targets),
     }

@@ -11,7 +11,7 @@ from pathlib import Path
 import numpy as np
 
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation.gauntlet_result import GauntletResult, GauntletRow
+from ringrift_core.evaluation.gauntlet_result import GauntletResult, MatchupResult
 from ringrift_core.evaluation.intervals import block_interval
 from ringrift_core.evaluation.match import Ending, results_of
 from ringrift_core.evaluation.openings import NEWEST_BOOK, Book, play_openings
@@ -53,45 +53,45 @@ def check_gauntlet(result: GauntletResult, folder: Path, absent: Collection[str]
     Returns the matches, in the order of the rows. For the `absent` ones only the statistics are checked.
     """
     matches: list[StoredMatch] = []
-    for row in result.rows:
-        if row.match in absent:
-            _check_row(row)
+    for matchup in result.rows:
+        if matchup.match in absent:
+            _check_matchup_stats(matchup)
             continue
-        match = read_match(folder / f"{row.match}.json")
-        expected = (result.candidate, *[row.agent] * (match.players - 1))
+        match = read_match(folder / f"{matchup.match}.json")
+        expected = (result.candidate, *[matchup.agent] * (match.players - 1))
         if (match.config_key, match.agents, match.book) != (result.config_key, expected, result.book):
             raise StorageError(
-                f"inconsistent result: match {row.match} is not a match of {result.candidate.name} against "
-                f"{row.agent.name}"
+                f"inconsistent result: match {matchup.match} is not a match of {result.candidate.name} against "
+                f"{matchup.agent.name}"
             )
         check_match(match)
-        if tuple(match.blocks()) != row.blocks:
+        if tuple(match.blocks()) != matchup.blocks:
             raise StorageError(
-                f"inconsistent result: the score of match {row.match} (block counts {match.blocks()}) does not "
-                f"match the result against {row.opponent}"
+                f"inconsistent result: the score of match {matchup.match} (block counts {match.blocks()}) does not "
+                f"match the result against {matchup.opponent}"
             )
-        _check_row(row)
+        _check_matchup_stats(matchup)
         matches.append(match)
     return tuple(matches)
 
 
-def _check_row(row: GauntletRow) -> None:
+def _check_matchup_stats(matchup: MatchupResult) -> None:
     """Recompute the figures of a row from its blocks; StorageError if they differ."""
     try:
-        test = Sprt(row.h0, row.h1, row.alpha, row.beta)
+        test = Sprt(matchup.h0, matchup.h1, matchup.alpha, matchup.beta)
     except RulesError as error:
-        raise StorageError(f"the result against {row.opponent} has an invalid test: {error}") from None
-    low, high = block_interval(row.blocks)
-    says, found = (row.llr, row.low, row.high), (test.llr(row.blocks), low, high)
+        raise StorageError(f"the result against {matchup.opponent} has an invalid test: {error}") from None
+    low, high = block_interval(matchup.blocks)
+    says, found = (matchup.llr, matchup.low, matchup.high), (test.llr(matchup.blocks), low, high)
     if not all(isclose(*pair, rel_tol=TOLERANCE, abs_tol=TOLERANCE) for pair in zip(says, found, strict=True)):
         raise StorageError(
-            f"inconsistent statistics: the result against {row.opponent} records llr, low and high as {says}, but "
+            f"inconsistent statistics: the result against {matchup.opponent} records llr, low and high as {says}, but "
             f"its games give {found}"
         )
-    if test.outcome(row.blocks) is not row.outcome:
+    if test.outcome(matchup.blocks) is not matchup.outcome:
         raise StorageError(
-            f"inconsistent outcome: the result against {row.opponent} is recorded as {row.outcome}, but its test "
-            f"gives {test.outcome(row.blocks)}"
+            f"inconsistent outcome: the result against {matchup.opponent} is recorded as {matchup.outcome}, but its test "
+            f"gives {test.outcome(matchup.blocks)}"
         )
 
 

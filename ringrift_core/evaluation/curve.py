@@ -16,7 +16,7 @@ from ringrift_core.evaluation.intervals import block_interval
 from ringrift_core.evaluation.rating import ANCHOR, Connection, Ratings, rate
 from ringrift_core.evaluation.stored_match import MatchAgent
 from ringrift_core.evaluation.tally import Tally
-from ringrift_core.evaluation.thresholds import OpponentRole, gate_rows
+from ringrift_core.evaluation.thresholds import OpponentRole, matchup_rules
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS
 
 RANDOM = MatchAgent(name="random", sha256=BUILT_IN_PLAYERS["random"].sha256, sims=None).id
@@ -98,7 +98,7 @@ class Curve:
     @property
     def thresholds(self) -> tuple[float, ...]:
         """The win rates that the gate requires, by yardstick."""
-        rows = gate_rows(self.tally.key.players)
+        rows = matchup_rules(self.tally.key.players)
         return tuple(rows[yardstick.role].h0 for yardstick in YARDSTICKS)
 
 

@@ -15,13 +15,13 @@ import numpy as np
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.check import TOLERANCE, check_gauntlet
 from ringrift_core.evaluation.gauntlet import PURPOSE, GameGauntlet, GauntletSettings
-from ringrift_core.evaluation.gauntlet_result import FOLDER, GauntletRow, read_gauntlet
+from ringrift_core.evaluation.gauntlet_result import FOLDER, MatchupResult, read_gauntlet
 from ringrift_core.evaluation.openings import Book
 from ringrift_core.evaluation.second_look import Examiner, look_again
 from ringrift_core.evaluation.series import is_chunk
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.stored_match import StoredMatch, block_counts
-from ringrift_core.evaluation.thresholds import BETA, OpponentRole, alpha_of, gate_rows
+from ringrift_core.evaluation.thresholds import BETA, OpponentRole, alpha_of, matchup_rules
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.search.settings import NEWEST_SEARCH
@@ -29,7 +29,10 @@ from ringrift_core.search.settings import NEWEST_SEARCH
 EXAMINED = 0.1  # share of the games of a row
 GAMES_LEAST = 8  # games of a row that are examined, if it has that many
 SEARCH_S = 120.0  # for examining all matches; large nets on slow machines get through fewer decisions
-CHAMPION_ROW, CHAMPION_WEIGHT = 2, 4  # the match against the champion decides a promotion, so it gets more of that time
+CHAMPION_MATCHUP, CHAMPION_WEIGHT = (
+    2,
+    4,
+)  # the match against the champion decides a promotion, so it gets more of that time
 ODD_FEW, ODD_SHARE = 4, 0.006  # odd decisions that rounding may explain: a fixed number, plus a share of all
 
 Blocks = tuple[int, int, int]  # index of a row, its first block, and the one after the last
@@ -74,32 +77,32 @@ def check_evidence(wanted: WantedGauntlet, folder: Path, stem: str) -> tuple[Sto
             f"inconsistent result: the stored verdict is {result.verdict}, but {wanted.verdict} was reported"
         )
     due = wanted.opponents if result.verdict is SprtOutcome.PASSED else wanted.opponents[: len(result.rows)]
-    if [(row.opponent, row.agent.sha256) for row in result.rows] != due:
+    if [(matchup.opponent, matchup.agent.sha256) for matchup in result.rows] != due:
         raise StorageError("the candidate did not play all the requested opponents")
     matches = check_gauntlet(result, folder)
-    for number, (row, match) in enumerate(zip(result.rows, matches, strict=True)):
-        _check_row(wanted, number, row, match)
+    for number, (matchup, match) in enumerate(zip(result.rows, matches, strict=True)):
+        _verify_matchup(wanted, number, matchup, match)
     return matches
 
 
-def _check_row(wanted: WantedGauntlet, number: int, row: GauntletRow, match: StoredMatch) -> None:
+def _verify_matchup(wanted: WantedGauntlet, number: int, matchup: MatchupResult, match: StoredMatch) -> None:
     """Check the test and the openings of a row, and that it ended when the test had decided."""
     players, settings = wanted.key.players, wanted.settings
-    rule = gate_rows(players, settings.thresholds)[row.opponent]
+    rule = matchup_rules(players, settings.thresholds)[matchup.opponent]
     test = Sprt(rule.h0, rule.h1, alpha_of(settings.candidate_number), BETA)
-    says, expected = (row.h0, row.h1, row.alpha, row.beta), (test.h0, test.h1, test.alpha, test.beta)
-    if row.needs is not rule.needs or not all(
+    says, expected = (matchup.h0, matchup.h1, matchup.alpha, matchup.beta), (test.h0, test.h1, test.alpha, test.beta)
+    if matchup.needs is not rule.needs or not all(
         isclose(*it, rel_tol=TOLERANCE) for it in zip(says, expected, strict=True)
     ):
-        raise StorageError(f"the match against {row.opponent} used a different test than requested")
+        raise StorageError(f"the match against {matchup.opponent} used a different test than requested")
     gauntlet, winners = GameGauntlet(wanted.key, settings, Path()), [game.winner for game in match.games]
-    openings = gauntlet.openings(number, row.opponent)[: len(winners) // players]
+    openings = gauntlet.openings(number, matchup.opponent)[: len(winners) // players]
     if (match.seed, match.purpose) != (settings.seed, PURPOSE) or not is_chunk(match.games, openings, players):
         raise StorageError(
-            f"invalid result: the games against {row.opponent} are not the requested ones (their seed, openings "
+            f"invalid result: the games against {matchup.opponent} are not the requested ones (their seed, openings "
             "or purpose differ)"
         )
-    ends = [last * players for _, last in gauntlet.chunks(row.opponent)]
+    ends = [last * players for _, last in gauntlet.chunks(matchup.opponent)]
     decided = (
         end for end in ends
         if end >= settings.games_min
@@ -107,7 +110,7 @@ def _check_row(wanted: WantedGauntlet, number: int, row: GauntletRow, match: Sto
     )  # fmt: skip
     if len(winners) != (end := next(decided, ends[-1])):
         raise StorageError(
-            f"inconsistent result: {len(winners)} games were played against {row.opponent}, but the test should "
+            f"inconsistent result: {len(winners)} games were played against {matchup.opponent}, but the test should "
             f"have ended after {end} games"
         )
 
@@ -122,9 +125,13 @@ def check_players(
 ) -> int:
     """Examine some games of some blocks, and return how many decisions; StorageError if others have made them."""
     examined, odd = 0, 0
-    weights = {row: CHAMPION_WEIGHT if row == CHAMPION_ROW else 1 for row, _, _ in blocks if row < len(matches)}
+    weights = {
+        matchup: CHAMPION_WEIGHT if matchup == CHAMPION_MATCHUP else 1
+        for matchup, _, _ in blocks
+        if matchup < len(matches)
+    }
     for number, match in enumerate(matches):
-        own = [(first * match.players, last * match.players) for row, first, last in blocks if row == number]
+        own = [(first * match.players, last * match.players) for matchup, first, last in blocks if matchup == number]
         games = [game for i, game in enumerate(match.games) if any(first <= i < last for first, last in own)]
         count = max(GAMES_LEAST, round(EXAMINED * len(games)))
         chosen = [games[i] for i in rng.permutation(len(games))[:count]]

@@ -14,7 +14,7 @@ from pathlib import Path
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.gauntlet_result import (
     GauntletResult,
-    GauntletRow,
+    MatchupResult,
     SearchParameters,
     verdict_of,
     write_gauntlet,
@@ -23,7 +23,7 @@ from ringrift_core.evaluation.intervals import block_interval
 from ringrift_core.evaluation.match import MatchGame, MatchResult
 from ringrift_core.evaluation.openings import NEWEST_BOOK, Book, Opening
 from ringrift_core.evaluation.parts import ChunkRange
-from ringrift_core.evaluation.row_player import NO_HELPERS, HelperLink, HelperPatience, RowPlayer
+from ringrift_core.evaluation.row_player import NO_HELPERS, HelperLink, HelperPatience, MatchupRunner
 from ringrift_core.evaluation.series import NO_HOOKS, Series, SeriesHooks
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.stored_match import MatchAgent, fit_first_format, write_match
@@ -31,11 +31,11 @@ from ringrift_core.evaluation.thresholds import (
     BETA,
     DOCUMENTED,
     GAMES_MIN,
-    GateRow,
+    MatchupRule,
     OpponentRole,
     Thresholds,
     alpha_of,
-    gate_rows,
+    matchup_rules,
 )
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import Agent, agent_of
@@ -83,7 +83,7 @@ class GauntletSettings:
             return self.games
         return GAMES_MIN if self.games_max is None else min(GAMES_MIN, self.games_max)
 
-    def blocks(self, row: GateRow, players: int) -> tuple[int, int]:
+    def blocks(self, row: MatchupRule, players: int) -> tuple[int, int]:
         """Minimum and maximum number of blocks of a row; RulesError if no whole number of blocks fits the limits."""
         least, most = -(-self.games_min // players), (self.games_max or row.cap) // players
         if self.games_max is None:
@@ -99,7 +99,7 @@ class GauntletSettings:
 
 
 @dataclass(frozen=True, slots=True)
-class RowProgress:
+class MatchupProgress:
     """Progress of the row that is being played."""
 
     opponent: OpponentRole
@@ -143,7 +143,7 @@ class GameGauntlet:
         self._patience = HelperPatience()
         self._book = Book.of(key, settings.book)
         self._alpha = alpha_of(settings.candidate_number)
-        self._rules = gate_rows(key.players, settings.thresholds)
+        self._rules = matchup_rules(key.players, settings.thresholds)
         self._book.draw(max(settings.blocks(rule, key.players)[1] for rule in self._rules.values()), settings.seed)
 
     def run(
@@ -151,18 +151,18 @@ class GameGauntlet:
         candidate: Agent,
         opponents: Sequence[GauntletOpponent],
         now: datetime,
-        progress: Callable[[RowProgress], None] = lambda _: None,
+        progress: Callable[[MatchupProgress], None] = lambda _: None,
     ) -> GauntletResult:
         """Play the opponents, cheap ones first, until a row is not passed; `now` is stored as `created_at`."""
         check_opponents(candidate, opponents)
         prepare_folder(self._folder)
-        rows: list[GauntletRow] = []
+        matchups: list[MatchupResult] = []
         for number, opponent in enumerate(sort_opponents(opponents)):
-            rows.append(self._row(number, candidate, opponent, now, progress))
-            if not rows[-1].passes:
+            matchups.append(self._play_matchup(number, candidate, opponent, now, progress))
+            if not matchups[-1].passes:
                 break
         search = asdict(SearchSettings())
-        agents = [candidate.identity, *(row.agent for row in rows)]
+        agents = [candidate.identity, *(matchup.agent for matchup in matchups)]
         return GauntletResult(
             form="ringrift.gauntlet/1" if fit_first_format(agents) else "ringrift.gauntlet/2",
             config_key=str(self._key),
@@ -172,9 +172,9 @@ class GameGauntlet:
             book=self._book.record,
             seed=self._settings.seed,
             games_min=self._settings.games_min,
-            rows=tuple(rows),
-            verdict=verdict_of(tuple(rows)),
-            reason=reason_of(rows),
+            rows=tuple(matchups),
+            verdict=verdict_of(tuple(matchups)),
+            reason=reason_of(matchups),
             created_at=now,
         )
 
@@ -182,20 +182,20 @@ class GameGauntlet:
         """Write a result next to its matches; return its path."""
         return write_gauntlet(self._folder, result)
 
-    def _row(
+    def _play_matchup(
         self,
         number: int,
         candidate: Agent,
         opponent: GauntletOpponent,
         now: datetime,
-        progress: Callable[[RowProgress], None],
-    ) -> GauntletRow:
+        progress: Callable[[MatchupProgress], None],
+    ) -> MatchupResult:
         """Play one row and store its match."""
         rule = self._rules[opponent.role]
         test = Sprt(rule.h0, rule.h1, self._alpha, BETA)
         series = self.series(number, candidate, opponent)
         chunks = self.chunks(opponent.role)
-        player = RowPlayer(number, series, joined(chunks, series.chunks_at_once), self._helpers, self._patience)
+        player = MatchupRunner(number, series, joined(chunks, series.chunks_at_once), self._helpers, self._patience)
         coming = chain.from_iterable(player)
         games: list[MatchGame] = []
         result = series.result(games)
@@ -207,19 +207,19 @@ class GameGauntlet:
                 break
         match = series.match(games, seed=self._settings.seed, purpose=PURPOSE, now=now)
         kept = write_match(self._folder, match)
-        return row_of(rule, opponent.agent.identity, test, result.blocks(), kept.stem)
+        return build_matchup_result(rule, opponent.agent.identity, test, result.blocks(), kept.stem)
 
     def series(self, number: int, candidate: Agent, opponent: GauntletOpponent) -> Series:
         """The series of row `number`, with openings for its maximum number of games."""
-        openings, seed = self.openings(number, opponent.role), self._row_seed(number)
+        openings, seed = self.openings(number, opponent.role), self._matchup_seed(number)
         return Series(f"row {number}", candidate, opponent.agent, self._book, openings, seed, self._watch)
 
     def openings(self, number: int, role: OpponentRole) -> tuple[Opening, ...]:
         """The openings of row `number`, one for each block of its maximum number of games."""
         _, most = self._settings.blocks(self._rules[role], self._key.players)
-        return self._book.draw(most, self._row_seed(number))
+        return self._book.draw(most, self._matchup_seed(number))
 
-    def _row_seed(self, number: int) -> list[int]:
+    def _matchup_seed(self, number: int) -> list[int]:
         """Gives each row its own openings and random generators."""
         return [self._settings.seed, number]
 
@@ -235,9 +235,9 @@ class GameGauntlet:
             first = last
         return tuple(found)
 
-    def _progress(self, opponent: GauntletOpponent, test: Sprt, result: MatchResult) -> RowProgress:
+    def _progress(self, opponent: GauntletOpponent, test: Sprt, result: MatchResult) -> MatchupProgress:
         _, most = self._settings.blocks(self._rules[opponent.role], self._key.players)
-        return RowProgress(
+        return MatchupProgress(
             opponent=opponent.role,
             name=opponent.agent.identity.name,
             games=len(result.games),
@@ -275,11 +275,13 @@ def check_opponents(candidate: Agent, opponents: Sequence[GauntletOpponent]) -> 
             raise InvalidArgumentError(f"the candidate cannot also be the {opponent.role}: {candidate.identity.name}")
 
 
-def row_of(rule: GateRow, agent: MatchAgent, test: Sprt, blocks: Sequence[int], match: str) -> GauntletRow:
+def build_matchup_result(
+    rule: MatchupRule, agent: MatchAgent, test: Sprt, blocks: Sequence[int], match: str
+) -> MatchupResult:
     """The result of a finished row; blocks[k]: number of openings with k of P games won by the candidate, [P + 1]."""
     games, wins = sum(blocks) * (len(blocks) - 1), sum(won * count for won, count in enumerate(blocks))
     low, high = block_interval(blocks)
-    return GauntletRow(
+    return MatchupResult(
         opponent=rule.opponent,
         agent=agent,
         games=games,
@@ -300,12 +302,12 @@ def row_of(rule: GateRow, agent: MatchAgent, test: Sprt, blocks: Sequence[int], 
     )
 
 
-def reason_of(rows: Sequence[GauntletRow]) -> str:
+def reason_of(matchups: Sequence[MatchupResult]) -> str:
     """Explain the verdict in words."""
-    row = rows[-1]
-    if row.passes:
-        return f"passed against {', '.join(each.opponent for each in rows)}"
-    score = f"won {row.wins} of {row.games} games against {row.opponent} ({row.share:.1%})"
-    if row.outcome is SprtOutcome.FAILED:
-        return f"{score}: that rules out a win rate of {row.h1:.1%} or more"
-    return f"{score}: a win rate above {row.h0:.1%} was not proven within the game limit"
+    matchup = matchups[-1]
+    if matchup.passes:
+        return f"passed against {', '.join(each.opponent for each in matchups)}"
+    score = f"won {matchup.wins} of {matchup.games} games against {matchup.opponent} ({matchup.share:.1%})"
+    if matchup.outcome is SprtOutcome.FAILED:
+        return f"{score}: that rules out a win rate of {matchup.h1:.1%} or more"
+    return f"{score}: a win rate above {matchup.h0:.1%} was not proven within the game limit"

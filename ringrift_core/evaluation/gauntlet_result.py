@@ -23,7 +23,7 @@ Share = Annotated[float, Field(ge=0, le=1)]
 Count = Annotated[int, Field(ge=0)]
 
 
-class GauntletRow(FrozenModel):
+class MatchupResult(FrozenModel):
     """The games against one opponent and the outcome of their sequential test."""
 
     opponent: OpponentRole
@@ -82,7 +82,7 @@ class GauntletResult(ResultFile):
     book: Book
     seed: Annotated[int, Field(ge=0, lt=1 << 63)]
     games_min: Annotated[int, Field(ge=1)]  # per opponent before a decision
-    rows: Annotated[tuple[GauntletRow, ...], Field(min_length=1)]
+    rows: Annotated[tuple[MatchupResult, ...], Field(min_length=1)]
     verdict: SprtOutcome
     reason: Label
     created_at: datetime
@@ -90,32 +90,32 @@ class GauntletResult(ResultFile):
     @property
     def agents(self) -> tuple[MatchAgent, ...]:
         """The candidate and its opponents."""
-        return self.candidate, *(row.agent for row in self.rows)
+        return self.candidate, *(matchup.agent for matchup in self.rows)
 
     @property
     def champion(self) -> MatchAgent | None:
         """The champion, if the candidate got as far as playing it."""
-        return next((row.agent for row in self.rows if row.opponent is OpponentRole.CHAMPION), None)
+        return next((matchup.agent for matchup in self.rows if matchup.opponent is OpponentRole.CHAMPION), None)
 
     @model_validator(mode="after")
     def _fits(self) -> Self:
-        if any(len(row.blocks) != ConfigKey.parse(self.config_key).players + 1 for row in self.rows):
+        if any(len(matchup.blocks) != ConfigKey.parse(self.config_key).players + 1 for matchup in self.rows):
             raise ValueError(
                 f"the block counts of a result do not match {self.config_key}: they are for a different number of "
                 "players"
             )
-        if len({row.match for row in self.rows}) < len(self.rows):
+        if len({matchup.match for matchup in self.rows}) < len(self.rows):
             raise ValueError("the same match is listed twice, but a match can count for only one opponent")
-        if any(not row.passes for row in self.rows[:-1]):
+        if any(not matchup.passes for matchup in self.rows[:-1]):
             raise ValueError("a gauntlet must stop at the first opponent that the candidate fails to beat")
         if self.verdict is not verdict_of(self.rows):
             raise ValueError("the recorded verdict does not follow from the results")
         return self
 
 
-def verdict_of(rows: tuple[GauntletRow, ...]) -> SprtOutcome:
+def verdict_of(matchups: tuple[MatchupResult, ...]) -> SprtOutcome:
     """PASSED if all rows pass, else the outcome of the last row."""
-    return SprtOutcome.PASSED if all(row.passes for row in rows) else rows[-1].outcome
+    return SprtOutcome.PASSED if all(matchup.passes for matchup in matchups) else matchups[-1].outcome
 
 
 def write_gauntlet(folder: Path, result: GauntletResult) -> Path:

@@ -23,7 +23,7 @@ ChunkRange = tuple[int, int]  # number of the first block, and of the one after 
 class PartSource(Protocol):
     """Gives access to the chunks that other processes play."""
 
-    def offered_chunks(self, row: int) -> Mapping[ChunkRange, Path | None]:
+    def offered_chunks(self, matchup: int) -> Mapping[ChunkRange, Path | None]:
         """The chunks of a row that others play or have played; the value is the path of a finished one, else None."""
 
     def games(self, path: Path, series: Series, chunk: ChunkRange) -> Sequence[MatchGame]:
@@ -33,7 +33,7 @@ class PartSource(Protocol):
 class NoPartSource:
     """Parts of a gauntlet that runs without the help of other processes."""
 
-    def offered_chunks(self, _row: int) -> Mapping[ChunkRange, Path | None]:
+    def offered_chunks(self, _matchup: int) -> Mapping[ChunkRange, Path | None]:
         """Return no chunks."""
         return {}
 
@@ -51,14 +51,14 @@ class OfferFileParts:
         self._refused = refused
         self._bad: set[Path] = set()
 
-    def offered_chunks(self, row: int) -> Mapping[ChunkRange, Path | None]:
+    def offered_chunks(self, matchup: int) -> Mapping[ChunkRange, Path | None]:
         """Read the offer file again and return its chunks of a row, without refused ones."""
         try:
             parts = read_offer(self._path).parts
         except StorageError as error:
             self._refuse(self._path, str(error))
             return {}
-        found = {(it.first, it.last): None if it.file is None else Path(it.file) for it in parts if it.row == row}
+        found = {(it.first, it.last): None if it.file is None else Path(it.file) for it in parts if it.row == matchup}
         return {chunk: path for chunk, path in found.items() if path not in self._bad}
 
     def games(self, path: Path, series: Series, chunk: ChunkRange) -> Sequence[MatchGame]:

@@ -1,4 +1,4 @@
-"""RowPlayer yields the chunks of one row in order, played by this process or by helpers (other nodes).
+"""MatchupRunner yields the chunks of one row in order, played by this process or by helpers (other nodes).
 
 While a helper plays a chunk, this process plays others that are missing. If the next chunk in order is still missing
 after twice the time that this process needs for one, it plays that chunk itself. Each such timeout halves the following
@@ -27,7 +27,7 @@ NO_PART_SOURCE = NoPartSource()
 class ChunkStarted:
     """A chunk that this process begins to play, and other missing chunks that helpers may play."""
 
-    row: int
+    matchup: int
     chunk: ChunkRange
     ahead: tuple[ChunkRange, ...]  # in their order, without `chunk`; AHEAD_MAX at most
 
@@ -72,13 +72,13 @@ def next_chunk(missing: Sequence[int], claimed: Collection[int], *, overdue: boo
     return next((number for number in missing if number not in claimed), None)
 
 
-class RowPlayer:
+class MatchupRunner:
     """Plays one row; iterate over it to get the games chunk by chunk, and stop after any chunk."""
 
     def __init__(
-        self, row: int, series: Series, chunks: Sequence[ChunkRange], helpers: HelperLink, patience: HelperPatience
+        self, matchup: int, series: Series, chunks: Sequence[ChunkRange], helpers: HelperLink, patience: HelperPatience
     ) -> None:
-        self._row = row
+        self._matchup = matchup
         self._series = series
         self._chunks = chunks
         self._helpers = helpers
@@ -119,7 +119,7 @@ class RowPlayer:
     def _take(self) -> Collection[int]:
         """Use the chunks that helpers have finished; return those that they are still playing."""
         claimed = []
-        offered = self._helpers.parts.offered_chunks(self._row)
+        offered = self._helpers.parts.offered_chunks(self._matchup)
         for number, chunk in enumerate(self._chunks):
             if number in self._known or chunk not in offered:
                 continue
@@ -137,7 +137,7 @@ class RowPlayer:
     def _play(self, number: int, missing: Sequence[int]) -> None:
         chunk = self._chunks[number]
         ahead = tuple(self._chunks[it] for it in missing if it != number)[:AHEAD_MAX]
-        self._helpers.on_chunk_started(ChunkStarted(self._row, chunk, ahead))
+        self._helpers.on_chunk_started(ChunkStarted(self._matchup, chunk, ahead))
         began = self._helpers.clock()
         self._known[number] = self._series.play(*chunk)
         self._patience.played(chunk[1] - chunk[0], self._helpers.clock() - began)

@@ -15,7 +15,7 @@ from ringrift_core.evaluation.match import MatchGame, MatchResult, play_match, s
 from ringrift_core.evaluation.openings import Book, Opening
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredGame, StoredMatch
 from ringrift_core.play.game_watch import GameWatch
-from ringrift_core.play.records import SeatRow
+from ringrift_core.play.records import SeatInfo
 from ringrift_core.players.roster import Agent
 
 GPU_CHUNKS = 8  # played at once on a GPU: each of two nets then searches 256 games, not 32
@@ -88,7 +88,7 @@ class Series:
         mine, theirs = map(np.random.default_rng, seeds)
         players = [self.one.player(mine), *[self.other.player(theirs)] * (self.book.key.players - 1)]
         if self.watch.games is not None:
-            self.watch.games.players = [SeatRow(**dict(agent)) for agent in self.identities]
+            self.watch.games.players = [SeatInfo(**dict(agent)) for agent in self.identities]
         games = play_match(self.book.key, players, openings, self.watch.beat, self.watch.games).games
         self.watch.store.save(self.name, first, games)
         return list(games)

@@ -18,7 +18,7 @@ from ringrift_core.evaluation.intervals import block_interval
 from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.odds import share_at
 from ringrift_core.evaluation.openings import Book
-from ringrift_core.evaluation.thresholds import OpponentRole, Thresholds, gate_rows
+from ringrift_core.evaluation.thresholds import OpponentRole, Thresholds, matchup_rules
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import NET_SIMS
@@ -128,9 +128,9 @@ def model_matches(key: ConfigKey, model: str, mode: Mode, thresholds: Thresholds
 
     In CI the observed win rate must reach the threshold; in the nightly run the low end of its interval must exceed it.
     """
-    rows = gate_rows(key.players, thresholds)
+    rules = matchup_rules(key.players, thresholds)
     return [
-        FixedMatch(str(key), model, role, GAMES[mode], rows[role].h0, require_significance=mode is Mode.NIGHTLY)
+        FixedMatch(str(key), model, role, GAMES[mode], rules[role].h0, require_significance=mode is Mode.NIGHTLY)
         for role in (OpponentRole.RANDOM, OpponentRole.HEURISTIC)
     ]
 

@@ -48,7 +48,7 @@ class Thresholds:
 
 
 @dataclass(frozen=True, slots=True)
-class GateRow:
+class MatchupRule:
     """The test against one opponent; `h0` and `h1` hold for one number of players."""
 
     opponent: OpponentRole
@@ -61,21 +61,21 @@ class GateRow:
 DOCUMENTED = Thresholds()
 # (opponent, H0, H1, cap, needs) with two players
 TABLE = (
-    GateRow(OpponentRole.RANDOM, DOCUMENTED.random, 0.92, 300, PassRule.PROOF),
-    GateRow(OpponentRole.HEURISTIC, DOCUMENTED.heuristic, 0.68, 400, PassRule.PROOF),
-    GateRow(OpponentRole.CHAMPION, DOCUMENTED.champion, 0.55, 2000, PassRule.PROOF),
-    GateRow(OpponentRole.ANCHOR, share_of_elo(-35), share_of_elo(0), 400, PassRule.NO_DISPROOF),
+    MatchupRule(OpponentRole.RANDOM, DOCUMENTED.random, 0.92, 300, PassRule.PROOF),
+    MatchupRule(OpponentRole.HEURISTIC, DOCUMENTED.heuristic, 0.68, 400, PassRule.PROOF),
+    MatchupRule(OpponentRole.CHAMPION, DOCUMENTED.champion, 0.55, 2000, PassRule.PROOF),
+    MatchupRule(OpponentRole.ANCHOR, share_of_elo(-35), share_of_elo(0), 400, PassRule.NO_DISPROOF),
 )
 
 
-def gate_rows(players: int, thresholds: Thresholds = DOCUMENTED) -> dict[OpponentRole, GateRow]:
+def matchup_rules(players: int, thresholds: Thresholds = DOCUMENTED) -> dict[OpponentRole, MatchupRule]:
     """The rows of the gate by opponent; RulesError unless `players` is 2..4 and each threshold leaves room for H1."""
     shares = {
         OpponentRole.RANDOM: thresholds.random,
         OpponentRole.HEURISTIC: thresholds.heuristic,
         OpponentRole.CHAMPION: thresholds.champion,
     }
-    return {row.opponent: _row(row, shares.get(row.opponent, row.h0), players) for row in TABLE}
+    return {rule.opponent: _scale_rule(rule, shares.get(rule.opponent, rule.h0), players) for rule in TABLE}
 
 
 def alpha_of(candidate: int, alpha: float = ALPHA) -> float:
@@ -85,12 +85,12 @@ def alpha_of(candidate: int, alpha: float = ALPHA) -> float:
     return alpha * 6 / (pi * candidate) ** 2
 
 
-def _row(row: GateRow, h0: float, players: int) -> GateRow:
+def _scale_rule(rule: MatchupRule, h0: float, players: int) -> MatchupRule:
     low = share_at(h0, players)
-    odds = h0 / (1 - h0) * (row.h1 / (1 - row.h1)) / (row.h0 / (1 - row.h0))
+    odds = h0 / (1 - h0) * (rule.h1 / (1 - rule.h1)) / (rule.h0 / (1 - rule.h0))
     high = share_at(odds / (1 + odds), players)
     if not low < high < 1:
         raise InvalidArgumentError(
-            f"{row.opponent}: the threshold {h0} leaves no higher win rate to test against; lower it"
+            f"{rule.opponent}: the threshold {h0} leaves no higher win rate to test against; lower it"
         )
-    return GateRow(row.opponent, low, high, row.cap, row.needs)
+    return MatchupRule(rule.opponent, low, high, rule.cap, rule.needs)

@@ -17,13 +17,13 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.game import Game
 from ringrift_core.game.rules import drivers, jit, observation, playout
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import REASONS, Variant, row_words, scratch_words
+from ringrift_core.game.state import REASONS, Variant, scratch_words, state_length
 
 IntArray = npt.NDArray[np.int64]
 Uint16Array = npt.NDArray[np.uint16]
 Int16Array = npt.NDArray[np.int16]
 Int8Array = npt.NDArray[np.int8]
-Rows = IntArray | Sequence[int] | None
+GameIndices = IntArray | Sequence[int] | None
 
 ONE_AT_A_TIME = Lock()
 FORCED_ROOM = 64  # forced decisions played per kernel call; longer runs take another call
@@ -106,8 +106,10 @@ class GameBatch:
         """Wrap existing state rows [batch, words], usually without copying: the caller must not use them afterwards."""
         self.board = board
         self.variant = variant
-        if states.dtype != np.int16 or states.ndim != 2 or states.shape[1] != row_words(board, variant.players):
-            raise RulesError(f"the states of a batch must be int16 rows of {row_words(board, variant.players)} words")
+        if states.dtype != np.int16 or states.ndim != 2 or states.shape[1] != state_length(board, variant.players):
+            raise RulesError(
+                f"the states of a batch must be int16 rows of {state_length(board, variant.players)} words"
+            )
         self._states = np.ascontiguousarray(states)
         self._lists: Uint16Array = np.zeros((len(states), board.actions.size), np.uint16)
         self._counts = np.full(len(states), -1, np.int64)  # length of each list; -1: not computed for this state
@@ -165,14 +167,14 @@ class GameBatch:
         """The agent in each seat, from 1; swap_sides exchanges them, [batch, players]."""
         return self._states[:, at.AGENT + 1 : at.AGENT + 1 + self.variant.players].copy()
 
-    def are_over(self, rows: Rows) -> npt.NDArray[np.bool_]:
+    def are_over(self, rows: GameIndices) -> npt.NDArray[np.bool_]:
         """Which of the selected games have ended, [k]."""
-        over: npt.NDArray[np.bool_] = self._states[_row_numbers(len(self), rows), at.REASON] != 0
+        over: npt.NDArray[np.bool_] = self._states[_game_indices(len(self), rows), at.REASON] != 0
         return over
 
-    def deciding_agents(self, rows: Rows = None) -> Int16Array:
+    def deciding_agents(self, rows: GameIndices = None) -> Int16Array:
         """The agent in the seat to move, from 1, [k]."""
-        which = _row_numbers(len(self), rows)
+        which = _game_indices(len(self), rows)
         agents: Int16Array = self._states[which, at.AGENT + self._states[which, at.PLAYER]]
         return agents
 
@@ -180,28 +182,28 @@ class GameBatch:
         """Why each game ended, "active" while it has not."""
         return [REASONS[reason] for reason in self._states[:, at.REASON].tolist()]
 
-    def ranks(self, rows: Rows = None) -> IntArray:
+    def ranks(self, rows: GameIndices = None) -> IntArray:
         """Competition ranks 1..n of the seats, [k, players]."""
-        which = self._rows(rows)
+        which = self._unique_indices(rows)
         ranks = np.zeros((len(which), self.variant.players), np.int64)
         with kernel_threads(len(which)):
             drivers.rank_many(jit.for_kernel(self._states), jit.for_kernel(which), jit.for_kernel(ranks))
         return ranks
 
-    def hashes(self, rows: Rows = None) -> IntArray:
+    def hashes(self, rows: GameIndices = None) -> IntArray:
         """State hash of each game, [k]."""
-        which = self._rows(rows)
+        which = self._unique_indices(rows)
         hashes = np.zeros(len(which), np.int64)
         with kernel_threads(len(which)):
             drivers.hash_many(*self._kernel_games(which), jit.for_kernel(hashes))
         return hashes
 
-    def observe(self, rows: Rows = None) -> tuple[Int8Array, Int16Array]:
+    def observe(self, rows: GameIndices = None) -> tuple[Int8Array, Int16Array]:
         """Raw observations: cell fields int8 [k, len(CELL_FIELDS), cells], global fields int16 [k, len(GLOBAL_FIELDS)].
 
         Seats are relative to the mover; counts are clipped at 127. The net turns them into planes (nn/features.py).
         """
-        which = self._rows(rows)
+        which = self._unique_indices(rows)
         cells = np.zeros((len(which), len(self.CELL_FIELDS) * self.board.cell_count), np.int8)
         values = np.zeros((len(which), len(self.GLOBAL_FIELDS)), np.int16)
         with kernel_threads(len(which)):
@@ -210,15 +212,15 @@ class GameBatch:
 
     # ---- legal decisions and play ----
 
-    def legal(self, rows: Rows = None) -> Ragged:
+    def legal(self, rows: GameIndices = None) -> Ragged:
         """Legal decisions of each game, ascending; an empty list when it is over."""
-        which = self._rows(rows)
+        which = self._unique_indices(rows)
         self._list_legal(which)
         return self._gather(self._lists, which, self._counts[which])
 
-    def apply(self, actions: npt.ArrayLike, rows: Rows = None) -> None:
+    def apply(self, actions: npt.ArrayLike, rows: GameIndices = None) -> None:
         """Play one decision per game, [k]; if any of them is illegal, raise RulesError and play none."""
-        which = self._rows(rows)
+        which = self._unique_indices(rows)
         chosen = _integers("decisions", actions)
         if chosen.shape != which.shape:
             raise RulesError(
@@ -240,9 +242,9 @@ class GameBatch:
             )
         self._counts[which] = -1
 
-    def advance(self, rows: Rows = None) -> Ragged:
+    def advance(self, rows: GameIndices = None) -> Ragged:
         """Play forced decisions in each game up to its next real choice or end; return the ids played."""
-        which = self._rows(rows)
+        which = self._unique_indices(rows)
         forced: Uint16Array = np.zeros((len(which), FORCED_ROOM), np.uint16)
         played = np.zeros(len(which), np.int64)
         with kernel_threads(len(which)):
@@ -289,24 +291,24 @@ class GameBatch:
 
     # ---- copies ----
 
-    def copy(self, rows: Rows = None) -> "GameBatch":
+    def copy(self, rows: GameIndices = None) -> "GameBatch":
         """A new batch with copies of the selected games; here `rows` may contain a game more than once."""
-        which = _row_numbers(len(self), rows)
+        which = _game_indices(len(self), rows)
         return GameBatch(self.board, self.variant, self._states[which])
 
-    def assign(self, rows: Rows, other: "GameBatch", other_rows: Rows = None) -> None:
+    def assign(self, rows: GameIndices, other: "GameBatch", other_rows: GameIndices = None) -> None:
         """Overwrite games of this batch with copies of games of another batch of the same configuration."""
         if (other.board, other.variant) != (self.board, self.variant):
             raise RulesError("this batch cannot hold games of another configuration")
-        to, source = self._rows(rows), _row_numbers(len(other), other_rows)
+        to, source = self._unique_indices(rows), _game_indices(len(other), other_rows)
         if len(to) != len(source):
             raise RulesError(f"{len(source)} games cannot overwrite {len(to)}")
         self._states[to] = other.states[source]
         self._counts[to] = -1
 
-    def mapped(self, symmetries: npt.ArrayLike, rows: Rows = None) -> "GameBatch":
+    def mapped(self, symmetries: npt.ArrayLike, rows: GameIndices = None) -> "GameBatch":
         """The images of the games under board symmetries, [k] indices into Board.symmetries."""
-        which = self._rows(rows)
+        which = self._unique_indices(rows)
         images = np.zeros((len(which), self._states.shape[1]), np.int16)
         with kernel_threads(len(which)):
             drivers.map_states(
@@ -314,12 +316,12 @@ class GameBatch:
             )
         return GameBatch(self.board, self.variant, images)
 
-    def map_ids(self, symmetries: npt.ArrayLike, lists: Ragged, rows: Rows = None) -> Uint16Array:
+    def map_ids(self, symmetries: npt.ArrayLike, lists: Ragged, rows: GameIndices = None) -> Uint16Array:
         """Convert legal decisions to the ids that they have in the games returned by `mapped`.
 
         Returns one id per id of `lists`, in the same order, so the result for an ascending list may not be ascending.
         """
-        which = self._rows(rows)
+        which = self._unique_indices(rows)
         if len(lists) != len(which) or not lists.is_valid():
             raise RulesError(
                 f"expected one list of ids for each of the {len(which)} games, as returned by `legal(rows)`"
@@ -337,8 +339,8 @@ class GameBatch:
 
     # ---- arguments ----
 
-    def _rows(self, rows: Rows) -> IntArray:
-        which = _row_numbers(len(self), rows)
+    def _unique_indices(self, rows: GameIndices) -> IntArray:
+        which = _game_indices(len(self), rows)
         if rows is not None and len(set(which.tolist())) != len(which):
             raise RulesError("each game may appear only once per call")
         return which
@@ -386,7 +388,7 @@ def _integers(what: str, values: npt.ArrayLike) -> IntArray:
     return np.ascontiguousarray(array, np.int64)
 
 
-def _row_numbers(games: int, rows: Rows) -> IntArray:
+def _game_indices(games: int, rows: GameIndices) -> IntArray:
     """Indices of the selected games as an array; RulesError if one is out of range."""
     if rows is None:
         return np.arange(games)

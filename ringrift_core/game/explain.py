@@ -141,7 +141,7 @@ def _movement(position: Position, cells: list[int], _rest: str) -> str:
     between = _ray(position, source, landing)
     if between is None:
         return "the two cells are not in a straight line (R091)"
-    tall = len(rings_at(position.board, position.row, source))
+    tall = len(rings_at(position.board, position.state, source))
     if len(between) + 1 < tall:
         return (
             f"a stack of height {tall} must move at least {tall} cells, but this move covers only "
@@ -164,7 +164,7 @@ def _capture(position: Position, cells: list[int], _rest: str) -> str:
     between = _ray(position, source, landing)
     if between is None or target not in between:
         return "the three cells must be in a straight line, in the order from, over, to (R101)"
-    rings, targets = rings_at(position.board, position.row, source), rings_at(position.board, position.row, target)
+    rings, targets = rings_at(position.board, position.state, source), rings_at(position.board, position.state, target)
     if not targets:
         return (
             f"{position.board.cell_text[target]} holds {_content(position, target)}, so nothing can be captured "
@@ -217,7 +217,7 @@ def _content(position: Position, cell: int) -> str:
     if code <= at.MARKER_LAST:
         return f"a marker of seat {code}"
     if code <= at.STACK_LAST:
-        return f"the stack {rings_at(position.board, position.row, cell)} of seat {code - at.STACK}"
+        return f"the stack {rings_at(position.board, position.state, cell)} of seat {code - at.STACK}"
     return f"territory of seat {code - at.COLLAPSED}"
 
 

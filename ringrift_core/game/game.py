@@ -13,7 +13,16 @@ from ringrift_core.game.record import RECORD_VERSION, GameRecord, as_number, par
 from ringrift_core.game.rules import entries, jit
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.game.state import PHASE_NAMES, REASONS, Row, Variant, new_row, per_seat, state_json, write_state
+from ringrift_core.game.state import (
+    PHASE_NAMES,
+    REASONS,
+    StateVector,
+    Variant,
+    initial_state,
+    per_seat,
+    state_json,
+    write_state,
+)
 from ringrift_core.game.svg import svg_board
 from ringrift_core.game.text_board import text_board
 from ringrift_core.game.typed_ply import normalise_ply
@@ -30,7 +39,7 @@ class Game:
 
     RULES_DIGEST = RULES_DIGEST
 
-    def __init__(self, board: Board, variant: Variant, row: Row, start: dict[str, Any] | None) -> None:
+    def __init__(self, board: Board, variant: Variant, row: StateVector, start: dict[str, Any] | None) -> None:
         """Use `start`, `from_state` or `from_json` instead. `row` is a position whose first turn has begun."""
         self.board = board
         self.variant = variant
@@ -138,16 +147,16 @@ class Game:
 
     @classmethod
     def _begin(cls, board: Board, variant: Variant, state: dict[str, Any] | None) -> "Game":
-        row = new_row(board, variant)
+        vector = initial_state(board, variant)
         if state is not None:
-            write_state(board, row, state)
-            if row[at.PHASE] != at.PLACEMENT or set(state) & {"mm", "cc", "le", "rt"}:
+            write_state(board, vector, state)
+            if vector[at.PHASE] != at.PLACEMENT or set(state) & {"mm", "cc", "le", "rt"}:
                 raise RulesError(
                     "invalid game state: a game can only begin at the start of a turn ('f' must be rp, without "
                     "'mm', 'cc', 'le' or 'rt')"
                 )
-        entries.begin_game(jit.for_kernel(board.flat), jit.for_kernel(row))
-        return cls(board, variant, row, state)
+        entries.begin_game(jit.for_kernel(board.flat), jit.for_kernel(vector))
+        return cls(board, variant, vector, state)
 
     # ---- state ----
 
@@ -179,7 +188,7 @@ class Game:
     @property
     def agent_of_seat(self) -> list[int]:
         """The agent in each seat, seat 1 first; swap_sides exchanges them."""
-        return per_seat(self._at.row, at.AGENT)
+        return per_seat(self._at.state, at.AGENT)
 
     @property
     def plies(self) -> list[str]:
@@ -197,13 +206,13 @@ class Game:
         return [action_id for _, ids in self._record for action_id in ids] + list(self._open)
 
     @property
-    def row(self) -> Row:
+    def row(self) -> StateVector:
         """A copy of the state row (rules/layout.py)."""
-        return self._at.row.copy()
+        return self._at.state.copy()
 
     def state(self) -> dict[str, Any]:
         """The state in the JSON form of game records."""
-        return state_json(self.board, self._at.row)
+        return state_json(self.board, self._at.state)
 
     def hash(self) -> int:
         """62-bit hash of the state, stable across versions and machines."""
@@ -214,21 +223,21 @@ class Game:
         """The result, None while the game is active."""
         if not self.over:
             return None
-        row = self._at.row
+        state = self._at.state
         entries.ranking(self._at.s, self._at.w)
         ranks = list(self._at.w[: self.variant.players])
-        hands = per_seat(row, at.HAND) if row[at.REASON] >= at.STALEMATE_TERRITORY else [0] * self.variant.players
-        winner = int(row[at.WINNER])
+        hands = per_seat(state, at.HAND) if state[at.REASON] >= at.STALEMATE_TERRITORY else [0] * self.variant.players
+        winner = int(state[at.WINNER])
         return GameOutcome(
-            reason=REASONS[row[at.REASON]],
+            reason=REASONS[state[at.REASON]],
             winner=winner,
-            winner_agent=int(row[at.AGENT + winner]),
+            winner_agent=int(state[at.AGENT + winner]),
             ranks=[int(rank) for rank in ranks],
             agents=self.agent_of_seat,
-            territory=per_seat(row, at.TERRITORY),
-            eliminated=[a + b for a, b in zip(per_seat(row, at.ELIMINATED), hands, strict=True)],
-            markers=per_seat(row, at.MARKERS),
-            out_turns=[None if turn == at.NONE else turn for turn in per_seat(row, at.OUT_TURN)],
+            territory=per_seat(state, at.TERRITORY),
+            eliminated=[a + b for a, b in zip(per_seat(state, at.ELIMINATED), hands, strict=True)],
+            markers=per_seat(state, at.MARKERS),
+            out_turns=[None if turn == at.NONE else turn for turn in per_seat(state, at.OUT_TURN)],
         )
 
     # ---- legal moves ----

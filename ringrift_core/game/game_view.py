@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.notation import Ids
-from ringrift_core.game.state import Row, Variant
+from ringrift_core.game.state import StateVector, Variant
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class GameView:
     board: Board
     variant: Variant
     config_key: ConfigKey
-    row: Row
+    row: StateVector
     player: int
     phase: str
     turn: int

@@ -15,7 +15,7 @@ from ringrift_core.game.actions import ActionKind, GameAction, Special
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import entries, jit
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import Row, scratch_words
+from ringrift_core.game.state import StateVector, scratch_words
 
 Ids = tuple[int, ...]
 Uint16Array = npt.NDArray[np.uint16]
@@ -38,12 +38,12 @@ TEXTS_KEPT = 1 << 15  # whose ids are remembered
 class Position:
     """One state row together with the scratch arrays that the kernels need."""
 
-    def __init__(self, board: Board, row: Row) -> None:
+    def __init__(self, board: Board, state: StateVector) -> None:
         self.board = board
-        self.row = row
-        self.read = memoryview(row.data)  # the same memory; its items are Python ints, not numpy's int16
+        self.state = state
+        self.read = memoryview(state.data)  # the same memory; its items are Python ints, not numpy's int16
         self.g = jit.for_kernel(board.flat)
-        self.s = jit.for_kernel(row)
+        self.s = jit.for_kernel(state)
         self.w = jit.for_kernel(np.zeros(scratch_words(board), np.int16))
         self._list: Uint16Array = np.zeros(board.actions.size, np.uint16)
         self.out = jit.for_kernel(self._list)
@@ -92,10 +92,10 @@ class Position:
 
     def before_ply(self) -> "Position":
         """The position before the unfinished ply: the same board without the ply's decisions."""
-        row = self.row.copy()
-        row[at.PENDING] = 0
-        row[[at.PENDING_FROM, at.PENDING_TO]] = at.NONE
-        return Position(self.board, row)
+        state = self.state.copy()
+        state[at.PENDING] = 0
+        state[[at.PENDING_FROM, at.PENDING_TO]] = at.NONE
+        return Position(self.board, state)
 
 
 def legal_sequences(position: Position) -> Iterator[Ids]:
@@ -104,7 +104,7 @@ def legal_sequences(position: Position) -> Iterator[Ids]:
         if not position.leaves_ply_open(action_id):
             yield (action_id,)
             continue
-        further = Position(position.board, position.row.copy())
+        further = Position(position.board, position.state.copy())
         further.apply(action_id)
         for rest in legal_sequences(further):
             yield (action_id, *rest)
@@ -162,11 +162,11 @@ def _line_text(position: Position, action_id: int) -> str:
 
 
 def _elimination_text(position: Position, action_id: int) -> str:
-    row = position.read
-    if row[at.LINE_DUE]:
+    state = position.read
+    if state[at.LINE_DUE]:
         letter = "EL"
-    elif row[at.REGION_DUE]:
-        letter = "ER" if row[at.RECOVERY_TURN] else "ET"
+    elif state[at.REGION_DUE]:
+        letter = "ER" if state[at.RECOVERY_TURN] else "ET"
     else:
         letter = "F"
     return f"{letter} {position.board.cell_text[position.board.decode(action_id).cell]}"

@@ -15,7 +15,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import layout as at
 
-Row = npt.NDArray[np.int16]
+StateVector = npt.NDArray[np.int16]
 
 PHASE_CODES = ("rp", "mv", "cp", "cc", "lp", "tp", "fe")
 PHASE_NAMES = (
@@ -51,7 +51,7 @@ class Variant:
     swap: bool  # seat 2 may swap sides
 
 
-def row_words(board: Board, players: int) -> int:
+def state_length(board: Board, players: int) -> int:
     """Length of a state row in int16 words."""
     return at.CODE + 1 + CELL_FIELDS * board.cell_count + 2 * players * board.shape.rings_per_player
 
@@ -61,85 +61,85 @@ def scratch_words(board: Board) -> int:
     return 6 * (board.cell_count + 1)
 
 
-def new_row(board: Board, variant: Variant) -> Row:
+def initial_state(board: Board, variant: Variant) -> StateVector:
     """The empty board with all rings in hand; the first turn has not begun."""
-    row = np.zeros(row_words(board, variant.players), np.int16)
+    vector = np.zeros(state_length(board, variant.players), np.int16)
     seats = slice(1, variant.players + 1)
-    row[at.SEATS] = variant.players
-    row[at.LINE_LENGTH] = variant.line_length
-    row[at.SWAP_OPEN] = variant.swap
-    row[at.PLAYER] = 1
-    row[at.TURN] = 1
-    row[[at.MUST_MOVE, at.ACTIVE, at.PENDING_FROM, at.PENDING_TO]] = at.NONE
-    row[at.HAND :][seats] = board.shape.rings_per_player
-    row[at.OUT_TURN :][seats] = at.NONE
-    row[at.AGENT :][seats] = range(1, variant.players + 1)
-    row[at.CODE + board.cell_count] = at.OUTSIDE
-    return row
+    vector[at.SEATS] = variant.players
+    vector[at.LINE_LENGTH] = variant.line_length
+    vector[at.SWAP_OPEN] = variant.swap
+    vector[at.PLAYER] = 1
+    vector[at.TURN] = 1
+    vector[[at.MUST_MOVE, at.ACTIVE, at.PENDING_FROM, at.PENDING_TO]] = at.NONE
+    vector[at.HAND :][seats] = board.shape.rings_per_player
+    vector[at.OUT_TURN :][seats] = at.NONE
+    vector[at.AGENT :][seats] = range(1, variant.players + 1)
+    vector[at.CODE + board.cell_count] = at.OUTSIDE
+    return vector
 
 
-def per_seat(row: Row, block: int) -> list[int]:
+def per_seat(vector: StateVector, block: int) -> list[int]:
     """Values of a per-seat block of the row, such as at.HAND, seat 1 first."""
-    values: list[int] = row[block + 1 : block + 1 + row[at.SEATS]].tolist()
+    values: list[int] = vector[block + 1 : block + 1 + vector[at.SEATS]].tolist()
     return values
 
 
-def codes(board: Board, row: Row) -> list[int]:
+def codes(board: Board, vector: StateVector) -> list[int]:
     """The code of every cell: what is on it, see rules/layout.py."""
-    values: list[int] = row[at.CODE : at.CODE + board.cell_count].tolist()
+    values: list[int] = vector[at.CODE : at.CODE + board.cell_count].tolist()
     return values
 
 
-def rings_at(board: Board, row: Row, cell: int) -> str:
+def rings_at(board: Board, vector: StateVector, cell: int) -> str:
     """The rings on a cell as owner digits, bottom to top; "" if it has no stack."""
     n = board.cell_count
     base = at.CODE + 1
-    if row[base + n + cell] == 0:
+    if vector[base + n + cell] == 0:
         return ""
     pool = base + CELL_FIELDS * n
-    size = int(row[at.SEATS]) * board.shape.rings_per_player
+    size = int(vector[at.SEATS]) * board.shape.rings_per_player
     digits = []
-    ring = int(row[base + 3 * n + cell])
+    ring = int(vector[base + 3 * n + cell])
     while ring != at.NONE:
-        digits.append(str(row[pool + ring]))
-        ring = int(row[pool + size + ring])
+        digits.append(str(vector[pool + ring]))
+        ring = int(vector[pool + size + ring])
     return "".join(reversed(digits))
 
 
-def state_json(board: Board, row: Row) -> dict[str, Any]:
+def state_json(board: Board, vector: StateVector) -> dict[str, Any]:
     """The state in the JSON form of game records, without player `p` and phase `f`; flags that are off are absent."""
     stacks, markers, collapsed = {}, {}, {}
-    for cell, code in enumerate(codes(board, row)):
+    for cell, code in enumerate(codes(board, vector)):
         if code == at.EMPTY:
             continue
         if code <= at.MARKER_LAST:
             markers[board.cell_text[cell]] = code
         elif code <= at.STACK_LAST:
-            stacks[board.cell_text[cell]] = rings_at(board, row, cell)
+            stacks[board.cell_text[cell]] = rings_at(board, vector, cell)
         else:
             collapsed[board.cell_text[cell]] = code - at.COLLAPSED
     state: dict[str, Any] = {
         "s": stacks,
         "m": markers,
         "c": collapsed,
-        "h": per_seat(row, at.HAND),
-        "e": per_seat(row, at.ELIMINATED),
-        "t": per_seat(row, at.TERRITORY),
+        "h": per_seat(vector, at.HAND),
+        "e": per_seat(vector, at.ELIMINATED),
+        "t": per_seat(vector, at.TERRITORY),
     }
-    if row[at.LINE_DUE]:
+    if vector[at.LINE_DUE]:
         state["le"] = 1
-    if row[at.MUST_MOVE] != at.NONE:
-        state["mm"] = board.cell_text[row[at.MUST_MOVE]]
-    if row[at.PHASE] == at.CHAIN:
-        state["cc"] = board.cell_text[row[at.ACTIVE]]
-    if row[at.RECOVERY_TURN]:
+    if vector[at.MUST_MOVE] != at.NONE:
+        state["mm"] = board.cell_text[vector[at.MUST_MOVE]]
+    if vector[at.PHASE] == at.CHAIN:
+        state["cc"] = board.cell_text[vector[at.ACTIVE]]
+    if vector[at.RECOVERY_TURN]:
         state["rt"] = 1
-    if row[at.LPS_COUNT] > 0:
-        state["lp"] = [int(row[at.LPS_COUNT]), int(row[at.LPS_EXCLUSIVE])]
+    if vector[at.LPS_COUNT] > 0:
+        state["lp"] = [int(vector[at.LPS_COUNT]), int(vector[at.LPS_EXCLUSIVE])]
     return state
 
 
-def write_state(board: Board, row: Row, state: dict[str, Any], *, complete: bool = True) -> None:
+def write_state(board: Board, vector: StateVector, state: dict[str, Any], *, complete: bool = True) -> None:
     """Write a JSON state into a new row; RulesError says what is wrong with it.
 
     With `complete`, ring and territory counts must add up (R052), as they do in every position of a real game. Without
@@ -148,20 +148,20 @@ def write_state(board: Board, row: Row, state: dict[str, Any], *, complete: bool
     unknown = sorted(map(str, set(state) - STATE_KEYS))
     if unknown:
         raise RulesError(f"invalid game state: unknown key {unknown[0]!r}; choose from {' '.join(sorted(STATE_KEYS))}")
-    players = int(row[at.SEATS])
+    players = int(vector[at.SEATS])
     for key, block in (("h", at.HAND), ("e", at.ELIMINATED), ("t", at.TERRITORY)):
-        row[block + 1 : block + 1 + players] = _counts(state, key, players)
+        vector[block + 1 : block + 1 + players] = _counts(state, key, players)
     for text, rings in _cells(state, "s"):
-        _write_stack(board, row, _free_cell(board, row, "s", text), text, rings)
+        _write_stack(board, vector, _free_cell(board, vector, "s", text), text, rings)
     for text, owner in _cells(state, "m"):
-        _write_owned(board, row, "m", text, owner)
+        _write_owned(board, vector, "m", text, owner)
     for text, owner in _cells(state, "c"):
-        _write_owned(board, row, "c", text, owner)
-    _write_turn(board, row, state)
-    _check_supply(board, row, complete=complete)
+        _write_owned(board, vector, "c", text, owner)
+    _write_turn(board, vector, state)
+    _check_supply(board, vector, complete=complete)
     for seat in range(1, players + 1):
-        if row[at.HAND + seat] == 0 and row[at.RINGS + seat] == 0:
-            row[at.OUT_TURN + seat] = 0
+        if vector[at.HAND + seat] == 0 and vector[at.RINGS + seat] == 0:
+            vector[at.OUT_TURN + seat] = 0
 
 
 def _counts(state: dict[str, Any], key: str, players: int) -> list[int]:
@@ -182,12 +182,12 @@ def _cells(state: dict[str, Any], key: str) -> list[tuple[str, Any]]:
     return list(cells.items())
 
 
-def _free_cell(board: Board, row: Row, key: str, text: str) -> int:
+def _free_cell(board: Board, vector: StateVector, key: str, text: str) -> int:
     try:
         cell = board.parse_cell(text)
     except RulesError as error:
         raise RulesError(f"state: {key!r}: {error}") from None
-    if row[at.CODE + cell] != at.EMPTY:
+    if vector[at.CODE + cell] != at.EMPTY:
         raise RulesError(
             f"invalid game state: cell {text} appears under both {key!r} and another key; a cell can hold only "
             "one thing (R020)"
@@ -195,8 +195,8 @@ def _free_cell(board: Board, row: Row, key: str, text: str) -> int:
     return cell
 
 
-def _write_stack(board: Board, row: Row, cell: int, text: str, rings: object) -> None:
-    players = int(row[at.SEATS])
+def _write_stack(board: Board, vector: StateVector, cell: int, text: str, rings: object) -> None:
+    players = int(vector[at.SEATS])
     if not isinstance(rings, str) or not re.fullmatch(f"[1-{players}]+", rings):
         raise RulesError(
             f"invalid game state: stack {text} must be a string of owner digits 1..{players}, bottom to top, not "
@@ -205,76 +205,78 @@ def _write_stack(board: Board, row: Row, cell: int, text: str, rings: object) ->
     n = board.cell_count
     size = players * board.shape.rings_per_player
     pool = at.CODE + 1 + CELL_FIELDS * n
-    first = int(row[at.RING_COUNT])
+    first = int(vector[at.RING_COUNT])
     if first + len(rings) > size:
         raise RulesError(f"invalid game state: more than {size} rings on the board (R020)")
     for i, owner in enumerate(rings):
-        row[pool + first + i] = int(owner)
-        row[pool + size + first + i] = first + i - 1 if i else at.NONE
-        row[at.RINGS + int(owner)] += 1
+        vector[pool + first + i] = int(owner)
+        vector[pool + size + first + i] = first + i - 1 if i else at.NONE
+        vector[at.RINGS + int(owner)] += 1
     last = first + len(rings)
-    row[at.RING_COUNT] = last
+    vector[at.RING_COUNT] = last
     controller = int(rings[-1])
     base = at.CODE + 1 + cell
-    row[at.CODE + cell] = at.STACK + controller
-    row[base + n] = len(rings)
-    row[base + 2 * n] = len(rings) - len(rings.rstrip(rings[-1]))
-    row[base + 3 * n] = last - 1
-    row[base + 4 * n] = first
-    row[at.STACKS + controller] += 1
+    vector[at.CODE + cell] = at.STACK + controller
+    vector[base + n] = len(rings)
+    vector[base + 2 * n] = len(rings) - len(rings.rstrip(rings[-1]))
+    vector[base + 3 * n] = last - 1
+    vector[base + 4 * n] = first
+    vector[at.STACKS + controller] += 1
 
 
-def _write_owned(board: Board, row: Row, key: str, text: str, owner: object) -> None:
-    cell = _free_cell(board, row, key, text)
-    if type(owner) is not int or not 1 <= owner <= row[at.SEATS]:
-        raise RulesError(f"invalid game state: {key!r}: {text} must belong to a seat 1..{row[at.SEATS]}, not {owner!r}")
-    if key == "m":
-        row[at.CODE + cell] = owner
-        row[at.MARKERS + owner] += 1
-    else:
-        row[at.CODE + cell] = at.COLLAPSED + owner
-
-
-def _write_turn(board: Board, row: Row, state: dict[str, Any]) -> None:
-    player = state.get("p", 1)
-    if type(player) is not int or not 1 <= player <= row[at.SEATS]:
+def _write_owned(board: Board, vector: StateVector, key: str, text: str, owner: object) -> None:
+    cell = _free_cell(board, vector, key, text)
+    if type(owner) is not int or not 1 <= owner <= vector[at.SEATS]:
         raise RulesError(
-            f"invalid game state: 'p' must be a seat 1..{row[at.SEATS]} (the player to move), not {player!r}"
+            f"invalid game state: {key!r}: {text} must belong to a seat 1..{vector[at.SEATS]}, not {owner!r}"
+        )
+    if key == "m":
+        vector[at.CODE + cell] = owner
+        vector[at.MARKERS + owner] += 1
+    else:
+        vector[at.CODE + cell] = at.COLLAPSED + owner
+
+
+def _write_turn(board: Board, vector: StateVector, state: dict[str, Any]) -> None:
+    player = state.get("p", 1)
+    if type(player) is not int or not 1 <= player <= vector[at.SEATS]:
+        raise RulesError(
+            f"invalid game state: 'p' must be a seat 1..{vector[at.SEATS]} (the player to move), not {player!r}"
         )
     phase = state.get("f", "rp")
     if phase not in PHASE_CODES:
         raise RulesError(f"invalid game state: 'f' must be one of the phases {' '.join(PHASE_CODES)}, not {phase!r}")
-    row[at.PLAYER] = player
-    row[at.PHASE] = PHASE_CODES.index(phase)
-    row[at.ACTED] = phase not in {"rp", "fe"}
-    row[at.LINE_DUE] = bool(state.get("le"))
-    row[at.RECOVERY_TURN] = bool(state.get("rt"))
+    vector[at.PLAYER] = player
+    vector[at.PHASE] = PHASE_CODES.index(phase)
+    vector[at.ACTED] = phase not in {"rp", "fe"}
+    vector[at.LINE_DUE] = bool(state.get("le"))
+    vector[at.RECOVERY_TURN] = bool(state.get("rt"))
     for key, field in (("mm", at.MUST_MOVE), ("cc", at.ACTIVE)):
         if key in state:
-            row[field] = board.parse_cell(str(state[key]))
+            vector[field] = board.parse_cell(str(state[key]))
 
 
-def _check_supply(board: Board, row: Row, *, complete: bool) -> None:
-    players = int(row[at.SEATS])
+def _check_supply(board: Board, vector: StateVector, *, complete: bool) -> None:
+    players = int(vector[at.SEATS])
     supply = board.shape.rings_per_player
     if not complete:
-        if row[at.RING_COUNT] + at.PLACE_MAX > players * supply:
+        if vector[at.RING_COUNT] + at.PLACE_MAX > players * supply:
             raise RulesError("invalid game state: the stacks hold so many rings that none is left to place (R020)")
         return
     for seat in range(1, players + 1):
-        owned = int(row[at.RINGS + seat] + row[at.HAND + seat])
+        owned = int(vector[at.RINGS + seat] + vector[at.HAND + seat])
         if owned > supply:
             raise RulesError(
                 f"invalid game state: seat {seat} has {owned} rings on the board and in hand, but each player has "
                 f"only {supply} (R020)"
             )
-        given, counted = int(row[at.TERRITORY + seat]), codes(board, row).count(at.COLLAPSED + seat)
+        given, counted = int(vector[at.TERRITORY + seat]), codes(board, vector).count(at.COLLAPSED + seat)
         if counted != given:
             raise RulesError(
                 f"invalid game state: the territory count 't' of seat {seat} is {given}, but 'c' lists {counted} "
                 "collapsed cells for that seat"
             )
-    on_board, in_hand, credited = (sum(per_seat(row, block)) for block in (at.RINGS, at.HAND, at.ELIMINATED))
+    on_board, in_hand, credited = (sum(per_seat(vector, block)) for block in (at.RINGS, at.HAND, at.ELIMINATED))
     if on_board + in_hand + credited != players * supply:
         raise RulesError(
             f"invalid game state: {on_board} rings on the board + {in_hand} in hands + {credited} eliminated do "

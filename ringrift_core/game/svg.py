@@ -270,8 +270,8 @@ def _stack(view: CellPlacement, cell: int, rings: str) -> str:
 
 def _panel(game: GameView, left: float) -> list[str]:
     """Rings in hand, eliminated rings and territory of every seat, and a legend of the symbols."""
-    row, n = game.row, game.variant.players
-    hands, eliminated, territory = (per_seat(row, block) for block in (at.HAND, at.ELIMINATED, at.TERRITORY))
+    state, n = game.row, game.variant.players
+    hands, eliminated, territory = (per_seat(state, block) for block in (at.HAND, at.ELIMINATED, at.TERRITORY))
     supply = game.board.shape.rings_per_player
     outcome = game.outcome
     parts = []

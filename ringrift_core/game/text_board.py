@@ -68,8 +68,8 @@ def cell_width_within(game: GameView, columns: int) -> int:
 
 def seat_lines(game: GameView) -> list[str]:
     """One line per seat: rings in hand, and eliminated rings and territory next to the numbers needed to win."""
-    row, n = game.row, game.variant.players
-    hands, eliminated, territory = (per_seat(row, block) for block in (at.HAND, at.ELIMINATED, at.TERRITORY))
+    state, n = game.row, game.variant.players
+    hands, eliminated, territory = (per_seat(state, block) for block in (at.HAND, at.ELIMINATED, at.TERRITORY))
     lines = []
     for seat in range(1, n + 1):
         turn = ">" if seat == game.player and game.outcome is None else " "

@@ -7,7 +7,7 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.explain import CELL
 from ringrift_core.game.game import Game
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import Row, rings_at
+from ringrift_core.game.state import StateVector, rings_at
 
 PASSES = {
     "SP": "places nothing",
@@ -51,12 +51,12 @@ def ending(game: Game) -> str:
     return ENDINGS[game.outcome.reason].format(rings=game.board.rings_to_win(game.variant.players))
 
 
-def describe(board: Board, row: Row, text: str) -> str:
-    """What a ply does, to follow the name of the player; `row` is the state before it."""
+def describe(board: Board, state: StateVector, text: str) -> str:
+    """What a ply does, to follow the name of the player; `state` is the state before it."""
     letter, _, rest = text.partition(" ")
     if letter in PASSES:
         return PASSES[letter]
-    return _DEEDS[letter](_Ply(board, row, re.findall(CELL, rest), rest))
+    return _DEEDS[letter](_Ply(board, state, re.findall(CELL, rest), rest))
 
 
 def consequences(text: str, territory: int, eliminated: int) -> str:
@@ -83,18 +83,18 @@ def turn_prompt(game: Game, legal: Collection[str]) -> str:
     """What the player to move has to do now, given the texts of the legal plies."""
     if not legal:
         return "The game is over."
-    row, letters = game.row, {text.partition(" ")[0] for text in legal}
-    if row[at.LINE_DUE]:
+    state, letters = game.row, {text.partition(" ")[0] for text in legal}
+    if state[at.LINE_DUE]:
         return "Choose a stack to pay for the line: it loses its top ring."
-    if row[at.REGION_DUE]:
-        lost = "a buried ring of yours" if row[at.RECOVERY_TURN] else "all rings of your colour on top"
+    if state[at.REGION_DUE]:
+        lost = "a buried ring of yours" if state[at.RECOVERY_TURN] else "all rings of your colour on top"
         return f"Choose a stack to pay for the region: it loses {lost}."
     if game.phase == "ring_placement":
         return _placement(letters)
     if "SR" in letters:
         return "You have no stacks. Slide one of your markers by one cell, or skip."
-    if game.phase == "movement" and row[at.MUST_MOVE] != at.NONE:
-        name = game.board.cell_text[row[at.MUST_MOVE]]
+    if game.phase == "movement" and state[at.MUST_MOVE] != at.NONE:
+        name = game.board.cell_text[state[at.MUST_MOVE]]
         return f"Move the stack on {name}, at least as many cells as it has rings, or capture with it."
     return PHASE_PROMPTS[game.phase]
 
@@ -109,15 +109,15 @@ def _placement(letters: Collection[str]) -> str:
 class _Ply:
     """The cells that a ply names, and the stacks on them before it."""
 
-    def __init__(self, board: Board, row: Row, names: list[str], rest: str) -> None:
+    def __init__(self, board: Board, state: StateVector, names: list[str], rest: str) -> None:
         self.names = names
         self.rest = rest
         self._board = board
-        self._row = row
+        self._state = state
 
     def rings(self, number: int) -> str:
         """The rings on a named cell; "" without a stack."""
-        return rings_at(self._board, self._row, self._board.parse_cell(self.names[number]))
+        return rings_at(self._board, self._state, self._board.parse_cell(self.names[number]))
 
 
 def _count(number: int, thing: str) -> str:

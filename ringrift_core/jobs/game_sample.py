@@ -5,11 +5,11 @@ from contextlib import contextmanager
 
 from ringrift_core.jobs.spec import GauntletSpec, SelfplaySpec
 from ringrift_core.play.game_watch import GameWatch
-from ringrift_core.play.records import SeatRow
+from ringrift_core.play.records import SeatInfo
 
 
 @contextmanager
-def game_sample(spec: SelfplaySpec | GauntletSpec, players: Sequence[SeatRow] = ()) -> Iterator[GameWatch | None]:
+def game_sample(spec: SelfplaySpec | GauntletSpec, players: Sequence[SeatInfo] = ()) -> Iterator[GameWatch | None]:
     """What keeps the games until the block ends; None if none are to be kept. `players`: see GameWatch."""
     record = spec.record
     if record is None:

@@ -16,11 +16,11 @@ from ringrift_core.evaluation.gauntlet import (
     GameGauntlet,
     GauntletOpponent,
     GauntletSettings,
-    RowProgress,
+    MatchupProgress,
     check_opponents,
     opponents_of,
 )
-from ringrift_core.evaluation.gauntlet_result import GauntletRow
+from ringrift_core.evaluation.gauntlet_result import MatchupResult
 from ringrift_core.evaluation.odds import elo_of_share
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Book
 from ringrift_core.evaluation.parts import OfferFileParts
@@ -79,7 +79,7 @@ def run_gauntlet(spec: GauntletSpec, emit: Emit, stopped: Callable[[], bool]) ->
             champion = next((one.agent for one in opponents if one.role == "champion"), None)
             if champion is not None and spec.qualify_games:
                 emit({"event": "qualified", **qualify(spec, candidate, champion, watch, chunks.begun_at)})
-            result = gauntlet.run(candidate, opponents, chunks.begun_at, lambda row: emit(progress(row)))
+            result = gauntlet.run(candidate, opponents, chunks.begun_at, lambda matchup: emit(progress(matchup)))
             tally = latest_tally(spec.out, key)
             if champion is not None and tally is not None and calibrate(spec, champion, tally, watch, chunks.begun_at):
                 tally = latest_tally(spec.out, key)
@@ -96,7 +96,7 @@ def run_gauntlet(spec: GauntletSpec, emit: Emit, stopped: Callable[[], bool]) ->
             "candidate": result.candidate.sha256,
             "verdict": result.verdict.value,
             "reason": result.reason,
-            "rows": [matchup_to_dict(row) for row in result.rows],
+            "rows": [matchup_to_dict(matchup) for matchup in result.rows],
             "parts": helpers.parts_used,
             "ratings": report_ratings(tally, spec.search),
         }
@@ -162,7 +162,7 @@ def playing(started: ChunkStarted) -> dict[str, object]:
     first, last = started.chunk
     return {
         "event": "playing",
-        "row": started.row,
+        "row": started.matchup,
         "first": first,
         "last": last,
         "ahead": list(map(list, started.ahead)),
@@ -238,23 +238,23 @@ def _play_calibration(
     write_match(spec.out, series.match(series.play_all(CHUNK_GAMES), seed=spec.seed, purpose=CALIBRATION, now=now))
 
 
-def progress(row: RowProgress) -> dict[str, object]:
+def progress(matchup: MatchupProgress) -> dict[str, object]:
     """The report of an unfinished row, which ends when `llr` (the log-likelihood ratio) leaves `low` .. `high`."""
-    low, high = row.bounds
+    low, high = matchup.bounds
     return {
         "event": "progress",
-        "opponent": row.opponent.value,
-        "name": row.name,
-        "games": row.games,
-        "cap": row.cap,
-        "wins": row.wins,
-        "llr": round(row.llr, 4),
+        "opponent": matchup.opponent.value,
+        "name": matchup.name,
+        "games": matchup.games,
+        "cap": matchup.cap,
+        "wins": matchup.wins,
+        "llr": round(matchup.llr, 4),
         "low": round(low, 4),
         "high": round(high, 4),
     }
 
 
-def matchup_to_dict(row: GauntletRow) -> dict[str, object]:
+def matchup_to_dict(matchup: MatchupResult) -> dict[str, object]:
     """The fields of a finished row that go into the report."""
     names = ("opponent", "games", "wins", "share", "low", "high", "outcome", "blocks", "match")
-    return {"sha256": row.agent.sha256, **row.model_dump(mode="json", include=set(names))}
+    return {"sha256": matchup.agent.sha256, **matchup.model_dump(mode="json", include=set(names))}

@@ -47,19 +47,19 @@ def report_ratings(tally: Tally | None, search: int) -> list[dict[str, object]]:
         return []
     return [
         {
-            "sha256": tally.agents[row.agent].sha256,
-            "sims": tally.agents[row.agent].sims,
-            "name": tally.agents[row.agent].name,
-            "version": tally.agents[row.agent].version,
-            "elo": round(row.elo, 2),
-            "se": round(row.se, 2),
-            "margin": round(row.margin, 2),
-            "games": row.games,
-            "wins": row.wins,
-            "link": row.link.value,
+            "sha256": tally.agents[rating.agent].sha256,
+            "sims": tally.agents[rating.agent].sims,
+            "name": tally.agents[rating.agent].name,
+            "version": tally.agents[rating.agent].version,
+            "elo": round(rating.elo, 2),
+            "se": round(rating.se, 2),
+            "margin": round(rating.margin, 2),
+            "games": rating.games,
+            "wins": rating.wins,
+            "link": rating.link.value,
         }
-        for row in ratings
-        if tally.agents[row.agent].conforms_to(search) and not _is_link(tally.agents[row.agent], tally)
+        for rating in ratings
+        if tally.agents[rating.agent].conforms_to(search) and not _is_link(tally.agents[rating.agent], tally)
     ]
 
 

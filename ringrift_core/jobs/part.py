@@ -33,13 +33,13 @@ def run_part(spec: PartSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
     prepare_folder(spec.out)
     stopped = DeviceReport(stopped, emit, [candidate.judge])
     gauntlet = GameGauntlet(key, settings_of(whole), spec.out, SeriesHooks(beat=stop_check(stopped)))
-    rows = sort_opponents(opponents)
-    ends = {0, *(last for _, last in gauntlet.chunks(rows[spec.row].role))} if spec.row < len(rows) else set()
+    matchups = sort_opponents(opponents)
+    ends = {0, *(last for _, last in gauntlet.chunks(matchups[spec.row].role))} if spec.row < len(matchups) else set()
     if spec.first >= spec.last or not ends >= {spec.first, spec.last}:
         raise InvalidArgumentError(
             f"invalid job: match {spec.row} of the gauntlet has no chunk with blocks {spec.first} to {spec.last - 1}"
         )
-    series = gauntlet.series(spec.row, candidate, rows[spec.row])
+    series = gauntlet.series(spec.row, candidate, matchups[spec.row])
     try:
         games = series.play(spec.first, spec.last)
     except Stopped:

@@ -26,7 +26,7 @@ from ringrift_core.jobs.gpu_priority import SelfplayPause
 from ringrift_core.jobs.job_control import Emit
 from ringrift_core.jobs.next_net import NextNet
 from ringrift_core.jobs.spec import SelfplaySpec
-from ringrift_core.play.records import SeatRow
+from ringrift_core.play.records import SeatInfo
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from ringrift_core.players.roster import NamedEvaluator, judge_of
 from ringrift_core.search.gumbel import SearchSettings
@@ -104,9 +104,9 @@ def _save_unfinished(folder: Path, selfplay: Selfplay, writer: "ShardWriter") ->
         logger.warning("the unfinished games are lost: %s", error)
 
 
-def seat_of(judge: NamedEvaluator, spec: SelfplaySpec) -> SeatRow:
+def seat_of(judge: NamedEvaluator, spec: SelfplaySpec) -> SeatInfo:
     """How recorded games name a player."""
-    return SeatRow(
+    return SeatInfo(
         name=judge.name, sha256=judge.sha256, version=judge.version, sims=spec.sims, search=spec.search_version
     )
 

@@ -252,15 +252,15 @@ class Run:
 
     def _validate(self) -> dict[str, float]:
         """The losses of the averaged weights on games that are never trained on, without symmetries."""
-        rows = self._stream.validation()
-        if not len(rows):
+        samples = self._stream.validation()
+        if not len(samples):
             return {}
-        identity = np.zeros(len(rows), np.int64)
+        identity = np.zeros(len(samples), np.int64)
         means = dict.fromkeys((field.name for field in fields(Losses)), 0.0)
-        for which in np.array_split(np.arange(len(rows)), -(-len(rows) // VALIDATION_BATCH)):
-            losses = self.trainer.judge(*self._assembler.assemble(rows.take(which), identity[which]))
+        for which in np.array_split(np.arange(len(samples)), -(-len(samples) // VALIDATION_BATCH)):
+            losses = self.trainer.judge(*self._assembler.assemble(samples.take(which), identity[which]))
             for name, value in parts(losses).items():
-                means[name] += float(value) * len(which) / len(rows)
+                means[name] += float(value) * len(which) / len(samples)
         return means
 
     def _means(self, pending: list[Losses]) -> dict[str, float]:
@@ -311,7 +311,7 @@ class Run:
             "window",
             sha256=window.sha256,
             shards=len(window.shards),
-            rows=window.rows,
+            rows=window.sample_count,
             rows_total=window.rows_total,
             refused=[it.model_dump() for it in window.refused],
         )
@@ -320,15 +320,15 @@ class Run:
     def _steps_on(self, window: Window) -> int:
         """How many steps the run makes; RulesError when the rows do not allow them."""
         return steps_of_run(
-            rows_total=self._rows_made(window),
-            window=window.rows,
+            rows_total=self._samples_generated(window),
+            window=window.sample_count,
             samples_before=samples_before(self._parent),
             batch=self._spec.batch,
             passes=self._spec.passes,
             wanted=self._spec.steps,
         )
 
-    def _rows_made(self, window: Window) -> int:
+    def _samples_generated(self, window: Window) -> int:
         """How many rows were ever made, deleted ones included."""
         return max(self._spec.rows_made, window.rows_total)
 
@@ -399,7 +399,7 @@ class Run:
         """The candidate's metadata: its parent, data and training settings."""
         spec, window, parent = self._spec, self._window, self._parent
         samples = self._steps * spec.batch
-        before = samples_here(samples_before(parent), self._rows_made(window), spec.passes)
+        before = samples_here(samples_before(parent), self._samples_generated(window), spec.passes)
         return CheckpointHead(
             version=1 if parent is None else parent.head.version + 1,
             trained_at=datetime.now(UTC).isoformat(timespec="seconds"),
@@ -407,7 +407,7 @@ class Run:
             data={
                 "window": window.sha256,
                 "shards": len(window.shards),
-                "rows": window.rows,
+                "rows": window.sample_count,
                 "games": window.games,
                 "rows_total": window.rows_total,
                 "games_total": window.games_total,

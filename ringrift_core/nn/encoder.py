@@ -38,7 +38,7 @@ class Encoder:
         rows, ids = positions.rows, positions.legal.ids
         cells = np.empty((len(rows), self._fields * self._board.cell_count), np.int8)
         values = np.empty((len(rows), len(GLOBAL_FIELDS)), np.int16)
-        encode.observe_rows(self._g, *(jit.for_kernel(array) for array in (positions.states, rows, cells, values)))
+        encode.observe_states(self._g, *(jit.for_kernel(array) for array in (positions.states, rows, cells, values)))
         if self._fields > len(CELL_FIELDS):
             arrays: list[npt.NDArray[Any]] = [positions.states, rows, *self._tactics_scratch, cells]
             observe_tactics(self._g, *map(jit.for_kernel, arrays))

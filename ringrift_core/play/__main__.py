@@ -27,7 +27,7 @@ from ringrift_core.play.against import decided, match_of
 from ringrift_core.play.attempt import lesson_state
 from ringrift_core.play.games_query import GamesQuery
 from ringrift_core.play.lessons import lesson_named
-from ringrift_core.play.records import GamesResponse, LiveGamesResponse, PlayEndResponse, Recording, SeatRow
+from ringrift_core.play.records import GamesResponse, LiveGamesResponse, PlayEndResponse, Recording, SeatInfo
 from ringrift_core.play.shelf import Folders, MissingGameError, Shelf
 from ringrift_core.play.studies import MissingStudyError, Studies
 from ringrift_core.play.tables import ConflictError, MissingTableError, Seated, Tables
@@ -114,7 +114,7 @@ class RequestHandler:
 
     def do_begin(self, game: str, agents: list[dict[str, Any]], plies: list[str], hints_by: str) -> BaseModel:
         """Begin a game."""
-        seated = [Seated(it["who"], SeatRow.model_validate(it["row"])) for it in agents]
+        seated = [Seated(it["who"], SeatInfo.model_validate(it["row"])) for it in agents]
         return self.tables.begin(game, seated, plies, hints_by)
 
     def do_state(self, table: str, first: int) -> BaseModel:

@@ -35,8 +35,8 @@ def match_of(results: Path, new: str, old: str) -> Path | None:
         with suppress(StorageError):
             result = read_gauntlet(path)
             if result.candidate.sha256.startswith(new):
-                rows = (row for row in result.rows if row.agent.sha256.startswith(old))
-                found += [(result.created_at, path.parent.parent / f"{row.match}.json") for row in rows]
+                matchups = (matchup for matchup in result.rows if matchup.agent.sha256.startswith(old))
+                found += [(result.created_at, path.parent.parent / f"{matchup.match}.json") for matchup in matchups]
     return max(found)[1] if found else None
 
 
@@ -101,9 +101,9 @@ def _after(match: StoredMatch, decisions: Sequence[int], at: int) -> _Played:
     """The ply that the decision number `at` begins."""
     tape = Tape(match.config_key)
     tape.replay(decisions[:at], {}, complete=True)
-    game, number, row = tape.game, len(tape.plies), tape.game.row
+    game, number, state = tape.game, len(tape.plies), tape.game.row
     seat, agent = game.player, game.agent_of_seat[game.player - 1]
     tape.replay(decisions[at:], {}, complete=True, plies=number + 1)
     text = tape.plies[number].text
     choice = Choice(text=text, cells=cells_in(tape.board, text), values=None)
-    return _Played(agent, seat, number, choice, describe(tape.board, row, text))
+    return _Played(agent, seat, number, choice, describe(tape.board, state, text))

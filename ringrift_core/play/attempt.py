@@ -7,7 +7,7 @@ from typing import Any
 from ringrift_core.errors import PreconditionError
 from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.state import new_row
+from ringrift_core.game.state import initial_state
 from ringrift_core.play.lessons import GAME, Lesson
 from ringrift_core.play.records import LessonState, Verdict
 from ringrift_core.play.tables import legal_ply
@@ -64,16 +64,16 @@ def lesson_state(lesson: Lesson, plies: Sequence[str]) -> LessonState:
     for text in plies:
         attempt.play(text)
     game = attempt.tape.game
-    board, row = game.board, game.row
+    board, state = game.board, game.row
     return LessonState(
         board=shape_of(board),
         limits=limits_of(game),
-        cells=changes(board, new_row(board, game.variant), row),
-        standing=standing(row),
+        cells=changes(board, initial_state(board, game.variant), state),
+        standing=standing(state),
         plies=tuple(attempt.tape.plies),
         verdict=attempt.verdict,
         says=attempt.says,
-        legal=tuple(legal_ply(board, row, text) for text in game.legal_plies()) if attempt.verdict == "open" else (),
+        legal=tuple(legal_ply(board, state, text) for text in game.legal_plies()) if attempt.verdict == "open" else (),
         solution=next(iter(attempt.solutions), None),
     )
 

@@ -19,7 +19,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.record import FrozenModel, GameName
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.play.records import Kind, SeatRow
+from ringrift_core.play.records import Kind, SeatInfo
 from ringrift_core.storage import TEMPORARY, make_folder, read_bounded
 
 SUFFIX = ".json.gz"
@@ -57,7 +57,7 @@ class GameFile(FrozenModel):
     config_key: GameName
     rules_digest: str = RULES_DIGEST
     kind: Kind
-    agents: tuple[SeatRow, ...]
+    agents: tuple[SeatInfo, ...]
     choices: tuple[ActionId, ...]  # decisions, without the forced ones
     findings: dict[int, Findings]  # by number of the choice, from 0
     end: GameEnd | None  # None: it is still played

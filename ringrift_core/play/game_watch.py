@@ -12,7 +12,7 @@ from time import monotonic
 from ringrift_core.errors import StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.play.game_file import GAME_FORMAT, LIVE, new_id, path_of, prune, write_game
-from ringrift_core.play.records import Kind, SeatRow
+from ringrift_core.play.records import Kind, SeatInfo
 from ringrift_core.search.findings import RootFindings
 
 EVERY_S = 1.0  # between two writes of the game that is played
@@ -33,7 +33,7 @@ class GameWatch:
         self._clock = clock
         self._due = 0.0
         self._id = ""  # of the game that is played; "" before the first
-        self.players: Sequence[SeatRow] = ()  # whose numbers `begin` gets; to be set before
+        self.players: Sequence[SeatInfo] = ()  # whose numbers `begin` gets; to be set before
         self._agents: list[dict[str, object]] = []
         self._choices: Sequence[int] = ()
         self._findings: dict[int, dict[str, object]] = {}

@@ -14,10 +14,10 @@ def hint_in(game: Game, thinker: Thinker, who: str) -> HintResponse:
     position = Snapshot.of(game)
     found = thinker.choose(position, who, SIMS)
     assert found.findings is not None, "a search was asked for"
-    values, plies = by_seat(position.row, found.findings), turn_along(game, found.line or [found.decision])
+    values, plies = by_seat(position.state, found.findings), turn_along(game, found.line or [found.decision])
     return HintResponse(
         values=values,
-        searched=searched(Position(position.board, position.row), found.findings),
+        searched=searched(Position(position.board, position.state), found.findings),
         says=f"In your place, the computer {'. Then it '.join(ply.says for ply in plies)}. Against itself it would win "
         f"{values[game.player - 1]:.0%} of the games from here.",
         plies=tuple(ply.text for ply in plies),

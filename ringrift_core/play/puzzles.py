@@ -12,7 +12,7 @@ from ringrift_core.game.words import turn_prompt
 from ringrift_core.play.records import Difficulty, Puzzle, PuzzlesResponse, PuzzleTry
 from ringrift_core.play.review import Played, Progress, after, choices_of, values_of
 from ringrift_core.play.tables import legal_ply
-from ringrift_core.play.tape import Tape, in_a_row, turn_along
+from ringrift_core.play.tape import Tape, narrate_plies, turn_along
 from ringrift_core.play.thinker import Assessment, Snapshot, Thinker
 
 PLIES = range(4, 25)  # legal ones in a puzzle: fewer can be guessed, more take too long to check
@@ -75,7 +75,7 @@ def _puzzle(played: Played, chances: dict[str, float], first: Assessment, thinke
         difficulty=_difficulty(first.priors[decision]),
         asks=turn_prompt(game, chances),
         solution=solution,
-        says=in_a_row(turn_along(game, [decision, *line])),
+        says=narrate_plies(turn_along(game, [decision, *line])),
         tries=tuple(try_of(game, text, chance) for text, chance in chances.items()),
     )
 
@@ -88,6 +88,6 @@ def try_of(game: Game, text: str, chance: float) -> PuzzleTry:
     """A legal ply with what it changes."""
     tape = Tape(game)
     tape.play(text)
-    (row,) = tape.plies
+    (played,) = tape.plies
     ply = legal_ply(game.board, game.row, text)
-    return PuzzleTry(ply=ply, changes=row.changes, standing=row.standing, chance=round(chance, 3))
+    return PuzzleTry(ply=ply, changes=played.changes, standing=played.standing, chance=round(chance, 3))

@@ -30,7 +30,7 @@ def short_name(label: str) -> str:
     return re.sub("^[0-9a-f]{64} |:[0-9]+$", "", label)
 
 
-class SeatRow(PlayRecord):
+class SeatInfo(PlayRecord):
     """Who sits somewhere: a person, a net or a built-in player."""
 
     name: Annotated[str, AfterValidator(short_name)]
@@ -49,7 +49,7 @@ class GameHead(PlayRecord):
     kind: Kind
     node: str
     at: float  # when it was stored or, while it is played, when its last ply was
-    seats: tuple[SeatRow, ...]
+    seats: tuple[SeatInfo, ...]
     winner: int | None  # None while it is played
     reason: str | None
     turns: int | None  # None in lists where it is not known without a replay
@@ -110,7 +110,7 @@ class SearchedPly(PlayRecord):
     visits: int
 
 
-class PlyRow(PlayRecord):
+class PlyDetails(PlayRecord):
     """A ply and what it changed."""
 
     seat: int
@@ -132,7 +132,7 @@ class Recording(GameHead):
     limits: Limits
     ending: str = ""  # how it was won, to follow the winner's name; "" while it is played
     start: dict[int, str]  # cells that are not empty before the first ply
-    plies: tuple[PlyRow, ...]
+    plies: tuple[PlyDetails, ...]
 
 
 class LegalPly(PlayRecord):
@@ -216,7 +216,7 @@ class LessonState(PlayRecord):
     limits: Limits
     cells: dict[int, str]  # those that are not empty now
     standing: tuple[Standing, ...]
-    plies: tuple[PlyRow, ...]  # with the forced ones
+    plies: tuple[PlyDetails, ...]  # with the forced ones
     verdict: Verdict
     says: str  # the task, the help after a wrong ply, or what was achieved
     legal: tuple[LegalPly, ...]  # empty unless the verdict is open
@@ -233,7 +233,7 @@ class Mistake(PlayRecord):
     better_chance: float
     better_says: str  # the better ply and the rest of its turn, to follow the name of a player
     level: str = ""  # the chances are wins in games that this level played out; "": they are the expert's search
-    better_plies: tuple[PlyRow, ...] = ()  # the turn that `better_says` describes
+    better_plies: tuple[PlyDetails, ...] = ()  # the turn that `better_says` describes
 
 
 class ReviewResponse(PlayRecord):

@@ -13,8 +13,8 @@ from math import log
 from typing import NamedTuple
 
 from ringrift_core.game import Game
-from ringrift_core.play.records import Mistake, PlyRow, ReviewResponse
-from ringrift_core.play.tape import Tape, in_a_row, turn_along
+from ringrift_core.play.records import Mistake, PlyDetails, ReviewResponse
+from ringrift_core.play.tape import Tape, narrate_plies, turn_along
 from ringrift_core.play.thinker import Assessment, Snapshot, Thinker
 
 SMALL_CELLS = 100
@@ -49,7 +49,7 @@ class Step(NamedTuple):
     chance: float  # of its player before it
     next_chance: float
     liking: float  # its prior, as a share of the highest one
-    best: Sequence[PlyRow]  # the search's choice, and the rest of that turn
+    best: Sequence[PlyDetails]  # the search's choice, and the rest of that turn
 
 
 def review_of(
@@ -160,14 +160,14 @@ def _played_out_mistakes(doubted: Sequence[Step], thinker: Thinker, games: int, 
     return mistakes
 
 
-def _mistake(played: Played, chance: float, turn: Sequence[PlyRow], better: float, level: str = "") -> Mistake:
+def _mistake(played: Played, chance: float, turn: Sequence[PlyDetails], better: float, level: str = "") -> Mistake:
     return Mistake(
         ply=played.number,
         seat=played.before.player,
         chance=round(chance, 3),
         better=turn[0].text,
         better_chance=round(better, 3),
-        better_says=in_a_row(turn),
+        better_says=narrate_plies(turn),
         level=level,
         better_plies=tuple(turn),
     )

@@ -25,7 +25,7 @@ from ringrift_core.play.records import (
     GameRow,
     GamesResponse,
     Recording,
-    SeatRow,
+    SeatInfo,
     cursor_at,
     page_of,
 )
@@ -72,7 +72,7 @@ class Shelf:
         """`wall`: unix seconds, as the times of files."""
         self._folders = folders
         self._wall = wall
-        self._rows: dict[Path, tuple[float, tuple[GameRow, ...]]] = {}
+        self._row_cache: dict[Path, tuple[float, tuple[GameRow, ...]]] = {}
         self._tapes: dict[str, Tape] = {}  # by file name, which a live game keeps when it is recorded
 
     # ---- lists ----
@@ -87,7 +87,7 @@ class Shelf:
             if unread == 0 or (len(found) > query.limit and source.at < found[-1].at):
                 end = cursor_at(source.at, "")
                 break
-            unread -= source.path not in self._rows
+            unread -= source.path not in self._row_cache
             found += self._rows_of(source, query)
         return page_of(found, end, query.limit)
 
@@ -117,19 +117,19 @@ class Shelf:
         """
         folders = self._folders
         for kind in KINDS if query.kind is None else (query.kind,):
-            recorded = list(_files(folders.games / kind, SUFFIX, None, Shelf._game_rows))
+            recorded = list(_files(folders.games / kind, SUFFIX, None, Shelf._list_game_file))
             yield from recorded
             sampled = set() if query.model else {source.game for source in recorded}
             for game in map(str, CONFIG_KEYS) if query.game is None else (query.game,):
                 if kind == "gauntlet" and game not in sampled:
-                    yield from _files(folders.results / game, MANIFEST, game, Shelf._match_rows)
+                    yield from _files(folders.results / game, MANIFEST, game, Shelf._list_match_games)
                 if kind == "selfplay" and game not in sampled:
-                    yield from _files(folders.shards / game, MANIFEST, game, Shelf._shard_rows)
+                    yield from _files(folders.shards / game, MANIFEST, game, Shelf._list_shard_games)
 
     def _rows_of(self, source: Source, query: GamesQuery) -> tuple[GameRow, ...]:
         if query.game not in {None, source.game}:
             return ()
-        at, rows = self._rows.pop(source.path, (-1.0, ()))
+        at, rows = self._row_cache.pop(source.path, (-1.0, ()))
         if at != source.at:
             try:
                 rows = source.read(self, source)
@@ -137,12 +137,12 @@ class Shelf:
                 if is_read_error(error):  # not cached, so that the next request tries again
                     return ()
                 rows = ()
-        self._rows[source.path] = source.at, rows
-        while len(self._rows) > FILES_KEPT:
-            del self._rows[next(iter(self._rows))]
+        self._row_cache[source.path] = source.at, rows
+        while len(self._row_cache) > FILES_KEPT:
+            del self._row_cache[next(iter(self._row_cache))]
         return tuple(row for row in (rows if query.model else rows[-PER_FILE:]) if matches_query(row, query))
 
-    def _game_rows(self, source: Source) -> tuple[GameRow, ...]:
+    def _list_game_file(self, source: Source) -> tuple[GameRow, ...]:
         game = read_game(source.path)
         end = game.end
         if end is None:
@@ -151,14 +151,14 @@ class Shelf:
         chances = (it.values[end.winner - 1] for it in game.findings.values())
         return (GameRow(**dict(head), plies=end.plies, surprise=_surprise(chances)),)
 
-    def _match_rows(self, source: Source) -> tuple[GameRow, ...]:
+    def _list_match_games(self, source: Source) -> tuple[GameRow, ...]:
         match = read_match(source.path)
         return tuple(
             GameRow(**dict(self._match_head(match, number, source)), plies=game.plies)
             for number, game in enumerate(match.games)
         )
 
-    def _shard_rows(self, source: Source) -> tuple[GameRow, ...]:
+    def _list_shard_games(self, source: Source) -> tuple[GameRow, ...]:
         shard = read_shard(source.path)
         columns = shard.columns
         searched = np.cumsum(np.append(0, columns.flags & FULL != 0))  # before each choice
@@ -234,7 +234,7 @@ class Shelf:
             raise MissingGameError(f"the game {path.stem}.{number}")
         played, tape = match.games[number], Tape(match.config_key)
         tape.replay(played.decisions, {}, complete=True)
-        source = Source(at, path, match.config_key, Shelf._match_rows)
+        source = Source(at, path, match.config_key, Shelf._list_match_games)
         return _checked(self._match_head(match, number, source), tape, played.plies)
 
     def _merged_with(self, stem: str) -> Iterator[tuple[Path, int]]:
@@ -258,8 +258,8 @@ class Shelf:
         first = int(columns.counts[:number].sum())
         chosen = slice(first, first + int(columns.counts[number]))
         full = np.flatnonzero(columns.flags[chosen] & FULL)
-        row = int((columns.flags[:first] & FULL != 0).sum())
-        values = columns.root_values[row : row + len(full)].astype(float).tolist()
+        sample = int((columns.flags[:first] & FULL != 0).sum())
+        values = columns.root_values[sample : sample + len(full)].astype(float).tolist()
         findings = {int(at): Findings(values=tuple(it)) for at, it in zip(full, values, strict=True)}
         tape = Tape(head.config_key, swap=head.swap)
         tape.replay(columns.choices[chosen].tolist(), findings, complete=False)
@@ -338,17 +338,17 @@ def row_of(head: GameHead, tape: Tape) -> GameRow:
     return GameRow(**dict(head), plies=len(tape.plies))
 
 
-def seat_of(agent: MatchAgent) -> SeatRow:
+def seat_of(agent: MatchAgent) -> SeatInfo:
     """An agent of a match."""
-    return SeatRow(name=agent.name, sha256=agent.sha256, version=agent.version, sims=agent.sims, search=agent.search)
+    return SeatInfo(name=agent.name, sha256=agent.sha256, version=agent.version, sims=agent.sims, search=agent.search)
 
 
-def _players(manifest: Manifest, players: list[int]) -> tuple[SeatRow, ...]:
+def _players(manifest: Manifest, players: list[int]) -> tuple[SeatInfo, ...]:
     sims, search = manifest.head.search.get("sims"), manifest.head.search.get("search_version")
     table = manifest.head.players
     versions = [NET.fullmatch(player.name) for player in table]
     return tuple(
-        SeatRow(
+        SeatInfo(
             name=table[it].name,
             sha256=table[it].sha256,
             search=search if isinstance(search, int) else 1,

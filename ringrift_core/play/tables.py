@@ -14,11 +14,11 @@ from typing import NamedTuple
 from ringrift_core.errors import InvalidArgumentError, RingriftError, StorageError
 from ringrift_core.game import Board
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.game.state import Row
+from ringrift_core.game.state import StateVector
 from ringrift_core.game.words import describe, turn_prompt
 from ringrift_core.play.game_file import GAME_FORMAT, new_id, path_of, prune, write_game
 from ringrift_core.play.hint import hint_in
-from ringrift_core.play.records import RESIGNED, GameHead, GameRow, HintResponse, LegalPly, PlayState, PlyKind, SeatRow
+from ringrift_core.play.records import RESIGNED, GameHead, GameRow, HintResponse, LegalPly, PlayState, PlyKind, SeatInfo
 from ringrift_core.play.tape import PHASES, Tape, cells_in, ending_of, limits_of, shape_of, standing
 from ringrift_core.play.thinker import Snapshot, Thinker
 
@@ -54,7 +54,7 @@ class Seated(NamedTuple):
     """Who plays for an agent."""
 
     who: str  # PERSON, a built-in player, or the path of a net
-    row: SeatRow
+    info: SeatInfo
 
 
 @dataclass(slots=True)
@@ -220,9 +220,9 @@ class Tables:
                 return
             player, position, changes = table.to_move, Snapshot.of(table.tape.game), table.changes
         try:
-            found = self._thinker.choose(position, player.who, player.row.sims, player.row.seconds)
+            found = self._thinker.choose(position, player.who, player.info.sims, player.info.seconds)
         except (RingriftError, MemoryError) as error:
-            table.trouble = f"{player.row.name} cannot play: {str(error) or 'not enough memory'}"
+            table.trouble = f"{player.info.name} cannot play: {str(error) or 'not enough memory'}"
             return
         with self._lock:
             if table.changes == changes:
@@ -246,7 +246,7 @@ class Tables:
         if table.end is not None:
             raise ConflictError("the game is over")
         if table.is_for_computer:
-            raise ConflictError(f"it is {table.to_move.row.name}'s turn")
+            raise ConflictError(f"it is {table.to_move.info.name}'s turn")
         return table
 
     def _make_room(self) -> None:
@@ -272,7 +272,7 @@ class Tables:
         is_thinking = table.is_for_computer
         end = table.end
         legal = [] if end or is_thinking else game.legal_plies()
-        row = game.row
+        state = game.row
         return PlayState(
             **dict(self._head(table)),
             board=shape_of(game.board),
@@ -283,8 +283,8 @@ class Tables:
             to_move=None if end else game.player,
             thinking=is_thinking,
             phase=PHASES[game.phase],
-            asks=f"{table.to_move.row.name} is thinking." if is_thinking else turn_prompt(game, legal),
-            legal=tuple(legal_ply(game.board, row, text) for text in legal),
+            asks=f"{table.to_move.info.name} is thinking." if is_thinking else turn_prompt(game, legal),
+            legal=tuple(legal_ply(game.board, state, text) for text in legal),
             may_undo=table.may_undo,
             may_take_back=table.may_take_back,
             changes=table.changes,
@@ -299,7 +299,7 @@ class Tables:
             kind="person",
             node=self._node,
             at=self._wall(),
-            seats=tuple(table.agents[agent - 1].row for agent in game.agent_of_seat),
+            seats=tuple(table.agents[agent - 1].info for agent in game.agent_of_seat),
             winner=winner,
             reason=reason,
             turns=game.turn,
@@ -317,14 +317,14 @@ def session_to_game_file(table: Table) -> dict[str, object]:
         "config_key": str(tape.game.config_key),
         "rules_digest": RULES_DIGEST,
         "kind": PERSON,
-        "agents": [it.row.model_dump() for it in table.agents],
+        "agents": [it.info.model_dump() for it in table.agents],
         "choices": [it.id for it in tape.made],
         "findings": findings,
         "end": {"winner": tape.game.agent_of_seat[winner - 1], "reason": reason, "plies": len(tape.plies)},
     }
 
 
-def legal_ply(board: Board, row: Row, text: str) -> LegalPly:
+def legal_ply(board: Board, state: StateVector, text: str) -> LegalPly:
     """A legal ply with its cells by what they are for."""
     cells = cells_in(board, text)
     kind = KINDS.get(text.partition(" ")[0], "pass")
@@ -342,4 +342,4 @@ def legal_ply(board: Board, row: Row, text: str) -> LegalPly:
             fields["from"] = cells[0]
         case "line" | "region":
             fields["cells"] = cells
-    return LegalPly.model_validate({"text": text, "says": describe(board, row, text), "kind": kind, **fields})
+    return LegalPly.model_validate({"text": text, "says": describe(board, state, text), "kind": kind, **fields})

@@ -12,10 +12,10 @@ from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.notation import Position, legal_sequences, ply_text
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import Row, per_seat, rings_at
+from ringrift_core.game.state import StateVector, per_seat, rings_at
 from ringrift_core.game.words import PASSES, consequences, describe, ending
 from ringrift_core.play.game_file import Findings
-from ringrift_core.play.records import RESIGNED, BoardShape, Limits, Phase, PlyRow, SearchedPly, Standing
+from ringrift_core.play.records import RESIGNED, BoardShape, Limits, Phase, PlyDetails, SearchedPly, Standing
 
 PHASES: Mapping[str, Phase] = {
     "ring_placement": "place",
@@ -46,9 +46,9 @@ class Tape:
             self.game = Game(start.board, start.variant, start.row, None)
         else:
             self.game = Game.start(start, swap=swap)
-        self.plies: list[PlyRow] = []
+        self.plies: list[PlyDetails] = []
         self.made: list[Made] = []
-        self._row = self.game.row  # before the unfinished ply
+        self._state = self.game.row  # before the unfinished ply
         self._findings: Findings | None = None  # of its first decision
         self._is_open = False  # the last decision has completed no ply
 
@@ -66,12 +66,12 @@ class Tape:
         seat, phase, turn = game.player, game.phase, game.turn
         game.decide_legal(action_id)
         after = game.row
-        self._is_open = bool(after[at.PLY] == self._row[at.PLY])
+        self._is_open = bool(after[at.PLY] == self._state[at.PLY])
         if self._is_open:
             return
-        text, found, before = game.plies[-1], self._findings, self._row
+        text, found, before = game.plies[-1], self._findings, self._state
         self.plies.append(
-            PlyRow(
+            PlyDetails(
                 seat=seat,
                 phase=PHASES[phase],
                 turn=turn,
@@ -84,7 +84,7 @@ class Tape:
                 forced=not self.made or self.made[-1].ply != len(self.plies),
             )
         )
-        self._row, self._findings = after, None
+        self._state, self._findings = after, None
 
     def advance(self) -> None:
         """Play forced decisions up to the next choice or the end."""
@@ -106,7 +106,7 @@ class Tape:
             self.plies.pop()
         while self.made and self.made[-1].ply >= plies:
             self.made.pop()
-        self._row, self._findings = self.game.row, None
+        self._state, self._findings = self.game.row, None
 
     def replay(
         self, decisions: Iterable[int], findings: Mapping[int, Findings], *, complete: bool, plies: float = inf
@@ -126,17 +126,17 @@ class Tape:
             self.decide(action_id, None if forced else findings.get(len(self.made)), forced=forced)
 
 
-def cell_state(board: Board, row: Row, cell: int) -> str:
+def cell_state(board: Board, state: StateVector, cell: int) -> str:
     """The state of a cell as records.py describes it."""
-    code = int(row[at.CODE + cell])
+    code = int(state[at.CODE + cell])
     if code == at.EMPTY:
         return ""
     if code <= at.MARKER_LAST:
         return f"m{code}"
-    return f"s{rings_at(board, row, cell)}" if code <= at.STACK_LAST else f"c{code - at.COLLAPSED}"
+    return f"s{rings_at(board, state, cell)}" if code <= at.STACK_LAST else f"c{code - at.COLLAPSED}"
 
 
-def changes(board: Board, before: Row, after: Row) -> dict[int, str]:
+def changes(board: Board, before: StateVector, after: StateVector) -> dict[int, str]:
     """The new states of the cells that differ."""
     count, first = board.cell_count, at.CODE + 1
     codes = before[first - 1 : first - 1 + count] != after[first - 1 : first - 1 + count]
@@ -145,12 +145,12 @@ def changes(board: Board, before: Row, after: Row) -> dict[int, str]:
     return {int(cell): cell_state(board, after, int(cell)) for cell in np.flatnonzero(differ)}
 
 
-def told(board: Board, text: str, before: Row, after: Row) -> str:
+def told(board: Board, text: str, before: StateVector, after: StateVector) -> str:
     """What a ply did and what it gained, to follow the name of its player."""
     return describe(board, before, text) + consequences(text, *gains(int(before[at.PLAYER]), before, after))
 
 
-def turn_along(start: Game, line: Iterable[int]) -> list[PlyRow]:
+def turn_along(start: Game, line: Iterable[int]) -> list[PlyDetails]:
     """The plies of the present turn that do something, as far as a line of a search (search/lines.py) shows them."""
     tape = Tape(start)
     for action_id in line:
@@ -165,20 +165,20 @@ def turn_along(start: Game, line: Iterable[int]) -> list[PlyRow]:
     return [first, *(ply for ply in rest if ply.text not in PASSES)]
 
 
-def in_a_row(plies: Iterable[PlyRow]) -> str:
+def narrate_plies(plies: Iterable[PlyDetails]) -> str:
     """What some plies of one player do, to follow the name of the player."""
     return ", then ".join(ply.says for ply in plies)
 
 
-def gains(seat: int, before: Row, after: Row) -> tuple[int, int]:
+def gains(seat: int, before: StateVector, after: StateVector) -> tuple[int, int]:
     """The cells of territory and the eliminated rings that a seat gained between two states."""
     territory, eliminated = (int(after[block + seat] - before[block + seat]) for block in (at.TERRITORY, at.ELIMINATED))
     return territory, eliminated
 
 
-def standing(row: Row) -> tuple[Standing, ...]:
+def standing(state: StateVector) -> tuple[Standing, ...]:
     """The counts of all seats."""
-    columns = (per_seat(row, block) for block in (at.ELIMINATED, at.TERRITORY, at.HAND))
+    columns = (per_seat(state, block) for block in (at.ELIMINATED, at.TERRITORY, at.HAND))
     return tuple(Standing(eliminated=e, territory=t, hand=h) for e, t, h in zip(*columns, strict=True))
 
 
@@ -191,9 +191,9 @@ def searched(position: Position, findings: Findings) -> tuple[SearchedPly, ...]:
     )
 
 
-def by_seat(row: Row, findings: Findings) -> tuple[float, ...]:
+def by_seat(state: StateVector, findings: Findings) -> tuple[float, ...]:
     """The chance of each seat to win."""
-    return tuple(findings.values[agent - 1] for agent in per_seat(row, at.AGENT))
+    return tuple(findings.values[agent - 1] for agent in per_seat(state, at.AGENT))
 
 
 def text_of(position: Position, action_id: int) -> str:

@@ -15,7 +15,7 @@ from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
-from ringrift_core.game.state import Row, Variant
+from ringrift_core.game.state import StateVector, Variant
 from ringrift_core.play.game_file import Findings
 from ringrift_core.play.winning_line import complete_line
 from ringrift_core.players.level_player import level_player
@@ -42,7 +42,7 @@ class Snapshot:
 
     board: Board
     variant: Variant
-    row: Row
+    state: StateVector
 
     @staticmethod
     def of(game: Game) -> "Snapshot":
@@ -51,7 +51,7 @@ class Snapshot:
 
     def to_batch(self) -> GameBatch:
         """A new batch of one game in this position."""
-        return GameBatch(self.board, self.variant, self.row[None].copy())
+        return GameBatch(self.board, self.variant, self.state[None].copy())
 
     @property
     def key(self) -> ConfigKey:
@@ -61,7 +61,7 @@ class Snapshot:
     @property
     def agent(self) -> int:
         """The agent to move."""
-        return int(self.row[at.AGENT + self.row[at.PLAYER]])
+        return int(self.state[at.AGENT + self.state[at.PLAYER]])
 
 
 class Found(NamedTuple):
@@ -101,7 +101,7 @@ class Thinker:
         search = create_search(position.board, position.variant.players, 1, SETTINGS)
         seeds = self._rng.integers(1, LEHMER_MODULUS, 1)
         most = sims or 0 if seconds is None else SEARCHED_CELLS_MAX // position.board.cell_count
-        roots = SearchLimit(most, seconds).run(search, judge.evaluator, ONLY, position.row[None], seeds)
+        roots = SearchLimit(most, seconds).run(search, judge.evaluator, ONLY, position.state[None], seeds)
         found = findings_at(search, roots, 0, 0)
         findings = Findings(values=tuple(found.values), top=tuple(found.top))
         return Found(int(roots.best[0]), findings, _assessment(search, roots, 0, position).line)
@@ -116,8 +116,8 @@ class Thinker:
         search = create_search(first.board, first.variant.players, slots, SETTINGS)
         for begin in range(0, len(positions), slots):
             part = positions[begin : begin + slots]
-            rows, seeds = np.stack([it.row for it in part]), np.ones(len(part), np.int64)
-            roots = SearchLimit(sims).run(search, evaluator, np.arange(len(part)), rows, seeds)
+            states, seeds = np.stack([it.state for it in part]), np.ones(len(part), np.int64)
+            roots = SearchLimit(sims).run(search, evaluator, np.arange(len(part)), states, seeds)
             yield from (_assessment(search, roots, slot, it) for slot, it in enumerate(part))
 
     def share_won(self, start: Game, agent: int, level: str, games: int) -> float:

@@ -13,8 +13,8 @@ def find_faults(files: ModelFiles, index: RegistryIndex) -> tuple[Finding, ...]:
     wrong = index.quick_check()
     if wrong is not None:
         return (Finding(Fault.DAMAGED_INDEX, index.path, wrong),)
-    with index.read() as rows:
-        versions, pending = rows.versions(), rows.pending()
+    with index.read() as tables:
+        versions, pending = tables.versions(), tables.pending()
     found = [
         Finding(Fault.UNFINISHED_INSTALL, files.canonical(install.key), "reinstall the version, or call repair()")
         for install in pending

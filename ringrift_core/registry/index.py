@@ -63,25 +63,25 @@ class RegistryIndex:
         return self._database.path
 
     @contextmanager
-    def read(self) -> "Iterator[IndexRows]":
+    def read(self) -> "Iterator[RegistryTables]":
         """Open a consistent view, an empty one if the index does not exist yet; StorageError when it is damaged."""
         with self._database.read() as connection:
-            yield IndexRows(connection)
+            yield RegistryTables(connection)
 
     @contextmanager
-    def write(self) -> "Iterator[IndexRows]":
+    def write(self) -> "Iterator[RegistryTables]":
         """Run the block as one exclusive transaction, rolled back when it raises. Creates a missing index."""
         with self._database.write() as connection:
-            yield IndexRows(connection)
+            yield RegistryTables(connection)
 
     def quick_check(self) -> str | None:
         """The first fault that SQLite's own check finds in the file, or None."""
-        with self.read() as rows:
-            found = rows.quick_check()
+        with self.read() as tables:
+            found = tables.quick_check()
         return None if found == "ok" else found
 
 
-class IndexRows:
+class RegistryTables:
     """Reads and writes the registry's tables (versions, metrics, installs, blocked nets) within one transaction."""
 
     def __init__(self, connection: sqlite3.Connection) -> None:

@@ -20,7 +20,7 @@ from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.nn.checkpoint_head import NetDescription, comment_of, describe
 from ringrift_core.nn.file_kind import needs_conversion
 from ringrift_core.registry.findings import find_faults
-from ringrift_core.registry.index import IndexRows, PendingInstall, RegistryIndex
+from ringrift_core.registry.index import PendingInstall, RegistryIndex, RegistryTables
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles, digest_of, has_content
 from ringrift_core.registry.model_version import (
     LEGAL,
@@ -86,14 +86,14 @@ class ModelRegistry:
             described = _load(path, sha256, key)
         utc_text(now)
         make_folder(self._files.root)
-        with self._index.write() as rows:
-            version = rows.by_digest(sha256)
+        with self._index.write() as tables:
+            version = tables.by_digest(sha256)
             self._files.add_blob(sha256, content)
             if version is None:
-                new = _new_version(rows, described or _load(path, sha256, key), sha256, len(content), stage, now)
-                version = rows.add(new, f"registered from {path.name}")
+                new = _new_version(tables, described or _load(path, sha256, key), sha256, len(content), stage, now)
+                version = tables.add(new, f"registered from {path.name}")
             if measured is not None:
-                rows.add_metrics(sha256, now, measured)
+                tables.add_metrics(sha256, now, measured)
         return version
 
     def register_read(
@@ -116,10 +116,10 @@ class ModelRegistry:
             return None
         described = describe(path, metadata, key)
         make_folder(self._files.root)
-        with self._index.write() as rows:
+        with self._index.write() as tables:
             self._store(sha256, content, path, moves=moves)
-            new = _new_version(rows, described, sha256, len(content), Stage.DEVELOPMENT, now)
-            return rows.by_digest(sha256) or rows.add(new, f"registered from {path.name}")
+            new = _new_version(tables, described, sha256, len(content), Stage.DEVELOPMENT, now)
+            return tables.by_digest(sha256) or tables.add(new, f"registered from {path.name}")
 
     def _store(self, sha256: str, content: bytes, path: Path, *, moves: bool) -> None:
         """Keep the content of a file as a version."""
@@ -132,20 +132,20 @@ class ModelRegistry:
         """Read a file: its content and digest, and the version with this content, if it is registered."""
         content = read_bounded(path, SIZE_MAX)
         sha256 = hashlib.sha256(content).hexdigest()
-        with self._index.read() as rows:
-            return content, sha256, rows.by_digest(sha256)
+        with self._index.read() as tables:
+            return content, sha256, tables.by_digest(sha256)
 
     def get(self, key: ConfigKey, version: int) -> ModelVersion:
         """One version by its number; RulesError when there is none."""
-        with self._index.read() as rows:
-            return _known(rows, key, version)
+        with self._index.read() as tables:
+            return _known(tables, key, version)
 
     def find(self, prefix: str) -> ModelVersion:
         """The version whose SHA-256 begins with `prefix`, 4 to 64 hex digits; RulesError for none or several."""
         if not PREFIX.fullmatch(prefix.lower()):
             raise InvalidArgumentError(f"a digest must have 4 to 64 hex digits, not {prefix[:80]!r}")
-        with self._index.read() as rows:
-            found = rows.by_prefix(prefix.lower())
+        with self._index.read() as tables:
+            found = tables.by_prefix(prefix.lower())
         if not found:
             raise InvalidArgumentError(f"no version has a digest that begins with {prefix}")
         if len(found) > 1:
@@ -154,13 +154,13 @@ class ModelRegistry:
 
     def versions(self, key: ConfigKey) -> tuple[ModelVersion, ...]:
         """All versions of a configuration, oldest first."""
-        with self._index.read() as rows:
-            return rows.versions(key)
+        with self._index.read() as tables:
+            return tables.versions(key)
 
     def production(self, key: ConfigKey) -> ModelVersion | None:
         """The version in production, if any; that of an interrupted install does not count yet."""
-        with self._index.read() as rows:
-            return rows.production(key)
+        with self._index.read() as tables:
+            return tables.production(key)
 
     def content(self, sha256: str) -> bytes:
         """The bytes of a version's file, checked against its digest; StorageError when it is missing or damaged."""
@@ -170,9 +170,9 @@ class ModelRegistry:
         """A version with all its ancestors that are registered here; RulesError for an unknown digest."""
         chain: dict[str, ModelVersion] = {}
         following: str | None = sha256
-        with self._index.read() as rows:
+        with self._index.read() as tables:
             while following is not None and following not in chain:
-                version = rows.by_digest(following)
+                version = tables.by_digest(following)
                 if version is None:
                     break
                 chain[following] = version
@@ -187,15 +187,15 @@ class ModelRegistry:
 
         After a kill in between, `check` reports a missing file, and a second call removes the rest.
         """
-        with self._index.write() as rows:
-            version = rows.by_digest(sha256)
+        with self._index.write() as tables:
+            version = tables.by_digest(sha256)
             if version is None:
                 return False
-            if version.stage is Stage.PRODUCTION or any(it.sha256 == sha256 for it in rows.pending(version.key)):
+            if version.stage is Stage.PRODUCTION or any(it.sha256 == sha256 for it in tables.pending(version.key)):
                 raise PreconditionError(
                     f"{version.key} version {version.version} is in production: install another one first"
                 )
-            rows.remove(sha256)
+            tables.remove(sha256)
             self._files.remove(self._files.blob(sha256))  # under the lock, so that nobody registers it meanwhile
         return True
 
@@ -204,20 +204,20 @@ class ModelRegistry:
     def set_metrics(self, key: ConfigKey, version: int, metrics: Mapping[str, object], now: datetime) -> None:
         """Append measured metrics: plain finite values by name; RulesError names a value that is not."""
         measured = plain_json(metrics)
-        with self._index.write() as rows:
-            rows.add_metrics(_known(rows, key, version).sha256, now, measured)
+        with self._index.write() as tables:
+            tables.add_metrics(_known(tables, key, version).sha256, now, measured)
 
     def metrics(self, key: ConfigKey, version: int) -> tuple[Measured, ...]:
         """All metrics of a version, in the order in which they were added."""
-        with self._index.read() as rows:
-            return rows.metrics(_known(rows, key, version).sha256)
+        with self._index.read() as tables:
+            return tables.metrics(_known(tables, key, version).sha256)
 
     def transition(self, key: ConfigKey, version: int, stage: Stage, now: datetime, reason: str) -> ModelVersion:
         """Move a version to another stage; RulesError for steps not in LEGAL (only `install` leads to production)."""
         _refuse_reason(reason)
-        with self._index.write() as rows:
-            chosen = _known(rows, key, version)
-            if any(install.sha256 == chosen.sha256 for install in rows.pending(key)):
+        with self._index.write() as tables:
+            chosen = _known(tables, key, version)
+            if any(install.sha256 == chosen.sha256 for install in tables.pending(key)):
                 raise PreconditionError(
                     f"{key} version {version} is being installed; call repair() or install it again"
                 )
@@ -229,13 +229,13 @@ class ModelRegistry:
                     f"{key} version {version} is in {chosen.stage.value}: from there it can move to {ways}, not "
                     f"to {stage.value}"
                 )
-            rows.move(chosen, stage, now, reason)
-            return _known(rows, key, version)
+            tables.move(chosen, stage, now, reason)
+            return _known(tables, key, version)
 
     def transitions(self, key: ConfigKey, version: int) -> tuple[Transition, ...]:
         """The stages a version went through, oldest first."""
-        with self._index.read() as rows:
-            return rows.transitions(_known(rows, key, version).sha256)
+        with self._index.read() as tables:
+            return tables.transitions(_known(tables, key, version).sha256)
 
     def block(self, sha256: str, reason: str, now: datetime) -> None:
         """Refuse to install this digest without force; it need not be registered. The first reason is kept."""
@@ -243,13 +243,13 @@ class ModelRegistry:
         if len(sha256) != 64 or not PREFIX.fullmatch(sha256):
             raise InvalidArgumentError(f"a digest must have 64 hex digits, not {sha256[:80]!r}")
         make_folder(self._files.root)
-        with self._index.write() as rows:
-            rows.block(sha256, now, reason)
+        with self._index.write() as tables:
+            tables.block(sha256, now, reason)
 
     def blocked(self) -> Mapping[str, str]:
         """The blocked digests, each with the reason."""
-        with self._index.read() as rows:
-            return rows.blocked()
+        with self._index.read() as tables:
+            return tables.blocked()
 
     # ---- production ----
 
@@ -288,12 +288,12 @@ class ModelRegistry:
         make_folder(self._files.root)
         done = list(self._settle_all())
         done += self._index_blobs(now)
-        with self._index.write() as rows:
+        with self._index.write() as tables:
             for path in self._files.leftovers():
                 self._files.remove(path)
                 done.append(f"removed {path.name}, left over from a killed process")
             for key in CONFIG_KEYS:
-                done += self._restore(rows, key, now)
+                done += self._restore(tables, key, now)
         return tuple(done)
 
     def check(self) -> tuple[Finding, ...]:
@@ -311,12 +311,12 @@ class ModelRegistry:
         """
         _refuse_reason(reason)
         key = chosen.key
-        with self._index.write() as rows:
-            chosen = _known(rows, key, chosen.version)
-            _refuse_install(rows, chosen, force=force)
-            for install in rows.pending(key):  # begun by another process a moment ago
-                self._carry_out(rows, install)
-            rows.begin(PendingInstall(key, chosen.sha256, now, reason, restores))
+        with self._index.write() as tables:
+            chosen = _known(tables, key, chosen.version)
+            _refuse_install(tables, chosen, force=force)
+            for install in tables.pending(key):  # begun by another process a moment ago
+                self._carry_out(tables, install)
+            tables.begin(PendingInstall(key, chosen.sha256, now, reason, restores))
         self._settle(key)
         return self.get(key, chosen.version)
 
@@ -328,14 +328,14 @@ class ModelRegistry:
 
     def _settle(self, key: ConfigKey) -> tuple[PendingInstall, ...]:
         """Finish the pending install of a configuration, if any; gives it up when that fails."""
-        with self._index.read() as rows:
-            if not rows.pending(key):
+        with self._index.read() as tables:
+            if not tables.pending(key):
                 return ()
         try:
-            with self._index.write() as rows:
-                pending = rows.pending(key)
+            with self._index.write() as tables:
+                pending = tables.pending(key)
                 for install in pending:
-                    self._carry_out(rows, install)
+                    self._carry_out(tables, install)
                 return pending
         except StorageError:
             with suppress(StorageError):
@@ -343,8 +343,8 @@ class ModelRegistry:
             raise
 
     def _settle_all(self) -> Iterator[str]:
-        with self._index.read() as rows:
-            pending = rows.pending()
+        with self._index.read() as tables:
+            pending = tables.pending()
         for install in pending:
             try:
                 self._settle(install.key)
@@ -352,30 +352,30 @@ class ModelRegistry:
             except StorageError as error:
                 yield f"abandoned the installation of {install.key} {install.sha256[:16]}: {error}"
 
-    def _carry_out(self, rows: IndexRows, install: PendingInstall) -> None:
+    def _carry_out(self, tables: RegistryTables, install: PendingInstall) -> None:
         """Change the files, then the stages; every step may be repeated. Needs a write transaction of the index."""
         key, sha256 = install.key, install.sha256
         content = self._files.read_blob(sha256)
         if not has_content(self._files.canonical(key), content):  # else a repeated call, which must not back up the net
             self._files.put_canonical(key, content)
         self._files.set_link(key)
-        _promote(rows, install)
-        rows.unblock(sha256)  # only force installs a blocked digest
-        rows.end(install)
+        _promote(tables, install)
+        tables.unblock(sha256)  # only force installs a blocked digest
+        tables.end(install)
 
     def _give_up(self, key: ConfigKey) -> None:
         """Remove the record of an install that has not replaced the canonical file yet."""
-        with self._index.write() as rows:
-            for install in rows.pending(key):
+        with self._index.write() as tables:
+            for install in tables.pending(key):
                 if digest_of(self._files.canonical(key)) != install.sha256:
-                    rows.end(install)
+                    tables.end(install)
 
     # ---- repairing ----
 
     def _index_blobs(self, now: datetime) -> Iterator[str]:
         """Register undamaged files that the index lacks; leaves the others for `check` to report."""
-        with self._index.read() as rows:
-            known = {version.sha256 for version in rows.versions()}
+        with self._index.read() as tables:
+            known = {version.sha256 for version in tables.versions()}
         unknown = [path for path in self._files.blobs() if path.stem not in known and digest_of(path) == path.stem]
         heads = []
         for path in unknown:
@@ -385,13 +385,13 @@ class ModelRegistry:
             version = self.register(path, now)
             yield f"indexed {path.stem[:16]} as {version.key} version {version.version}"
 
-    def _restore(self, rows: IndexRows, key: ConfigKey, now: datetime) -> Iterator[str]:
-        production, present = rows.production(key), digest_of(self._files.canonical(key))
+    def _restore(self, tables: RegistryTables, key: ConfigKey, now: datetime) -> Iterator[str]:
+        production, present = tables.production(key), digest_of(self._files.canonical(key))
         if production is None and present is not None:
-            production = rows.by_digest(present)
+            production = tables.by_digest(present)
             if production is None or production.key != key:
                 return
-            _promote(rows, PendingInstall(key, present, now, "found as canonical file", restores=False))
+            _promote(tables, PendingInstall(key, present, now, "found as canonical file", restores=False))
             yield f"marked {key} version {production.version} as in production, because the canonical file contains it"
         if production is None:
             return
@@ -434,12 +434,12 @@ def _convert(path: Path, content: bytes, key: ConfigKey | None) -> tuple[NetDesc
 
 
 def _new_version(
-    rows: IndexRows, described: NetDescription, sha256: str, size_bytes: int, stage: Stage, now: datetime
+    tables: RegistryTables, described: NetDescription, sha256: str, size_bytes: int, stage: Stage, now: datetime
 ) -> ModelVersion:
     key, head = described.key, described.head
     return ModelVersion(
         key=key,
-        version=rows.next_version(key),
+        version=tables.next_version(key),
         sha256=sha256,
         size_bytes=size_bytes,
         stage=stage,
@@ -456,31 +456,31 @@ def _new_version(
     )
 
 
-def _known(rows: IndexRows, key: ConfigKey, version: int) -> ModelVersion:
-    found = rows.version(key, version)
+def _known(tables: RegistryTables, key: ConfigKey, version: int) -> ModelVersion:
+    found = tables.version(key, version)
     if found is None:
-        count = len(rows.versions(key))
+        count = len(tables.versions(key))
         raise InvalidArgumentError(
             f"unknown version {version} of {key}; it has {count} version{'' if count == 1 else 's'}"
         )
     return found
 
 
-def _refuse_install(rows: IndexRows, chosen: ModelVersion, *, force: bool) -> None:
-    blocked = rows.blocked().get(chosen.sha256)
+def _refuse_install(tables: RegistryTables, chosen: ModelVersion, *, force: bool) -> None:
+    blocked = tables.blocked().get(chosen.sha256)
     if blocked is not None and not force:
         raise PreconditionError(f"{chosen.key} version {chosen.version} ({chosen.sha256}) is blocked: {blocked}")
     if chosen.stage is Stage.REJECTED and not force:
         raise PreconditionError(f"{chosen.key} version {chosen.version} ({chosen.sha256}) was rejected")
 
 
-def _promote(rows: IndexRows, install: PendingInstall) -> None:
+def _promote(tables: RegistryTables, install: PendingInstall) -> None:
     """Archive the old production version, then move the new one to production."""
-    old, new = rows.production(install.key), rows.by_digest(install.sha256)
+    old, new = tables.production(install.key), tables.by_digest(install.sha256)
     if old is not None and old.sha256 != install.sha256:
-        rows.move(old, Stage.ARCHIVED, install.at, f"replaced by {install.sha256[:16]}: {install.reason}")
+        tables.move(old, Stage.ARCHIVED, install.at, f"replaced by {install.sha256[:16]}: {install.reason}")
     if new is not None and new.stage is not Stage.PRODUCTION:
-        rows.move(new, Stage.PRODUCTION, install.at, install.reason)
+        tables.move(new, Stage.PRODUCTION, install.at, install.reason)
 
 
 def _refuse_reason(reason: str) -> None:

@@ -10,18 +10,18 @@ from dataclasses import dataclass
 from enum import Enum
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
-from ringrift_core.evaluation.gauntlet_result import GauntletResult, GauntletRow
+from ringrift_core.evaluation.gauntlet_result import GauntletResult, MatchupResult
 from ringrift_core.evaluation.odds import PLAYERS
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.thresholds import (
     BETA,
     DOCUMENTED,
-    GateRow,
+    MatchupRule,
     OpponentRole,
     PassRule,
     Thresholds,
     alpha_of,
-    gate_rows,
+    matchup_rules,
 )
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS
@@ -65,12 +65,12 @@ class PromotionPolicy:
     """Decides about promotions, without side effects. RulesError for thresholds that give no valid share of wins."""
 
     def __init__(self, thresholds: Thresholds = DOCUMENTED) -> None:
-        self._rules = {players: gate_rows(players, thresholds) for players in PLAYERS}
+        self._rules = {players: matchup_rules(players, thresholds) for players in PLAYERS}
 
     def decide(self, result: GauntletResult, present: PresentState) -> PromotionDecision:
         """Promote unless there is an objection; the reason names the first one."""
         refusal = next(self._refusals(result, present), None)
-        played = sum(row.games for row in result.rows)
+        played = sum(matchup.games for matchup in result.rows)
         return PromotionDecision(
             promoted=refusal is None,
             reason=refusal or f"passed against {len(result.rows)} opponents in {played} games",
@@ -114,58 +114,58 @@ class PromotionPolicy:
         if not result.rows:
             yield "the gauntlet has no games"
         alpha = alpha_of(result.candidate_number)
-        for row in result.rows:
-            yield from _row_refusals(row, self._rules[key.players][row.opponent], alpha)
-        yield from _missing_rows(result, present)
+        for matchup in result.rows:
+            yield from _matchup_refusals(matchup, self._rules[key.players][matchup.opponent], alpha)
+        yield from _opponent_refusals(result, present)
 
 
-def _row_refusals(row: GauntletRow, rule: GateRow, alpha: float) -> Iterator[str]:
-    who = f"against {row.opponent} {row.agent.sha256[:16]}"
-    score = f"{row.share:.1%} of {row.games} games"
-    if not row.games or not any(row.blocks):
+def _matchup_refusals(matchup: MatchupResult, rule: MatchupRule, alpha: float) -> Iterator[str]:
+    who = f"against {matchup.opponent} {matchup.agent.sha256[:16]}"
+    score = f"{matchup.share:.1%} of {matchup.games} games"
+    if not matchup.games or not any(matchup.blocks):
         yield f"no games {who}"
-    if row.needs is not rule.needs:
-        yield f"{who} the gate requires the pass rule '{rule.needs}', but the gauntlet used '{row.needs}'"
-    if row.outcome is SprtOutcome.FAILED:
+    if matchup.needs is not rule.needs:
+        yield f"{who} the gate requires the pass rule '{rule.needs}', but the gauntlet used '{matchup.needs}'"
+    if matchup.outcome is SprtOutcome.FAILED:
         yield f"failed {who}: {score}"
-    if not row.passes:
+    if not matchup.passes:
         yield f"undecided {who}: {score}"
-    if _laxer(row, rule, alpha):
+    if _laxer(matchup, rule, alpha):
         yield (
-            f"tested {who} with H0 {row.h0:.4f}, H1 {row.h1:.4f}, alpha {row.alpha:.6f}, beta {row.beta:.6f}, "
+            f"tested {who} with H0 {matchup.h0:.4f}, H1 {matchup.h1:.4f}, alpha {matchup.alpha:.6f}, beta {matchup.beta:.6f}, "
             f"which is too lenient; the gate requires {rule.h0:.4f}, {rule.h1:.4f}, {alpha:.6f}, {BETA:.6f}"
         )
-    found = _outcome(row)
-    if row.outcome is not found:
+    found = _outcome(matchup)
+    if matchup.outcome is not found:
         shown = f"the result of {score} is {found}" if found else f"{score} are not a complete test"
-        yield f"inconsistent result {who}: recorded as {row.outcome}, but {shown}"
-    known = BUILT_IN_PLAYERS.get(row.opponent)
-    if known is not None and (row.agent.sha256, row.agent.sims) != (known.sha256, None):
+        yield f"inconsistent result {who}: recorded as {matchup.outcome}, but {shown}"
+    known = BUILT_IN_PLAYERS.get(matchup.opponent)
+    if known is not None and (matchup.agent.sha256, matchup.agent.sims) != (known.sha256, None):
         yield (
-            f"wrong opponent: {row.agent.sha256[:16]} played as {row.opponent}, but is not the built-in player of "
+            f"wrong opponent: {matchup.agent.sha256[:16]} played as {matchup.opponent}, but is not the built-in player of "
             "that name"
         )
-    if known is None and row.agent.sims != NET_SIMS:
-        yield f"tested {who} with {row.agent.sims} simulations for that opponent, but the gate requires {NET_SIMS}"
+    if known is None and matchup.agent.sims != NET_SIMS:
+        yield f"tested {who} with {matchup.agent.sims} simulations for that opponent, but the gate requires {NET_SIMS}"
 
 
-def _laxer(row: GauntletRow, rule: GateRow, alpha: float) -> bool:
+def _laxer(matchup: MatchupResult, rule: MatchupRule, alpha: float) -> bool:
     """True when a row's test was easier to pass than the gate's."""
     if rule.needs is PassRule.PROOF:
-        return row.h0 < rule.h0 - ROUNDING or row.alpha > alpha + ROUNDING
-    return row.h1 < rule.h1 - ROUNDING or row.beta < BETA - ROUNDING
+        return matchup.h0 < rule.h0 - ROUNDING or matchup.alpha > alpha + ROUNDING
+    return matchup.h1 < rule.h1 - ROUNDING or matchup.beta < BETA - ROUNDING
 
 
-def _outcome(row: GauntletRow) -> SprtOutcome | None:
+def _outcome(matchup: MatchupResult) -> SprtOutcome | None:
     """Repeat the test of a row on its blocks; None when its parameters are invalid."""
     try:
-        return Sprt(row.h0, row.h1, row.alpha, row.beta).outcome(row.blocks)
+        return Sprt(matchup.h0, matchup.h1, matchup.alpha, matchup.beta).outcome(matchup.blocks)
     except RulesError:
         return None
 
 
-def _missing_rows(result: GauntletResult, present: PresentState) -> Iterator[str]:
-    met = [row.opponent for row in result.rows]
+def _opponent_refusals(result: GauntletResult, present: PresentState) -> Iterator[str]:
+    met = [matchup.opponent for matchup in result.rows]
     needed = [OpponentRole.RANDOM, OpponentRole.HEURISTIC]
     if present.champion is not None:
         needed.append(OpponentRole.CHAMPION)

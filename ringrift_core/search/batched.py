@@ -22,7 +22,7 @@ from ringrift_core.game.batch import Int16Array, IntArray, Ragged, Uint16Array
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
-from ringrift_core.game.state import row_words, scratch_words
+from ringrift_core.game.state import scratch_words, state_length
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Float32Array, Positions
 from ringrift_core.search.kernels import simulate, tree
 from ringrift_core.search.kernels.cache import Cache
@@ -86,7 +86,7 @@ class BatchedSearch(ABC):
         self._slot[:, tree.BUDGET] = NOTHING  # until a search has begun in the slot
         self._trees: dict[str, npt.NDArray[Any]] = {}  # [slots, ...]
         self._nodes = 0  # that a slot has room for
-        self._states: Int16Array = np.zeros((0, row_words(board, players)), np.int16)  # [slots * nodes, words]
+        self._states: Int16Array = np.zeros((0, state_length(board, players)), np.int16)  # [slots * nodes, words]
 
     # ---- running searches ----
 

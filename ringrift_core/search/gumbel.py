@@ -15,7 +15,7 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.batch import Int16Array, IntArray, Ragged, Uint16Array
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
-from ringrift_core.game.state import row_words
+from ringrift_core.game.state import state_length
 from ringrift_core.search.batched import NUMBER_MAX, BatchedSearch, Counters, Roots, allocate_cache
 from ringrift_core.search.evaluator import Float32Array
 from ringrift_core.search.kernels import simulate, tree
@@ -148,7 +148,7 @@ class GumbelSearch(BatchedSearch):
             self._decisions = 1 << (decisions - 1).bit_length()
         self._nodes, self._choices = nodes, choices
         shapes: dict[str, tuple[tuple[int, ...], Any]] = {
-            "states": ((nodes, row_words(self.board, self.players)), np.int16),
+            "states": ((nodes, state_length(self.board, self.players)), np.int16),
             "node": ((nodes, tree.NODE_COLUMNS), np.int32),
             "stat": ((nodes, tree.STAT_COLUMNS), np.float32),
             "keys": ((nodes,), np.int64),

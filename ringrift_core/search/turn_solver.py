@@ -11,7 +11,7 @@ from ringrift_core.game import geometry
 from ringrift_core.game.batch import Int16Array, IntArray
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
-from ringrift_core.game.state import row_words, scratch_words
+from ringrift_core.game.state import scratch_words, state_length
 from ringrift_core.search.kernels import bitboard, turn_claims, turn_frames
 from ringrift_core.search.kernels.turn_solver import WIN, SolverArrays, solve_turns
 
@@ -25,7 +25,7 @@ def solve(board: Board, players: int, states: Int16Array, effort: int = DEFAULT_
 
     `effort` limits the work: chains of captures can branch into millions of positions.
     """
-    if states.shape[1:] != (row_words(board, players),) or not 1 <= effort <= EFFORT_MAX:
+    if states.shape[1:] != (state_length(board, players),) or not 1 <= effort <= EFFORT_MAX:
         raise InvalidArgumentError(f"the solver needs states of the given game, and an effort from 1 to {EFFORT_MAX}")
     verdicts = np.zeros(len(states), np.int8)
     rows, arrays = jit.for_kernel(np.array(states, np.int16, order="C")), allocate_solver(board, players, effort)
@@ -45,7 +45,7 @@ def allocate_solver(board: Board, players: int, effort_max: int) -> SolverArrays
     arrays = (
         _build_tables(board).copy(),
         np.zeros(turn_frames.QUEUE + frames * turn_frames.FRAME_WORDS_MAX, np.int64),
-        np.empty((DEPTH_MAX, row_words(board, players)), np.int16),
+        np.empty((DEPTH_MAX, state_length(board, players)), np.int16),
         np.empty((DEPTH_MAX, board.actions.size), np.uint16),
         np.empty(DEPTH_MAX, np.int64),
         np.zeros(scratch_words(board), np.int16),

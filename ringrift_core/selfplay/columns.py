@@ -68,14 +68,14 @@ class Columns:
     @staticmethod
     def of(games: Sequence[PlayedGame]) -> "Columns":
         """The columns of some games that have passed `check_game`."""
-        rows = [target for game in games for target in game.targets]
+        samples = [target for game in games for target in game.targets]
         endings = [game.ending for game in games]
         return Columns(
             counts=np.array([len(game.choices) for game in games], np.uint32),
             choices=np.concatenate([game.choices for game in games]),
             flags=np.concatenate([game.flags for game in games]),
-            policy_counts=np.array([len(row) for row in rows], np.uint16),
-            policy=np.concatenate([np.zeros(0, np.uint8), *map(quantised, rows)]),
+            policy_counts=np.array([len(row) for row in samples], np.uint16),
+            policy=np.concatenate([np.zeros(0, np.uint8), *map(quantised, samples)]),
             root_values=np.concatenate([game.root_values for game in games]).clip(0, 1).astype(np.float16),
             surprise=np.concatenate([game.surprise for game in games]).clip(0).astype(np.float16),
             players=np.array([game.players for game in games], np.uint16),
@@ -98,10 +98,10 @@ class Columns:
     def cut(self, first: int, last: int) -> "Columns":
         """The games first .. last - 1."""
         choices = slice(*offsets_of(self.counts)[[first, last]])
-        rows = slice(*np.concatenate([[0], np.cumsum((self.flags & FULL) != 0)])[[choices.start, choices.stop]])
-        entries = slice(*offsets_of(self.policy_counts)[[rows.start, rows.stop]])
+        samples = slice(*np.concatenate([[0], np.cumsum((self.flags & FULL) != 0)])[[choices.start, choices.stop]])
+        entries = slice(*offsets_of(self.policy_counts)[[samples.start, samples.stop]])
         parts = {"choices": choices, "flags": choices, "policy": entries}
-        parts |= dict.fromkeys(("policy_counts", "root_values", "surprise"), rows)
+        parts |= dict.fromkeys(("policy_counts", "root_values", "surprise"), samples)
         return Columns(
             **{it.name: getattr(self, it.name)[parts.get(it.name, slice(first, last))] for it in fields(Columns)}
         )
@@ -182,16 +182,16 @@ class _Unpacking:
             raise StorageError(f"invalid shard: its unpacked size exceeds the limit of {UNPACKED_BYTES_MAX} bytes")
 
     def columns(self) -> Columns:
-        games, choices, rows, seats = self.counts.games, self.counts.decisions, self.counts.samples, self.seats
-        lengths = self.array("policy_counts", np.uint16, rows)
+        games, choices, samples, seats = self.counts.games, self.counts.decisions, self.counts.samples, self.seats
+        lengths = self.array("policy_counts", np.uint16, samples)
         return Columns(
             counts=self.array("counts", np.uint32, games),
             choices=self.array("choices", np.uint16, choices),
             flags=self.array("flags", np.uint8, choices),
             policy_counts=lengths,
             policy=self.array("policy", np.uint8, int(lengths.sum(dtype=np.int64))),
-            root_values=self.array("root_values", np.float16, rows, seats),
-            surprise=self.array("surprise", np.float16, rows),
+            root_values=self.array("root_values", np.float16, samples, seats),
+            surprise=self.array("surprise", np.float16, samples),
             players=self.array("players", np.uint16, games, seats),
             seeds=self.array("seeds", np.uint64, games),
             numbers=self.array("numbers", np.int64, games),

@@ -16,7 +16,7 @@ from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay.columns import Columns
 from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.manifest import PARTS_MAX, PLAYERS_MAX, Manifest, ShardPart, ShardPlayer
-from ringrift_core.selfplay.merge_limits import PARTS_LEAST, is_due, rows_max
+from ringrift_core.selfplay.merge_limits import PARTS_LEAST, is_due, merged_samples_max
 from ringrift_core.selfplay.shard import Shard, read_manifest, read_shard, write_columns
 from ringrift_core.selfplay.shard_folder import shards_in
 
@@ -53,7 +53,7 @@ def groups(manifests: Sequence[Manifest]) -> Iterator[list[Manifest]]:
     for manifest in sorted(manifests, key=lambda it: (it.head.created_at, it.stem)):
         head = manifest.head
         search = json.dumps(dict(head.search), sort_keys=True)
-        size = rows_max(manifest.counts.samples)
+        size = merged_samples_max(manifest.counts.samples)
         kind = (head.config_key, head.swap, head.host, search, manifest.searched_by_net, size)
         group = begun.setdefault(kind, [])
         if group and not _fits([*group, manifest]):
@@ -70,7 +70,7 @@ def _made_at(manifest: Manifest) -> float:
 def _fits(group: Sequence[Manifest]) -> bool:
     return (
         len(group) <= PARTS_MAX
-        and sum(it.counts.samples for it in group) <= rows_max(group[0].counts.samples)
+        and sum(it.counts.samples for it in group) <= merged_samples_max(group[0].counts.samples)
         and sum(it.blob.size_bytes for it in group) <= BYTES_MAX
         and len({player for it in group for player in it.head.players}) <= PLAYERS_MAX
     )

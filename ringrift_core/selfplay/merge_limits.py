@@ -6,20 +6,20 @@ those from GPUs, make large ones, and only a day later: machines that play so fa
 """
 
 PARTS_LEAST = 8  # fewer are not worth the copying
-ROWS_MAX = 60_000  # of a merged shard
-LARGE_ROWS = ROWS_MAX // PARTS_LEAST  # larger ones would never fit into such a shard
-LARGE_ROWS_MAX = 500_000  # of a shard that is merged from large ones
+MERGED_SAMPLES_MAX = 60_000  # of a merged shard
+LARGE_SAMPLES = MERGED_SAMPLES_MAX // PARTS_LEAST  # larger ones would never fit into such a shard
+LARGE_SAMPLES_MAX = 500_000  # of a shard that is merged from large ones
 LARGE_AGE_S = 86_400.0  # of large shards that are merged, counted from the newest shard: games may pause
 
 
-def rows_max(rows: int) -> int:
+def merged_samples_max(samples: int) -> int:
     """The maximum rows of a merged shard whose first part has this many."""
-    return LARGE_ROWS_MAX if rows > LARGE_ROWS else ROWS_MAX
+    return LARGE_SAMPLES_MAX if samples > LARGE_SAMPLES else MERGED_SAMPLES_MAX
 
 
-def is_due(rows: int, at: float, newest: float, before: float) -> bool:
+def is_due(samples: int, at: float, newest: float, before: float) -> bool:
     """Whether a shard with this many rows, made `at` a time, may be merged with others that were made `before` a time.
 
     `newest` is when the newest shard of the folder was made. All times are in unix seconds.
     """
-    return at < before and (rows <= LARGE_ROWS or at < newest - LARGE_AGE_S)
+    return at < before and (samples <= LARGE_SAMPLES or at < newest - LARGE_AGE_S)

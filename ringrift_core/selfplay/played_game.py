@@ -85,13 +85,13 @@ class PlayedGame:
 
 def check_game(game: PlayedGame, key: ConfigKey, table_size: int) -> None:
     """InvariantError when the parts of a game do not fit together. It is not replayed here."""
-    rows = int(game.full.sum())
+    samples = int(game.full.sum())
     sizes = all(
         (
             game.choices.dtype == np.uint16 and game.choices.ndim == 1 and 0 < len(game.choices) <= CHOICES_MAX,
             game.flags.dtype == np.uint8 and game.flags.shape == game.choices.shape,
-            len(game.targets) == rows and game.surprise.shape == (rows,),
-            game.root_values.shape == (rows, key.players),
+            len(game.targets) == samples and game.surprise.shape == (samples,),
+            game.root_values.shape == (samples, key.players),
             len(game.players) == len(game.ending.ranks) == key.players,
         )
     )

@@ -23,7 +23,7 @@ from ringrift_core.selfplay.merged_parts import found_parts
 from ringrift_core.selfplay.reading import ShardReadRequest, ShardReadResponse
 from ringrift_core.selfplay.second_search import auditable_samples, compare
 from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.selfplay.suspicion import LAST_ROWS, Comparison, Suspicion
+from ringrift_core.selfplay.suspicion import LAST_SAMPLES, Comparison, Suspicion
 from ringrift_core.storage import is_read_error
 
 NICE = 10  # as jobs: what is read later counts later
@@ -71,7 +71,7 @@ def searched_again(request: ShardReadRequest) -> Comparison:
     judge = judge_called(request.player, shard.manifest.head.config_key) if number and samples.any() else None
     if judge is None:
         return Comparison()
-    first, last = _choose_games(samples, number * LAST_ROWS, rng)
+    first, last = _choose_games(samples, number * LAST_SAMPLES, rng)
     compared, deadline = Comparison(), monotonic() + request.limit_s
     batch = last - first if judge.on_card else 1  # a GPU takes about as long for all games as for one
     while first < last:

@@ -9,7 +9,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
-from ringrift_core.game.state import REASONS, Row, scratch_words
+from ringrift_core.game.state import REASONS, StateVector, scratch_words
 from ringrift_core.selfplay.columns import Columns, IntArray, offsets_of
 from ringrift_core.selfplay.kernels import replay as kernels
 from ringrift_core.selfplay.played_game import Uint16Array
@@ -18,7 +18,7 @@ Int16Array = npt.NDArray[np.int16]
 
 # maximum that one kernel call replays when games are only checked; limits memory
 CHUNK_GAMES = 64
-CHUNK_ROWS = 4096
+CHUNK_SAMPLES = 4096
 PROBLEMS = {
     kernels.ENDED_EARLY: "the game is already over at that point",
     kernels.ILLEGAL: "it is not legal",
@@ -31,7 +31,7 @@ PROBLEMS = {
 class Replayed:
     """States that replayed games pass through; a full row is a choice with a policy target."""
 
-    rows: Int16Array  # [full rows, words] the state at each full row
+    states: Int16Array  # [full rows, words] the state at each full row
     legal: Uint16Array  # [policy entries] the legal ids of all full rows, end to end
     finals: Int16Array  # [games, words] the final states
 
@@ -46,20 +46,20 @@ class Replayer:
         self.columns = columns
         self.choice_offsets = offsets_of(columns.counts)
         full = (columns.flags & kernels.FULL_FLAG) != 0
-        self.row_offsets: IntArray = np.concatenate([[0], np.cumsum(full)])[self.choice_offsets]
+        self.sample_offsets: IntArray = np.concatenate([[0], np.cumsum(full)])[self.choice_offsets]
         self.id_offsets = offsets_of(columns.policy_counts)
-        self._start: Row = game.row
+        self._start: StateVector = game.row
 
     def replay(self, first: int, last: int) -> Replayed:
         """Replay the games first .. last - 1; StorageError names the first one that differs from its record."""
         columns = self.columns
         games = last - first
         choices = slice(self.choice_offsets[first], self.choice_offsets[last])
-        rows = slice(self.row_offsets[first], self.row_offsets[last])
-        id_offsets = self.id_offsets[rows.start : rows.stop + 1] - self.id_offsets[rows.start]
+        samples = slice(self.sample_offsets[first], self.sample_offsets[last])
+        id_offsets = self.id_offsets[samples.start : samples.stop + 1] - self.id_offsets[samples.start]
         words = len(self._start)
         replayed = Replayed(
-            rows=np.zeros((rows.stop - rows.start, words), np.int16),
+            states=np.zeros((samples.stop - samples.start, words), np.int16),
             legal=np.zeros(id_offsets[-1], np.uint16),
             finals=np.zeros((games, words), np.int16),
         )
@@ -69,8 +69,8 @@ class Replayer:
             *(self.board.flat, self._start, np.zeros(scratch_words(self.board), np.int16)),
             *(np.zeros(self.board.actions.size, np.uint16), columns.choices[choices]),
             *(columns.flags[choices].view(np.int8), self.choice_offsets[first : last + 1] - choices.start),
-            *(columns.policy_counts[rows], self.row_offsets[first:last] - rows.start, id_offsets),
-            *(replayed.finals, replayed.rows, replayed.legal, endings, problems),
+            *(columns.policy_counts[samples], self.sample_offsets[first:last] - samples.start, id_offsets),
+            *(replayed.finals, replayed.states, replayed.legal, endings, problems),
         )
         kernels.replay_games(*map(jit.for_kernel, arrays))
         self._compare(first, endings, problems)
@@ -80,7 +80,7 @@ class Replayer:
         """Replay every game, a few at a time; StorageError names the first one that differs from its record."""
         games, first = len(self.columns.counts), 0
         while first < games:
-            fitting = int(np.searchsorted(self.row_offsets, self.row_offsets[first] + CHUNK_ROWS, "right")) - 1
+            fitting = int(np.searchsorted(self.sample_offsets, self.sample_offsets[first] + CHUNK_SAMPLES, "right")) - 1
             last = min(max(first + 1, fitting), first + CHUNK_GAMES, games)
             self.replay(first, last)
             first = last

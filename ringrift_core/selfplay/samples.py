@@ -46,14 +46,14 @@ class Samples:
 def samples_of(replayer: Replayer, first: int, last: int) -> Samples:
     """The rows of the games first .. last - 1; StorageError when a game does not replay."""
     columns, replayed = replayer.columns, replayer.replay(first, last)
-    rows = slice(replayer.row_offsets[first], replayer.row_offsets[last])
+    samples = slice(replayer.sample_offsets[first], replayer.sample_offsets[last])
     game_of, choice_of = _origin(replayer, first, last)
-    cells, values = _observed(replayer, replayed.rows)
-    offsets = replayer.id_offsets[rows.start : rows.stop + 1]
+    cells, values = _observed(replayer, replayed.states)
+    offsets = replayer.id_offsets[samples.start : samples.stop + 1]
     entries = slice(offsets[0], offsets[-1])
     offsets = offsets - offsets[0]
-    agents = _agents(replayed.rows, replayer.seats)
-    root_values = columns.root_values[rows].astype(np.float32)
+    agents = _agents(replayed.states, replayer.seats)
+    root_values = columns.root_values[samples].astype(np.float32)
     return Samples(
         cells=cells,
         globals=values,
@@ -64,10 +64,10 @@ def samples_of(replayer: Replayer, first: int, last: int) -> Samples:
         agents=agents,
         ownership=_ownership(replayer, replayed, game_of, agents),
         score=_scores(replayer, replayed.finals)[game_of[:, None], agents],
-        surprise=columns.surprise[rows].astype(np.float32),
-        states=replayed.rows,
+        surprise=columns.surprise[samples].astype(np.float32),
+        states=replayed.states,
         row_of=np.stack([game_of + first, choice_of], axis=1),
-        turns_left=(replayed.finals[game_of, at.TURN] - replayed.rows[:, at.TURN]).astype(np.int64),
+        turns_left=(replayed.finals[game_of, at.TURN] - replayed.states[:, at.TURN]).astype(np.int64),
     )
 
 
@@ -76,7 +76,7 @@ def _origin(replayer: Replayer, first: int, last: int) -> tuple[IntArray, IntArr
     offsets = replayer.choice_offsets
     flags = replayer.columns.flags[offsets[first] : offsets[last]]
     choices = np.flatnonzero(flags & FULL) + offsets[first]
-    games = np.repeat(np.arange(last - first), np.diff(replayer.row_offsets[first : last + 1]))
+    games = np.repeat(np.arange(last - first), np.diff(replayer.sample_offsets[first : last + 1]))
     return games, choices - offsets[first + games]
 
 

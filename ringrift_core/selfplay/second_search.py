@@ -29,7 +29,7 @@ from ringrift_core.selfplay.columns import IntArray, offsets_of, quantised, rest
 from ringrift_core.selfplay.played_game import FULL, OPENING
 from ringrift_core.selfplay.samples import Samples
 from ringrift_core.selfplay.shard import Shard
-from ringrift_core.selfplay.suspicion import LAST_ROWS, Comparison, Counts
+from ringrift_core.selfplay.suspicion import LAST_SAMPLES, Comparison, Counts
 
 SIMS_MAX = 4096  # longer searches are not repeated
 ROUNDING = 0.1  # summed over a policy or the winning chances; smaller differences do not count
@@ -51,7 +51,7 @@ def auditable_samples(shard: Shard) -> IntArray:
         return np.zeros(len(shard), np.int64)
     offsets, samples_before = offsets_of(columns.counts), offsets_of(columns.flags & np.uint8(FULL))
     firsts = offsets[:-1] + np.minimum(takeovers or 0, columns.counts)
-    counts: IntArray = np.minimum(LAST_ROWS, samples_before[offsets[1:]] - samples_before[firsts])
+    counts: IntArray = np.minimum(LAST_SAMPLES, samples_before[offsets[1:]] - samples_before[firsts])
     return counts
 
 
@@ -60,28 +60,28 @@ def compare(shard: Shard, first: int, last: int, judge: Evaluator, rng: np.rando
 
     StorageError when a game does not replay, or the shard names settings that no search has.
     """
-    rows = _Rows.of(shard.samples(first, last), auditable_samples(shard))
-    if not len(rows.states):
+    samples = _AuditSamples.of(shard.samples(first, last), auditable_samples(shard))
+    if not len(samples.states):
         return Comparison()
     control = NoisyEvaluator(judge, CONTROL_NOISE, rng) if shard.manifest.searched_by_net else judge
-    one, other = (_Searched.of(shard, rows, evaluator, rng) for evaluator in (judge, control))
+    one, other = (_Searched.of(shard, samples, evaluator, rng) for evaluator in (judge, control))
     starts = offsets_of(shard.columns.counts)
     openings = np.add.reduceat((shard.columns.flags & OPENING) != 0, starts[:-1])
-    game, number = rows.row_of.T
+    game, number = samples.row_of.T
     played = shard.columns.choices[starts[game] + number].astype(np.int64)
     again = np.where(number - openings[game] < one.drawn_decisions, other.drawn, other.best)
     if shard.manifest.lacks_takeovers:
-        return Comparison(choices=_count_unexplained_moves(one, played, again), rows=len(rows.states))
+        return Comparison(choices=_count_unexplained_moves(one, played, again), rows=len(samples.states))
     return Comparison(
-        targets=_counted(one.apart(rows.policy), one.apart(other.policy), ROUNDING),
-        values=_counted(_difference(rows.values, one.values), _difference(other.values, one.values), ROUNDING),
+        targets=_counted(one.apart(samples.policy), one.apart(other.policy), ROUNDING),
+        values=_counted(_difference(samples.values, one.values), _difference(other.values, one.values), ROUNDING),
         choices=_counted(-one.chance(played), -one.chance(again)),
-        rows=len(rows.states),
+        rows=len(samples.states),
     )
 
 
 @dataclass(frozen=True, slots=True)
-class _Rows:
+class _AuditSamples:
     """The last rows of some games, as their shard has them; seats are relative to the mover."""
 
     states: npt.NDArray[np.int16]
@@ -93,21 +93,21 @@ class _Rows:
     row_of: IntArray
 
     @staticmethod
-    def of(rows: Samples, counts: IntArray) -> "_Rows":
+    def of(samples: Samples, counts: IntArray) -> "_AuditSamples":
         """The last `counts[game]` samples of each game."""
-        game = rows.row_of[:, 0]
+        game = samples.row_of[:, 0]
         which = np.flatnonzero(np.searchsorted(game, game, "right") - np.arange(len(game)) <= counts[game])
-        sizes = np.diff(rows.legal.offsets)[which]
+        sizes = np.diff(samples.legal.offsets)[which]
         offsets = np.concatenate([[0], np.cumsum(sizes)])
-        entries = np.repeat(rows.legal.offsets[which] - offsets[:-1], sizes) + np.arange(offsets[-1])
-        return _Rows(
-            states=rows.states[which],
-            ids=rows.legal.ids[entries],
+        entries = np.repeat(samples.legal.offsets[which] - offsets[:-1], sizes) + np.arange(offsets[-1])
+        return _AuditSamples(
+            states=samples.states[which],
+            ids=samples.legal.ids[entries],
             offsets=offsets,
-            policy=rows.policy[entries],
-            values=rows.root_value[which],
-            agents=rows.agents[which],
-            row_of=rows.row_of[which],
+            policy=samples.policy[entries],
+            values=samples.root_value[which],
+            agents=samples.agents[which],
+            row_of=samples.row_of[which],
         )
 
 
@@ -115,7 +115,7 @@ class _Rows:
 class _Searched:
     """What new searches of some rows have found."""
 
-    rows: _Rows
+    samples: _AuditSamples
     policy: Float32Array  # as a shard would have it
     values: Float32Array
     best: IntArray
@@ -123,36 +123,36 @@ class _Searched:
     drawn_decisions: int  # of a game are drawn, later ones are the best
 
     @staticmethod
-    def of(shard: Shard, rows: _Rows, judge: Evaluator, rng: np.random.Generator) -> "_Searched":
-        key, count = shard.manifest.head.config_key, len(rows.states)
+    def of(shard: Shard, samples: _AuditSamples, judge: Evaluator, rng: np.random.Generator) -> "_Searched":
+        key, count = shard.manifest.head.config_key, len(samples.states)
         sims, drawn_decisions, settings = _settings(shard.manifest.head.search)
         search, slots = create_search(Board.of(key.board_type), key.players, count, settings), np.arange(count)
-        search.begin(slots, rows.states, np.full(count, sims), rng.integers(1, LEHMER_MODULUS, count))
+        search.begin(slots, samples.states, np.full(count, sims), rng.integers(1, LEHMER_MODULUS, count))
         roots = search.run(judge, slots)
         if shard.manifest.head.search.get("find_wins") and can_find_wins(key):
-            roots = with_wins(roots, GameBatch(search.board, GameBatch.start(key, 1).variant, rows.states), slots)
-        packed = np.concatenate([quantised(roots.target[a:b]) for a, b in pairwise(rows.offsets)])
-        values = np.take_along_axis(roots.values, rows.agents, 1)
-        return _Searched(rows, restored(packed, rows.offsets), values, roots.best, roots.drawn, drawn_decisions)
+            roots = with_wins(roots, GameBatch(search.board, GameBatch.start(key, 1).variant, samples.states), slots)
+        packed = np.concatenate([quantised(roots.target[a:b]) for a, b in pairwise(samples.offsets)])
+        values = np.take_along_axis(roots.values, samples.agents, 1)
+        return _Searched(samples, restored(packed, samples.offsets), values, roots.best, roots.drawn, drawn_decisions)
 
     def apart(self, policy: Float32Array) -> npt.NDArray[np.float64]:
         """How far another policy is from this one, by row."""
         apart: npt.NDArray[np.float64] = np.add.reduceat(
-            np.abs(policy.astype(np.float64) - self.policy), self.rows.offsets[:-1]
+            np.abs(policy.astype(np.float64) - self.policy), self.samples.offsets[:-1]
         )
         return apart
 
     def chance(self, chosen: IntArray) -> Float32Array:
         """The probability of a decision of each row in this policy."""
-        row_of = np.repeat(np.arange(len(chosen)), np.diff(self.rows.offsets))
-        found: Float32Array = self.policy[self.rows.ids == chosen[row_of]]
+        row_of = np.repeat(np.arange(len(chosen)), np.diff(self.samples.offsets))
+        found: Float32Array = self.policy[self.samples.ids == chosen[row_of]]
         return found
 
 
 def _count_unexplained_moves(reference: _Searched, played: IntArray, control: IntArray) -> Counts:
     """Count moves that any net may have chosen: against the shard only if its own target makes them unlikely, too."""
-    rows, sizes = reference.rows, np.diff(reference.rows.offsets)
-    is_unlikely = rows.policy[rows.ids == np.repeat(played, sizes)] < UNLIKELY / sizes
+    samples, sizes = reference.samples, np.diff(reference.samples.offsets)
+    is_unlikely = samples.policy[samples.ids == np.repeat(played, sizes)] < UNLIKELY / sizes
     gain = reference.chance(played) - reference.chance(control)
     return int((gain > 0).sum()), int(((gain < 0) & is_unlikely).sum())
 

@@ -69,7 +69,7 @@ class ShardTotals:
     """Everything that was ever made for one configuration."""
 
     games: int = 0
-    rows: int = 0
+    samples: int = 0
     evaluations: int = 0  # positions that nets evaluated in selfplay; those of rules of thumb are not counted
     newest_at: datetime | None = None  # of any shard, deleted ones included
     shards: int = 0

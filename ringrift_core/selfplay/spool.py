@@ -20,7 +20,7 @@ from ringrift_core.selfplay.columns import Columns
 from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.manifest import ARRAYS, GAMES_MAX, MANIFEST, Manifest
 from ringrift_core.selfplay.merge import BYTES_MAX
-from ringrift_core.selfplay.merge_limits import ROWS_MAX
+from ringrift_core.selfplay.merge_limits import MERGED_SAMPLES_MAX
 from ringrift_core.selfplay.shard import read_shard, write_columns
 from ringrift_core.selfplay.shard_folder import leftovers, shards_in
 from ringrift_core.storage import exists, make_folder, move_whole, write_whole
@@ -112,7 +112,7 @@ def _group_alike(manifests: Sequence[Manifest]) -> Iterator[list[Manifest]]:
 
 def _fits(group: Sequence[Manifest]) -> bool:
     return (
-        sum(it.counts.samples for it in group) <= ROWS_MAX
+        sum(it.counts.samples for it in group) <= MERGED_SAMPLES_MAX
         and sum(it.counts.games for it in group) <= GAMES_MAX
         and sum(it.blob.size_bytes for it in group) <= BYTES_MAX
     )

@@ -8,8 +8,8 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 
-LAST_ROWS = 6  # samples of each game that are compared, at most
-FIRST_ROWS = 750  # positions of a new player that are compared before less of its games is searched again
+LAST_SAMPLES = 6  # samples of each game that are compared, at most
+FIRST_SAMPLES = 750  # positions of a new player that are compared before less of its games is searched again
 FIRST_SHARE, LATER_SHARE = 1 / 8, 1 / 16  # of its games
 # An honest player has about `full_share` auditable samples per game even if its net changes at every decision.
 AUDITABLE_PER_GAME_MIN = 0.1
@@ -46,7 +46,7 @@ class Comparison(BaseModel):
     @property
     def next_share(self) -> float:
         """The share of a player's next games to be searched again."""
-        return FIRST_SHARE if self.rows < FIRST_ROWS else LATER_SHARE
+        return FIRST_SHARE if self.rows < FIRST_SAMPLES else LATER_SHARE
 
 
 @dataclass(frozen=True, slots=True)

@@ -93,16 +93,16 @@ def replayed(start: GameBatch, games: Sequence[PlayedGame]) -> GameBatch:
 def _games_of(columns: Columns, players: int) -> list[PlayedGame]:
     """The games of columns, without their endings."""
     choices = offsets_of(columns.counts)
-    rows = np.concatenate([[0], np.cumsum((columns.flags & FULL) != 0)])[choices]
+    samples = np.concatenate([[0], np.cumsum((columns.flags & FULL) != 0)])[choices]
     entries = offsets_of(columns.policy_counts)
     targets = np.split(restored(columns.policy, entries), entries[1:-1])
     return [
         PlayedGame(
             choices=columns.choices[choices[i] : choices[i + 1]],
             flags=columns.flags[choices[i] : choices[i + 1]],
-            targets=targets[rows[i] : rows[i + 1]],
-            root_values=columns.root_values[rows[i] : rows[i + 1]].astype(np.float32),
-            surprise=columns.surprise[rows[i] : rows[i + 1]].astype(np.float32),
+            targets=targets[samples[i] : samples[i + 1]],
+            root_values=columns.root_values[samples[i] : samples[i + 1]].astype(np.float32),
+            surprise=columns.surprise[samples[i] : samples[i + 1]].astype(np.float32),
             players=tuple(columns.players[i].tolist()),
             seed=int(columns.seeds[i]),
             number=int(columns.numbers[i]),

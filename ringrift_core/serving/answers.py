@@ -51,16 +51,16 @@ def describe_position(start: Game) -> PositionResponse:
     """Describe the position of a game after its forced plies."""
     game = copy_of(start)
     game.advance()
-    legal, row = game.legal_plies(), game.row
+    legal, state = game.legal_plies(), game.row
     return PositionResponse(
         **_continuation(game, game.plies),
         game=str(game.config_key),
         board=shape_of(game.board),
-        state=game.state() | {"p": game.player, "f": PHASE_CODES[row[at.PHASE]]},
+        state=game.state() | {"p": game.player, "f": PHASE_CODES[state[at.PHASE]]},
         turn=game.turn,
         phase=PHASES[game.phase],
         asks=turn_prompt(game, legal),
-        legal=tuple(legal_ply(game.board, row, text) for text in legal),
+        legal=tuple(legal_ply(game.board, state, text) for text in legal),
     )
 
 

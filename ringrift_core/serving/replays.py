@@ -13,7 +13,7 @@ from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game import Game
 from ringrift_core.game.record import GameRecord, plies_of
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.game.state import Row
+from ringrift_core.game.state import StateVector
 from ringrift_core.serving.records import PLIES_MAX, PositionRequest, UnplayableError
 
 POSITIONS_MAX = 4096  # remembered; on the largest board they take 30 MB
@@ -24,7 +24,7 @@ class Replays:
     """The positions of the latest requests."""
 
     def __init__(self) -> None:
-        self._rows: OrderedDict[bytes, Row] = OrderedDict()  # the latest last
+        self._states: OrderedDict[bytes, StateVector] = OrderedDict()  # the latest last
 
     def game(self, request: PositionRequest) -> Game:
         """A game at the position of a request, without its earlier plies.
@@ -41,16 +41,16 @@ class Replays:
             raise InvalidArgumentError(f"the record has {len(plies)} plies; the limit is {PLIES_MAX}")
         continued = self._continued(start, plies) if record.get("end") is None else None
         game = continued or Game.from_json(record)
-        self._rows[_digest(start, plies)] = game.row
-        if len(self._rows) > POSITIONS_MAX:
-            self._rows.popitem(last=False)
+        self._states[_digest(start, plies)] = game.row
+        if len(self._states) > POSITIONS_MAX:
+            self._states.popitem(last=False)
         return copy_of(game)
 
     def _continued(self, start: Game, plies: list[str]) -> Game | None:
         """The game from a remembered position on; None without one, or if a later ply is wrong."""
         for known in reversed(range(max(0, len(plies) - NEW_PLIES_MAX), len(plies) + 1)):
-            if (row := self._rows.get(_digest(start, plies[:known]))) is not None:
-                game = Game(start.board, start.variant, row, None)
+            if (state := self._states.get(_digest(start, plies[:known]))) is not None:
+                game = Game(start.board, start.variant, state, None)
                 with suppress(RulesError):  # a replay from the start reports it with the number of the ply
                     for text in plies[known:]:
                         game.play(text)

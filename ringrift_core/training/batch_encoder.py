@@ -17,7 +17,7 @@ from ringrift_core.game.batch import IntArray, Ragged
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.encoder import Encoder
 from ringrift_core.search.evaluator import Positions
-from ringrift_core.training.stream import SampleRows, philox_key
+from ringrift_core.training.stream import TrainingSamples, philox_key
 
 SYMMETRIES = 1 << 63  # generator counters with this bit draw symmetries; those of the stream lie below
 
@@ -36,16 +36,16 @@ class BatchEncoder:
         )
         self._encoder = Encoder(start.board, net_version)
 
-    def symmetries(self, rows: int, rng: np.random.Generator) -> IntArray:
+    def symmetries(self, count: int, rng: np.random.Generator) -> IntArray:
         """One symmetry of the board for each row, [rows]."""
-        drawn: IntArray = self._symmetries[rng.integers(len(self._symmetries), size=rows)]
+        drawn: IntArray = self._symmetries[rng.integers(len(self._symmetries), size=count)]
         return drawn
 
-    def symmetries_of_step(self, rows: int, seed: int, step: int) -> IntArray:
+    def symmetries_of_step(self, count: int, seed: int, step: int) -> IntArray:
         """The symmetries of a run's whole batch at a step, [rows]: a resumed run draws the same ones."""
-        return self.symmetries(rows, np.random.Generator(np.random.Philox(key=philox_key(seed, SYMMETRIES | step))))
+        return self.symmetries(count, np.random.Generator(np.random.Philox(key=philox_key(seed, SYMMETRIES | step))))
 
-    def encode(self, rows: SampleRows, symmetries: IntArray) -> Arrays:
+    def encode(self, rows: TrainingSamples, symmetries: IntArray) -> Arrays:
         """Map the rows by their symmetries; returns the fields of `Inputs` and `Targets` as arrays."""
         batch = GameBatch(self._board, self._variant, rows.states)
         images = batch.mapped(symmetries).states.copy()  # kernels accept writable arrays only
@@ -63,7 +63,7 @@ class BatchEncoder:
         }
 
 
-def row_starts(arrays: Arrays) -> IntArray:
+def sample_offsets(arrays: Arrays) -> IntArray:
     """Where each row of a batch begins among its legal ids, rays and members, and where they end, [3, rows + 1].
 
     A batch can be split with it without reading anything back from the device.

@@ -9,7 +9,7 @@ from itertools import pairwise
 
 from ringrift_core.game.batch import IntArray
 from ringrift_core.nn.net import Inputs
-from ringrift_core.training.batch_encoder import row_starts
+from ringrift_core.training.batch_encoder import sample_offsets
 from ringrift_core.training.batches import Targets
 
 Part = tuple[Inputs, Targets, float]  # the number is its share of the rows
@@ -18,15 +18,15 @@ Part = tuple[Inputs, Targets, float]  # the number is its share of the rows
 def parts_of(inputs: Inputs, targets: Targets, count: int, starts: IntArray | None = None) -> Iterator[Part]:
     """The batch in `count` parts of about the same number of rows; a single part is the batch itself.
 
-    `starts` are the batch's `row_starts`. Without them they are read from the device, which waits for it.
+    `starts` are the batch's `sample_offsets`. Without them they are read from the device, which waits for it.
     """
     if count == 1:
         yield inputs, targets, 1.0
         return
     if starts is None:
-        starts = row_starts({name: getattr(inputs, name).cpu().numpy() for name in ("counts", "rays", "member_of")})
-    rows = len(inputs.counts)
-    ends = [rows * number // count for number in range(count + 1)]
+        starts = sample_offsets({name: getattr(inputs, name).cpu().numpy() for name in ("counts", "rays", "member_of")})
+    size = len(inputs.counts)
+    ends = [size * number // count for number in range(count + 1)]
     for first, last in pairwise(ends):
         legal, rays, members = (slice(*it) for it in starts[:, [first, last]].tolist())
         part = Inputs(
@@ -39,4 +39,4 @@ def parts_of(inputs: Inputs, targets: Targets, count: int, starts: IntArray | No
             member_cell=inputs.member_cell[members],
         )
         rest = (it[first:last] for it in (targets.value, targets.ownership, targets.score, targets.finish))
-        yield part, Targets(targets.policy[legal], *rest), (last - first) / rows
+        yield part, Targets(targets.policy[legal], *rest), (last - first) / size

@@ -12,7 +12,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Inputs
 from ringrift_core.training.batch_encoder import Arrays, BatchEncoder
 from ringrift_core.training.block_layout import BlockLayout
-from ringrift_core.training.stream import SampleRows
+from ringrift_core.training.stream import TrainingSamples
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +26,7 @@ class Targets:
     finish: Tensor  # float32 [B, players, FINISH_ROUNDS] 1 if the seat wins that soon
 
 
-Batch = tuple[Inputs, Targets, IntArray]  # the last one: `row_starts`, in this process's memory
+Batch = tuple[Inputs, Targets, IntArray]  # the last one: `sample_offsets`, in this process's memory
 
 
 class BatchBuilder(BatchEncoder):
@@ -36,9 +36,9 @@ class BatchBuilder(BatchEncoder):
         super().__init__(key, net_version)
         self._device = device
 
-    def assemble(self, rows: SampleRows, symmetries: IntArray) -> tuple[Inputs, Targets]:
+    def assemble(self, samples: TrainingSamples, symmetries: IntArray) -> tuple[Inputs, Targets]:
         """Map the rows by their symmetries and return them as tensors on the device."""
-        return self.to_device(self.encode(rows, symmetries))
+        return self.to_device(self.encode(samples, symmetries))
 
     def to_device(self, arrays: Arrays) -> tuple[Inputs, Targets]:
         """The arrays of a batch as tensors on the device."""

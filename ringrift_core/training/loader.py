@@ -18,7 +18,7 @@ import numba
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.parent import end_with_parent
-from ringrift_core.training.batch_encoder import BatchEncoder, row_starts
+from ringrift_core.training.batch_encoder import BatchEncoder, sample_offsets
 from ringrift_core.training.batch_file import BatchFile
 from ringrift_core.training.loader_order import LoaderSpec
 from ringrift_core.training.stream import Cursor
@@ -64,7 +64,7 @@ class Loader:
             symmetries = self._encoder.symmetries_of_step(spec.batch, spec.seed, first + number - at.batch)
             arrays = self._encoder.encode(block.take(number, mine), symmetries[mine])
             slot = self._free_slot()
-            size = self._file.write(slot, {**arrays, "starts": row_starts(arrays)})
+            size = self._file.write(slot, {**arrays, "starts": sample_offsets(arrays)})
             if self._sent == 0:
                 self._slots = max(AHEAD_LEAST, AHEAD_BYTES // size)
             self._sent += 1

@@ -76,7 +76,7 @@ class LoaderPool:
             barren = barren + 1 if slot == BARREN else 0
             stream.cursor = stream.after(start)
             turn += 1
-        raise stream.too_few_rows()
+        raise stream.too_few_samples_error()
 
     def _build_loader_spec(self, number: int) -> LoaderSpec:
         stream, rank = self._stream, self._rank

@@ -12,7 +12,7 @@ from ringrift_core.selfplay.shard import Shard
 GAMES_MIN = 50  # fewer games show no pattern
 WIN_SHARE_MAX = 0.9  # of one agent
 CHOICES_MIN = 10  # choices in the median game
-ROWS_MIN = 200  # fewer policy targets are not checked
+SAMPLES_MIN = 200  # fewer policy targets are not checked
 SOFT_SHARE_MIN = 0.05  # of policy targets that give weight to more than one decision
 
 
@@ -25,8 +25,8 @@ def quality_problem(shard: Shard) -> str:
             return f"agent {wins.argmax()} wins {wins.max()} of {len(shard)} games"
         if np.median(columns.counts) < CHOICES_MIN:
             return f"its games are suspiciously short: a median of {np.median(columns.counts):.0f} choices per game"
-    rows = len(columns.policy_counts)
-    if rows >= ROWS_MIN:
+    samples = len(columns.policy_counts)
+    if samples >= SAMPLES_MIN:
         offsets = offsets_of(columns.policy_counts)
         soft = np.add.reduceat((columns.policy > 0).astype(np.int64), offsets[:-1]) > 1
         if soft.mean() < SOFT_SHARE_MIN:

@@ -12,11 +12,11 @@ from functools import cached_property
 from typing import Protocol, TypeVar
 
 from ringrift_core.selfplay.manifest import STEM_DIGITS
-from ringrift_core.training.window_size import WINDOW_MIN, recent_rows, window_rows
+from ringrift_core.training.window_size import WINDOW_MIN, recent_window_size, replay_window_size
 
 # A run reads at least so many rows, if its window has them. They come from eight merged shards or more, so the games of
 # no single net make up most of them.
-ROWS_LEAST = 500_000
+SAMPLES_READ_MIN = 500_000
 STEM_BITS = 4 * STEM_DIGITS
 
 
@@ -61,7 +61,7 @@ class TrainingRun(Protocol):
 
     @property
     def recent_window(self) -> bool:
-        """Whether it draws only from the `recent_rows`; successive runs on a fixed set of games would overfit them."""
+        """Whether it draws only from the `recent_window_size`; successive runs on a fixed set of games would overfit them."""
 
 
 Shard = TypeVar("Shard", bound=OfferedShard)
@@ -82,16 +82,16 @@ class ShardChoice:
         return ShardChoice(run.rows_made, run.steps * run.batch, run.seed, run.recent_window)
 
     @cached_property
-    def rows(self) -> int:
+    def samples_to_read(self) -> int:
         """The number of rows that the run reads, in whole shards."""
-        return min(self.window, max(ROWS_LEAST, self.samples)) if self.samples else self.window
+        return min(self.window, max(SAMPLES_READ_MIN, self.samples)) if self.samples else self.window
 
     @cached_property
     def window(self) -> int:
         """The rows of the window. A small one has all rows, also those that were not counted yet."""
-        whole = window_rows(max(self.rows_made, WINDOW_MIN))
+        whole = replay_window_size(max(self.rows_made, WINDOW_MIN))
         if self.recent_window and self.samples:
-            return min(whole, recent_rows(self.rows_made, self.samples))
+            return min(whole, recent_window_size(self.rows_made, self.samples))
         return whole
 
     @cached_property
@@ -101,7 +101,7 @@ class ShardChoice:
     @cached_property
     def _limit(self) -> int:
         """The part of all names that is drawn: that of the window's rows which the run reads."""
-        return (self.rows << STEM_BITS) // self.window
+        return (self.samples_to_read << STEM_BITS) // self.window
 
     def draws(self, stem: str) -> bool:
         """Whether the shard of this name is drawn; the others are taken only where the drawn ones have too few rows."""
@@ -117,14 +117,14 @@ class ShardChoice:
 
         Passes over those that are not sound, and over those whose games a merged one has taken over.
         """
-        chosen, rows, merged = list[Shard](), 0, set[str]()
+        chosen, samples, merged = list[Shard](), 0, set[str]()
         for shard in ordered:
             if shard.sha256[:STEM_DIGITS] in merged or not is_sound(shard):
                 continue
             chosen.append(shard)
             merged.update(shard.parts)
-            rows += shard.rows
-            if rows >= self.rows:
+            samples += shard.rows
+            if samples >= self.samples_to_read:
                 break
         return sorted(chosen, key=newest_first)
 

@@ -25,11 +25,11 @@ from ringrift_core.training.window import ShardStore, Window, WindowShard
 IntArray = npt.NDArray[np.int64]
 Float32Array = npt.NDArray[np.float32]
 
-SEGMENT_ROWS = 2_048  # about this many rows are replayed at a time
+SEGMENT_SAMPLES = 2_048  # about this many rows are replayed at a time
 BLOCK_CELLS = 1 << 22  # rows of a block times cells of the board: 65,536 rows on the smallest, 9,000 on the largest
 BLOCK_BATCHES = 4  # a block has rows for at least this many batches, or is the whole window
 VALIDATION_PARTS = 20  # one game in 20, chosen by its id, is kept for validation
-VALIDATION_ROWS = 4_096
+VALIDATION_SAMPLES = 4_096
 WEIGHT_EVEN = 0.5  # part of the weight that is equal for all rows; the rest is proportional to surprise (KataGo)
 WEIGHT_MAX = 4.0
 ALL = slice(None)
@@ -55,7 +55,7 @@ class StreamSegment:
 
 
 @dataclass(frozen=True, slots=True)
-class SampleRows:
+class TrainingSamples:
     """R training rows in memory: positions with their targets."""
 
     states: Int16Array  # [R, words]
@@ -71,12 +71,12 @@ class SampleRows:
     def __len__(self) -> int:
         return len(self.states)
 
-    def take(self, which: IntArray) -> "SampleRows":
+    def take(self, which: IntArray) -> "TrainingSamples":
         """Some of the rows, which may repeat."""
         sizes = np.diff(self.legal.offsets)[which]
         offsets = np.concatenate([[0], np.cumsum(sizes)])
         entries = np.repeat(self.legal.offsets[which] - offsets[:-1], sizes) + np.arange(offsets[-1])
-        return SampleRows(
+        return TrainingSamples(
             self.states[which],
             Ragged(self.legal.ids[entries], offsets),
             self.policy[entries],
@@ -93,7 +93,7 @@ class SampleRows:
 class DrawnBlock:
     """The rows of a block in memory, and the order in which they are drawn."""
 
-    rows: SampleRows
+    samples: TrainingSamples
     draws: IntArray  # row numbers, which may repeat
     batch: int
 
@@ -101,9 +101,9 @@ class DrawnBlock:
         """The number of full batches."""
         return len(self.draws) // self.batch
 
-    def take(self, number: int, which: slice = ALL) -> SampleRows:
+    def take(self, number: int, which: slice = ALL) -> TrainingSamples:
         """The rows of a batch, or some of them."""
-        return self.rows.take(self.draws[number * self.batch : (number + 1) * self.batch][which])
+        return self.samples.take(self.draws[number * self.batch : (number + 1) * self.batch][which])
 
 
 @dataclass(slots=True)
@@ -123,10 +123,10 @@ class SampleStream:
         """Cut the window into segments."""
         key = ConfigKey.parse(self.window.config_key)
         self._segments = [segment for shard in self.window.shards for segment in segments_of(shard)]
-        rows = max(BLOCK_CELLS // Board.of(key.board_type).cell_count, BLOCK_BATCHES * self.batch)
-        self.blocks = max(1, min(len(self._segments), self.window.rows // rows))
+        block_size = max(BLOCK_CELLS // Board.of(key.board_type).cell_count, BLOCK_BATCHES * self.batch)
+        self.blocks = max(1, min(len(self._segments), self.window.sample_count // block_size))
 
-    def batches(self) -> Iterator[SampleRows]:
+    def batches(self) -> Iterator[TrainingSamples]:
         """Yield batches from the cursor on, without end; the cursor is moved past each batch before it is yielded.
 
         StorageError when a shard is not what the window names, or the window has fewer rows than a batch.
@@ -140,21 +140,21 @@ class SampleStream:
                 self.cursor = replace(start, batch=number + 1)
                 yield block.take(number)
             self.cursor = self.after(start)
-        raise self.too_few_rows()
+        raise self.too_few_samples_error()
 
     def block(self, at: Cursor) -> "DrawnBlock":
         """Replay the block of a cursor and draw its rows; StorageError when a shard is not what the window names."""
-        rows = self._rows(self._block(at.epoch, at.block))
-        return DrawnBlock(rows, draw_rows(rows, self._generator(at.epoch, at.block + 1)), self.batch)
+        samples = self._load_training_samples(self._block(at.epoch, at.block))
+        return DrawnBlock(samples, draw_sample_indices(samples, self._generator(at.epoch, at.block + 1)), self.batch)
 
     def after(self, at: Cursor) -> Cursor:
         """The beginning of the next block."""
         return Cursor(at.epoch, at.block + 1) if at.block + 1 < self.blocks else Cursor(at.epoch + 1)
 
-    def too_few_rows(self) -> StorageError:
+    def too_few_samples_error(self) -> StorageError:
         """The error for a window in which no block fills a batch."""
         return StorageError(
-            f"the window's {self.window.rows} rows, without duplicates and validation games, do not fill a batch "
+            f"the window's {self.window.sample_count} rows, without duplicates and validation games, do not fill a batch "
             f"of {self.batch}: play more games, or choose a smaller batch"
         )
 
@@ -163,22 +163,22 @@ class SampleStream:
         order = self._generator(epoch, 0).permutation(len(self._segments))
         return [self._segments[number] for number in np.array_split(order, self.blocks)[block]]
 
-    def validation(self) -> SampleRows:
+    def validation(self) -> TrainingSamples:
         """Rows of games that are never trained on, the newest segments first."""
-        found: list[SampleRows] = []
-        for rows in self._segment_rows(self._segments, validation=True):
-            found.append(rows)
-            if sum(map(len, found)) >= VALIDATION_ROWS:
+        found: list[TrainingSamples] = []
+        for samples in self._replay_segments(self._segments, validation=True):
+            found.append(samples)
+            if sum(map(len, found)) >= VALIDATION_SAMPLES:
                 break
         return joined(found)
 
-    def _rows(self, segments: list[StreamSegment]) -> SampleRows:
+    def _load_training_samples(self, segments: list[StreamSegment]) -> TrainingSamples:
         """The rows for training in some segments, in their order; each shard is read once and then forgotten."""
         order = sorted(range(len(segments)), key=lambda number: segments[number].shard.sha256)
-        found = zip(order, self._segment_rows([segments[it] for it in order], validation=False), strict=True)
-        return joined([rows for _, rows in sorted(found, key=itemgetter(0))])
+        found = zip(order, self._replay_segments([segments[it] for it in order], validation=False), strict=True)
+        return joined([samples for _, samples in sorted(found, key=itemgetter(0))])
 
-    def _segment_rows(self, segments: Iterable[StreamSegment], *, validation: bool) -> Iterator[SampleRows]:
+    def _replay_segments(self, segments: Iterable[StreamSegment], *, validation: bool) -> Iterator[TrainingSamples]:
         """Yield the rows of each segment; a shard is read once for all of its segments that follow each other."""
         for _, group in groupby(segments, key=lambda it: it.shard.sha256):
             same = list(group)
@@ -189,7 +189,7 @@ class SampleStream:
             for segment in same:
                 samples = shard.samples(segment.first, segment.last)
                 wanted = np.flatnonzero(held[samples.row_of[:, 0]] == validation)
-                yield rows_of(samples, self.root_share if named.searched_by_net else 0.0).take(wanted)
+                yield add_training_targets(samples, self.root_share if named.searched_by_net else 0.0).take(wanted)
 
     def _generator(self, epoch: int, block: int) -> np.random.Generator:
         return np.random.Generator(np.random.Philox(key=philox_key(self.seed, epoch << 32 | block)))
@@ -201,14 +201,14 @@ def philox_key(seed: int, counter: int) -> npt.NDArray[np.uint64]:
 
 
 def segments_of(shard: WindowShard) -> list[StreamSegment]:
-    """Cut a shard's games into segments of about SEGMENT_ROWS rows."""
-    games = max(1, shard.games * SEGMENT_ROWS // max(1, shard.samples))
+    """Cut a shard's games into segments of about SEGMENT_SAMPLES rows."""
+    games = max(1, shard.games * SEGMENT_SAMPLES // max(1, shard.samples))
     return [StreamSegment(shard, first, min(first + games, shard.games)) for first in range(0, shard.games, games)]
 
 
-def rows_of(samples: Samples, root_share: float) -> SampleRows:
+def add_training_targets(samples: Samples, root_share: float) -> TrainingSamples:
     """Turn samples into rows; `root_share` as for `value_targets`."""
-    return SampleRows(
+    return TrainingSamples(
         samples.states,
         samples.legal,
         samples.policy,
@@ -241,12 +241,12 @@ def value_targets(samples: Samples, root_share: float) -> Float32Array:
     np.put_along_axis(found, samples.agents, samples.root_value, axis=1)
     np.put_along_axis(after, samples.agents, samples.win, axis=1)
     game = samples.row_of[:, 0]
-    rows = np.flatnonzero(np.append(game[1:] != game[:-1], [True]))  # the last one of each game
-    following = after[rows]
-    while len(rows):
-        found[rows] = following = root_share * found[rows] + (1 - root_share) * following
-        goes_on = (rows > 0) & (game[rows - 1] == game[rows])
-        rows, following = rows[goes_on] - 1, following[goes_on]
+    indices = np.flatnonzero(np.append(game[1:] != game[:-1], [True]))  # the last one of each game
+    following = after[indices]
+    while len(indices):
+        found[indices] = following = root_share * found[indices] + (1 - root_share) * following
+        goes_on = (indices > 0) & (game[indices - 1] == game[indices])
+        indices, following = indices[goes_on] - 1, following[goes_on]
     targets: Float32Array = np.take_along_axis(found, samples.agents, axis=1)
     return targets
 
@@ -256,11 +256,11 @@ def multipliers(words: int) -> IntArray:
     return np.random.Generator(np.random.Philox(key=words)).integers(0, 1 << 62, words) * 2 + 1
 
 
-def joined(parts: list[SampleRows]) -> SampleRows:
+def joined(parts: list[TrainingSamples]) -> TrainingSamples:
     """Concatenate rows."""
     starts = np.cumsum([0, *(len(part.legal.ids) for part in parts)])
     offsets = [part.legal.offsets[:-1] + start for part, start in zip(parts, starts, strict=False)]
-    return SampleRows(
+    return TrainingSamples(
         np.concatenate([part.states for part in parts]),
         Ragged(np.concatenate([part.legal.ids for part in parts]), np.concatenate([*offsets, starts[-1:]])),
         np.concatenate([part.policy for part in parts]),
@@ -273,21 +273,21 @@ def joined(parts: list[SampleRows]) -> SampleRows:
     )
 
 
-def weights_of(rows: SampleRows) -> Float32Array:
+def weights_of(samples: TrainingSamples) -> Float32Array:
     """The expected number of times that each row is drawn, [R]: more with surprise, less for repeated positions."""
-    if not len(rows):
+    if not len(samples):
         return np.zeros(0, np.float32)
-    mean = float(rows.surprise.mean())
-    surprise = rows.surprise / mean if mean > 0 else np.ones(len(rows), np.float32)
+    mean = float(samples.surprise.mean())
+    surprise = samples.surprise / mean if mean > 0 else np.ones(len(samples), np.float32)
     weights = np.minimum(WEIGHT_EVEN + (1 - WEIGHT_EVEN) * surprise, WEIGHT_MAX)
-    _, position, counts = np.unique(rows.position, return_inverse=True, return_counts=True)
+    _, position, counts = np.unique(samples.position, return_inverse=True, return_counts=True)
     held: Float32Array = (weights * np.minimum(1.0, REPEATS_MAX / counts[position])).astype(np.float32)
     return held
 
 
-def draw_rows(rows: SampleRows, rng: np.random.Generator) -> IntArray:
+def draw_sample_indices(samples: TrainingSamples, rng: np.random.Generator) -> IntArray:
     """Row numbers in random order, repeated by weight: 2.3 means twice, and a third time with probability 0.3."""
-    weights = weights_of(rows)
+    weights = weights_of(samples)
     times = np.floor(weights).astype(np.int64)
     times += rng.random(len(weights)) < weights - times
     numbers: IntArray = rng.permutation(np.repeat(np.arange(len(weights)), times))

@@ -96,7 +96,7 @@ class Trainer:
     def step(
         self, inputs: Inputs, targets: Targets, starts: IntArray | None = None, *, rate: float | None = None
     ) -> Losses:
-        """Learn from one batch; returns its losses, detached. Given its `row_starts`, only fp16 waits for a GPU.
+        """Learn from one batch; returns its losses, detached. Given its `sample_offsets`, only fp16 waits for a GPU.
 
         `rate` replaces the learning rate of the schedule.
         """

@@ -22,10 +22,10 @@ from ringrift_core.nn.fastest import GAIN, PRECISIONS, RunSettings, fp16_if_fast
 from ringrift_core.nn.net import Inputs, Net
 from ringrift_core.nn.stored_choice import cached_choice, kept_choice
 from ringrift_core.training.batches import BatchBuilder, Targets
-from ringrift_core.training.stream import SampleRows, SampleStream
+from ringrift_core.training.stream import SampleStream, TrainingSamples
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
-ROWS_LEAST = 16  # of a timed step
+TIMED_SAMPLES_MIN = 16  # of a timed step
 TRY_S = 2.0  # length of a try with another number of threads, and of the first pause before a try
 TRY_STEPS = 3  # least number of steps in a try, and between two tries
 TRY_GAIN = 1.1  # another number of threads is kept if it is faster by this factor
@@ -40,7 +40,7 @@ def sample_of(stream: SampleStream, assembler: BatchBuilder) -> Sample:
     """A function that returns the first rows of a stream; it replays them at its first call and keeps them."""
 
     @cache
-    def rows() -> SampleRows:
+    def rows() -> TrainingSamples:
         return next(stream.batches())
 
     return lambda count: assembler.assemble(rows().take(np.arange(count)), np.zeros(count, np.int64))
@@ -164,14 +164,14 @@ def fastest_steps(steps: StepTimer, allowed: TuningChoices, path: Path) -> RunSe
 
 def measure(steps: StepTimer, allowed: TuningChoices) -> RunSettings:
     """Time each precision on one thread, then double the threads with the faster one as long as that is a gain."""
-    few = steps.timed(allowed.precisions[0], 1, min(ROWS_LEAST, steps.batch))
-    rows = min(steps.batch, max(ROWS_LEAST, int(STEP_S * few.positions_per_s)))
-    timings = {precision: steps.timed(precision, 1, rows) for precision in allowed.precisions}
+    few = steps.timed(allowed.precisions[0], 1, min(TIMED_SAMPLES_MIN, steps.batch))
+    size = min(steps.batch, max(TIMED_SAMPLES_MIN, int(STEP_S * few.positions_per_s)))
+    timings = {precision: steps.timed(precision, 1, size) for precision in allowed.precisions}
     best = max(timings.values(), key=lambda timing: timing.positions_per_s)
     if allowed.allows_fp16(steps.device):
-        best = fp16_if_faster(timings["fp32"], timings["bf16"], partial(steps.timed, "fp16", 1, rows)) or best
+        best = fp16_if_faster(timings["fp32"], timings["bf16"], partial(steps.timed, "fp16", 1, size)) or best
     while best.threads < allowed.threads:
-        more = steps.timed(best.precision, min(2 * best.threads, allowed.threads), rows)
+        more = steps.timed(best.precision, min(2 * best.threads, allowed.threads), size)
         if more.positions_per_s <= GAIN * best.positions_per_s:
             break
         best = more

@@ -27,7 +27,7 @@ from ringrift_core.training.shard_choice import WHOLE_WINDOW, ShardChoice
 from ringrift_core.training.shard_inspector import ShardInspector, read_any
 from ringrift_core.training.survey import FoundShard, Survey
 
-NET_ROWS = 40_000  # from nets: with this many, a window has none from the heuristic, which have less to teach
+NET_SAMPLES_MIN = 40_000  # from nets: with this many, a window has none from the heuristic, which have less to teach
 
 Digest = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
 Count = Annotated[int, Field(ge=0, le=1 << 53)]  # exact as a float
@@ -88,7 +88,7 @@ class Window(WindowRecord):
         return self
 
     @property
-    def rows(self) -> int:
+    def sample_count(self) -> int:
         """Rows in the window, duplicates included."""
         return sum(shard.samples for shard in self.shards)
 
@@ -147,7 +147,7 @@ class ShardStore:
 class Past:
     """What had been made when a net was trained, as its file says."""
 
-    rows: int = 0
+    samples: int = 0
     evaluations: int = 0
 
 
@@ -219,14 +219,14 @@ def _named(it: FoundShard, duplicates: tuple[int, ...]) -> WindowShard:
 
 def _nets_first(shards: Iterable[FoundShard]) -> Iterator[FoundShard]:
     """The shards that nets have made; then those of the heuristic, if nets have made few rows."""
-    others, rows = list[FoundShard](), 0
+    others, samples = list[FoundShard](), 0
     for it in shards:
         if it.manifest.searched_by_net:
-            rows += it.rows
+            samples += it.rows
             yield it
         else:
             others.append(it)
-    if rows < NET_ROWS:
+    if samples < NET_SAMPLES_MIN:
         yield from others
 
 
@@ -239,5 +239,5 @@ def _evaluations(shards: list[FoundShard], rows_total: int, past: Past) -> int:
     counted = sum(it.manifest.head.evaluations for it in by_nets)
     if sum(it.rows for it in shards) >= rows_total:
         return counted
-    since = past if past.rows <= rows_total else Past()
-    return since.evaluations + (rows_total - since.rows) * counted // max(1, sum(it.rows for it in by_nets))
+    since = past if past.samples <= rows_total else Past()
+    return since.evaluations + (rows_total - since.samples) * counted // max(1, sum(it.rows for it in by_nets))

@@ -9,7 +9,7 @@ RECENT_MIN = 100_000
 RECENT_SHARE = 0.1  # of all rows; the window is smaller than this from 48 million rows on
 
 
-def window_rows(total: int) -> int:
+def replay_window_size(total: int) -> int:
     """The number of rows, the newest of `total`, that a window holds."""
     if total <= WINDOW_MIN:
         return total
@@ -19,7 +19,7 @@ def window_rows(total: int) -> int:
     return int(WINDOW_MIN + WINDOW_SCALE * grown)
 
 
-def recent_rows(total: int, samples: int) -> int:
+def recent_window_size(total: int, samples: int) -> int:
     """The most rows, the newest of `total`, from which a run of the loop draws its `samples`.
 
     A young net improves so quickly that most of the window comes from much weaker nets. Each row is drawn as often as

@@ -29,7 +29,7 @@ from ringrift_core.play.records import (
     PuzzlesResponse,
     Recording,
     ReviewResponse,
-    SeatRow,
+    SeatInfo,
 )
 from ringrift_core.play.shelf import Folders, Shelf
 from ringrift_core.play.tables import PERSON, Seated, Tables
@@ -58,7 +58,7 @@ class Chance:
 
     def choose(self, position: Snapshot, _who: str, _sims: int | None, _seconds: float | None = None) -> Found:
         """A legal decision with made-up findings."""
-        some = self._rng.permutation(Position(position.board, position.row.copy()).legal())[:SEARCHED]
+        some = self._rng.permutation(Position(position.board, position.state.copy()).legal())[:SEARCHED]
         shares = np.sort(self._rng.dirichlet(np.ones(len(some))))[::-1]
         values = self._rng.dirichlet(np.full(position.variant.players, 8.0))
         top = tuple((int(it), float(share), int(96 * share)) for it, share in zip(some, shares, strict=True))
@@ -82,7 +82,7 @@ def recorded(tape: Tape, name: str) -> Recording:
     """A game up to now as a recorded one."""
     game = str(tape.game.config_key)
     outcome, players = tape.game.outcome, tape.game.variant.players
-    seats = [SeatRow(name=f"v{it}", sha256=f"{it:x}" * 64, version=it, sims=96) for it in range(14, 14 - players, -1)]
+    seats = [SeatInfo(name=f"v{it}", sha256=f"{it:x}" * 64, version=it, sims=96) for it in range(14, 14 - players, -1)]
     return Recording(
         id=name, game=game, kind="gauntlet", node="node-011", at=time.time() - 600, seats=tuple(seats),
         winner=outcome and outcome.winner, reason=outcome and outcome.reason, turns=tape.game.turn, searched=True,
@@ -139,9 +139,9 @@ class Played:
 
     def _begin(self, body: dict) -> BaseModel:
         agents = [
-            Seated(PERSON, SeatRow(name="person"))
+            Seated(PERSON, SeatInfo(name="person"))
             if seat["who"] == PERSON
-            else Seated(seat["who"], SeatRow(name=seat["who"], sha256="e" * 64, sims=seat.get("sims")))
+            else Seated(seat["who"], SeatInfo(name=seat["who"], sha256="e" * 64, sims=seat.get("sims")))
             for seat in body["seats"]
         ]
         start = body["from"]

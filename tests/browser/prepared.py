@@ -19,10 +19,10 @@ from managers.rental.costs import Costs, KindCosts, MachineCosts
 from managers.rental.ledger import Phase
 from managers.report.advice_records import Advice, AdviceRow, Headline, Remedy
 from managers.report.advice_records import Remedy as Button
-from managers.report.condition_rows import CauseRow, WaitRow
+from managers.report.condition_rows import SlowdownCause, WaitRow
 from managers.report.curves import Curves, Sample, TestedNet, TrainedNet
 from managers.report.efficiency_text import describe_efficiency
-from managers.report.model_history import Ancestor, GateRow
+from managers.report.model_history import Ancestor, GateMatchup
 from managers.report.model_rows import ModelRow, ReignRow
 from managers.report.status_records import (
     ChampionStatus,
@@ -36,7 +36,6 @@ from managers.report.status_records import (
 )  # fmt: skip
 from p2p.api.answers import (
     ClusterUsageResponse,
-    CurveRow,
     EventsResponse,
     GateResponse,
     JobLogResponse,
@@ -44,6 +43,7 @@ from p2p.api.answers import (
     JobsResponse,
     LineageResponse,
     LogTailsResponse,
+    LossCurvePoint,
     LossCurveResponse,
     ModelsResponse,
     NodesResponse,
@@ -307,10 +307,10 @@ class Cluster:
         causes = ()
         if cause:
             remedy = remove if cause[0] == "silent" else None
-            causes = (CauseRow(kind=cause[0], text=cause[1] + self.stranger, value=1.0, remedy=remedy),)
+            causes = (SlowdownCause(kind=cause[0], text=cause[1] + self.stranger, value=1.0, remedy=remedy),)
         elif number == PAUSED:
             resume = Remedy(label="Resume", method="POST", path=f"/admin/nodes/{name}/resume", body={})
-            causes = (CauseRow(kind="work", text="paused for its owner", remedy=resume),)
+            causes = (SlowdownCause(kind="work", text="paused for its owner", remedy=resume),)
         return NodeRow(
             node_id=name, self=number == 3, session=1, cores=16, gpus=1, memory_bytes=1 << 36, alive=share > 0,
             draining=False, joined_at=self.now - DAY_S, public_key="", versions=PRESENT, voter=number < 3,
@@ -406,7 +406,7 @@ class Cluster:
         """The losses of a training."""
         steps = range(10, 4210, 20)
         points = [(step, {"total": 2 + 1.5 / (1 + step / 400), "policy": 1.4, "value": 0.5}) for step in steps]
-        rows = tuple(CurveRow(step=step, at=self.now, loss=loss, rows_per_s=1930.0) for step, loss in points)
+        rows = tuple(LossCurvePoint(step=step, at=self.now, loss=loss, rows_per_s=1930.0) for step, loss in points)
         return LossCurveResponse(points=rows, steps=6000)
 
     # ---- nets ----
@@ -432,7 +432,7 @@ class Cluster:
             return None
         old = digest(found.game, (found.version or 1) - 1)
         rows = tuple(
-            GateRow(
+            GateMatchup(
                 opponent=who, sha256=old if who == "champion" else "f" * 64, games=games, wins=int(games * share),
                 share=share, low=low, high=high, threshold=limit, outcome="passed",
             )

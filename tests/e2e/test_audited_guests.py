@@ -20,7 +20,7 @@ from ringrift_core.selfplay.manifest import ShardPart, ShardPlayer
 from ringrift_core.selfplay.reader import handle_request
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import write_columns
-from ringrift_core.selfplay.suspicion import LAST_ROWS
+from ringrift_core.selfplay.suspicion import LAST_SAMPLES
 from tests.commanded import added, training
 from tests.e2e.exchange_world import World, run
 from tests.exchange_files import GAME, NOON
@@ -155,7 +155,7 @@ def test_a_screening_has_a_fixed_size(tmp_path):
         begin(world)
         auditor, request = world[B].exchange.auditor, AuditRequest(guest=A, after=0)
         play(world, A, 10 * SCREENED_GAMES, seed=1)
-        assert SCREENED_GAMES < (await auditor.audit(request)).compared.rows <= SCREENED_GAMES * LAST_ROWS
+        assert SCREENED_GAMES < (await auditor.audit(request)).compared.rows <= SCREENED_GAMES * LAST_SAMPLES
 
     run(tmp_path, test, (OWNER, A, B))
 

@@ -28,7 +28,7 @@ from ringrift_core.training.window import ShardStore, commit_window
 from tests.commanded import digest, selfplay, training
 from tests.e2e.exchange_world import NAMES, Node, World, run
 from tests.exchange_files import GAME, NOON, content_of
-from tests.training_shards import games, rows_in, shard
+from tests.training_shards import count_samples, games, shard
 from tests.unit.managers.verdicts import played
 
 
@@ -302,7 +302,7 @@ def test_a_training_reads_the_shards_that_were_fetched_for_it(tmp_path: Path, mo
     """Also where its node has shards of its own that are older than the window."""
     monkeypatch.setattr(window_size, "WINDOW_MIN", 1000)
     monkeypatch.setattr(window_size, "WINDOW_SCALE", 0.0)
-    monkeypatch.setattr(shard_choice, "ROWS_LEAST", 400)
+    monkeypatch.setattr(shard_choice, "SAMPLES_READ_MIN", 400)
     if planted:
         monkeypatch.setattr(job_inputs, "ShardChoice", NewestHalf)
 
@@ -314,12 +314,12 @@ def test_a_training_reads_the_shards_that_were_fetched_for_it(tmp_path: Path, mo
         own, cluster, same = world["n2"].shards(), world.mesh.cluster, []
         for seed in range(5):
             changes = {"size": "nano", "seed": seed, "steps": 2, "batch": 16}
-            job = cluster.job(cluster.queued(training(rows_made=rows_in(*paths)).model_copy(update=changes)))
+            job = cluster.job(cluster.queued(training(rows_made=count_samples(*paths)).model_copy(update=changes)))
             await world["n2"].exchange.inputs.fetch(job)
             spec = spec_of(job, world["n2"].folder, cores=1, seed=0)
             window = commit_window(ShardStore(spec.data), ConfigKey.parse(GAME), NOON, None, ShardChoice.of(spec))
             used, fetched = {it.file[:-4] for it in window.shards}, world["n2"].shards() - own
-            assert 400 <= window.rows < 600
+            assert 400 <= window.sample_count < 600
             same.append(fetched == used - own and bool(fetched) and bool(used & own))
             shutil.rmtree(world["n2"].folder.fetched_shards(GAME))
             cluster.do(Cancel(job=job.id, reason="enough"))

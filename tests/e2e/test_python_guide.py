@@ -8,12 +8,12 @@ import ringrift
 from managers.runtime.node_folder import NodeFolder
 from tests.mesh_cluster import Cluster
 from tests.tidy import ROOT
-from tests.training_shards import KEY, rows_in, shard
+from tests.training_shards import KEY, count_samples, shard
 
 
 @pytest.mark.timeout(600)  # on a busy machine
 def test_the_examples_run(tmp_path, monkeypatch):
-    sample_count = rows_in(shard(NodeFolder(tmp_path / "data").shards(KEY)))
+    sample_count = count_samples(shard(NodeFolder(tmp_path / "data").shards(KEY)))
     examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/guide/python.md").read_text(), re.DOTALL)
     cluster, names, token = Cluster(tmp_path, ["data"]), {}, "the-admin-token-of-this-test"
     cluster.start(

@@ -19,7 +19,7 @@ from ringrift_core.training.run_folder import saved_step
 from tests.commanded import training
 from tests.e2e import exchange_world
 from tests.e2e.test_exchange import GAME, NAMES, Node, World, run
-from tests.training_shards import games, rows_in, shard, train
+from tests.training_shards import count_samples, games, shard, train
 
 OTHERS = ("n2", "n3")
 
@@ -28,7 +28,7 @@ def queued(world: World) -> str:
     """A training of the games that the first node has; all nodes have them."""
     path = shard(world["n1"].folder.shards(GAME), games(count=40, seed=3))
     changes = {"size": "nano", "steps": 6, "batch": 16, "save_every": 2, "max_age_hours": 0, "precision": "fp32"}
-    return world.mesh.cluster.queued(training(rows_made=rows_in(path)).model_copy(update=changes))
+    return world.mesh.cluster.queued(training(rows_made=count_samples(path)).model_copy(update=changes))
 
 
 def trained(node: Node, job: Job, steps: int) -> Path:

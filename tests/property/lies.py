@@ -10,7 +10,7 @@ import msgpack
 import numpy as np
 from pydantic import BaseModel, ValidationError
 
-from managers.cluster.machine_records import GpuRow, LackRow, MachineReport, NodeGpus, NodeResources
+from managers.cluster.machine_records import GpuReport, MachineCondition, MachineReport, NodeGpus, NodeResources
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import PRESENT, PROTOCOL
 from managers.deciders.gauntlet_parts import AheadChunk
@@ -226,11 +226,11 @@ class Member:
         )  # fmt: skip
         word = JobProgress(progress="step 3 of 9", silent_s=1.0, gauge=gauge)
         ahead = (AheadChunk(row=1, first=8, last=16),)
-        gpu = GpuRow(
+        gpu = GpuReport(
             index=0, name="H100", uuid="GPU-1", memory_bytes=80 << 30, memory_free_bytes=70 << 30, busy_percent=50.0,
             trouble="", jobs=tuple(it.id for it in mine[:1]), celsius=60.0, slowed_by_heat=False,
         )  # fmt: skip
-        lack = LackRow(kind="heat", text="it is hot", value=90.0, for_s=5.0)
+        lack = MachineCondition(kind="heat", text="it is hot", value=90.0, for_s=5.0)
         return NodeReport(
             session=self.session,
             versions=PRESENT,

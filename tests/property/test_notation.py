@@ -27,7 +27,7 @@ def check_bijection(position: Position) -> None:
     assert len(set(ids_of.values())) == len(ids_of)
     for ids in ids_of.values():
         if len(ids) > 1:
-            step = Position(position.board, position.row.copy())
+            step = Position(position.board, position.state.copy())
             for number, action_id in enumerate(ids, 1):
                 assert action_id in step.legal()
                 assert step.leaves_ply_open(action_id) == (number < len(ids))

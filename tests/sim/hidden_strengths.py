@@ -13,18 +13,18 @@ from managers.state.tasks import (
     CanaryBlocks,
     CanaryOutcome,
     CanaryTask,
+    GauntletMatchup,
     GauntletOutcome,
-    GauntletRow,
     GauntletTask,
     TrainingTask,
 )
-from ringrift_core.evaluation.gauntlet import CHUNK_GAMES, GauntletSettings, reason_of, row_of
+from ringrift_core.evaluation.gauntlet import CHUNK_GAMES, GauntletSettings, build_matchup_result, reason_of
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, SearchParameters, verdict_of
-from ringrift_core.evaluation.gauntlet_result import GauntletRow as StoredRow
+from ringrift_core.evaluation.gauntlet_result import MatchupResult as StoredRow
 from ringrift_core.evaluation.odds import share_of_elo
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.stored_match import Book, MatchAgent
-from ringrift_core.evaluation.thresholds import BETA, OpponentRole, Thresholds, alpha_of, gate_rows
+from ringrift_core.evaluation.thresholds import BETA, OpponentRole, Thresholds, alpha_of, matchup_rules
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS
 
@@ -146,7 +146,7 @@ class Strengths:
 
     def _row(self, task: GauntletTask, role: OpponentRole, opponent: str, number: int) -> StoredRow:
         form, players = task.form, ConfigKey.parse(task.game).players
-        rule = gate_rows(players, Thresholds(form.random, form.heuristic, form.champion))[role]
+        rule = matchup_rules(players, Thresholds(form.random, form.heuristic, form.champion))[role]
         test = Sprt(rule.h0, rule.h1, alpha_of(task.candidate_number), BETA)
         settings = GauntletSettings(games=form.games, games_max=form.games_max)
         least, most = settings.blocks(rule, players)
@@ -155,7 +155,7 @@ class Strengths:
         while played < most and test.outcome(_counts(wins[:played], players)) is SprtOutcome.UNDECIDED:
             played = min(played + CHUNK_GAMES // players, most)
         agent = net_agent(opponent) if role in {OpponentRole.CHAMPION, OpponentRole.ANCHOR} else _simple(role)
-        return row_of(rule, agent, test, _counts(wins[:played], players), f"{number:016x}")
+        return build_matchup_result(rule, agent, test, _counts(wins[:played], players), f"{number:016x}")
 
     def _ratings(self, *names: str) -> tuple[AgentRating, ...]:
         return tuple(AgentRating(sha256=name, sims=NET_SIMS, elo=self.elo[name], margin=30.0) for name in names)
@@ -174,9 +174,9 @@ def _simple(role: OpponentRole) -> MatchAgent:
     return MatchAgent(name=known.label, sha256=known.sha256, sims=None)
 
 
-def told_row(row: StoredRow) -> GauntletRow:
+def told_row(row: StoredRow) -> GauntletMatchup:
     """A row as a job reports it."""
-    return GauntletRow(
+    return GauntletMatchup(
         opponent=row.opponent.value,
         sha256=row.agent.sha256,
         games=row.games,

@@ -18,7 +18,7 @@ from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S, ARCHIVE_FILE_BYTES
 from p2p.exchange.job_inputs import AT_ONCE
 from p2p.exchange.replicas import takers
 from p2p.exchange.retention import choose_evicted, unneeded
-from ringrift_core.selfplay.merge_limits import ROWS_MAX
+from ringrift_core.selfplay.merge_limits import MERGED_SAMPLES_MAX
 from ringrift_core.training.shard_choice import ShardChoice
 
 if TYPE_CHECKING:
@@ -87,7 +87,7 @@ class Shards:
         """Store new games and have them copied."""
         sim = self._sim
         shard.sha256 = f"{self._rng.getrandbits(64):016x}"
-        shard.files = max(sim.plan.coarseness, ceil(shard.rows / ROWS_MAX))
+        shard.files = max(sim.plan.coarseness, ceil(shard.rows / MERGED_SAMPLES_MAX))
         shard.size_bytes = shard.games * GAME_BYTES + shard.files * FILE_BYTES
         self.by_game[shard.game].append(shard)
         self._store(node, shard)

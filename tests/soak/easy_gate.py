@@ -12,7 +12,7 @@ from managers.deciders import feedback_loop_controller, training_coordinator
 from managers.deciders.training_coordinator import gate_options
 from managers.state.tasks import GateOptions
 from ringrift_core.evaluation import thresholds
-from ringrift_core.evaluation.thresholds import GateRow, OpponentRole, PassRule
+from ringrift_core.evaluation.thresholds import MatchupRule, OpponentRole, PassRule
 from ringrift_core.jobs.spec import CanarySpec, GauntletSpec
 from ringrift_core.registry import promotion_policy
 
@@ -36,7 +36,7 @@ def ease() -> None:
         setattr(module, "gate_options", short_gate)  # noqa: B010
 
 
-def easy(row: GateRow) -> GateRow:
+def easy(row: MatchupRule) -> MatchupRule:
     """A row that asks for next to nothing."""
     needs = PassRule.NO_DISPROOF if row.opponent is OpponentRole.HEURISTIC else row.needs
     return replace(row, h0=H0, h1=H1, needs=needs)

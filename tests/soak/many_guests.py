@@ -26,7 +26,7 @@ from time import monotonic
 import aiohttp
 
 from benchmarks.node_process import NodeProcess, running_node
-from managers.cluster.machine_records import GpuRow, MachineReport, NodeGpus, NodeResources
+from managers.cluster.machine_records import GpuReport, MachineReport, NodeGpus, NodeResources
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import PRESENT
 from managers.jobs.data_counter import count_pause_s
@@ -137,7 +137,7 @@ class Guest:
         gauge = JobGauge(per_s=40 * random.random(), unsaved_games=123)
         progress = progress_of("selfplay", {"games": int(monotonic()), "model": A}, random.random(), 300, gauge)
         jobs = [RunningJob(job=job.id, fence=job.fence, word=progress) for job in self.fleet.jobs.get(self.name, ())]
-        gpu = GpuRow(
+        gpu = GpuReport(
             index=0, name="NVIDIA GeForce RTX 4090", uuid="u" * 40, memory_bytes=24 * GB, memory_free_bytes=9 * GB,
             busy_percent=93, trouble="", jobs=[running.job for running in jobs], celsius=70, slowed_by_heat=False,
         )  # fmt: skip

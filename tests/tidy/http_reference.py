@@ -7,8 +7,8 @@ from pydantic import BaseModel
 
 from managers.events.event_journal import EventRow
 from managers.report.advice_records import AdviceRow, Headline, Remedy
-from managers.report.condition_rows import CauseRow
-from managers.report.model_history import Ancestor, GateRow
+from managers.report.condition_rows import SlowdownCause
+from managers.report.model_history import Ancestor, GateMatchup
 from managers.report.model_rows import EloRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow
 from managers.runtime.condition import Condition
@@ -114,7 +114,7 @@ and its log there begins at byte 0. `ended`: the job has ended and all lines hav
 With `Accept: text/event-stream` the same objects come as server-sent events, even when the job moves. `event: end`
 ends the stream, and a client should not connect again. Such streams count with those of `GET /events`.
 """
-PLAY_ROWS = (play.PlyRow, play.SearchedPly, play.LegalPly, play.PlayerRow, play.DecidedPosition)
+PLAY_ROWS = (play.PlyDetails, play.SearchedPly, play.LegalPly, play.PlayerRow, play.DecidedPosition)
 MOVE_ROWS = (serving.Ply, serving.ConsideredPly, serving.GameResult, serving.ServedPlayer, serving.GamePlayers)
 ROWS = (
     Headline,
@@ -127,8 +127,8 @@ ROWS = (
     EloRow,
     DaemonRow,
     RollbackEvent,
-    CauseRow,
-    GateRow,
+    SlowdownCause,
+    GateMatchup,
     Ancestor,
     *PLAY_ROWS,
     *MOVE_ROWS,

@@ -37,7 +37,7 @@ from ringrift_core.errors import RingriftError
 
 NET_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.bare_net")
 GAMES = 400  # of the heuristic, to learn from
-PASSES, ROWS = 1000.0, 1 << 40  # enough that training never finishes on its own
+PASSES, SAMPLES = 1000.0, 1 << 40  # enough that training never finishes on its own
 AUTO_BATCH = 512  # what the loop chooses where one GPU plays and learns
 END_S = 1.0  # until the driver has forgotten processes that ended
 LOOKS, LOOK_S = 8, 0.25  # at the GPUs before anything runs there
@@ -242,7 +242,7 @@ class Trial:
             parent=sha256,
             seed=1,
             steps=1 << 30,
-            rows_made=ROWS,
+            rows_made=SAMPLES,
             games_made=GAMES,
             batch=self._batch,
             passes=PASSES,

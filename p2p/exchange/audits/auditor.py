@@ -25,7 +25,7 @@ from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, Manifest
 from ringrift_core.selfplay.reading import ShardReadRequest
-from ringrift_core.selfplay.suspicion import LAST_ROWS, Comparison, Suspicion
+from ringrift_core.selfplay.suspicion import LAST_SAMPLES, Comparison, Suspicion
 from ringrift_core.storage import make_folder, write_whole
 
 DOWNLOAD_S = 120.0
@@ -76,7 +76,7 @@ class Auditor:
                 return result
             compared, error = compared + result.compared, result.error or error
             read_games, auditable = read_games + result.games, auditable + result.auditable
-            games -= ceil(result.compared.rows / LAST_ROWS)
+            games -= ceil(result.compared.rows / LAST_SAMPLES)
         return AuditResult(compared=compared, games=read_games, auditable=auditable, error=error)
 
     async def _check_shard(self, guest: str, ref: Ref, games: int, deadline: float, reader: ShardReader) -> AuditResult:

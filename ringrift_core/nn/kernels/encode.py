@@ -13,7 +13,7 @@ from ringrift_core.game.rules.territory import fill_region
 
 
 @entry("g states longs bytes states")
-def observe_rows(g: Table, states: Rows, rows: Words, cells: Rows, values: Rows) -> None:
+def observe_states(g: Table, states: Rows, rows: Words, cells: Rows, values: Rows) -> None:
     """Write the cell fields [k, fields * cells] and the global fields [k, fields] of each row, on one thread."""
     for i in range(len(rows)):
         observe_cells(g, states[rows[i]], cells[i])

@@ -46,7 +46,7 @@ class HangDetector:
     """Looks ahead to the end of the movement, since a placement or a capture can force the move that hangs the game."""
 
     def __init__(self, position: Position, caller: Caller) -> None:
-        self._position = Position(position.board, position.row.copy())
+        self._position = Position(position.board, position.state.copy())
         self._caller = caller
         self._positions_left = LOOKAHEAD_POSITIONS_MAX
 
@@ -55,7 +55,7 @@ class HangDetector:
         position = self._position
         if position.read[at.PHASE] >= at.LINES:
             return True
-        before = position.row.copy()
+        before = position.state.copy()
         position.apply(decision)
         self._positions_left -= 1
         if position.read[at.PHASE] == at.LINES:
@@ -64,7 +64,7 @@ class HangDetector:
             is_safe = True
         else:
             is_safe = any(self.is_safe(following, depth + 1) for following in list_accepted(position, self._caller))
-        position.row[:] = before
+        position.state[:] = before
         return is_safe
 
 

@@ -115,7 +115,7 @@ def _encode_line(position: Position, decision: int) -> Move:
 
 def _encode_elimination(position: Position, decision: int) -> Move:
     cell = position.board.decode(decision).cell
-    point, rings = encode_cell(position.board, cell), rings_at(position.board, position.row, cell)
+    point, rings = encode_cell(position.board, cell), rings_at(position.board, position.state, cell)
     context = ELIMINATION_CONTEXTS[ply_text(position, (decision,)).split()[0]]
     return Move(
         "eliminate_rings_from_stack" if context else "forced_elimination",

@@ -104,7 +104,7 @@ def _list_openings(position: Position, accepted: list[int]) -> list[int]:
     board = position.board
     if (board.board_type, position.read[at.SEATS], position.read[at.PHASE]) != ("square8", 2, at.PLACEMENT):
         return []
-    if position.row[at.CODE : at.CODE + board.cell_count].any():
+    if position.state[at.CODE : at.CODE + board.cell_count].any():
         return []
     rings = {
         decision: action.number
@@ -117,4 +117,4 @@ def _list_openings(position: Position, accepted: list[int]) -> list[int]:
 
 def _build_game(position: Position) -> Game:
     variant = Variant(position.read[at.SEATS], position.read[at.LINE_LENGTH], bool(position.read[at.SWAP_OPEN]))
-    return Game(position.board, variant, position.row, None)
+    return Game(position.board, variant, position.state, None)

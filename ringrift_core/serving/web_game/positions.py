@@ -11,7 +11,15 @@ from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game.board import Board
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import PHASE_CODES, PHASE_NAMES, Row, Variant, new_row, per_seat, write_state
+from ringrift_core.game.state import (
+    PHASE_CODES,
+    PHASE_NAMES,
+    StateVector,
+    Variant,
+    initial_state,
+    per_seat,
+    write_state,
+)
 from ringrift_core.serving.web_game.messages import GameState, PastMove, Point, RulesOptions
 
 HEX_LINE_LENGTH = 4  # the game detects no shorter line on hex boards, whatever the number of players
@@ -32,10 +40,10 @@ def build_position(state: GameState) -> Position:
     movers = {move.player for move in state.move_history} or {state.current_player}
     swap = bool(options.swap_rule_enabled) and players == 2 and movers == {1}
     line_length = HEX_LINE_LENGTH if board.shape.hexagonal else board.line_length(players)
-    position = Position(board, new_row(board, Variant(players, line_length, swap)))
+    position = Position(board, initial_state(board, Variant(players, line_length, swap)))
     _write_board(position, state)
     _write_turn(position, state)
-    reset_rounds(position.row)
+    reset_rounds(position.state)
     _defer_territory_win(position)
     if not position.legal():
         raise RulesError(f"seat {state.current_player} has no legal move in {state.current_phase}")
@@ -53,7 +61,7 @@ def current_turn(state: GameState) -> list[PastMove]:
     return turn[::-1]
 
 
-def reset_rounds(row: Row) -> None:
+def reset_rounds(row: StateVector) -> None:
     """Count no rounds toward last player standing, and fill in the current round, which is an input of the nets."""
     seats = [seat for seat in range(1, row[at.SEATS] + 1) if row[at.HAND + seat] or row[at.RINGS + seat]]
     row[at.LPS_FIRST] = min(seats, default=0)
@@ -84,14 +92,14 @@ def _write_board(position: Position, state: GameState) -> None:
         "p": state.current_player,
         "f": PHASE_CODES[PHASE_NAMES.index(state.current_phase)],
     }
-    write_state(position.board, position.row, fields)
+    write_state(position.board, position.state, fields)
     for player in players:
-        position.row[at.ELIMINATED + player.player_number] = player.eliminated_rings
-        position.row[at.TERRITORY + player.player_number] = player.territory_spaces
+        position.state[at.ELIMINATED + player.player_number] = player.eliminated_rings
+        position.state[at.TERRITORY + player.player_number] = player.territory_spaces
 
 
 def _write_turn(position: Position, state: GameState) -> None:
-    row, phase, turn = position.row, position.read[at.PHASE], current_turn(state)
+    row, phase, turn = position.state, position.read[at.PHASE], current_turn(state)
     types = {move.type for move in turn}
     last = turn[-1] if turn else PastMove("", state.current_player)
     if turn:
@@ -118,12 +126,12 @@ def _defer_territory_win(position: Position) -> None:
 
     Lowering the counters by the difference makes the search and the net see the leader's true distance to a win.
     """
-    board, territory = position.board, per_seat(position.row, at.TERRITORY)
+    board, territory = position.board, per_seat(position.state, at.TERRITORY)
     minimum = board.territory_to_win(len(territory))
     if max(territory) >= minimum:
         difference = board.territory_to_win(2) - minimum
         for seat, cells in enumerate(territory, 1):
-            position.row[at.TERRITORY + seat] = max(0, cells - difference)
+            position.state[at.TERRITORY + seat] = max(0, cells - difference)
 
 
 def _find_own_stack(position: Position, *places: Point | str | None) -> int:

@@ -11,8 +11,8 @@ from typer.testing import CliRunner
 from config.environment import ConfigError
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.cluster.machine_records import GpuRow, Versions
-from managers.report.condition_rows import CauseRow
+from managers.cluster.machine_records import GpuReport, Versions
+from managers.report.condition_rows import SlowdownCause
 from managers.report.model_rows import ModelRow
 from managers.report.status import Sight, status_of
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, encode_status
@@ -64,16 +64,16 @@ NODES = encoded(
                 draining=False, joined_at=1, public_key="",
                 versions=Versions(ringrift="0.1.0", protocol=0, rules="ab" * 32, python="3.11"),
                 gpu_devices=(
-                    GpuRow(
+                    GpuReport(
                         index=0, name="H100", uuid="a", busy_percent=37.4, memory_bytes=80 * GIB,
                         memory_free_bytes=20 * GIB, trouble="", jobs=("selfplay-1",),
                     ),
-                    GpuRow(
+                    GpuReport(
                         index=1, name="MIG 1g", uuid="b", busy_percent=None, memory_bytes=None, memory_free_bytes=None,
                         trouble="",
                     ),
                 ),
-                games_per_h=412.4, expected_per_h=800, causes=(CauseRow(kind="heat", text="GPU 0 is 91 °C hot"),),
+                games_per_h=412.4, expected_per_h=800, causes=(SlowdownCause(kind="heat", text="GPU 0 is 91 °C hot"),),
             ),
         )
     )

@@ -13,7 +13,7 @@ from ringrift_core.evaluation.gauntlet import (
     GameGauntlet,
     GauntletOpponent,
     GauntletSettings,
-    RowProgress,
+    MatchupProgress,
     opponents_of,
 )
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet
@@ -91,7 +91,7 @@ def test_the_least_and_the_most_games_are_whole_blocks(settings, blocks, tmp_pat
 
 def test_no_test_is_looked_at_before_the_least_number_of_games(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(gauntlets, "CHUNK_GAMES", 10)
-    seen: list[RowProgress] = []
+    seen: list[MatchupProgress] = []
     runner = GameGauntlet(HEX, GauntletSettings(games=45), tmp_path)
     result = runner.run(
         weak(), [GauntletOpponent(OpponentRole.HEURISTIC, agent_of("heuristic", HEX))], NOW, seen.append

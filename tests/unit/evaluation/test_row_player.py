@@ -16,7 +16,7 @@ from ringrift_core.evaluation.row_player import (
     ChunkStarted,
     HelperLink,
     HelperPatience,
-    RowPlayer,
+    MatchupRunner,
     next_chunk,
 )
 from ringrift_core.evaluation.series import Series, SeriesHooks
@@ -56,7 +56,7 @@ class Table:
     remembered: frozenset[int] = frozenset()
     pace: HelperPatience = field(default_factory=HelperPatience)
 
-    def row(self, count: int) -> RowPlayer:
+    def row(self, count: int) -> MatchupRunner:
         table = self
 
         class Games(Series):
@@ -71,7 +71,7 @@ class Table:
         )
         self.series = series
         helpers = HelperLink(self, self.begun.append, lambda: None, lambda: self.now, self.sleep)
-        return RowPlayer(0, series, [(number, number + 1) for number in range(count)], helpers, self.pace)
+        return MatchupRunner(0, series, [(number, number + 1) for number in range(count)], helpers, self.pace)
 
     def sleep(self, seconds: float) -> None:
         self.now += seconds

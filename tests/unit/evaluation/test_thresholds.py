@@ -14,7 +14,7 @@ from ringrift_core.evaluation.thresholds import (
     PassRule,
     Thresholds,
     alpha_of,
-    gate_rows,
+    matchup_rules,
 )
 
 SHARES = {
@@ -36,13 +36,13 @@ SHARES = {
 
 @pytest.mark.parametrize("players", [2, 3, 4])
 def test_shares_are_those_of_the_table_at_the_same_odds(players):
-    rows = gate_rows(players)
+    rows = matchup_rules(players)
     assert {name: (round(row.h0, 4), round(row.h1, 4)) for name, row in rows.items()} == SHARES[players]
     assert all(row.opponent == name for name, row in rows.items())
 
 
 def test_caps_and_what_an_undecided_test_means():
-    assert [(row.cap, row.needs) for row in gate_rows(3).values()] == [
+    assert [(row.cap, row.needs) for row in matchup_rules(3).values()] == [
         (300, PassRule.PROOF),
         (400, PassRule.PROOF),
         (2000, PassRule.PROOF),
@@ -53,25 +53,25 @@ def test_caps_and_what_an_undecided_test_means():
 
 def test_h1_keeps_its_odds_ratio_under_an_override():
     """0.92 to 0.85 are odds 11.5 to 5.6667; at 0.9 that makes odds 9 * 2.02941."""
-    rows = gate_rows(2, Thresholds(random=0.9, heuristic=0.5))
+    rows = matchup_rules(2, Thresholds(random=0.9, heuristic=0.5))
     assert (rows[OpponentRole.RANDOM].h0, round(rows[OpponentRole.RANDOM].h1, 4)) == (0.9, 0.9481)
     assert (rows[OpponentRole.HEURISTIC].h0, round(rows[OpponentRole.HEURISTIC].h1, 4)) == (0.5, 0.5862)
-    assert rows[OpponentRole.CHAMPION] == gate_rows(2)[OpponentRole.CHAMPION]
-    assert round(gate_rows(4, Thresholds(random=0.9))[OpponentRole.RANDOM].h0, 4) == 0.75
+    assert rows[OpponentRole.CHAMPION] == matchup_rules(2)[OpponentRole.CHAMPION]
+    assert round(matchup_rules(4, Thresholds(random=0.9))[OpponentRole.RANDOM].h0, 4) == 0.75
 
 
 @given(st.floats(0.001, 0.999), st.sampled_from([2, 3, 4]))
 def test_every_override_makes_a_test(share, players):
-    for row in gate_rows(players, Thresholds(share, share, share)).values():
+    for row in matchup_rules(players, Thresholds(share, share, share)).values():
         Sprt(row.h0, row.h1)
 
 
 @pytest.mark.parametrize("wrong", [0.0, 1.0, -0.1, 1.5, float("nan"), 1 - 1e-16])
 def test_a_threshold_that_is_no_share_is_refused(wrong):
     with pytest.raises(RulesError, match="a threshold must be a share"):
-        gate_rows(2, Thresholds(heuristic=wrong))
+        matchup_rules(2, Thresholds(heuristic=wrong))
     with pytest.raises(RulesError, match="leaves no higher win rate"):
-        gate_rows(2, Thresholds(random=1 - 2e-16))
+        matchup_rules(2, Thresholds(random=1 - 2e-16))
 
 
 @pytest.mark.parametrize("players", [1, 5])
@@ -79,7 +79,7 @@ def test_other_numbers_of_players_are_refused(players):
     with pytest.raises(RulesError, match="2 to 4 players"):
         share_at(0.5, players)
     with pytest.raises(RulesError, match="2 to 4 players"):
-        gate_rows(players, DOCUMENTED)
+        matchup_rules(players, DOCUMENTED)
 
 
 def test_error_rates_of_a_reign_sum_to_the_whole():

@@ -81,9 +81,9 @@ def test_a_run_writes_a_candidate_with_its_lineage(tmp_path, data):
     assert made.head.data == {
         "window": window.sha256,
         "shards": len(window.shards),
-        "rows": window.rows,
+        "rows": window.sample_count,
         "games": 40,
-        "rows_total": window.rows,
+        "rows_total": window.sample_count,
         "games_total": 40,
         "evaluations": 4321,
         "newest_at": "2026-01-31T12:00:00+00:00",
@@ -110,7 +110,7 @@ def test_a_run_writes_a_candidate_with_its_lineage(tmp_path, data):
         "size_bytes": (asked.out / "candidate.pth").stat().st_size,
         "arch": "nano",
         "version": 1,
-        "rows": window.rows,
+        "rows": window.sample_count,
         "evaluations": 4321,
         "samples_total": 96,
         "validation": validation,
@@ -197,7 +197,7 @@ def test_a_net_from_elsewhere_begins_with_the_rows_here(tmp_path, data):
 
 def test_the_cost_of_selfplay_grows_from_the_parents_by_what_was_made_since(tmp_path, data):
     """Half of the rows ever made are not here; the parent was trained when there were these."""
-    rows = window_of(data).rows
+    rows = window_of(data).sample_count
     new_net(tmp_path / "new.pth", KEY, "nano", 1)
     plain = load_checkpoint(tmp_path / "new.pth")
     past = {"rows_total": rows, "evaluations": 10**6}
@@ -210,7 +210,7 @@ def test_the_cost_of_selfplay_grows_from_the_parents_by_what_was_made_since(tmp_
 
 def test_rows_that_were_deleted_count_towards_what_may_be_drawn(tmp_path, data):
     """As many as are there by default, and never fewer."""
-    rows = window_of(data).rows
+    rows = window_of(data).sample_count
     asked = spec(data, tmp_path / "run", batch=64, steps=2 * rows // 64, passes=1.0)
     with pytest.raises(RulesError, match=f"{rows} rows allow"):
         train(asked)
@@ -225,7 +225,7 @@ def test_rows_that_were_deleted_count_towards_what_may_be_drawn(tmp_path, data):
 def test_without_a_number_of_steps_a_run_goes_twice_over_the_window(tmp_path, data):
     asked = spec(data, tmp_path / "run", steps=0, batch=128)
     train(asked)
-    rows = read_window(asked.out / "window.json").rows
+    rows = read_window(asked.out / "window.json").sample_count
     assert candidate(asked).head.train["steps"] == 2 * rows // 128
 
 

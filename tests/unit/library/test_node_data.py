@@ -11,7 +11,7 @@ from managers.runtime.node_folder import NodeFolder
 from ringrift_core.commands.shard_snapshot import SNAPSHOT, snapshot_shards
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.training.run_folder import WINDOW
-from tests.training_shards import games, rows_in, shard, window_of
+from tests.training_shards import count_samples, games, shard, window_of
 from tests.typed import typed
 
 GAME = "square8_2p"  # not the commands' default
@@ -41,7 +41,7 @@ def test_each_game_is_loaded_once_newest_first(node, shards):
 
 
 def test_games_that_are_merged_during_loading_are_not_lost(node, shards):
-    expected, batches = rows_in(*shards), ringrift.iter_samples(node.root)
+    expected, batches = count_samples(*shards), ringrift.iter_samples(node.root)
     first = next(batches)
     shutil.rmtree(node.shards(GAME))
     shard(node.shards(GAME), key=GAME)
@@ -51,7 +51,7 @@ def test_games_that_are_merged_during_loading_are_not_lost(node, shards):
 def test_a_damaged_shard_is_skipped_with_a_warning(node, shards):
     shards[0].write_bytes(b"")
     with pytest.warns(UserWarning, match=f"{shards[0].name}: truncated"):
-        assert len(ringrift.load_samples(node.root)) == rows_in(shards[1])
+        assert len(ringrift.load_samples(node.root)) == count_samples(shards[1])
 
 
 def test_shard_commands_find_both_folders(node, shards):
@@ -72,7 +72,7 @@ def test_training_uses_all_games_and_the_settings(node, shards, tmp_path):
     settings = "size=nano steps=2 batch_size=8 weight_decay=1e-3 ema_decay=0.5 max_age_hours=0 precision=fp32"
     options = [f"--set=training.{setting}" for setting in settings.split()]
     result = typed("train", "--data-dir", node.root, "--out", tmp_path / "run", "--json", *options)
-    assert json.loads(result.stdout)["window"]["rows"] == rows_in(*shards)
+    assert json.loads(result.stdout)["window"]["rows"] == count_samples(*shards)
     spec = json.loads((tmp_path / "run/run.json").read_text())["spec"]
     assert (spec["weight_decay"], spec["ema"], spec["batch"]) == (0.001, 0.5, 8)
     assert not (tmp_path / "run" / SNAPSHOT).exists()

@@ -10,11 +10,11 @@ from managers.state.jobs import Job, JobStatus
 from managers.state.proposer import Proposer
 from managers.state.tasks import GateOptions, GauntletOutcome, GauntletTask
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.gauntlet import reason_of, row_of
+from ringrift_core.evaluation.gauntlet import build_matchup_result, reason_of
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, SearchParameters, verdict_of
 from ringrift_core.evaluation.sprt import Sprt
 from ringrift_core.evaluation.stored_match import Book
-from ringrift_core.evaluation.thresholds import OpponentRole, Thresholds, alpha_of, gate_rows
+from ringrift_core.evaluation.thresholds import OpponentRole, Thresholds, alpha_of, matchup_rules
 from ringrift_core.players.roster import agent_of
 from tests.commanded import GAME, KEY, NODE, START, Commanded, added
 from tests.sim.hidden_strengths import net_agent, told_row
@@ -30,11 +30,11 @@ def played(task: GauntletTask, blocks: tuple[int, ...] = STRONG) -> GauntletResu
     ]
     met += [(OpponentRole.CHAMPION, net_agent(task.champion))] if task.champion else []
     met += [(OpponentRole.ANCHOR, net_agent(anchor)) for anchor in task.anchors]
-    rules = gate_rows(KEY.players, Thresholds(task.form.random, task.form.heuristic, task.form.champion))
+    rules = matchup_rules(KEY.players, Thresholds(task.form.random, task.form.heuristic, task.form.champion))
     rows = []
     for number, (role, agent) in enumerate(met):
         test = Sprt(rules[role].h0, rules[role].h1, alpha_of(task.candidate_number))
-        rows.append(row_of(rules[role], agent, test, blocks, f"{number:016x}"))
+        rows.append(build_matchup_result(rules[role], agent, test, blocks, f"{number:016x}"))
         if not rows[-1].passes:
             break
     return GauntletResult(

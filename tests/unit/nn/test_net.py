@@ -10,7 +10,7 @@ from ringrift_core.game import Board
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import Row
+from ringrift_core.game.state import StateVector
 from ringrift_core.nn.arch import DISTANCES, RAY_WIDTH
 from ringrift_core.nn.net import Grid, Inputs, Net, ResidualBlock
 from ringrift_core.search.evaluator import Positions
@@ -103,7 +103,7 @@ def test_a_new_block_changes_nothing():
 # ---- the policy ----
 
 
-def line_cells(board: Board, row: Row, cell: int, axis: int, *, whole: bool) -> list[int]:
+def line_cells(board: Board, row: StateVector, cell: int, axis: int, *, whole: bool) -> list[int]:
     """The cells of a line, walked by coordinates over the markers as they stand once an open slide is done."""
     seat = int(row[at.PLAYER])
     markers = {i for i in range(board.cell_count) if row[at.CODE + i] == seat}
@@ -118,7 +118,7 @@ def line_cells(board: Board, row: Row, cell: int, axis: int, *, whole: bool) -> 
     return cells if whole else cells[: int(row[at.LINE_LENGTH])]
 
 
-def region_cells(board: Board, row: Row, cell: int, colour: int) -> list[int]:
+def region_cells(board: Board, row: StateVector, cell: int, colour: int) -> list[int]:
     """The cells that a walk over territory neighbours reaches without collapsed cells and border markers."""
     border = -1 if colour == at.REGION_COLOURS - 1 else (int(row[at.PLAYER]) - 1 + colour) % int(row[at.SEATS]) + 1
     reached, waiting = {cell}, [cell]
@@ -132,7 +132,7 @@ def region_cells(board: Board, row: Row, cell: int, colour: int) -> list[int]:
     return sorted(reached)
 
 
-def slow_logit(net: Net, row: Row, action_id: int, out: Tensor, special: Tensor) -> float:
+def slow_logit(net: Net, row: StateVector, action_id: int, out: Tensor, special: Tensor) -> float:
     """One logit from the head's planes [cells, planes + 2 * RAY_WIDTH] and its eight specials."""
     board = key_board(str(net.key))
     axes = len(board.axes)

@@ -8,7 +8,7 @@ import pytest
 from ringrift_core.errors import StorageError
 from ringrift_core.play.game_file import SUFFIX, path_of, prune, read_game, write_game
 from ringrift_core.play.game_watch import GameWatch
-from ringrift_core.play.records import SeatRow
+from ringrift_core.play.records import SeatInfo
 from ringrift_core.search.findings import RootFindings
 
 FOUND = RootFindings([0.4, 0.6], [(7, 0.5, 3), (9, 0.25, 1)])
@@ -22,7 +22,7 @@ class Watched:
         self.folder = folder
         self.choices: list[int] = []
         self.watch = GameWatch(folder, 1 << 20, "hex8_2p", "selfplay", lambda: self.now)
-        self.watch.players = [SeatRow(name="net"), SeatRow(name="other")]
+        self.watch.players = [SeatInfo(name="net"), SeatInfo(name="other")]
 
     def live(self) -> list[Path]:
         return sorted((self.folder / "live").glob(f"*{SUFFIX}"))

@@ -10,7 +10,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.play import shelf as shelf_module
 from ringrift_core.play.game_file import GAME_FORMAT, LIVE, path_of, write_game
 from ringrift_core.play.games_query import GamesQuery
-from ringrift_core.play.records import GameRow, SeatRow, after_cursor, cursor_at, page_of
+from ringrift_core.play.records import GameRow, SeatInfo, after_cursor, cursor_at, page_of
 from ringrift_core.play.shelf import LIVE_S, Folders, MissingGameError, Shelf
 from ringrift_core.selfplay import merge
 from ringrift_core.selfplay.played_game import PlayedGame
@@ -137,7 +137,7 @@ def test_games_with_search_data_are_listed_in_place_of_shards_unless_all_games_o
     [(f"{'ab' * 32} v14:64", "v14"), ("heuristic-v1:16", "heuristic-v1"), ("mine v2", "mine v2"), ("greedy", "greedy")],
 )
 def test_people_see_the_short_name_of_a_player(label: str, name: str):
-    assert SeatRow(name=label).name == name
+    assert SeatInfo(name=label).name == name
 
 
 def test_a_search_through_many_files_goes_on_at_the_next_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
@@ -160,7 +160,7 @@ def test_a_search_through_many_files_goes_on_at_the_next_page(tmp_path: Path, mo
 
 def test_pages_of_several_nodes_leave_nothing_out():
     def row(at: float, node: str) -> GameRow:
-        seats = (SeatRow(name="a"), SeatRow(name="b"))
+        seats = (SeatInfo(name="a"), SeatInfo(name="b"))
         return GameRow(
             id=f"{at:016.0f}~{node}", game="hex8_2p", kind="person", node=node, at=at, seats=seats, winner=1,
             reason="ring", turns=1, searched=False, plies=9,

@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from ringrift_core.play.records import SeatRow
+from ringrift_core.play.records import SeatInfo
 from ringrift_core.play.shelf import Folders, Shelf
 from ringrift_core.play.tables import PERSON, ConflictError, Seated, Tables
 from ringrift_core.play.tape import Tape, turn_along
 from tests.browser.played import Chance
 
-SEATS = [Seated("random", SeatRow(name="random", sha256="e" * 64)), Seated(PERSON, SeatRow(name=PERSON))]
+SEATS = [Seated("random", SeatInfo(name="random", sha256="e" * 64)), Seated(PERSON, SeatInfo(name=PERSON))]
 
 
 @pytest.mark.parametrize("swaps", [False, True])

@@ -12,11 +12,11 @@ from hypothesis import strategies as st
 from pydantic import ValidationError
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.gauntlet import row_of
-from ringrift_core.evaluation.gauntlet_result import GauntletResult, GauntletRow, SearchParameters, verdict_of
+from ringrift_core.evaluation.gauntlet import build_matchup_result
+from ringrift_core.evaluation.gauntlet_result import GauntletResult, MatchupResult, SearchParameters, verdict_of
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.stored_match import Book, MatchAgent
-from ringrift_core.evaluation.thresholds import OpponentRole, PassRule, Thresholds, alpha_of, gate_rows
+from ringrift_core.evaluation.thresholds import OpponentRole, PassRule, Thresholds, alpha_of, matchup_rules
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import agent_of
@@ -42,14 +42,14 @@ AGENTS = {
 
 def row(
     role: OpponentRole, blocks: tuple[int, ...], thresholds: Thresholds | None = None, **changes: Any
-) -> GauntletRow:
+) -> MatchupResult:
     """A row as a gauntlet makes it; `changes` pass the checks of the record."""
-    rule = gate_rows(len(blocks) - 1, thresholds or Thresholds())[role]
+    rule = matchup_rules(len(blocks) - 1, thresholds or Thresholds())[role]
     test = Sprt(rule.h0, rule.h1, alpha_of(1))
-    return row_of(rule, AGENTS[role], test, blocks, STEMS[role]).model_copy(update=changes)
+    return build_matchup_result(rule, AGENTS[role], test, blocks, STEMS[role]).model_copy(update=changes)
 
 
-def gauntlet(*rows: GauntletRow, **changes: Any) -> GauntletResult:
+def gauntlet(*rows: MatchupResult, **changes: Any) -> GauntletResult:
     """A gauntlet of these rows, past the checks of the record."""
     book = Book(name="book", sha256="0" * 64)
     search = SearchParameters(considered=16, visit_weight=50.0, value_weight=0.1)
@@ -77,7 +77,7 @@ PRESENT = PresentState(KEY, CHAMPION, RULES)
 POLICY = PromotionPolicy()
 
 
-def other(old: GauntletRow, **changes: Any) -> GauntletResult:
+def other(old: MatchupResult, **changes: Any) -> GauntletResult:
     """The passed gauntlet with one row told otherwise."""
     return gauntlet(*[each.model_copy(update=changes) if each is old else each for each in RESULT.rows])
 
@@ -221,7 +221,7 @@ def test_whatever_the_gauntlet_a_promotion_has_every_proof(rows, key, candidate,
             each.opponent
             for each in rows
             if Sprt(each.h0, each.h1, each.alpha, each.beta).outcome(each.blocks) is SprtOutcome.PASSED
-            and each.h0 >= gate_rows(2)[each.opponent].h0 - 1e-9
+            and each.h0 >= matchup_rules(2)[each.opponent].h0 - 1e-9
         }
         assert proven >= {OpponentRole.RANDOM, OpponentRole.HEURISTIC, OpponentRole.CHAMPION}
         assert all(each.outcome is not SprtOutcome.FAILED for each in rows)

@@ -252,12 +252,12 @@ def test_the_same_games_in_another_shard_are_found(tmp_path):
 
 
 def test_few_rows_at_a_time_are_as_good_as_many(path, tmp_path, monkeypatch):
-    monkeypatch.setattr(replay, "CHUNK_ROWS", 30)  # one game has about 20
+    monkeypatch.setattr(replay, "CHUNK_SAMPLES", 30)  # one game has about 20
     assert check_shard(path).fault is None
     hashes = read_shard(path).columns.hashes.copy()
     for game in range(4):
         refused(tampered(tmp_path / "a", path, hashes=np.where(np.arange(4) == game, 1, hashes)), ShardFault.REPLAY)
-    monkeypatch.setattr(replay, "CHUNK_ROWS", 0)
+    monkeypatch.setattr(replay, "CHUNK_SAMPLES", 0)
     assert check_shard(path).fault is None
 
 

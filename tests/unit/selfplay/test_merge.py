@@ -71,13 +71,13 @@ def test_nothing_counts_twice_before_or_after_the_parts_are_deleted(tmp_path: Pa
     for gone in ([], paths[:3]):
         delete(gone)
         now, later = index.scan(folder).of(KEY), commit_window(store, KEY, NOON, None)
-        assert (now.games, now.rows, now.evaluations) == (before.games, before.rows, before.evaluations)
+        assert (now.games, now.samples, now.evaluations) == (before.games, before.samples, before.evaluations)
         assert (later.games_total, later.rows_total) == (window.games_total, window.rows_total)
         assert later.evaluations_total == window.evaluations_total
         assert [len(it.duplicates) for it in later.shards] == [0, 0]
         assert [it.fault for it in check_folder(folder, 0.0).verdicts if it.fault] == []
     anew = ShardIndex(tmp_path / "anew.sqlite").scan(folder).of(KEY)
-    assert (anew.games, anew.rows, anew.evaluations) == (before.games, before.rows, before.evaluations)
+    assert (anew.games, anew.samples, anew.evaluations) == (before.games, before.samples, before.evaluations)
 
 
 def test_only_shards_that_were_played_alike_are_merged():
@@ -119,7 +119,7 @@ def test_large_shards_wait_until_a_day_of_games_has_followed_them():
 def test_only_shards_that_are_due_are_merged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """All are large here, and made in five consecutive hours."""
     paths = written(tmp_path)
-    monkeypatch.setattr(merge_limits, "LARGE_ROWS", 10)
+    monkeypatch.setattr(merge_limits, "LARGE_SAMPLES", 10)
     assert merge_folder(tmp_path, NOON + timedelta(days=1)) == []
     monkeypatch.setattr(merge_limits, "LARGE_AGE_S", 3599.0)
     shard(tmp_path, games(count=3, seed=7), hour=4)

@@ -19,7 +19,7 @@ from ringrift_core.search.gumbel import SearchSettings
 from ringrift_core.selfplay import second_search
 from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
 from ringrift_core.selfplay.search_settings import NET_VALUE_WEIGHT, net_search_settings
-from ringrift_core.selfplay.second_search import LAST_ROWS, compare
+from ringrift_core.selfplay.second_search import LAST_SAMPLES, compare
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import Shard, read_shard, write_shard
 from ringrift_core.selfplay.suspicion import Comparison, Suspicion
@@ -61,7 +61,7 @@ def shares(comparison: Comparison) -> list[float]:
 
 def test_an_honest_player_is_the_farther_one_half_of_the_time(honest):
     comparison = found(honest)
-    assert comparison.rows == LAST_ROWS * GAMES
+    assert comparison.rows == LAST_SAMPLES * GAMES
     assert shares(comparison) == pytest.approx([0.5, 0.5], abs=0.12)
     assert not Suspicion().accuses(comparison)
 

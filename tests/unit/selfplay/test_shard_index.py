@@ -41,7 +41,7 @@ def test_real_shards_are_counted_by_configuration(index, folder):
     two, three = index.totals(HEX), index.totals(THREE)
     assert (two.games, two.shards, two.shards_kept, two.evaluations) == (5, 1, 1, 70)
     assert (three.games, three.newest_at) == (4, NOON + timedelta(hours=2))
-    assert two.rows > 0
+    assert two.samples > 0
     assert found.totals == {"hex8_2p": two, "hex8_3p": three}
     assert (found.of(HEX), found.of(ConfigKey.parse("square8_2p"))) == (two, ShardTotals())
 
@@ -58,7 +58,7 @@ def test_deleted_shards_count_on(index, folder):
     found = index.scan(folder)
     assert (found.new, found.gone) == (0, 1)
     assert (before.shards_kept, found.of(HEX).shards_kept) == (3, 2)
-    assert (found.of(HEX).games, found.of(HEX).rows, found.of(HEX).shards) == (before.games, before.rows, 3)
+    assert (found.of(HEX).games, found.of(HEX).samples, found.of(HEX).shards) == (before.games, before.samples, 3)
     assert found.of(HEX).newest_at == NOON + timedelta(minutes=2)
     put(folder, manifest(2))
     assert index.scan(folder).of(HEX) == before

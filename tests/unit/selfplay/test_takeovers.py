@@ -17,7 +17,7 @@ from ringrift_core.selfplay.second_search import SIMS_MAX, auditable_samples
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import read_manifest, read_shard, write_shard
 from ringrift_core.selfplay.spool import pack_spool
-from ringrift_core.selfplay.suspicion import COVERAGE_GAMES, LAST_ROWS, Coverage, Suspicion
+from ringrift_core.selfplay.suspicion import COVERAGE_GAMES, LAST_SAMPLES, Coverage, Suspicion
 from ringrift_core.selfplay.unfinished import take_unfinished, write_unfinished
 from tests.unit.selfplay.test_second_search import HEAD, KEY, RandomMoves
 
@@ -47,7 +47,7 @@ def audit(folder, games, head=NET_HEAD, **limits):
 
 def test_only_samples_of_the_named_net_are_compared(tmp_path, games):
     result = audit(tmp_path / "true", games[0])
-    assert result.compared.rows == sum(min(LAST_ROWS, game.full[game.takeover :].sum()) for game in games[0])
+    assert result.compared.rows == sum(min(LAST_SAMPLES, game.full[game.takeover :].sum()) for game in games[0])
     assert not Suspicion().accuses(result.compared)
     assert Suspicion().accuses(audit(tmp_path / "all", [replace(game, takeover=0) for game in games[0]]).compared)
 
@@ -57,11 +57,11 @@ def test_a_player_that_names_the_wrong_net_is_still_accused(tmp_path, games):
 
 
 def test_a_sample_has_as_many_positions_as_without_changes_of_net(tmp_path, games):
-    assert 9 * LAST_ROWS < audit(tmp_path, games[0], games_max=10).compared.rows <= 10 * LAST_ROWS
+    assert 9 * LAST_SAMPLES < audit(tmp_path, games[0], games_max=10).compared.rows <= 10 * LAST_SAMPLES
 
 
 def test_a_built_in_player_cannot_claim_takeovers(tmp_path, games):
-    assert set(auditable_samples(read_shard(write_shard(tmp_path, games[0][-5:], HEAD)))) == {LAST_ROWS}
+    assert set(auditable_samples(read_shard(write_shard(tmp_path, games[0][-5:], HEAD)))) == {LAST_SAMPLES}
 
 
 def test_without_takeovers_only_moves_are_checked(tmp_path, games):
@@ -113,4 +113,4 @@ def test_coverage_is_low_only_while_nearly_all_samples_are_hidden():
         assert not coverage.is_low
     coverage = coverage.add(100 * COVERAGE_GAMES, COVERAGE_GAMES)
     assert coverage.is_low
-    assert not coverage.add(10, 10 * LAST_ROWS).is_low
+    assert not coverage.add(10, 10 * LAST_SAMPLES).is_low

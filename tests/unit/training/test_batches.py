@@ -12,19 +12,19 @@ from ringrift_core.game.rules import jit
 from ringrift_core.nn.encoder import Encoder
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.training.batches import BatchBuilder
-from ringrift_core.training.stream import SampleRows
-from tests.training_shards import all_rows, games, shard
+from ringrift_core.training.stream import TrainingSamples
+from tests.training_shards import all_samples, games, shard
 
 CPU = torch.device("cpu")
 CONFIGS = ["hex8_2p", "square8_3p", "hex8_4p"]
 
 
 @pytest.fixture(scope="module", params=CONFIGS)
-def made(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[str, SampleRows]:
+def made(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[str, TrainingSamples]:
     """Rows of a configuration; the last ones of a game have stacks, markers, territory."""
     key, folder = request.param, tmp_path_factory.mktemp("data")
     shard(folder, games(key, 6), key=key)
-    rows = all_rows(folder, key=key)
+    rows = all_samples(folder, key=key)
     return key, rows.take(np.arange(0, len(rows), max(1, len(rows) // 60)))
 
 

@@ -13,15 +13,15 @@ from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.net import Net
 from ringrift_core.training.batches import BatchBuilder
 from ringrift_core.training.losses import Losses
-from ringrift_core.training.stream import SampleRows
+from ringrift_core.training.stream import TrainingSamples
 from ringrift_core.training.trainer import Trainer, TrainerSettings
-from tests.training_shards import KEY, all_rows
+from tests.training_shards import KEY, all_samples
 
 STEPS, BATCH = 60, 32
 
 
 @pytest.fixture(scope="module")
-def rows(tmp_path_factory: pytest.TempPathFactory) -> tuple[SampleRows, SampleRows]:
+def rows(tmp_path_factory: pytest.TempPathFactory) -> tuple[TrainingSamples, TrainingSamples]:
     """Rows of the rules of thumb to train on, and of other games to judge by."""
     found = []
     for seed, count in ((1, 60), (2, 12)):
@@ -30,11 +30,11 @@ def rows(tmp_path_factory: pytest.TempPathFactory) -> tuple[SampleRows, SampleRo
             game=KEY, model="heuristic", out=folder, seed=seed, games=count, sims=0, deterministic=True
         )
         run_selfplay(asked, lambda _report: None, lambda: False)
-        found.append(all_rows(folder))
+        found.append(all_samples(folder))
     return found[0], found[1]
 
 
-def with_shuffled_policies(rows: SampleRows) -> SampleRows:
+def with_shuffled_policies(rows: TrainingSamples) -> TrainingSamples:
     """The entries of each target among the decisions of its row."""
     rng, policy = np.random.default_rng(1), rows.policy.copy()
     for first, last in zip(rows.legal.offsets, rows.legal.offsets[1:], strict=False):
@@ -42,12 +42,12 @@ def with_shuffled_policies(rows: SampleRows) -> SampleRows:
     return replace(rows, policy=policy)
 
 
-def with_shuffled_winners(rows: SampleRows) -> SampleRows:
+def with_shuffled_winners(rows: TrainingSamples) -> TrainingSamples:
     """The winners among the rows."""
     return replace(rows, value=rows.value[np.random.default_rng(1).permutation(len(rows))])
 
 
-def trained_on(rows: SampleRows, judged: SampleRows) -> Losses:
+def trained_on(rows: TrainingSamples, judged: TrainingSamples) -> Losses:
     """The losses on rows that are judged, of a net trained on others."""
     key = ConfigKey.parse(KEY)
     torch.manual_seed(1)

@@ -59,7 +59,7 @@ with LoaderPool(stream_of(Path(sys.argv[1])), builder, Rank(), 0, 2) as pool:
 @pytest.fixture
 def data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Three shards in three blocks, for this process and for loaders."""
-    monkeypatch.setattr(module, "SEGMENT_ROWS", 80)
+    monkeypatch.setattr(module, "SEGMENT_SAMPLES", 80)
     monkeypatch.setattr(module, "BLOCK_CELLS", 61 * 240)
     monkeypatch.setattr(loader_pool, "PROGRAM", ("-c", SMALL_BLOCKS))
     for seed in (1, 2, 3):

@@ -12,7 +12,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Inputs, Net, Outputs
 from ringrift_core.training.batches import BatchBuilder, Targets
 from ringrift_core.training.losses import losses_of, policy_loss
-from tests.training_shards import KEY, all_rows, games, shard
+from tests.training_shards import KEY, all_samples, games, shard
 
 COUNTS = torch.tensor([3, 2, 7, 1, 40, 2])
 Batch = tuple[Inputs, Targets]
@@ -22,7 +22,7 @@ Batch = tuple[Inputs, Targets]
 def batch(tmp_path_factory: pytest.TempPathFactory) -> Batch:
     folder = tmp_path_factory.mktemp("data")
     shard(folder, games(count=6))
-    rows = all_rows(folder).take(np.arange(0, 60, 2))
+    rows = all_samples(folder).take(np.arange(0, 60, 2))
     return BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu")).assemble(rows, np.zeros(30, np.int64))
 
 

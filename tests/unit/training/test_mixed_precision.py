@@ -11,7 +11,7 @@ from ringrift_core.training.batches import BatchBuilder
 from ringrift_core.training.stream import Cursor
 from ringrift_core.training.train_state import TrainState, read_state, write_state
 from ringrift_core.training.trainer import Trainer, TrainerSettings
-from tests.training_shards import KEY, all_rows, games, shard
+from tests.training_shards import KEY, all_samples, games, shard
 
 CPU = torch.device("cpu")
 
@@ -20,7 +20,9 @@ CPU = torch.device("cpu")
 def batch(tmp_path_factory):
     folder = tmp_path_factory.mktemp("data")
     shard(folder, games(count=6))
-    return BatchBuilder(ConfigKey.parse(KEY), CPU).assemble(all_rows(folder).take(np.arange(2)), np.zeros(2, np.int64))
+    return BatchBuilder(ConfigKey.parse(KEY), CPU).assemble(
+        all_samples(folder).take(np.arange(2)), np.zeros(2, np.int64)
+    )
 
 
 def make_trainer(scale=None, **options):

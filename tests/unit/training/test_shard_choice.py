@@ -12,9 +12,9 @@ import pytest
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.training import survey
-from ringrift_core.training.shard_choice import ROWS_LEAST, ShardChoice, newest_first
+from ringrift_core.training.shard_choice import SAMPLES_READ_MIN, ShardChoice, newest_first
 from ringrift_core.training.survey import Survey
-from ringrift_core.training.window_size import window_rows
+from ringrift_core.training.window_size import replay_window_size
 from tests.manifests import NOON, manifest, put
 
 KEY = ConfigKey.parse("hex8_2p")
@@ -50,12 +50,12 @@ def test_a_run_reads_all_of_a_small_window():
     everything = offered(1000)
     whole = chosen(ShardChoice(1000 * ROWS, 0, 1), everything)
     assert whole == everything[: -len(whole) - 1 : -1]
-    assert sum(it.rows for it in whole) - ROWS < window_rows(1000 * ROWS) <= sum(it.rows for it in whole)
+    assert sum(it.rows for it in whole) - ROWS < replay_window_size(1000 * ROWS) <= sum(it.rows for it in whole)
 
 
-@pytest.mark.parametrize(("samples", "rows"), [(300 * 256, ROWS_LEAST), (1_000_000, 1_000_000), (10**9, 10**9)])
+@pytest.mark.parametrize(("samples", "rows"), [(300 * 256, SAMPLES_READ_MIN), (1_000_000, 1_000_000), (10**9, 10**9)])
 def test_a_run_reads_a_row_for_each_sample_and_some_at_least(samples, rows):
-    assert ShardChoice(300_000_000, samples).rows == min(rows, window_rows(300_000_000))
+    assert ShardChoice(300_000_000, samples).samples_to_read == min(rows, replay_window_size(300_000_000))
 
 
 def choice_of(rows_made, steps):
@@ -72,17 +72,17 @@ def test_a_run_of_a_young_loop_reads_only_the_newest_rows(count, steps, newest):
     ("rows_made", "steps"), [(600_000, 2500), (600_000, 0), (50_000_000, 300)], ids=["long", "unlimited", "late"]
 )
 def test_other_runs_of_the_loop_have_the_whole_window(rows_made, steps):
-    assert choice_of(rows_made, steps).window == window_rows(rows_made)
+    assert choice_of(rows_made, steps).window == replay_window_size(rows_made)
 
 
 def test_a_run_reads_a_random_part_of_a_large_window():
-    shards, window = offered(5000), window_rows(5000 * ROWS) // ROWS
+    shards, window = offered(5000), replay_window_size(5000 * ROWS) // ROWS
     times = np.zeros(5000)
     for seed in range(300):
         mine = chosen(ShardChoice(5000 * ROWS, 300 * 256, seed), shards)
-        assert sum(it.rows for it in mine) == ROWS_LEAST
+        assert sum(it.rows for it in mine) == SAMPLES_READ_MIN
         times[[it.at for it in mine]] += 1
-    share = ROWS_LEAST / ROWS / window
+    share = SAMPLES_READ_MIN / ROWS / window
     ages = 5000 - np.arange(5000)
     assert times[ages < 0.6 * window].mean() == pytest.approx(300 * share, rel=0.03), "as many of all ages"
     assert times[ages < 0.6 * window].min() > 0
@@ -112,7 +112,7 @@ def test_a_few_new_shards_change_few_of_the_chosen():
 
 def test_where_most_shards_are_lost_a_run_takes_what_is_left():
     shards = offered(60)
-    assert len(chosen(ShardChoice(10**10, 300 * 256, 5), shards)) == ROWS_LEAST // ROWS
+    assert len(chosen(ShardChoice(10**10, 300 * 256, 5), shards)) == SAMPLES_READ_MIN // ROWS
     assert chosen(ShardChoice(10**10, 300 * 256, 5), shards[:20]) == shards[19::-1]
 
 
@@ -143,7 +143,7 @@ def test_a_run_reads_as_many_manifests_after_50_million_rows_as_after_5_million(
         choice = ShardChoice(count * ROWS, 300 * 256, 1)
         mine = choice.choose(Survey([folder_of(tmp_path / str(count), count, 0.0)], KEY).iter_by_priority(choice))
         found.append((len(read), sum(it.rows for it in mine)))
-    assert found == [(ROWS_LEAST // ROWS, ROWS_LEAST)] * 2
+    assert found == [(SAMPLES_READ_MIN // ROWS, SAMPLES_READ_MIN)] * 2
 
 
 def test_a_folder_is_read_in_the_order_of_the_choice(tmp_path):

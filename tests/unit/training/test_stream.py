@@ -15,14 +15,14 @@ from ringrift_core.training.stream import (
     REPEATS_MAX,
     VALIDATION_PARTS,
     Cursor,
-    SampleRows,
-    draw_rows,
+    TrainingSamples,
+    draw_sample_indices,
     finish_targets,
     value_targets,
     weights_of,
 )
 from ringrift_core.training.window import ShardStore
-from tests.training_shards import all_rows, games, shard, stream_of
+from tests.training_shards import all_samples, games, shard, stream_of
 
 FIELDS = ("states", "policy", "value", "ownership", "score", "surprise", "position")
 
@@ -30,21 +30,21 @@ FIELDS = ("states", "policy", "value", "ownership", "score", "surprise", "positi
 @pytest.fixture
 def data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Three shards, cut into segments of about 80 rows, about three of them in a block."""
-    monkeypatch.setattr(module, "SEGMENT_ROWS", 80)
+    monkeypatch.setattr(module, "SEGMENT_SAMPLES", 80)
     monkeypatch.setattr(module, "BLOCK_CELLS", 61 * 240)
     for seed in (1, 2, 3):
         shard(tmp_path / "data", games(count=16, seed=seed), hour=seed)
     return tmp_path / "data"
 
 
-def assert_same(one: SampleRows, other: SampleRows) -> None:
+def assert_same(one: TrainingSamples, other: TrainingSamples) -> None:
     for name in FIELDS:
         np.testing.assert_array_equal(getattr(one, name), getattr(other, name))
     np.testing.assert_array_equal(one.legal.ids, other.legal.ids)
     np.testing.assert_array_equal(one.legal.offsets, other.legal.offsets)
 
 
-def order_of(rows: SampleRows) -> list[int]:
+def order_of(rows: TrainingSamples) -> list[int]:
     return [int(number) for number in rows.position]
 
 
@@ -92,19 +92,19 @@ def test_a_stream_goes_on_from_any_cursor(data):
 
 def test_every_row_for_training_is_drawn_as_often_as_it_weighs(data):
     """Over many passes; the last rows of a block that fill no batch are left out."""
-    rows = all_rows(data)
+    rows = all_samples(data)
     weights = weights_of(rows)
     rng = np.random.default_rng(1)
     times = np.zeros(len(rows))
     for _ in range(400):
-        times += np.bincount(draw_rows(rows, rng), minlength=len(rows))
+        times += np.bincount(draw_sample_indices(rows, rng), minlength=len(rows))
     assert np.abs(times / 400 - weights).max() < 0.15
     assert np.corrcoef(times, weights)[0, 1] > 0.99
 
 
 def test_weights_follow_surprise_up_to_a_bound(data):
-    rows = all_rows(data).take(np.arange(5))
-    chosen = SampleRows(
+    rows = all_samples(data).take(np.arange(5))
+    chosen = TrainingSamples(
         *(rows.states, rows.legal, rows.policy, rows.value, rows.ownership, rows.score, rows.finish),
         surprise=np.array([0, 0.5, 1, 1.5, 2], np.float32),
         position=np.arange(5),
@@ -121,14 +121,14 @@ def test_weights_follow_surprise_up_to_a_bound(data):
 
 
 def test_positions_that_repeat_count_no_more_than_a_few_times(data):
-    row = all_rows(data).take(np.zeros(100, np.int64))
+    row = all_samples(data).take(np.zeros(100, np.int64))
     assert weights_of(row).sum() == pytest.approx(REPEATS_MAX)
     assert weights_of(row.take(np.arange(REPEATS_MAX))).sum() == pytest.approx(REPEATS_MAX)
-    assert len(draw_rows(row.take(np.zeros(0, np.int64)), np.random.default_rng(1))) == 0
+    assert len(draw_sample_indices(row.take(np.zeros(0, np.int64)), np.random.default_rng(1))) == 0
 
 
 def test_equal_positions_have_equal_numbers_and_others_do_not(data):
-    rows = all_rows(data)
+    rows = all_samples(data)
     states = {state.tobytes() for state in rows.states}
     assert len(states) == len(set(order_of(rows)))
     starts = all_rows_of_starts(data)
@@ -140,7 +140,7 @@ def all_rows_of_starts(data: Path) -> list[int]:
     found = []
     for segment in stream._segments:
         samples = stream.store.read(segment.shard).samples(segment.first, segment.last)
-        rows = module.rows_of(samples, 0.0)
+        rows = module.add_training_targets(samples, 0.0)
         found += [number for number, choice in zip(order_of(rows), samples.row_of[:, 1], strict=True) if choice == 0]
     return found
 
@@ -153,12 +153,12 @@ def test_no_game_kept_for_validation_is_trained_on(data):
     for path in paths:
         held = read_shard(path)
         samples, ids = held.samples(), held.game_ids()
-        numbers = order_of(module.rows_of(samples, 0.0))
+        numbers = order_of(module.add_training_targets(samples, 0.0))
         for number, game in zip(numbers, samples.row_of[:, 0], strict=True):
             expected[ids[game] in kept].append(number)
     assert 0 < len(kept) < 10
     assert sorted(order_of(stream.validation())) == sorted(expected[True])
-    assert sorted(order_of(all_rows(data))) == sorted(expected[False])
+    assert sorted(order_of(all_samples(data))) == sorted(expected[False])
     seen = {number for rows in islice(stream.batches(), 100) for number in order_of(rows)}
     assert seen <= set(expected[False])
     assert not seen & (set(expected[True]) - set(expected[False]))
@@ -167,7 +167,7 @@ def test_no_game_kept_for_validation_is_trained_on(data):
 def test_validation_takes_the_newest_games_first_and_no_more_than_it_needs(data, monkeypatch):
     monkeypatch.setattr(module, "VALIDATION_PARTS", 3)
     everything = order_of(stream_of(data).validation())
-    monkeypatch.setattr(module, "VALIDATION_ROWS", 1)
+    monkeypatch.setattr(module, "VALIDATION_SAMPLES", 1)
     some = order_of(stream_of(data).validation())
     assert 0 < len(some) < len(everything)
     assert some == everything[: len(some)]
@@ -180,8 +180,8 @@ def test_duplicates_are_neither_trained_on_nor_validated_with(tmp_path):
     shard(tmp_path / "twice", [*played[:30], *games(count=4, seed=7)], hour=4)
     shard(tmp_path / "more", games(count=4, seed=7))
     assert [len(it.duplicates) for it in stream_of(tmp_path / "twice").window.shards] == [0, 30]
-    once = order_of(all_rows(tmp_path / "once", tmp_path / "more"))
-    assert sorted(order_of(all_rows(tmp_path / "twice"))) == sorted(once)
+    once = order_of(all_samples(tmp_path / "once", tmp_path / "more"))
+    assert sorted(order_of(all_samples(tmp_path / "twice"))) == sorted(once)
     once = order_of(stream_of(tmp_path / "once", tmp_path / "more").validation())
     assert sorted(order_of(stream_of(tmp_path / "twice").validation())) == sorted(once)
 
@@ -193,9 +193,9 @@ def test_root_values_of_nets_are_mixed_in_and_those_of_rules_of_thumb_are_not(tm
     path = shard(tmp_path / "thumb", played, players=thumb)
     shard(tmp_path / "net", played, players=net)
     samples = read_shard(path).samples()
-    wins = all_rows(tmp_path / "thumb").value
+    wins = all_samples(tmp_path / "thumb").value
     assert set(np.unique(wins)) == {0.0, 1.0}
-    mixed = all_rows(tmp_path / "net").value  # with a share of 0.2
+    mixed = all_samples(tmp_path / "net").value  # with a share of 0.2
     assert len(samples) == len(mixed)  # none of these games is kept for validation
     np.testing.assert_allclose(mixed, value_targets(samples, 0.2), atol=1e-6)
     np.testing.assert_allclose(mixed.sum(1), 1, atol=1e-3)  # root values are float16
@@ -222,7 +222,7 @@ def test_a_value_target_looks_at_what_the_search_finds_later(tmp_path, key):
 def test_root_values_as_float16_sum_to_one_with_four_seats(tmp_path):
     shard(tmp_path, games("hex8_4p", 4), key="hex8_4p")
     stream = stream_of(tmp_path, key="hex8_4p", root_share=1.0)
-    values = stream._rows(stream._segments).value
+    values = stream._load_training_samples(stream._segments).value
     assert values.shape[1] == 4
     np.testing.assert_allclose(values.sum(1), 1, atol=2e-3)
 
@@ -230,7 +230,9 @@ def test_root_values_as_float16_sum_to_one_with_four_seats(tmp_path):
 def test_a_window_smaller_than_a_batch_is_an_error_that_says_so(tmp_path):
     shard(tmp_path, games(count=4))
     stream = stream_of(tmp_path, batch=4096)
-    with pytest.raises(StorageError, match=rf"window's {stream.window.rows} rows.* do not fill a batch of 4096: play"):
+    with pytest.raises(
+        StorageError, match=rf"window's {stream.window.sample_count} rows.* do not fill a batch of 4096: play"
+    ):
         next(stream.batches())
 
 
@@ -255,7 +257,7 @@ def test_many_small_shards_fill_a_batch_that_none_of_them_fills(tmp_path, monkey
 def test_a_block_is_bounded_whatever_the_window_holds(data):
     """BLOCK_CELLS allows 240 rows, three segments."""
     stream = stream_of(data)
-    assert stream.blocks == stream.window.rows // 240 > 2
+    assert stream.blocks == stream.window.sample_count // 240 > 2
     blocks = [stream._block(0, number) for number in range(stream.blocks)]
     assert max(map(len, blocks)) - min(map(len, blocks)) <= 1
     assert {(it.shard.file, it.first) for block in blocks for it in block} == {
@@ -266,10 +268,10 @@ def test_a_block_is_bounded_whatever_the_window_holds(data):
 def test_a_block_and_the_validation_read_each_shard_once(data, monkeypatch):
     """A merged shard has hundreds of segments."""
     stream, read = stream_of(data), list[str]()
-    one_by_one = [stream._rows([segment]) for segment in stream._segments]
+    one_by_one = [stream._load_training_samples([segment]) for segment in stream._segments]
     real = ShardStore.read
     monkeypatch.setattr(ShardStore, "read", lambda self, shard: read.append(shard.file) or real(self, shard))
-    assert_same(stream._rows(stream._segments), module.joined(one_by_one))
+    assert_same(stream._load_training_samples(stream._segments), module.joined(one_by_one))
     assert sorted(read) == sorted(it.file for it in stream.window.shards)
     read.clear()
     stream.validation()
@@ -328,7 +330,7 @@ def test_a_cursor_counts_passes_blocks_and_batches(data):
 
 
 def test_taken_rows_keep_what_belongs_to_them(data):
-    rows = all_rows(data)
+    rows = all_samples(data)
     which = np.array([7, 3, 3, 0])
     taken = rows.take(which)
     assert taken.legal.is_valid()

@@ -15,11 +15,11 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Inputs, Net, Outputs
 from ringrift_core.training import trainer as module
-from ringrift_core.training.batch_encoder import row_starts
+from ringrift_core.training.batch_encoder import sample_offsets
 from ringrift_core.training.batch_parts import parts_of
 from ringrift_core.training.batches import BatchBuilder, Targets
 from ringrift_core.training.trainer import CLIP, Trainer, TrainerSettings, parameter_groups, rate_share
-from tests.training_shards import KEY, all_rows, games, shard
+from tests.training_shards import KEY, all_samples, games, shard
 
 CPU = torch.device("cpu")
 Batch = tuple[Inputs, Targets]
@@ -30,7 +30,7 @@ def batches(tmp_path_factory: pytest.TempPathFactory) -> list[Batch]:
     """Three batches of 16 rows."""
     folder = tmp_path_factory.mktemp("data")
     shard(folder, games(count=6))
-    rows = all_rows(folder)
+    rows = all_samples(folder)
     assembler = BatchBuilder(ConfigKey.parse(KEY), CPU)
     parts = np.random.default_rng(1).permutation(len(rows))[:48].reshape(3, 16)
     return [assembler.assemble(rows.take(part), np.zeros(16, np.int64)) for part in parts]
@@ -137,7 +137,7 @@ def test_ranks_split_their_batches_as_the_smallest_gpu_needs_it(tmp_path):
 def test_a_batch_is_split_in_the_same_way_with_and_without_its_row_starts(batches):
     inputs, targets = batches[0]
     names = ("counts", "rays", "member_of")
-    starts = row_starts({name: getattr(inputs, name).numpy() for name in names})
+    starts = sample_offsets({name: getattr(inputs, name).numpy() for name in names})
     found = [list(parts_of(inputs, targets, 3, given)) for given in (None, starts)]
     for (one, _, share), (other, _, _) in zip(*found, strict=True):
         assert all(torch.equal(getattr(one, it.name), getattr(other, it.name)) for it in fields(Inputs))
@@ -170,7 +170,7 @@ def test_a_step_reads_nothing_back_from_the_device(batches, parts):
     trainer = Trainer(new_net(), TrainerSettings(steps=10), CPU, bf16=True)  # on a CPU, bf16 takes the way of a GPU
     trainer._parts = parts
     inputs, targets = batches[0]
-    starts = row_starts({name: getattr(inputs, name).numpy() for name in ("counts", "rays", "member_of")})
+    starts = sample_offsets({name: getattr(inputs, name).numpy() for name in ("counts", "rays", "member_of")})
     with Waits() as waits:
         trainer._differentiate(inputs, targets, starts)
         torch.nn.utils.clip_grad_norm_(trainer.net.parameters(), CLIP)

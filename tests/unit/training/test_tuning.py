@@ -9,7 +9,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.training import tuning
 from ringrift_core.training.batches import BatchBuilder
 from ringrift_core.training.tuning import StepTimer, ThreadTuner, TuningChoices, fastest_steps, measure
-from tests.training_shards import KEY, all_rows, shard
+from tests.training_shards import KEY, all_samples, shard
 
 CPU = torch.device("cpu")
 NEW = {"fp32": 100.0, "bf16": 190.0}  # samples/s on one thread of a processor with bf16 instructions
@@ -78,7 +78,7 @@ def test_where_there_is_no_choice_nothing_is_timed_or_written(tmp_path, steps):
 
 def test_real_steps_are_timed_and_leave_the_net_as_it_is(tmp_path):
     shard(tmp_path)
-    rows, assembler = all_rows(tmp_path), BatchBuilder(ConfigKey.parse(KEY), CPU)
+    rows, assembler = all_samples(tmp_path), BatchBuilder(ConfigKey.parse(KEY), CPU)
     asked: list[int] = []
 
     def sample(count: int):

@@ -19,9 +19,9 @@ from ringrift_core.training import window as replay_window
 from ringrift_core.training import window_size
 from ringrift_core.training.shard_choice import ShardChoice
 from ringrift_core.training.window import Past, ShardStore, Window, commit_window, read_window
-from ringrift_core.training.window_size import window_rows
+from ringrift_core.training.window_size import replay_window_size
 from tests.played_games import edited_manifest, tampered, with_content
-from tests.training_shards import KEY, NOON, bare, games, rows_in, shard, window_of
+from tests.training_shards import KEY, NOON, bare, count_samples, games, shard, window_of
 
 NET, OTHER = ShardPlayer("net", "cd" * 32), ShardPlayer("old net", "ef" * 32)
 
@@ -36,28 +36,28 @@ def reasons(window: Window) -> dict[str, str]:
 
 def test_the_window_grows_by_a_power_law():
     """By hand: 250,000 + 0.4 * (n^0.65 - 250,000^0.65) / (0.65 * 250,000^-0.35)."""
-    assert [window_rows(n) for n in (0, 1, 249_999, 250_000)] == [0, 1, 249_999, 250_000]
-    assert window_rows(1_000_000) == 474_967
-    assert window_rows(10_000_000) == 1_788_252
-    assert window_rows(100_000_000) == 7_654_480
+    assert [replay_window_size(n) for n in (0, 1, 249_999, 250_000)] == [0, 1, 249_999, 250_000]
+    assert replay_window_size(1_000_000) == 474_967
+    assert replay_window_size(10_000_000) == 1_788_252
+    assert replay_window_size(100_000_000) == 7_654_480
 
 
 def test_a_window_never_shrinks_when_rows_are_added():
-    sizes = [window_rows(n) for n in range(0, 3_000_000, 1009)]
+    sizes = [replay_window_size(n) for n in range(0, 3_000_000, 1009)]
     assert sizes == sorted(sizes)
     assert all(size <= n for size, n in zip(sizes, range(0, 3_000_000, 1009), strict=True))
 
 
 def test_only_the_newest_rows_count(tmp_path, monkeypatch):
     paths = [shard(tmp_path, games(count=8, seed=seed), hour=-seed) for seed in range(1, 6)]  # the first is the newest
-    monkeypatch.setattr(window_size, "WINDOW_MIN", rows_in(paths[0]) + 1)
+    monkeypatch.setattr(window_size, "WINDOW_MIN", count_samples(paths[0]) + 1)
     monkeypatch.setattr(window_size, "WINDOW_SCALE", 0.0)
     window = window_of(tmp_path)
     assert files(window) == [paths[0].name, paths[1].name]  # one row more than the newest has
     assert window.newest_at == NOON - timedelta(hours=1)
     assert window.oldest_at == NOON - timedelta(hours=2)
-    assert (window.rows, window.games) == (rows_in(*paths[:2]), 16)
-    assert (window.rows_total, window.games_total) == (rows_in(*paths), 40)
+    assert (window.sample_count, window.games) == (count_samples(*paths[:2]), 16)
+    assert (window.rows_total, window.games_total) == (count_samples(*paths), 40)
 
 
 def test_a_short_run_reads_the_whole_window_unless_its_spec_asks_for_the_recent_one(tmp_path, monkeypatch):
@@ -69,7 +69,7 @@ def test_a_short_run_reads_the_whole_window_unless_its_spec_asks_for_the_recent_
         choice = ShardChoice.of(run)
         return files(commit_window(ShardStore((tmp_path,)), ConfigKey.parse(KEY), NOON, None, choice))
 
-    assert read() == read(rows_made=rows_in(*paths)) == [it.name for it in paths]
+    assert read() == read(rows_made=count_samples(*paths)) == [it.name for it in paths]
     assert read(recent_window=True) == [paths[0].name]
 
 
@@ -77,9 +77,9 @@ def test_rows_of_the_heuristic_count_while_nets_have_made_few(tmp_path, monkeypa
     heuristic = ShardPlayer("heuristic-v1", HEURISTIC_V1_DIGEST)
     shard(tmp_path, games(seed=1), players=(heuristic, OTHER), hour=1)
     mine = shard(tmp_path, games(seed=2), players=(NET, OTHER))
-    monkeypatch.setattr(replay_window, "NET_ROWS", rows_in(mine) + 1)
+    monkeypatch.setattr(replay_window, "NET_SAMPLES_MIN", count_samples(mine) + 1)
     assert len(files(window_of(tmp_path))) == 2
-    monkeypatch.setattr(replay_window, "NET_ROWS", rows_in(mine))
+    monkeypatch.setattr(replay_window, "NET_SAMPLES_MIN", count_samples(mine))
     assert files(window_of(tmp_path)) == [mine.name]
 
 
@@ -87,14 +87,14 @@ def test_rows_of_the_heuristic_are_the_last_to_fill_a_window(tmp_path, monkeypat
     heuristic = ShardPlayer("heuristic-v1", HEURISTIC_V1_DIGEST)
     shards = [shard(tmp_path, games(count=8, seed=seed), players=(heuristic, OTHER), hour=seed) for seed in (1, 2)]
     mine = shard(tmp_path, games(count=8, seed=3), players=(NET, OTHER))
-    monkeypatch.setattr(window_size, "WINDOW_MIN", rows_in(mine) + 1)
+    monkeypatch.setattr(window_size, "WINDOW_MIN", count_samples(mine) + 1)
     monkeypatch.setattr(window_size, "WINDOW_SCALE", 0.0)
     assert files(window_of(tmp_path)) == [shards[1].name, mine.name]
 
 
 def test_an_unfit_shard_is_replaced_by_the_next_one(tmp_path, monkeypatch):
     paths = [shard(tmp_path, games(count=8, seed=seed), hour=-seed) for seed in range(1, 7)]
-    monkeypatch.setattr(window_size, "WINDOW_MIN", rows_in(*paths[:2]))
+    monkeypatch.setattr(window_size, "WINDOW_MIN", count_samples(*paths[:2]))
     monkeypatch.setattr(window_size, "WINDOW_SCALE", 0.0)
     assert files(window_of(tmp_path)) == [it.name for it in paths[:2]]
     paths[1].write_bytes(b"damaged")
@@ -118,14 +118,14 @@ def test_a_window_counts_what_was_made_elsewhere_or_deleted(tmp_path):
     """Games and evaluations as in the shards that were read; with a parent, only for what came after it."""
     heuristic = ShardPlayer("heuristic-v1", HEURISTIC_V1_DIGEST)
     first = shard(tmp_path, games(count=8, seed=1), hour=-1, players=(heuristic, OTHER))
-    second = shard(tmp_path, games(count=8, seed=2), evaluations=50 * rows_in(first))
-    rows, by_net = rows_in(first, second), rows_in(second)
+    second = shard(tmp_path, games(count=8, seed=2), evaluations=50 * count_samples(first))
+    rows, by_net = count_samples(first, second), count_samples(second)
 
     def commit(rows_made: int, *past: Past) -> Window:
         return commit_window(ShardStore((tmp_path,)), ConfigKey.parse(KEY), NOON, None, ShardChoice(rows_made), *past)
 
     here = commit(rows)
-    assert (here.rows_total, here.games_total, here.evaluations_total) == (rows, 16, 50 * rows_in(first))
+    assert (here.rows_total, here.games_total, here.evaluations_total) == (rows, 16, 50 * count_samples(first))
     assert commit(rows, Past(rows, 7)).evaluations_total == here.evaluations_total, "everything was read"
     more = commit(10 * rows)
     assert (more.rows_total, more.games_total) == (10 * rows, 160)
@@ -241,7 +241,7 @@ def test_an_unfit_shard_is_refused_with_the_reason(tmp_path, make):
     assert files(window) == [good.name]
     assert list(reasons(window)) == [bad.name]
     assert reasons(window)[bad.name].startswith(BAD[make])
-    assert (window.rows_total, window.games_total) == (rows_in(good), len(sound))
+    assert (window.rows_total, window.games_total) == (count_samples(good), len(sound))
 
 
 @pytest.mark.parametrize("make", [make for make in BAD if make is not duplicate], ids=lambda make: make.__name__)

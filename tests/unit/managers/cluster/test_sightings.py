@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.cluster.machine_records import GpuRow, NodeGpus, NodeResources
+from managers.cluster.machine_records import GpuReport, NodeGpus, NodeResources
 from managers.cluster.sightings import NodeReport, RunningJob, Seen, Sightings, capacities
 from managers.cluster.versions import PRESENT
 from managers.deciders.room import NodeCapacity
@@ -100,7 +100,7 @@ def test_a_guest_that_has_not_come_yet_has_no_row():
 
 
 def test_a_machine_is_what_its_node_said_last():
-    gpu = GpuRow(
+    gpu = GpuReport(
         index=1, name="", uuid="", memory_bytes=None, memory_free_bytes=None, busy_percent=None, trouble="", jobs=("j",)
     )
     seen = Sightings()

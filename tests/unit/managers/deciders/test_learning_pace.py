@@ -176,7 +176,7 @@ def test_the_chosen_search_is_kept_where_it_leads(cluster: Learning):
     chosen = pace().sims(cluster.state, GAME)
     again = Learning()
     again.join()
-    busy(again, chosen, round(40_000_000 * pace()._rows(chosen) / pace()._rows(16)))
+    busy(again, chosen, round(40_000_000 * pace()._samples_per_sim(chosen) / pace()._samples_per_sim(16)))
     assert pace().sims(again.state, GAME) == chosen
 
 

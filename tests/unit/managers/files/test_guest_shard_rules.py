@@ -11,7 +11,7 @@ from managers.state.commands import Cancel
 from ringrift_core.jobs.selfplay import settings_of
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay.manifest import ShardPlayer
-from ringrift_core.training.window_size import window_rows
+from ringrift_core.training.window_size import replay_window_size
 from tests.commanded import GAME, Commanded, digest
 from tests.unit.managers.deciders.test_selfplay_scheduler import scheduler_of
 
@@ -24,7 +24,7 @@ def test_the_window_starts_before_its_oldest_row_and_waits_for_a_running_trainin
         cluster.later(every_s)
         cluster.counted(run, rows := run * every_s * rows_per_s)
         cluster.trained(digest(run))
-    start, oldest = window_start(cluster.state, GAME), cluster.now - window_rows(rows) / rows_per_s
+    start, oldest = window_start(cluster.state, GAME), cluster.now - replay_window_size(rows) / rows_per_s
     assert oldest - COUNT_LAG_S - every_s <= start <= oldest - COUNT_LAG_S
     cluster.queued_training()
     cluster.counted(100, 2 * rows)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.cluster.machine_records import GpuRow, LackRow, MachineReport, NodeGpus
+from managers.cluster.machine_records import GpuReport, MachineCondition, MachineReport, NodeGpus
 from managers.report.gpu_conditions import IDLE_S, gpu_conditions
 from managers.state.commands import Drain
 from tests.commanded import A, Commanded, selfplay, training
@@ -10,14 +10,14 @@ from tests.commanded import A, Commanded, selfplay, training
 GIB = 1 << 30
 
 
-def gpu(index: int = 0, *jobs: str, free_bytes: int | None = 70 * GIB, trouble: str = "") -> GpuRow:
-    return GpuRow(
+def gpu(index: int = 0, *jobs: str, free_bytes: int | None = 70 * GIB, trouble: str = "") -> GpuReport:
+    return GpuReport(
         index=index, name="H100", uuid=f"GPU-{index}", memory_bytes=None if free_bytes is None else 80 * GIB,
         memory_free_bytes=free_bytes, busy_percent=None, trouble=trouble, jobs=jobs,
     )  # fmt: skip
 
 
-def found(cluster: Commanded, *devices: GpuRow, astray: str = "") -> list[str]:
+def found(cluster: Commanded, *devices: GpuReport, astray: str = "") -> list[str]:
     return [
         it.message for it in gpu_conditions(cluster.state, cluster.now, {"a": NodeGpus(devices=devices, astray=astray)})
     ]
@@ -42,7 +42,7 @@ def test_a_gpu_that_idles_is_no_finding_until_work_has_waited_for_it(cluster: Co
 
 
 @pytest.mark.parametrize("device", [gpu(0, "another"), gpu(trouble="NVML: lost")])
-def test_a_gpu_that_has_a_job_or_is_broken_does_not_idle(cluster: Commanded, device: GpuRow):
+def test_a_gpu_that_has_a_job_or_is_broken_does_not_idle(cluster: Commanded, device: GpuReport):
     cluster.queued(training())
     cluster.later(IDLE_S)
     assert found(cluster, device) == []
@@ -84,6 +84,9 @@ def test_a_draining_node_may_idle_and_a_job_that_is_astray_is_told_at_once(clust
 
 
 def test_what_a_node_has_noticed_of_its_gpus_is_passed_on(cluster: Commanded):
-    lacks = (LackRow(kind="heat", text="hot"), LackRow(kind="gpu", text="the driver was upgraded; restart"))
+    lacks = (
+        MachineCondition(kind="heat", text="hot"),
+        MachineCondition(kind="gpu", text="the driver was upgraded; restart"),
+    )
     rows = gpu_conditions(cluster.state, cluster.now, {}, {"a": MachineReport(lacks=lacks)})
     assert [it.message for it in rows] == ["a: the driver was upgraded; restart"]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.cluster.machine_records import GpuRow, LackRow, MachineReport, Versions
+from managers.cluster.machine_records import GpuReport, MachineCondition, MachineReport, Versions
 from managers.cluster.node_output import NodeOutput
 from managers.cluster.sightings import TWIN, NodeReport, Seen
 from managers.cluster.versions import PRESENT
@@ -63,7 +63,9 @@ class Fleet:
 
 
 def lacking(kind: str, text: str, for_s: float = 5.0) -> MachineReport:
-    return MachineReport(processor="EPYC", cores=64, lacks=(LackRow(kind=kind, text=text, value=91, for_s=for_s),))
+    return MachineReport(
+        processor="EPYC", cores=64, lacks=(MachineCondition(kind=kind, text=text, value=91, for_s=for_s),)
+    )
 
 
 def test_alike_machines_show_what_each_should_play():
@@ -153,7 +155,10 @@ def test_what_a_machine_notices_itself_is_passed_on_with_its_beginning():
     fleet = Fleet(a=8)
     fleet.machines["a"] = MachineReport(
         cores=64,
-        lacks=(LackRow(kind="quota", text="stopped", value=0.3, for_s=60.0), LackRow(kind="moon", text="full")),
+        lacks=(
+            MachineCondition(kind="quota", text="stopped", value=0.3, for_s=60.0),
+            MachineCondition(kind="moon", text="full"),
+        ),
     )
     (cause,) = fleet.rows()["a"].causes
     assert (cause.kind, cause.text, cause.value) == ("quota", "stopped", 0.3)
@@ -223,7 +228,7 @@ def test_a_machine_without_work_is_the_fault_of_the_cluster():
 
 def test_alike_gpus_are_named_once():
     gpus = [
-        GpuRow(index=it, name=name, uuid="", memory_bytes=1, memory_free_bytes=1, busy_percent=None, trouble="")
+        GpuReport(index=it, name=name, uuid="", memory_bytes=1, memory_free_bytes=1, busy_percent=None, trouble="")
         for it, name in enumerate(["NVIDIA GeForce RTX 4090", "NVIDIA GeForce RTX 4090", "Tesla T4"])
     ]
     assert gpu_names(gpus) == ["2 x RTX 4090", "1 x T4"]

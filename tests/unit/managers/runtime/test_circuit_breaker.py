@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.runtime.circuit_breaker import TARGETS_MAX, BreakerRow, BreakerStatus, Circuit, CircuitBreaker
+from managers.runtime.circuit_breaker import TARGETS_MAX, BreakerStatus, Circuit, CircuitBreaker, StoredCircuit
 from ringrift_core.errors import RulesError
 
 
@@ -138,7 +138,7 @@ def test_a_restart_forgives_nothing_and_lengthens_nothing(breaker: CircuitBreake
     fail(breaker, 2, "gauntlet")
     clock.now += 100
     rows = breaker.rows(wall=5000.0)
-    assert rows == (BreakerRow("gauntlet", 2, "why", None), BreakerRow("training", 3, "why", 5200.0))
+    assert rows == (StoredCircuit("gauntlet", 2, "why", None), StoredCircuit("training", 3, "why", 5200.0))
     other = Clock()
     other.now = 7.0
     later = CircuitBreaker(clock=other)
@@ -150,6 +150,6 @@ def test_a_restart_forgives_nothing_and_lengthens_nothing(breaker: CircuitBreake
 
 def test_a_clock_that_was_set_back_keeps_nobody_out_for_long(clock: Clock):
     breaker = CircuitBreaker(clock=clock)
-    breaker.restore([BreakerRow("a", 3, "", 1e12), BreakerRow("b", 3, "", 0.0)], wall=5000.0)
+    breaker.restore([StoredCircuit("a", 3, "", 1e12), StoredCircuit("b", 3, "", 0.0)], wall=5000.0)
     assert [it.retry_in_s for it in breaker.status()] == [300.0, 0.0]
     assert breaker.circuit("b") is Circuit.HALF_OPEN

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from managers.runtime import state_manager
-from managers.runtime.circuit_breaker import BreakerRow, CircuitBreaker
+from managers.runtime.circuit_breaker import CircuitBreaker, StoredCircuit
 from managers.runtime.condition import Condition
 from managers.runtime.history_conditions import disk_forecast, history_conditions
 from managers.runtime.node_keeper import LACKS_SAMPLES, SAMPLE_S, NodeKeeper
@@ -60,7 +60,7 @@ def test_samples_the_epoch_and_circuits_are_there_in_the_next_life(tmp_path: Pat
     async def second() -> None:
         async with StateManager(tmp_path / "n", lambda: world.now) as kept:
             assert await kept.get_cluster_epoch() == 17
-            assert await kept.breakers() == (BreakerRow("b", 3, "why", 1.9e9 + 300),)
+            assert await kept.breakers() == (StoredCircuit("b", 3, "why", 1.9e9 + 300),)
             world.breaker = CircuitBreaker(clock=lambda: world.now)
             keeper = world.keeper(kept)
             await keeper.restore()

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from managers.runtime import node_store, state_manager
-from managers.runtime.circuit_breaker import BreakerRow
+from managers.runtime.circuit_breaker import StoredCircuit
 from managers.runtime.gpu_probe import Gpu, Gpus
 from managers.runtime.node_store import (
     AHEAD_S,
@@ -186,9 +186,11 @@ def test_codes_are_bounded_and_a_hostile_one_hurts_nobody(path: Path):
 
 
 def test_circuits_are_kept_as_they_last_were(path: Path):
-    during(path, lambda state: state.save_breakers([BreakerRow("a", 3, "why", NOW), BreakerRow("b", 1, "", None)]))
-    during(path, lambda state: state.save_breakers([BreakerRow("c", 2, "ä", None)]))
-    assert during(path, lambda state: state.breakers()) == (BreakerRow("c", 2, "ä", None),)
+    during(
+        path, lambda state: state.save_breakers([StoredCircuit("a", 3, "why", NOW), StoredCircuit("b", 1, "", None)])
+    )
+    during(path, lambda state: state.save_breakers([StoredCircuit("c", 2, "ä", None)]))
+    assert during(path, lambda state: state.breakers()) == (StoredCircuit("c", 2, "ä", None),)
 
 
 # ---- the file ----

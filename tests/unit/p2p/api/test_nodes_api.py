@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from managers.cluster.machine_records import LackRow, MachineReport
+from managers.cluster.machine_records import MachineCondition, MachineReport
 from managers.cluster.node_output import NodeOutput
 from managers.cluster.sightings import NodeReport, Seen
 from managers.cluster.versions import PRESENT
@@ -16,7 +16,7 @@ from p2p.net.node_calls import CallRefused
 from tests.commanded import NODE, alone
 from tests.http_door import Client, FakeDoor, answering, run_with_client
 
-HOT = MachineReport(lacks=(LackRow(kind="heat", text="91 °C", value=91),))
+HOT = MachineReport(lacks=(MachineCondition(kind="heat", text="91 °C", value=91),))
 
 
 def door_of(*nodes: str, leader: str = "") -> FakeDoor:

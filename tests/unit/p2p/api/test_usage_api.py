@@ -2,7 +2,7 @@
 
 import tracemalloc
 
-from managers.cluster.machine_records import GpuRow, NodeResources
+from managers.cluster.machine_records import GpuReport, NodeResources
 from managers.cluster.usage_history import CLUSTER, Usage, UsageHistory, downsample, pack_report, unpack
 from p2p.api.usage_api import build_cluster_usage
 from tests.commanded import alone, selfplay
@@ -13,7 +13,7 @@ DAY_S = 86_400
 def sample(cpu, *gpu_loads, **changes):
     sizes = {"memory_free_bytes": 3, "memory_bytes": 4, "disk_free_bytes": 1, "disk_bytes": 10} | changes
     same = {"index": 0, "name": "", "uuid": "", "memory_bytes": None, "memory_free_bytes": None, "trouble": ""}
-    gpus = [GpuRow(busy_percent=load, **same) for load in gpu_loads]
+    gpus = [GpuReport(busy_percent=load, **same) for load in gpu_loads]
     return pack_report(NodeResources(cpu_percent=cpu, gpus=len(gpus), **sizes), gpus)
 
 

@@ -8,7 +8,7 @@ import pytest
 from pydantic import ValidationError
 
 from managers.cluster.leader_summary import LeaderSummary
-from managers.cluster.machine_records import GpuRow, MachineReport, NodeGpus
+from managers.cluster.machine_records import GpuReport, MachineReport, NodeGpus
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import PRESENT
 from managers.jobs.job_progress import JobGauge, JobProgress
@@ -30,7 +30,7 @@ from tests.unit.p2p.membership.released_forms import ReleasedResponse, Report
 from tests.virtual_time import run_virtual
 
 SOON_S = 10.0
-GPU = GpuRow(
+GPU = GpuReport(
     index=0,
     name="H100",
     uuid="GPU-1",

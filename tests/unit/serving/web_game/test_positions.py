@@ -42,11 +42,11 @@ def check_ply(web_game: WebGame, ply: str) -> bool:
     """Whether the ply was checked: the web game pays for lines only after the last one."""
     game, state = web_game.game, parse_state(web_game)
     position = build_position(state)
-    if game.row[at.LINE_DUE] and not position.row[at.LINE_DUE]:
+    if game.row[at.LINE_DUE] and not position.state[at.LINE_DUE]:
         assert encode_move(position, (position.legal()[0],)).type == "process_line"
         return False
     assert position.legal() == game.legal_decisions()
-    rebuilt, original = state_json(game.board, position.row), game.state()
+    rebuilt, original = state_json(game.board, position.state), game.state()
     assert [rebuilt[key] for key in "smche"] == [original[key] for key in "smche"]
     assert find_violation(state, msgspec.convert(web_game.encode(ply), Move)) is None
     return True
