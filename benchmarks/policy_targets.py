@@ -16,7 +16,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.players.level_player import LevelPlayer
-from ringrift_core.players.roster import judge_of
+from ringrift_core.players.roster import load_evaluator
 from ringrift_core.search.batched import Roots
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.settings import AnySettings
@@ -68,7 +68,7 @@ def main() -> None:
     parser.add_argument("--positions", type=int, default=200)
     parser.add_argument("--weights", type=float, nargs="+", default=[TARGET_WEIGHT], help="of version 2")
     options = parser.parse_args()
-    evaluator, rng = judge_of(options.net, options.game).evaluator, np.random.default_rng(1)
+    evaluator, rng = load_evaluator(options.net, options.game).evaluator, np.random.default_rng(1)
     batch = sample_positions(options.game, evaluator, options.positions // 2, rng)
     batch = batch.copy(np.flatnonzero(batch.states[:, at.PHASE] == at.PLACEMENT)[: options.positions])
     for version, weight in [(1, None), *((2, weight) for weight in options.weights)]:

@@ -108,7 +108,7 @@ def main() -> None:
     def show(name: str, run: Callable[[Net, Iterator[Batch]], Net]) -> None:
         with feed(replace(stream), builder, Rank(), 0, loaders=0) as same:
             nets = parent, run(parent, same)
-        before, after = (Trainer(it, TrainerSettings(steps=1), CPU).judge(*held).total for it in nets)
+        before, after = (Trainer(it, TrainerSettings(steps=1), CPU).validation_losses(*held).total for it in nets)
         print(f"{name}: {before - after:.3f}", flush=True)
 
     show("one machine", partial(trained, steps=steps))

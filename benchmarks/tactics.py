@@ -18,7 +18,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.players.player import Player
-from ringrift_core.players.roster import judge_of, player_of
+from ringrift_core.players.roster import load_evaluator, player_of
 from ringrift_core.search.turn_solver import can_win
 
 EFFORT = 1 << 15
@@ -71,7 +71,7 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
     key, count, rng = options.game, options.positions, np.random.default_rng(options.seed)
-    batch = sample_positions(key, judge_of("expert-v1", key).evaluator, 2 * count, rng)
+    batch = sample_positions(key, load_evaluator("expert-v1", key).evaluator, 2 * count, rng)
     is_won = has_win(batch)
     wins = batch.copy(np.flatnonzero(is_won & (batch.states[:, at.ACTED] == 0))[:count])
     at_risk = np.flatnonzero(~is_won & ~is_safe(finish_turns(batch, player_of("random", key, rng)), batch.mover))

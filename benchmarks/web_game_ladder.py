@@ -24,7 +24,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import layout as at
 from ringrift_core.players.names import EXPERT_V1
-from ringrift_core.serving.judges import Judges
+from ringrift_core.serving.judges import EvaluatorCache
 from ringrift_core.serving.searches import Searches, SearchQuery, SearchResult
 from ringrift_core.serving.web_game.candidates import is_long_line, list_accepted
 from ringrift_core.serving.web_game.ladder import LADDER
@@ -87,7 +87,7 @@ def play_game(
 
 
 def measure_pair(
-    judges: Judges, key: ConfigKey, difficulty: int, caller: Caller, games: int, results: Path | None = None
+    judges: EvaluatorCache, key: ConfigKey, difficulty: int, caller: Caller, games: int, results: Path | None = None
 ) -> dict[str, Any]:
     """The score of a difficulty; batches in `results` are reused if they had the same players."""
     start_s, net, outcomes = process_time(), judges.get(key, EXPERT_V1), []
@@ -124,7 +124,7 @@ def main() -> int:
     keys = list(map(ConfigKey.parse, options.keys))
     if any(key.players != 2 for key in keys):
         parser.error("choose games with two players")
-    judges, has_passed = Judges("cpu"), True
+    judges, has_passed = EvaluatorCache("cpu"), True
     for difficulty in list(LADDER)[STEP:]:
         for key in keys:
             score = measure_pair(judges, key, difficulty, options.caller, options.games, options.results)

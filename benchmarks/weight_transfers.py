@@ -68,7 +68,7 @@ def measure_rounding(first: Net, stream: SampleStream, runs: int, steps: int) ->
                 net = trained(net, batches, steps)
                 if is_rounded:
                     round_to_bfloat16(net)
-        loss = Trainer(net, TrainerSettings(steps=1), CPU).judge(*held_out).total
+        loss = Trainer(net, TrainerSettings(steps=1), CPU).validation_losses(*held_out).total
         print(f"loss after {runs} {'rounded' if is_rounded else 'exact'} runs: {loss:.4f}", flush=True)
 
 

@@ -243,7 +243,7 @@ class Commanded:
         learner = self.learner(game)
         return self.do(promotion(net, expected=learner.champion, evidence=learner.nets[net].gauntlet, game=game))
 
-    def judged(
+    def train_and_gate(
         self, net: str, verdict: str = "passed", result: str = "e" * 16, game: str = GAME, *, elo: float | None = None
     ) -> None:
         """A trained net with a verdict."""
@@ -251,7 +251,7 @@ class Commanded:
 
     def crowned(self, net: str, game: str = GAME, *, elo: float | None = None) -> Result:
         """A trained net that the gate made champion."""
-        self.judged(net, game=game, elo=elo)
+        self.train_and_gate(net, game=game, elo=elo)
         return self.promoted(net, game)
 
     def sealed(self, *nets: str, game: str = GAME) -> None:

@@ -169,7 +169,7 @@ class Membership:
             unfit=self._with_own(self._unfit_here(state, at) if leads else self._summary.unfit),
             unfit_reasons=self._unfit_reasons(state) if leads else self._summary.unfit_reasons,
             heard_ago_s={it.node: self._silence.ago_s(it.node, it.session, at) for it in others},
-            health={node: it.judgement for node, it in self.gossip.observations().items() if it.is_heard},
+            health={node: it.health_text for node, it in self.gossip.observations().items() if it.is_heard},
         )
 
     def summary(self, state: ClusterState, at: float) -> LeaderSummary:

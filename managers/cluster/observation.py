@@ -21,7 +21,7 @@ class Observation:
     champions: bytes = b""  # `champions_digest` of those that it has installed
 
     @property
-    def judgement(self) -> str:
+    def health_text(self) -> str:
         """Its health in words."""
         return f"{self.health}: {self.cause}" if self.cause else self.health
 

@@ -251,7 +251,7 @@ class RoomTable:
             found |= dict.fromkeys(self._assigned_elsewhere(job), "plays other configurations")
         for node, why in (
             (self._barred(job, now), "ran out of memory on this job, so another node will try first"),
-            (judge_of(job, self._state), "is running that gauntlet itself"),
+            (gauntlet_node(job, self._state), "is running that gauntlet itself"),
         ):
             if node is not None and node in self._rooms:
                 found[node] = why
@@ -311,7 +311,7 @@ class RoomTable:
         return node if any(it != node for it in enough) else None
 
     def _best(self, job: Job, exhausted: str | None, now: float) -> Room | None:
-        barred = tuple(node for node in (judge_of(job, self._state), exhausted) if node is not None)
+        barred = tuple(node for node in (gauntlet_node(job, self._state), exhausted) if node is not None)
         barred += self._without_gpu(job, now)
         made = job.task.candidate if isinstance(job.task, GauntletTask) else ""  # its maker does not judge it
         size = (f"{job.kind} {made}", job.cores, needed_bytes(job.task), barred)
@@ -396,7 +396,7 @@ def _postponed(state: ClusterState, now: float) -> Iterator[Condition]:
             yield waiting(job.game, job.kind, f"{job.id} is {why}")
 
 
-def judge_of(job: Job, state: ClusterState) -> str | None:
+def gauntlet_node(job: Job, state: ClusterState) -> str | None:
     """The node that runs the gauntlet of a part; it gets no part of it, because it plays missing chunks itself."""
     if not isinstance(job.task, PartTask):
         return None

@@ -40,7 +40,9 @@ PRIOR_JOBS = 4  # successes that every node is credited with, so that a single f
 LEAST_S = 1.0  # a shorter job says nothing about speed
 MATCHES = frozenset({"gauntlet", "part", "canary"})
 BLAMED = frozenset({JobStatus.FAILED, JobStatus.LOST})
-JUDGE_S = 600.0  # for another machine to take the gauntlet of a net; then its maker may, if others have no room for it
+OTHER_NODE_WAIT_S = (
+    600.0  # for another machine to take the gauntlet of a net; then its maker may, if others have no room for it
+)
 NOBODY: Mapping[str, str] = MappingProxyType({})
 TRUST = Trust()
 
@@ -124,7 +126,7 @@ class NodeSelector:
             if self._state.is_guest(node) or self._has_other(node, found):
                 found.setdefault(node, why)
         party, why = self._party_to(job)
-        is_new = self._state.now - job.queued_at < JUDGE_S
+        is_new = self._state.now - job.queued_at < OTHER_NODE_WAIT_S
         if party is not None and is_new and self._has_other(party, found):
             found.setdefault(party, why)
         return found

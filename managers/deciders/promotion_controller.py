@@ -104,8 +104,8 @@ class PromotionController:
 
     def is_requested(self, state: ClusterState, net: NetRecord) -> bool:
         """Whether a person has submitted a net that has passed."""
-        judging = state.jobs.judging(net.sha256, net.gauntlet)
-        task = None if judging is None else judging.task
+        gauntlet = state.jobs.find_gauntlet(net.sha256, net.gauntlet)
+        task = None if gauntlet is None else gauntlet.task
         return net.sha256 in self.requested or (isinstance(task, GauntletTask) and task.form.asked)
 
     def _promotion_of(self, learner: Learner, net: NetRecord, now: float) -> Decision:

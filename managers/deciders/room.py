@@ -16,7 +16,7 @@ from managers.state.jobs import Job
 from managers.state.members import Member
 from managers.state.tasks import is_child
 
-JUDGING = frozenset({"gauntlet", "part"})
+GAUNTLET_KINDS = frozenset({"gauntlet", "part"})
 ON_SELFPLAY_CORES = frozenset({"selfplay", "trial"})  # so an experiment leaves runs and gauntlets their part of a node
 NOT_BEGUN = 1e12  # unix seconds: later than any job has begun
 
@@ -57,7 +57,7 @@ class Room:
     member: Member
     free_cores: int  # cores
     other_cores: int  # cores of jobs other than selfplay and trials
-    judging_cores: int  # those of them that gauntlets have: a training run does not wait for these
+    gauntlet_cores: int  # those of them that gauntlets have: a training run does not wait for these
     other_cores_max: int  # limit of `other_cores`: the rest is kept for selfplay
     slots: int  # of GPUs, taken or not
     on_gpu: dict[str, Job]  # the jobs that have a slot for each of their processes, by name
@@ -83,7 +83,7 @@ class Room:
             member,
             free_cores=member.cores - sum(job.cores for job in running),
             other_cores=sum(job.cores for job in running if job.kind not in ON_SELFPLAY_CORES),
-            judging_cores=sum(job.cores for job in running if job.kind in JUDGING),
+            gauntlet_cores=sum(job.cores for job in running if job.kind in GAUNTLET_KINDS),
             other_cores_max=member.cores - kept_for_selfplay,
             slots=slots,
             on_gpu=on_gpu,
@@ -119,7 +119,7 @@ class Room:
         if job.kind not in {"selfplay", "canary"}:  # a canary is short, and a rollback may depend on it
             if self.reserved:
                 return CORES_RESERVED
-            others = self.other_cores - (self.judging_cores if job.kind == "training" else 0)
+            others = self.other_cores - (self.gauntlet_cores if job.kind == "training" else 0)
             if job.kind != "trial" and others > 0 and others + cores > self.other_cores_max:
                 return SELFPLAY_SHARE if self.other_cores_max < self.member.cores else TOO_FEW_CORES
         if not is_preemptible(job):
@@ -177,7 +177,7 @@ class Room:
         self.is_training |= job.process_kind == "training"
         self.other_cores += cores if job.kind not in ON_SELFPLAY_CORES else 0
         self.trials += job.kind == "trial"
-        self.judging_cores += cores if job.kind in JUDGING else 0
+        self.gauntlet_cores += cores if job.kind in GAUNTLET_KINDS else 0
         return [*bodies, Assign(job=job.id, node=self.member.node, session=self.member.session)]
 
     def _preempt(self, victim: Job, job: Job) -> Cancel:

@@ -120,7 +120,7 @@ class TrainingCoordinator:
             run = self._pace.run_size(state, game, run_cost(game, parent, *sizes), has_gpu=has_gpu)
         require_known_size(state, sizes.size)
         seed = seed_of(f"{self._settings.seed}/training/{game}", len(learner.nets))
-        gate = gate_options(self._settings) if self._judges_each else None
+        gate = gate_options(self._settings) if self._tests_every_net else None
         task = _fit_schema(state, self.build_task(learner, parent, sizes.size, run, seed))
         is_paced = parent is not None and training.steps == "auto"
         if state.schema_version >= 2 and (is_paced or not has_gpu):
@@ -229,7 +229,7 @@ class TrainingCoordinator:
 
     def _not_due(self, state: ClusterState, game: str, now: float) -> str | None:
         learner = state.learner(game)
-        if self._judges_each and any(net.status is NetStatus.CANDIDATE for net in learner.nets.values()):
+        if self._tests_every_net and any(net.status is NetStatus.CANDIDATE for net in learner.nets.values()):
             return "the latest candidate is being tested"
         least, since = self.games_wanted(learner)
         if since < least:
@@ -239,7 +239,7 @@ class TrainingCoordinator:
         return self.data_shortage(state, game, now)
 
     @property
-    def _judges_each(self) -> bool:
+    def _tests_every_net(self) -> bool:
         """Whether each net has its gauntlet as soon as it is trained; else FeedbackLoopController decides which."""
         return self._settings.evaluation.time_share >= ALWAYS and not self._settings.promotion.skip_gauntlet
 

@@ -135,13 +135,13 @@ def _succeeded(job: Job, before: ClusterState, _after: ClusterState) -> TypedPay
                 },
             )
         case GauntletOutcome() as found:
-            yield from _judged(job, found)
+            yield from _gauntlet_events(job, found)
             yield from _rated(job, before, found)
         case CanaryOutcome() as seen:
             yield from _rated(job, before, seen)
 
 
-def _judged(job: Job, found: GauntletOutcome) -> TypedPayloads:
+def _gauntlet_events(job: Job, found: GauntletOutcome) -> TypedPayloads:
     assert isinstance(job.task, GauntletTask)
     if job.task.form.dry_run:  # a subscriber might promote the net
         return

@@ -86,7 +86,7 @@ def _again(event: WorkFailed | WorkLost) -> str:
     return "It will be retried." if event.attempts_left else "It will not be retried."
 
 
-def _judged(event: EvaluationCompleted) -> str:
+def _describe_gauntlet(event: EvaluationCompleted) -> str:
     share = "" if event.win_rate is None else f": it won {_percent(event.win_rate)} of {event.games_played} games"
     passed = "passed" if event.passed else "did not pass"
     return f"{event.config_key}: candidate {short(event.model_sha256)} {passed} its gauntlet{share}."
@@ -144,7 +144,7 @@ _TEXTS: Mapping[Type, Callable[[Any], str]] = MappingProxyType(
         Type.TRAINING_FAILED: lambda it: f"{it.config_key}: training ended without a candidate: {it.reason}.",
         Type.EVALUATION_STARTED: lambda it: f"{it.config_key}: the gauntlet of {short(it.model_sha256)} started.",
         Type.EVALUATION_PROGRESS: _playing,
-        Type.EVALUATION_COMPLETED: _judged,
+        Type.EVALUATION_COMPLETED: _describe_gauntlet,
         Type.CURRENT_NET_CHANGED: lambda it: f"{it.config_key}: selfplay now uses {short(it.model_sha256)}.",
         Type.MODEL_PROMOTED: _promoted,
         Type.MODEL_PROMOTION_FAILED: lambda it: (

@@ -242,7 +242,7 @@ class LocalLauncher:
             for pid, load in (await self._loads(list(watched))).items():
                 watched[pid].sampled(load)
             for child in watched.values():
-                self._judge(child)
+                self._enforce_limits(child)
 
     async def _loads(self, pids: list[int]) -> dict[int, Load]:
         sampling = asyncio.get_running_loop().run_in_executor(self._sampler, self._sample, pids)
@@ -257,7 +257,7 @@ class LocalLauncher:
         self._memory_kills.look()
         return sample(pids)
 
-    def _judge(self, child: LocalChild) -> None:
+    def _enforce_limits(self, child: LocalChild) -> None:
         if child.ending:
             return
         usage, max_bytes, hang_s = child.usage(), child.request.memory_bytes_max, self._get_hang_s()

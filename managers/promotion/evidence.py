@@ -84,7 +84,7 @@ class Evidence:
     def is_refuted(self, learner: Learner, net: NetRecord) -> bool:
         """Whether the verdict on a net has failed verification, as far as this node knows so far."""
         state = self._source.state
-        job = state.jobs.judging(net.sha256, net.gauntlet) if state.guest_origins(learner.game) else None
+        job = state.jobs.find_gauntlet(net.sha256, net.gauntlet) if state.guest_origins(learner.game) else None
         return job is not None and bool(self._fault_of(job))
 
     def result(self, game: str, stem: str) -> GauntletResult:
@@ -98,7 +98,7 @@ class Evidence:
             return Objection(f"none of the cluster's own machines has checked the net {net.sha256[:16]} yet")
         if net.gauntlet is None:
             return None
-        job = state.jobs.judging(net.sha256, net.gauntlet)
+        job = state.jobs.find_gauntlet(net.sha256, net.gauntlet)
         if job is None and not state.guest_origins(learner.game):
             return None  # only the cluster's own machines have ever been members
         if job is None:

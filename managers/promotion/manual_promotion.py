@@ -19,7 +19,7 @@ from managers.promotion.request_log import RequestLog
 from managers.runtime.service import Beat
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import AddNet, Judge, Promote
+from managers.state.commands import AddNet, Promote, QueueGauntlet
 from managers.state.learners import Learner, NetStatus
 from managers.state.ports import BusyError, Consensus
 from managers.state.proposer import Proposer
@@ -227,7 +227,7 @@ class ManualPromotion:
         response = await self._proposer.propose(command)
         return "" if response.accepted else response.reason
 
-    def _build_command(self, request: Request, net: AdmittedNet) -> Judge | Promote | str:
+    def _build_command(self, request: Request, net: AdmittedNet) -> QueueGauntlet | Promote | str:
         """The command for a request; otherwise why it is refused, or "" if the state has all that it needs."""
         state, settings = self._consensus.state, self._controller.settings
         game, short = str(request.key), net.sha256[:16]
@@ -254,7 +254,7 @@ class ManualPromotion:
         if any(isinstance(task, GauntletTask) and task.candidate == net.sha256 for task in playing):
             return ""
         seed = seed_of(f"{settings.seed}/gauntlet/{net.sha256}", state.seq)
-        return Judge(
+        return QueueGauntlet(
             game=game, candidate=net.sha256, seed=seed, form=manual_gate_options(settings, request.gauntlet_games)
         )
 

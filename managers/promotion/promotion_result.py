@@ -95,10 +95,10 @@ def result_of(state: ClusterState, learner: Learner, net: NetRecord) -> Promotio
     if (rating := rating_of(learner.ratings, net.sha256)) is not None:
         changes |= {"elo": rating.elo, "elo_margin": rating.margin}
     result = PromotionResult.model_validate({"game": learner.game, "sha256": net.sha256, **changes})
-    judging = state.jobs.judging(net.sha256, net.gauntlet)
-    if judging is None or not isinstance(judging.outcome, GauntletOutcome):
+    gauntlet = state.jobs.find_gauntlet(net.sha256, net.gauntlet)
+    if gauntlet is None or not isinstance(gauntlet.outcome, GauntletOutcome):
         return result
-    return result.model_copy(update=gauntlet_fields(judging.outcome, net.sha256))
+    return result.model_copy(update=gauntlet_fields(gauntlet.outcome, net.sha256))
 
 
 def last_evaluation(state: ClusterState) -> PromotionResult | None:
@@ -130,7 +130,7 @@ class GatePlan(StateRecord):
 
 
 def gate_plan(learner: Learner, settings: Settings, games: int | None, search: int) -> GatePlan:
-    """The gauntlet that the command `Judge` would queue now."""
+    """The gauntlet that the command `QueueGauntlet` would queue now."""
     options = manual_gate_options(settings, games)
     return GatePlan(
         game=learner.game,

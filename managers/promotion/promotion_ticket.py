@@ -95,7 +95,7 @@ def _rebuild_request(state: ClusterState, learner: Learner, net: NetRecord) -> R
     promotions = [reign for reign in learner.reigns if reign.sha256 == net.sha256 and reign.kind != "rollback"]
     if net.status is NetStatus.PROMOTED and promotions and promotions[-1].kind == "manual":
         return Request.of(key, path, force=True, reason=promotions[-1].reason.removeprefix(FORCED_PREFIX))
-    for job in (*state.jobs.of_game(learner.game, "gauntlet"), state.jobs.judging(net.sha256, net.gauntlet)):
+    for job in (*state.jobs.of_game(learner.game, "gauntlet"), state.jobs.find_gauntlet(net.sha256, net.gauntlet)):
         if job is not None and isinstance(job.task, GauntletTask) and job.task.candidate == net.sha256:
             return Request.of(key, path).model_copy(update={"gauntlet_games": job.task.form.games})
     return Request.of(key, path)
@@ -103,7 +103,7 @@ def _rebuild_request(state: ClusterState, learner: Learner, net: NetRecord) -> R
 
 def tickets_in(state: ClusterState, most: int, accepted: Mapping[int, Ticket]) -> tuple[Ticket, ...]:
     """The latest tickets, newest first: those that this leader has `accepted`, then the others in the state."""
-    judged = [
+    requested = [
         (job.queued_at, job.game, job.task.candidate)
         for job in (*state.jobs.finished.values(), *state.jobs.active.values())
         if isinstance(job.task, GauntletTask) and job.task.form.asked and not job.task.form.dry_run
@@ -112,7 +112,7 @@ def tickets_in(state: ClusterState, most: int, accepted: Mapping[int, Ticket]) -
         (reign.at, learner.game, reign.sha256)
         for learner in state.learners.values() for reign in learner.reigns if reign.kind == "manual"
     ]  # fmt: skip
-    latest = dict.fromkeys((game, sha256) for _, game, sha256 in sorted(judged + forced, reverse=True))
+    latest = dict.fromkeys((game, sha256) for _, game, sha256 in sorted(requested + forced, reverse=True))
     nets = [(state.learner(game), state.learner(game).nets.get(sha256)) for game, sha256 in tuple(latest)[:most]]
     recorded = (ticket_of(state, learner, net) for learner, net in nets if net is not None)
     return (*accepted.values(), *(ticket for ticket in recorded if ticket.number not in accepted))[:most]

@@ -175,11 +175,11 @@ def _cause(status: Status, troubles: Sequence[AdviceRow]) -> str:
     """The likeliest cause of a standstill: the most costly trouble, else the verdict on the latest candidate."""
     if troubles:
         return f"{troubles[0].text} {troubles[0].why}".strip()
-    latest = max((it for it in status.games if it.candidates), key=_judged_at, default=None)
+    latest = max((it for it in status.games if it.candidates), key=_latest_candidate_time, default=None)
     if latest is None or not latest.candidates[0].reason:
         return "No cause was found."
     return f"The latest candidate of {latest.game}: {ended(latest.candidates[0].reason)}"
 
 
-def _judged_at(game: GameStatus) -> float:
+def _latest_candidate_time(game: GameStatus) -> float:
     return game.candidates[0].at

@@ -118,33 +118,35 @@ def milestones_of(
 def _milestones(outlook: Outlook, game: str, missing: int, rate: GamesRate, *, held: bool) -> Iterator[Milestone]:
     learner = outlook.state.learner(game)
     first, chance = "next candidate" if learner.has_started else "first candidate", chance_of(learner)
-    judging = outlook.duration(game, "gauntlet")
+    gauntlet_time = outlook.duration(game, "gauntlet")
     training = next(iter(outlook.state.jobs.of_game(game, "training")), None)
     gauntlet = next((job for job in outlook.state.jobs.of_game(game, "gauntlet") if not is_dry_run(job.task)), None)
     if training is not None:
         trained = outlook.left(training)
         yield _milestone("candidate", first, trained)
-        yield _milestone("verdict", "gauntlet result", trained.then(judging), chance)
+        yield _milestone("verdict", "gauntlet result", trained.then(gauntlet_time), chance)
         return
-    judged = NOW
+    evaluated = NOW
     if gauntlet is not None:
-        judged = outlook.left(gauntlet)
-        yield _milestone("verdict", "gauntlet result", judged, chance)
+        evaluated = outlook.left(gauntlet)
+        yield _milestone("verdict", "gauntlet result", evaluated, chance)
     played = outlook.games(game, missing, rate)
     if missing <= 0:
         played = UNKNOWN if held and gauntlet is None else NOW
-    begins = played.together(judged)
+    begins = played.together(evaluated)
     trained = begins.then(outlook.duration(game, "training"))
     yield _milestone("training", "next training starts" if learner.has_started else "first training starts", begins)
     yield _milestone("candidate", first, trained)
     if gauntlet is None:
-        yield _milestone("verdict", "gauntlet result", trained.then(judging), chance)
+        yield _milestone("verdict", "gauntlet result", trained.then(gauntlet_time), chance)
 
 
 def chance_of(learner: Learner) -> float | None:
     """The chance that a candidate passes, by the latest that were judged; None while those are few."""
-    judged = [it.status in GOOD for it in reversed(learner.nets.values()) if it.status in GOOD | {NetStatus.NOT_PASSED}]
-    latest = judged[:VERDICTS_MAX]
+    evaluated = [
+        it.status in GOOD for it in reversed(learner.nets.values()) if it.status in GOOD | {NetStatus.NOT_PASSED}
+    ]
+    latest = evaluated[:VERDICTS_MAX]
     if len(latest) < VERDICTS_LEAST:
         return None
     return (sum(latest) + 1) / (len(latest) + 2)  # Laplace's rule: never surely, never surely not

@@ -245,10 +245,10 @@ def _trained(change: WorkingState, learner: Learner, job: Job, task: TrainingTas
     change.learner(learner)
     change.note(TransitionKind.CANDIDATE_ADDED, game=job.game, job=job.id)
     if task.gate is not None:
-        _judge_next(change, job.game, outcome.candidate, task.gate, seed_of(job.id, change.seq))
+        _queue_next_gauntlet(change, job.game, outcome.candidate, task.gate, seed_of(job.id, change.seq))
 
 
-def _judge_next(change: WorkingState, game: str, candidate: str, gate: GateOptions, seed: int) -> None:
+def _queue_next_gauntlet(change: WorkingState, game: str, candidate: str, gate: GateOptions, seed: int) -> None:
     learner, task = learn.gauntlet_of(change.state.learner(game), candidate, gate, seed, change.state.search_version)
     change.learner(learner)
     change.queue(task, gate.priority, 1, gate.attempts_max)
@@ -329,8 +329,8 @@ def _qualify(change: WorkingState, body: asked.Qualify) -> None:
     change.learner(learn.qualify(learner, job.task, games=body.games, wins=body.wins))
 
 
-def _judge(change: WorkingState, body: asked.Judge) -> None:
-    _judge_next(change, body.game, body.candidate, body.form, body.seed)
+def _queue_gauntlet(change: WorkingState, body: asked.QueueGauntlet) -> None:
+    _queue_next_gauntlet(change, body.game, body.candidate, body.form, body.seed)
 
 
 def _add_net(change: WorkingState, body: asked.AddNet) -> None:
@@ -350,7 +350,7 @@ def _label_net(change: WorkingState, body: asked.LabelNet) -> None:
 
 def _promote(change: WorkingState, body: asked.Promote) -> None:
     learner = change.state.learner(body.game)
-    gauntlet = change.state.jobs.judging(body.candidate, body.evidence)
+    gauntlet = change.state.jobs.find_gauntlet(body.candidate, body.evidence)
     task = None if gauntlet is None else gauntlet.task
     reign = learn.Reign(
         sha256=body.candidate,
@@ -564,7 +564,7 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     asked.SetVoters: _set_voters,
     asked.CountData: _count_data,
     asked.Qualify: _qualify,
-    asked.Judge: _judge,
+    asked.QueueGauntlet: _queue_gauntlet,
     asked.SetSyncStrategy: _set_sync_strategy,
     asked.AddNet: _add_net,
     asked.LabelNet: _label_net,

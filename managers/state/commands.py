@@ -287,7 +287,7 @@ class Qualify(StateRecord):
     wins: Count
 
 
-class Judge(StateRecord):
+class QueueGauntlet(StateRecord):
     """Queue a gauntlet for a known net, such as one whose first gauntlet was given up or met a former champion."""
 
     kind: Literal["judge"] = "judge"
@@ -462,7 +462,7 @@ Body = Annotated[
     Enqueue | Assign | Start | Complete | Fail | Release | Cancel | Found | Join | Expire | Drain | Leave | ReportPace
     | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken | ReportNetwork | SetSyncStrategy
     | StartExperiment | MeterExperiment | DiscardTrials | EndExperiment | AdoptVariant
-    | TakeRole | YieldRole | SetVoters | CountData | Qualify | Judge | AddNet | Promote | RollBack | HoldRollbacks
+    | TakeRole | YieldRole | SetVoters | CountData | Qualify | QueueGauntlet | AddNet | Promote | RollBack | HoldRollbacks
     | HaltAll | ResumeAll | ChangeSettings | SetBaseline | LabelNet | Finalize,
     Field(discriminator="kind"),
 ]  # fmt: skip

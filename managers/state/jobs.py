@@ -138,7 +138,7 @@ class Jobs(StateRecord):
         ended = takewhile(lambda job: (job.ended_at or 0.0) >= start, reversed(self.finished.values()))
         return chain(self.active.values(), ended)
 
-    def judging(self, candidate: str, result: str | None) -> Job | None:
+    def find_gauntlet(self, candidate: str, result: str | None) -> Job | None:
         """The finished gauntlet in which a net got this stored result; None if the state has forgotten it."""
         for job in reversed(self.finished.values()):
             match job.task, job.outcome:

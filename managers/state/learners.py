@@ -376,7 +376,7 @@ def record_verdict(learner: Learner, task: GauntletTask, outcome: GauntletOutcom
     status = NetStatus.PASSED if outcome.verdict == "passed" else NetStatus.NOT_PASSED
     if net.status in {NetStatus.PROMOTED, NetStatus.ROLLED_BACK}:  # by a person, while the gauntlet ran
         status = net.status
-    judged = net.model_copy(
+    updated = net.model_copy(
         update={
             "status": status,
             "gauntlet": outcome.result,
@@ -385,7 +385,7 @@ def record_verdict(learner: Learner, task: GauntletTask, outcome: GauntletOutcom
             "aborted": None,
         }
     )
-    return replace_ratings(with_net(learner, judged), outcome.ratings, task.search, at)
+    return replace_ratings(with_net(learner, updated), outcome.ratings, task.search, at)
 
 
 def give_up(learner: Learner, candidate: str, gauntlet: Job) -> Learner:

@@ -119,9 +119,11 @@ class Games:
     async def _against(self, request: web.Request) -> web.Response:
         new, old = (digits_of(request.match_info[name]) for name in ("sha256", "other"))
         response = await self._play.request("against", new=new, old=old)
-        judges = self._judges_of(new)
+        gauntlet_nodes = self._find_gauntlet_nodes(new)
         path = f"/models/{new}/against/{old}"
-        return raw_json_response(await self._here_or_elsewhere(response, path, judges, own_only=SENDER in request))
+        return raw_json_response(
+            await self._here_or_elsewhere(response, path, gauntlet_nodes, own_only=SENDER in request)
+        )
 
     async def _here_or_elsewhere(
         self, response: PlayResponse, path: str, holders: Iterable[str], *, own_only: bool
@@ -167,7 +169,7 @@ class Games:
                     latest[node] = max(latest[node], ref.at)
         return sorted(latest, key=lambda node: -latest[node])
 
-    def _judges_of(self, candidate: str) -> Iterator[str]:
+    def _find_gauntlet_nodes(self, candidate: str) -> Iterator[str]:
         """The nodes that have played a gauntlet of a net, the latest first."""
         for job in reversed(self._node.state.jobs.finished.values()):
             if isinstance(job.task, GauntletTask) and job.task.candidate.startswith(candidate) and job.node:

@@ -81,7 +81,7 @@ def measure_gpus(settings: "Settings", sources: "SettingsFacts", game: str, size
     from managers.runtime.condition import Severity
     from managers.runtime.gpu_probe import GpuProbe
     from p2p.doctor.finding import render_result
-    from p2p.doctor.gpu.checks import has_usable_gpu, judged
+    from p2p.doctor.gpu.checks import check_all_gpus, has_usable_gpu
     from p2p.doctor.gpu.trial import Plan, Trial, running_jobs
     from ringrift_core.errors import PreconditionError
     from ringrift_core.game.config_key import ConfigKey
@@ -102,7 +102,7 @@ def measure_gpus(settings: "Settings", sources: "SettingsFacts", game: str, size
     with tempfile.TemporaryDirectory(prefix="ringrift-doctor-") as folder:
         trial = Trial(settings, plan, Path(folder), probe, lambda line: typer.echo(line, err=True))
         found = asyncio.run(trial.run())
-    findings = judged(found)
+    findings = check_all_gpus(found)
     passed = all(finding.severity is not Severity.CRITICAL for finding in findings)
     if as_json:
         rows = [render_result(finding) for finding in findings]

@@ -218,7 +218,7 @@ def missing_files(state: ClusterState) -> Iterator[MissingFile]:
             yield MissingFile("net", learner.game, learner.champion, maker_of(state, learner.game, learner.champion))
         net = promotable(learner)
         if net is not None and net.gauntlet is not None:
-            yield MissingFile("gauntlet", learner.game, net.gauntlet, _judge_of(state, net.gauntlet))
+            yield MissingFile("gauntlet", learner.game, net.gauntlet, _find_gauntlet_node(state, net.gauntlet))
 
 
 def named_nets(state: ClusterState) -> Iterator[MissingFile]:
@@ -240,10 +240,10 @@ def files_of_leader(state: ClusterState, folder: NodeFolder) -> Iterator[Missing
         yield MissingFile("net", learner.game, net.sha256, maker_of(state, learner.game, net.sha256))
         with suppress(StorageError):  # it is not here yet
             for matchup in read_gauntlet(folder.gauntlet(learner.game, net.gauntlet)).rows:
-                yield MissingFile("match", learner.game, matchup.match, _judge_of(state, net.gauntlet))
+                yield MissingFile("match", learner.game, matchup.match, _find_gauntlet_node(state, net.gauntlet))
 
 
-def _judge_of(state: ClusterState, stem: str) -> str | None:
+def _find_gauntlet_node(state: ClusterState, stem: str) -> str | None:
     def holds(job: Job) -> bool:
         return isinstance(job.outcome, GauntletOutcome) and job.outcome.result == stem
 

@@ -278,12 +278,12 @@ class Gossip:
             self._prober.probe(node)  # it takes more witnesses
         if condemned and not suspicion.condemned:
             suspicion.condemned = True
-            if self._isolation.present or not self._isolation.judges:
+            if self._isolation.present or not self._isolation.can_declare_dead:
                 suspicion.began = self._table.now  # this node could not hear a refutation before
         if new or suspicion.ends_at != before:
             # Not at once: after a standstill old news wait to be read, and a refutation may be among them.
             pause_s = max(self.profile.gossip_interval_s, suspicion.ends_at - self._table.now)
-            self._table.after(pause_s, self._judge, suspicion, suspicion.ends_at, node)
+            self._table.after(pause_s, self._expire_suspicion, suspicion, suspicion.ends_at, node)
         if new:
             self._links.spread(node, with_record=False, but=but)
 
@@ -303,13 +303,13 @@ class Gossip:
                 self._links.spread_to(peer, node, with_record=False)
             self._table.after(pause_s, self._remind, suspicion, node, backoff_s(pause_s, 1))
 
-    def _judge(self, suspicion: Suspicion, ends_at: float, node: str) -> None:
+    def _expire_suspicion(self, suspicion: Suspicion, ends_at: float, node: str) -> None:
         """The time for a refutation has run out."""
         if self._view.suspicions.get(node) is not suspicion or suspicion.ends_at != ends_at:
             return  # refuted, or judged at another time
         self._check_isolation()
-        if not (suspicion.condemned or self._isolation.judges):
-            self._table.after(suspicion.shortest_s, self._judge, suspicion, ends_at, node)
+        if not (suspicion.condemned or self._isolation.can_declare_dead):
+            self._table.after(suspicion.shortest_s, self._expire_suspicion, suspicion, ends_at, node)
             return
         self._set(self._view.members[node]._replace(status=Status.DEAD, since=self._table.driver_now))
         if self._isolation.died(node, suspicion.began):

@@ -18,7 +18,7 @@ class Isolation:
         self._links, self._view, self._table = links, links.view, links.table
         self._deaths: deque[float] = deque()  # when members died; only the latest matter
         self._since: float | None = None
-        self._judges_from = 0.0
+        self._grace_until = 0.0
         self.heard_at = self._table.now  # when the latest frame came from anybody
         self.presumed: dict[str, None] = {}  # members that this node declared dead while isolated
 
@@ -40,15 +40,15 @@ class Isolation:
         if isolated is self.present:
             return False
         if self._since is not None and now - self._since > suspicion_s:
-            self._judges_from = now + suspicion_s
+            self._grace_until = now + suspicion_s
         self._since = now if isolated else None
         return True
 
     @property
-    def judges(self) -> bool:
+    def can_declare_dead(self) -> bool:
         """Whether this node may declare members dead because of its own probes."""
         if self._since is None:
-            return self._table.now >= self._judges_from
+            return self._table.now >= self._grace_until
         return self._table.now - self._since >= self._links.profile.isolation_s
 
     def died(self, node: str, suspected_at: float) -> bool:

@@ -89,7 +89,7 @@ class Prober:
                 self._links.send(helper, encode(PingReq(number, probe.target)))
             else:
                 self._links.dial(helper)
-        self._table.after(self._links.profile.indirect_s * (self.score + 1), self._judge, number)
+        self._table.after(self._links.profile.indirect_s * (self.score + 1), self._on_indirect_timeout, number)
 
     def _helpers(self, target: str) -> list[str]:
         """Choose helpers among the member's neighbours, first those that are connected to this node."""
@@ -101,7 +101,7 @@ class Prober:
         self._rng.shuffle(able)
         return sorted(able, key=lambda it: it not in self._links.open)[: self._links.profile.helpers]
 
-    def _judge(self, number: int) -> None:
+    def _on_indirect_timeout(self, number: int) -> None:
         """End a probe that neither this node nor a helper got an answer to, and report the target as suspect."""
         probe = self._probes.get(number)
         if probe is None:

@@ -291,7 +291,7 @@ class Node:
         async def look() -> None:
             local = self.local
             self.voters.update()
-            self._voter_checks.judge()
+            self._voter_checks.update_may_lead()
             local.status.dangers = tuple(state_dangers(local.state, local.name, self.voters.copies, self._peers))
             await self._voter_sync.reconcile()
 

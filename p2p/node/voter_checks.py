@@ -51,7 +51,7 @@ class VoterChecks:
         self._is_outvoted = False  # most nodes have another time than this leader
         self._looks = 0
 
-    def judge(self) -> None:
+    def update_may_lead(self) -> None:
         """Decide whether this node should lead, and let Raft know; publish what Raft has found out about voters.
 
         After it has given up the leadership it should not until the next leader accepts its heartbeat.

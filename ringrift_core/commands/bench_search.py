@@ -9,7 +9,7 @@ from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
-from ringrift_core.players.roster import judge_of
+from ringrift_core.players.roster import load_evaluator
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
 from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
 
@@ -50,13 +50,13 @@ class Timed:
 def bench_search(game: str, model: str, sims: list[int], slots: int, seed: int) -> dict[str, object]:
     """Search positions from random games with each number of simulations; return the JSON report."""
     key = ConfigKey.parse(game)
-    judge = judge_of(model, key)
-    measure(key, Timed(judge.evaluator), 1, 1, seed)  # the first calls of kernels and nets are slow
-    results = [asdict(measure(key, Timed(judge.evaluator), number, slots, seed)) for number in sims]
-    return {"game": game, "judge": judge.name, "slots": slots, "results": results, "cpu": cpu_name()}
+    evaluator = load_evaluator(model, key)
+    measure(key, Timed(evaluator.evaluator), 1, 1, seed)  # the first calls of kernels and nets are slow
+    results = [asdict(measure(key, Timed(evaluator.evaluator), number, slots, seed)) for number in sims]
+    return {"game": game, "judge": evaluator.name, "slots": slots, "results": results, "cpu": cpu_name()}
 
 
-def measure(key: ConfigKey, judge: Timed, sims: int, slots: int, seed: int) -> SearchFigures:
+def measure(key: ConfigKey, evaluator: Timed, sims: int, slots: int, seed: int) -> SearchFigures:
     """Measure one search in each of `slots` positions, with an empty cache."""
     batch = GameBatch.start(key, 2 * slots)
     batch.play_random(np.random.default_rng(seed).integers(1, 1 << 30, 2 * slots), PLIES)
@@ -67,7 +67,7 @@ def measure(key: ConfigKey, judge: Timed, sims: int, slots: int, seed: int) -> S
     seeds = np.random.default_rng(seed).integers(1, LEHMER_MODULUS, len(batch))
     started = perf_counter()
     search.begin(indices, batch.states.copy(), np.full(len(batch), sims), seeds)
-    roots = search.run(judge, indices)
+    roots = search.run(evaluator, indices)
     seconds = perf_counter() - started
     counters = search.counters
     simulations = int(roots.visits.sum())
@@ -81,7 +81,7 @@ def measure(key: ConfigKey, judge: Timed, sims: int, slots: int, seed: int) -> S
         ended_share=round(counters.ended / max(1, simulations), 4),
         batch_fill=round(counters.evaluated / max(1, counters.batch_slots), 4),
         forced_judged=counters.forced,
-        judge_share=round(judge.seconds / seconds, 4),
+        judge_share=round(evaluator.seconds / seconds, 4),
     )
 
 

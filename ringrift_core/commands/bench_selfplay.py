@@ -97,14 +97,14 @@ def measure(key: ConfigKey, arch: str, sims: int, seconds: float, runs: int, see
     sizes = [len(positions) for positions in recorder.kept]
     evaluator.traffic = Traffic()
     before = _snapshot(selfplay)
-    judged: list[float] = []
+    rates: list[float] = []
     bare = torch.inference_mode()(deepcopy(net).to(evaluator.device, evaluator.float_type).freeze())
     forwards = [_rate(bare, inputs, sizes, seconds)]
     evaluates = [_rate(evaluator.evaluate, recorder.kept, sizes, seconds)]
     played_s = 0.0
     for _ in range(runs):
         rate, took = _play(playing, selfplay, seconds)
-        judged.append(rate)
+        rates.append(rate)
         played_s += took
         forwards.append(_rate(bare, inputs, sizes, seconds))
         evaluates.append(_rate(evaluator.evaluate, recorder.kept, sizes, seconds))
@@ -114,11 +114,11 @@ def measure(key: ConfigKey, arch: str, sims: int, seconds: float, runs: int, see
         arch=arch,
         precision=str(evaluator.dtype).removeprefix("torch."),
         slots=evaluator.batch,
-        judged_per_s=round(median(judged), 1),
+        judged_per_s=round(median(rates), 1),
         forward_per_s=round(median(forwards), 1),
         evaluate_per_s=round(median(evaluates), 1),
-        share_of_forward=share_of_bare(judged, forwards),
-        share_of_evaluate=share_of_bare(judged, evaluates),
+        share_of_forward=share_of_bare(rates, forwards),
+        share_of_evaluate=share_of_bare(rates, evaluates),
         batch_fill=round(selfplay.tally.fill, 4),
         cached_share=round(cached / max(1, cached + positions), 4),
         forced_judged=selfplay.search.counters.forced,
@@ -144,13 +144,13 @@ def _play(playing: Iterator[list[PlayedGame]], selfplay: Selfplay, seconds: floa
     return (selfplay.search.counters.evaluated - before) / took, took
 
 
-def _rate(judge: Callable[[Batch], object], batches: list[Batch], sizes: list[int], seconds: float) -> float:
-    """Positions per second through `judge`, for half as long as a run of selfplay."""
+def _rate(evaluate: Callable[[Batch], object], batches: list[Batch], sizes: list[int], seconds: float) -> float:
+    """Positions per second through `evaluate`, for half as long as a run of selfplay."""
     count = 0
     started = perf_counter()
     while perf_counter() - started < seconds / 2:
         for batch, size in zip(batches, sizes, strict=True):
-            judge(batch)
+            evaluate(batch)
             count += size
     return count / (perf_counter() - started)
 

@@ -19,7 +19,7 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import OpponentSpec, SelfplaySpec, reasons
 from ringrift_core.players.names import NET_FREE_DIGESTS
-from ringrift_core.players.roster import judge_of
+from ringrift_core.players.roster import load_evaluator
 from ringrift_core.storage import prepare_folder
 
 SEED_BITS = 48
@@ -84,14 +84,14 @@ def selfplay(
         raise InvalidArgumentError(reasons(error)) from None
     device, key = device if NUMBERED.fullmatch(device) else spec.device, ConfigKey.parse(spec.game)
     # refuse bad names before anything starts, and tune nets before the workers compete for the cores
-    judges = [
-        judge_of(name, key, device=device, deterministic=spec.deterministic)
+    evaluators = [
+        load_evaluator(name, key, device=device, deterministic=spec.deterministic)
         for name in (spec.model, *(opponent.model for opponent in spec.opponents))
     ]
     prepare_folder(spec.out)
     default = 1 if spec.deterministic else usable_cores()
-    gpus = worker_gpus(device) if any(judge.sha256 not in NET_FREE_DIGESTS for judge in judges) else ()
-    del judges  # the workers need the memory
+    gpus = worker_gpus(device) if any(evaluator.sha256 not in NET_FREE_DIGESTS for evaluator in evaluators) else ()
+    del evaluators  # the workers need the memory
     workers, totals = Workers(shares(spec, processes or default), gpus=gpus), WorkerTotals()
     with progress() as line:
 

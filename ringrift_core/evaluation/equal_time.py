@@ -53,8 +53,8 @@ class EqualTimeResult:
 class TimedPlayer(SearchPlayer):
     """Remembers how long its decisions took."""
 
-    def __init__(self, judge: NamedEvaluator, rng: np.random.Generator) -> None:
-        super().__init__(judge.name, judge.evaluator, NET_SIMS, rng)
+    def __init__(self, net: NamedEvaluator, rng: np.random.Generator) -> None:
+        super().__init__(net.name, net.evaluator, NET_SIMS, rng)
         self.calls: list[float] = []  # seconds for each game
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
@@ -110,17 +110,17 @@ def required_share(players: int, games: int, effect: float = 1.0, z: float = Z) 
     return even + z * sqrt(effect * even * (1 - even) / games)
 
 
-def _ways(judge: NamedEvaluator, rival: NamedEvaluator) -> Iterator[NamedEvaluator]:
+def _ways(net: NamedEvaluator, rival: NamedEvaluator) -> Iterator[NamedEvaluator]:
     """A net as it is, and in its rival's precision if that differs and is accurate enough for it.
 
     A disturbed measurement can have chosen a slow precision for it. The rival must not win by that: nets never shrink.
     """
-    yield judge
-    own, other = judge.evaluator, rival.evaluator
+    yield net
+    own, other = net.evaluator, rival.evaluator
     if not isinstance(own, NetEvaluator) or not isinstance(other, NetEvaluator) or own.dtype == other.dtype:
         return
     if checked_dtype(own.net, own.device, other.dtype) == other.dtype:
-        yield replace(judge, evaluator=replace(own, dtype=other.dtype))
+        yield replace(net, evaluator=replace(own, dtype=other.dtype))
 
 
 def is_weaker(key: ConfigKey, one: NamedEvaluator, other: NamedEvaluator, seed: int, beat: Callable[[], None]) -> bool:
@@ -134,8 +134,8 @@ def _seat_players(key: ConfigKey, sides: Sequence[tuple[NamedEvaluator, int]], s
     """The first of two nets, each with its simulations, and the second for all other seats."""
     rngs = map(np.random.default_rng, np.random.SeedSequence([seed, 1]).spawn(2))
     players = [
-        SearchPlayer(f"{judge.name}:{sims}", judge.evaluator, sims, rng)
-        for (judge, sims), rng in zip(sides, rngs, strict=True)
+        SearchPlayer(f"{net.name}:{sims}", net.evaluator, sims, rng)
+        for (net, sims), rng in zip(sides, rngs, strict=True)
     ]
     return players[:1] + players[1:] * (key.players - 1)
 

@@ -42,16 +42,16 @@ def fit(rankings: Rankings, agents: int, precision: float) -> Strengths:
     players = rankings.agents.shape[1]
     prior = _prior(agents, players, precision)
     strengths = np.zeros(agents + players)
-    value, gradient, information = _judge(rankings, strengths, prior)
+    value, gradient, information = _log_posterior(rankings, strengths, prior)
     for _ in range(ROUNDS_MAX):
         step = cho_solve(cho_factor(information), gradient)
         if np.abs(step).max() < STEP_MIN:
             covariance = cho_solve(cho_factor(information), np.eye(len(strengths)))
             return Strengths(strengths[:agents], strengths[agents:], covariance)
-        while (judged := _judge(rankings, strengths + step, prior))[0] < value - 1e-9 * abs(value):
+        while (trial := _log_posterior(rankings, strengths + step, prior))[0] < value - 1e-9 * abs(value):
             step /= 2
         strengths = strengths + step
-        value, gradient, information = judged
+        value, gradient, information = trial
     raise InvariantError("the fit of the ratings does not converge")
 
 
@@ -63,7 +63,9 @@ def _prior(agents: int, players: int, precision: float) -> FloatArray:
     return precision * np.eye(agents + players) + kinds.T @ kinds
 
 
-def _judge(rankings: Rankings, strengths: FloatArray, prior: FloatArray) -> tuple[float, FloatArray, FloatArray]:
+def _log_posterior(
+    rankings: Rankings, strengths: FloatArray, prior: FloatArray
+) -> tuple[float, FloatArray, FloatArray]:
     """The logarithm of the posterior, its gradient and its negative Hessian."""
     games, players = rankings.agents.shape
     number = len(strengths)

@@ -29,7 +29,7 @@ def run_canary(spec: CanarySpec, emit: Emit, stopped: Callable[[], bool]) -> Non
     key = ConfigKey.parse(spec.game)
     model, opponents = agents_of(spec, key)
     prepare_folder(spec.out)
-    watch = SeriesHooks(beat=stop_check(DeviceReport(stopped, emit, [model.judge])))
+    watch = SeriesHooks(beat=stop_check(DeviceReport(stopped, emit, [model.evaluator])))
     blocks: list[dict[str, object]] = []
     try:
         for opponent in opponents:

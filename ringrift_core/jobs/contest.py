@@ -19,7 +19,7 @@ from ringrift_core.jobs.ranks import ranks
 from ringrift_core.jobs.spec import RivalSpec, TrainingSpec
 from ringrift_core.jobs.training import train
 from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.players.roster import judge_of
+from ringrift_core.players.roster import load_evaluator
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import copy_whole, exists, is_read_error, make_folder
 from ringrift_core.training.run_folder import RUN, WINDOW
@@ -75,7 +75,7 @@ def _drop_if_behind(spec: TrainingSpec, rival: RivalSpec, emit: Emit, beat: Call
     if spec.parent is None or (spec.out / LARGER / RUN).exists() or not is_net(rival.kept, rival.size):
         return
     key = ConfigKey.parse(spec.game)
-    kept, parent = (judge_of(str(path), key, device=spec.device) for path in (rival.kept, spec.parent))
+    kept, parent = (load_evaluator(str(path), key, device=spec.device) for path in (rival.kept, spec.parent))
     if is_weaker(key, kept, parent, spec.seed, beat):
         rival.kept.unlink()
         emit({"event": "behind"})
@@ -129,7 +129,7 @@ class Relay:
 def _wins(spec: TrainingSpec, reports: Sequence[Relay], emit: Emit, beat: Callable[[], None]) -> bool:
     """Whether the larger net wins the match by a margin: nets never shrink, so luck must not make one grow."""
     key = ConfigKey.parse(spec.game)
-    smaller, larger = (judge_of(str(it.done["candidate"]), key, device=spec.device) for it in reports)
+    smaller, larger = (load_evaluator(str(it.done["candidate"]), key, device=spec.device) for it in reports)
     result = equal_time_match(key, larger, smaller, GAMES, spec.seed, beat, STAGES)
     sims = dict(zip(("larger_sims", "smaller_sims"), result.sims, strict=True))
     emit({"event": "contest", "games": result.games, "share": round(result.share, 4), **sims})

@@ -24,22 +24,22 @@ class DeviceReport:
         self,
         stopped: Callable[[], bool],
         emit: Emit,
-        judges: Iterable[NamedEvaluator | None],
+        evaluators: Iterable[NamedEvaluator | None],
         *,
         may_compile: bool = True,
     ) -> None:
-        """`judges` without a net compute on no device and are never reported."""
+        """`evaluators` without a net compute on no device and are never reported."""
         self._stopped = stopped
         self._emit = emit
-        self._judges = [it for it in judges if it is not None]
+        self._evaluators = [it for it in evaluators if it is not None]
         self._to_compile: list[NamedEvaluator] = []
         self._compile_at = monotonic() + COMPILE_AFTER_S if may_compile else inf
 
     def __call__(self) -> bool:
         """True when the job should end."""
-        if device := next((it.computed_on for it in self._judges if it.computed_on), ""):
-            self._to_compile = [it for it in self._judges if getattr(it.evaluator, "may_compile", False)]
-            self._judges = []
+        if device := next((it.computed_on for it in self._evaluators if it.computed_on), ""):
+            self._to_compile = [it for it in self._evaluators if getattr(it.evaluator, "may_compile", False)]
+            self._evaluators = []
             self._emit({"event": "device", "device": device})
         stopped = self._stopped()
         if self._to_compile and not stopped and monotonic() >= self._compile_at:

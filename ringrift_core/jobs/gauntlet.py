@@ -66,7 +66,7 @@ def run_gauntlet(spec: GauntletSpec, emit: Emit, stopped: Callable[[], bool]) ->
     key = ConfigKey.parse(spec.game)
     candidate, opponents = agents_of(spec, key)
     check_opponents(candidate, opponents)
-    stopped = DeviceReport(stopped, emit, [candidate.judge])
+    stopped = DeviceReport(stopped, emit, [candidate.evaluator])
     prepare_folder(spec.out)
     job = identity(spec, candidate, opponents)
     with ChunkFile(spec.work / CHUNKS, job, datetime.now(UTC)) as chunks, game_sample(spec) as games:

@@ -12,7 +12,7 @@ from time import monotonic
 from ringrift_core.errors import InvalidArgumentError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import SelfplaySpec
-from ringrift_core.players.roster import NamedEvaluator, judge_of
+from ringrift_core.players.roster import NamedEvaluator, load_evaluator
 
 RETRY_S = 60.0  # after a net that could not be loaded, until the next attempt
 
@@ -32,16 +32,16 @@ class NextNet:
         self._refused = ""  # the latest net that could not be loaded
         self._again_at = 0.0
 
-    def take(self, judge: NamedEvaluator) -> NamedEvaluator | None:
-        """The next net, if there is one that can be loaded; it may have taken over the evaluator of `judge`."""
+    def take(self, current: NamedEvaluator) -> NamedEvaluator | None:
+        """The next net, if there is one that can be loaded; it may have taken over the evaluator of `current`."""
         model = self._leads_to()
         if model == self.model or (model == self._refused and monotonic() < self._again_at):
             return None
         try:
-            found = successor(judge, model, self._key, self._device)
+            found = successor(current, model, self._key, self._device)
         except (RulesError, StorageError) as error:
             if model != self._refused:
-                logger.warning("the next net cannot be loaded, so %s keeps playing: %s", judge.name, error)
+                logger.warning("the next net cannot be loaded, so %s keeps playing: %s", current.name, error)
             self._refused, self._again_at = model, monotonic() + RETRY_S
             return None
         self.model, self._refused = model, ""
@@ -55,8 +55,8 @@ class NextNet:
             return self.model
 
 
-def successor(judge: NamedEvaluator, model: str, key: ConfigKey, device: str) -> NamedEvaluator:
-    """Load the net at `model` in place of that of `judge`; RulesError or StorageError if that is not possible.
+def successor(current: NamedEvaluator, model: str, key: ConfigKey, device: str) -> NamedEvaluator:
+    """Load the net at `model` in place of that of `current`; RulesError or StorageError if that is not possible.
 
     A net of the same size takes over the evaluator, with what was measured for it and a trunk that was compiled for it.
     For another size, the old net's GPU memory is released first.
@@ -66,15 +66,15 @@ def successor(judge: NamedEvaluator, model: str, key: ConfigKey, device: str) ->
     from ringrift_core.nn.net_evaluator import NetEvaluator  # noqa: PLC0415
     from ringrift_core.nn.tuning import replace_net  # noqa: PLC0415
 
-    loaded = judge_of(model, key, device="cpu", deterministic=True)  # so nothing is measured
-    before, after = judge.evaluator, loaded.evaluator
+    loaded = load_evaluator(model, key, device="cpu", deterministic=True)  # so nothing is measured
+    before, after = current.evaluator, loaded.evaluator
     if not isinstance(before, NetEvaluator) or not isinstance(after, NetEvaluator):
-        raise InvalidArgumentError(f"cannot switch nets: {model} or the current player {judge.name} is not a net")
+        raise InvalidArgumentError(f"cannot switch nets: {model} or the current player {current.name} is not a net")
     try:
         if before.net.arch != after.net.arch:
             before.release_memory()
-            return judge_of(model, key, device=device)
+            return load_evaluator(model, key, device=device)
         replace_net(before, after.net)
     except torch.OutOfMemoryError as error:
         raise StorageError(f"the GPU has too little free memory for {model}") from error
-    return replace(loaded, evaluator=before, batch=judge.batch)
+    return replace(loaded, evaluator=before, batch=current.batch)

@@ -31,7 +31,7 @@ def run_part(spec: PartSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
     key = ConfigKey.parse(whole.game)
     candidate, opponents = agents_of(whole, key)
     prepare_folder(spec.out)
-    stopped = DeviceReport(stopped, emit, [candidate.judge])
+    stopped = DeviceReport(stopped, emit, [candidate.evaluator])
     gauntlet = GameGauntlet(key, settings_of(whole), spec.out, SeriesHooks(beat=stop_check(stopped)))
     matchups = sort_opponents(opponents)
     ends = {0, *(last for _, last in gauntlet.chunks(matchups[spec.row].role))} if spec.row < len(matchups) else set()

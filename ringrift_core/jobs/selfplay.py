@@ -28,7 +28,7 @@ from ringrift_core.jobs.next_net import NextNet
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.play.records import SeatInfo
 from ringrift_core.players.names import NET_FREE_DIGESTS
-from ringrift_core.players.roster import NamedEvaluator, judge_of
+from ringrift_core.players.roster import NamedEvaluator, load_evaluator
 from ringrift_core.search.gumbel import SearchSettings
 from ringrift_core.selfplay.games_in_play import GamesInPlay, positions_per_game
 from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
@@ -51,29 +51,29 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
     key = ConfigKey.parse(spec.game)
     next_net = NextNet(spec, key)
     names = [next_net.model, *(opponent.model for opponent in spec.opponents)]
-    judges = [judge_of(name, key, device=spec.device, deterministic=spec.deterministic) for name in names]
-    by_net = judges[0].sha256 not in NET_FREE_DIGESTS
+    models = [load_evaluator(name, key, device=spec.device, deterministic=spec.deterministic) for name in names]
+    by_net = models[0].sha256 not in NET_FREE_DIGESTS
     settings = settings_of(spec, by_net=by_net)
     left = spec.unfinished if by_net else None  # nets do not continue games of the built-in players
-    slots = spec.slots or judges[0].batch
+    slots = spec.slots or models[0].batch
     slots = min(slots, spec.games or slots)
-    seats = [seat_of(judge, spec) for judge in judges]
-    ends = DeviceReport(stopped, emit, judges, may_compile=spec.may_compile)
+    seats = [seat_of(model, spec) for model in models]
+    ends = DeviceReport(stopped, emit, models, may_compile=spec.may_compile)
     with game_sample(spec, seats) as watch:
-        evaluators = [judge.evaluator for judge in judges]
+        evaluators = [model.evaluator for model in models]
         selfplay = Selfplay(key, evaluators, settings, slots=slots, seed=spec.seed, watch=watch)
         is_free = by_net and not spec.slots and not spec.deterministic  # to choose how many games it plays
-        in_play = games_in_play(spec, judges[0], settings, slots) if is_free else None
+        in_play = games_in_play(spec, models[0], settings, slots) if is_free else None
         if in_play is not None:
             selfplay.playing_max = in_play.count
-        writer = ShardWriter(spec, key, judges, settings, selfplay, emit)
+        writer = ShardWriter(spec, key, models, settings, selfplay, emit)
         if left is not None:
-            players = [judge.sha256 for judge in judges]
+            players = [model.sha256 for model in models]
             with suppress(RulesError):  # then they are lost
                 selfplay.resume(take_unfinished(left, key, players, datetime.now(UTC).timestamp()))
         reported, pause = monotonic(), SelfplayPause()
         ticks = selfplay.play(numbers_of(spec))
-        for games in pause.between(ticks) if judges[0].on_card else ticks:
+        for games in pause.between(ticks) if models[0].on_card else ticks:
             writer.add(games)
             if monotonic() - reported >= REPORT_EVERY_S:
                 reported = monotonic()
@@ -81,13 +81,13 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
                     selfplay.playing_max = in_play.update(pause.running_time(), selfplay.search.counters.evaluated)
                 emit(report("progress", selfplay, writer) | {"paused": pause.is_active, "slots": selfplay.playing_max})
                 writer.pack()
-                if (judge := next_net.take(judges[0])) is not None:
+                if (model := next_net.take(models[0])) is not None:
                     writer.flush()  # under the names of those who have played
-                    if judge.evaluator is not judges[0].evaluator:
-                        ends = DeviceReport(stopped, emit, [judge, *judges[1:]], may_compile=spec.may_compile)
-                    judges[0], seats[0] = judge, seat_of(judge, spec)
-                    selfplay.change([it.evaluator for it in judges])
-                    emit({"event": "net", "model": judge.sha256})
+                    if model.evaluator is not models[0].evaluator:
+                        ends = DeviceReport(stopped, emit, [model, *models[1:]], may_compile=spec.may_compile)
+                    models[0], seats[0] = model, seat_of(model, spec)
+                    selfplay.change([it.evaluator for it in models])
+                    emit({"event": "net", "model": model.sha256})
             if stopped() if pause.is_active else ends():  # `ends` may compile and time the net
                 break
     writer.flush()
@@ -104,17 +104,17 @@ def _save_unfinished(folder: Path, selfplay: Selfplay, writer: "ShardWriter") ->
         logger.warning("the unfinished games are lost: %s", error)
 
 
-def seat_of(judge: NamedEvaluator, spec: SelfplaySpec) -> SeatInfo:
+def seat_of(player: NamedEvaluator, spec: SelfplaySpec) -> SeatInfo:
     """How recorded games name a player."""
     return SeatInfo(
-        name=judge.name, sha256=judge.sha256, version=judge.version, sims=spec.sims, search=spec.search_version
+        name=player.name, sha256=player.sha256, version=player.version, sims=spec.sims, search=spec.search_version
     )
 
 
-def games_in_play(spec: SelfplaySpec, judge: NamedEvaluator, settings: SelfplaySettings, slots: int) -> GamesInPlay:
+def games_in_play(spec: SelfplaySpec, player: NamedEvaluator, settings: SelfplaySettings, slots: int) -> GamesInPlay:
     """What decides how many games the job plays at the same time."""
     each = positions_per_game(ConfigKey.parse(spec.game), settings)
-    return GamesInPlay(slots, each, on_card=judge.on_card, memory_bytes_max=spec.memory_bytes_max)
+    return GamesInPlay(slots, each, on_card=player.on_card, memory_bytes_max=spec.memory_bytes_max)
 
 
 def settings_of(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
@@ -162,15 +162,15 @@ class ShardWriter:
         self,
         spec: SelfplaySpec,
         key: ConfigKey,
-        judges: list[NamedEvaluator],
+        players: list[NamedEvaluator],
         settings: SelfplaySettings,
         selfplay: Selfplay,
         emit: Emit,
     ) -> None:
-        """`judges` are the players; before they change, call `flush`."""
+        """`players` are the players; before they change, call `flush`."""
         self._spec = spec
         self._key = key
-        self._judges = judges
+        self._players = players
         self._search = settings.to_record()
         self._selfplay = selfplay
         self._evaluations = 0  # already counted in written shards
@@ -207,7 +207,7 @@ class ShardWriter:
         return ShardHead(
             config_key=self._key,
             swap=self._key.players == 2,
-            players=tuple(ShardPlayer(judge.name, judge.sha256) for judge in self._judges),
+            players=tuple(ShardPlayer(player.name, player.sha256) for player in self._players),
             search=self._search,
             seed=self._spec.seed,
             host=platform.node(),

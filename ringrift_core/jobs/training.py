@@ -258,7 +258,7 @@ class Run:
         identity = np.zeros(len(samples), np.int64)
         means = dict.fromkeys((field.name for field in fields(Losses)), 0.0)
         for which in np.array_split(np.arange(len(samples)), -(-len(samples) // VALIDATION_BATCH)):
-            losses = self.trainer.judge(*self._assembler.assemble(samples.take(which), identity[which]))
+            losses = self.trainer.validation_losses(*self._assembler.assemble(samples.take(which), identity[which]))
             for name, value in parts(losses).items():
                 means[name] += float(value) * len(which) / len(samples)
         return means

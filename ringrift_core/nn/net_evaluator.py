@@ -106,7 +106,7 @@ class NetEvaluator:
             raise InvalidArgumentError(
                 f"a net for {key} cannot evaluate {positions.board.board_type} with {positions.players} players"
             )
-        parts = self._judged(positions)
+        parts = self._evaluate_in_batches(positions)
         if len(parts) == 1:
             return parts[0]
         return Evaluation(
@@ -152,11 +152,11 @@ class NetEvaluator:
         """The fields of `Inputs` as arrays."""
         return self._encoder.encode(positions)
 
-    def _judged(self, positions: Positions) -> list[Evaluation]:
+    def _evaluate_in_batches(self, positions: Positions) -> list[Evaluation]:
         """Evaluate one batch after the other; after an out-of-memory error, start again with smaller batches."""
         while True:
             try:
-                return [self._judge(part) for part in split(positions, self.batch)]
+                return [self._evaluate_batch(part) for part in split(positions, self.batch)]
             except torch.OutOfMemoryError:
                 if self.batch <= BATCH_LEAST:
                     raise
@@ -169,7 +169,7 @@ class NetEvaluator:
                 extra=Fallback.BATCH.extra,
             )
 
-    def _judge(self, positions: Positions) -> Evaluation:
+    def _evaluate_batch(self, positions: Positions) -> Evaluation:
         arrays = self.encode(positions)
         logits, win = self._compute(arrays)
         self.traffic.to_device_bytes += sum(array.nbytes for array in arrays.values())

@@ -22,14 +22,14 @@ from ringrift_core.players.level_player import level_player
 from ringrift_core.players.levels import PREFIX, level_of
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_V1
 from ringrift_core.players.player import Player
-from ringrift_core.players.roster import NamedEvaluator, judge_of, player_of
+from ringrift_core.players.roster import NamedEvaluator, load_evaluator, player_of
 from ringrift_core.search.batched import BatchedSearch, Roots
 from ringrift_core.search.findings import findings_at
 from ringrift_core.search.limit import SearchLimit
 from ringrift_core.search.settings import PuctSettings
 from ringrift_core.search.versions import create_search
 
-JUDGES_MAX = 4
+CACHED_EVALUATORS_MAX = 4
 SETTINGS = PuctSettings(early_stop=0)  # people see the chances, which still improve when the best decision is clear
 SEARCHED_CELLS_MAX = 1 << 20  # simulations times cells of the searches of one call, which take up to 100 MB
 SLOTS_MAX = 32  # positions that are searched side by side; on a CPU larger batches are no faster
@@ -86,7 +86,7 @@ class Thinker:
 
     def __init__(self, rng: np.random.Generator) -> None:
         self._rng = rng
-        self._judges: dict[tuple[str, ConfigKey], NamedEvaluator] = {}
+        self._evaluators: dict[tuple[str, ConfigKey], NamedEvaluator] = {}
         self._loading = Lock()
 
     def choose(self, position: Snapshot, who: str, sims: int | None, seconds: float | None = None) -> Found:
@@ -97,11 +97,11 @@ class Thinker:
         """
         if sims is None and seconds is None and (who in BUILT_IN_PLAYERS or who.startswith(PREFIX)):
             return Found(int(self._player(who, position.key, self._rng).choose(position.to_batch(), ONLY)[0]), None)
-        judge = self._judge(who, position.key)
+        loaded = self._load_evaluator(who, position.key)
         search = create_search(position.board, position.variant.players, 1, SETTINGS)
         seeds = self._rng.integers(1, LEHMER_MODULUS, 1)
         most = sims or 0 if seconds is None else SEARCHED_CELLS_MAX // position.board.cell_count
-        roots = SearchLimit(most, seconds).run(search, judge.evaluator, ONLY, position.state[None], seeds)
+        roots = SearchLimit(most, seconds).run(search, loaded.evaluator, ONLY, position.state[None], seeds)
         found = findings_at(search, roots, 0, 0)
         findings = Findings(values=tuple(found.values), top=tuple(found.top))
         return Found(int(roots.best[0]), findings, _assessment(search, roots, 0, position).line)
@@ -111,7 +111,7 @@ class Thinker:
         if not positions:
             return
         first = positions[0]
-        evaluator = self._judge(EXPERT, first.key).evaluator
+        evaluator = self._load_evaluator(EXPERT, first.key).evaluator
         slots = max(1, min(len(positions), SLOTS_MAX, SEARCHED_CELLS_MAX // (sims * first.board.cell_count)))
         search = create_search(first.board, first.variant.players, slots, SETTINGS)
         for begin in range(0, len(positions), slots):
@@ -135,15 +135,19 @@ class Thinker:
     def _player(self, who: str, key: ConfigKey, rng: np.random.Generator) -> Player:
         if who in BUILT_IN_PLAYERS:
             return player_of(who, key, rng)
-        return level_player(level_of(key, who.removeprefix(PREFIX)), self._judge(EXPERT_V1, key).evaluator, rng)
+        return level_player(
+            level_of(key, who.removeprefix(PREFIX)), self._load_evaluator(EXPERT_V1, key).evaluator, rng
+        )
 
-    def _judge(self, who: str, key: ConfigKey) -> NamedEvaluator:
+    def _load_evaluator(self, who: str, key: ConfigKey) -> NamedEvaluator:
         with self._loading:
-            judge = self._judges.pop((who, key), None) or judge_of(who, key, device="cpu", deterministic=True)
-            self._judges[who, key] = judge
-            while len(self._judges) > JUDGES_MAX:
-                del self._judges[next(iter(self._judges))]
-            return judge
+            loaded = self._evaluators.pop((who, key), None) or load_evaluator(
+                who, key, device="cpu", deterministic=True
+            )
+            self._evaluators[who, key] = loaded
+            while len(self._evaluators) > CACHED_EVALUATORS_MAX:
+                del self._evaluators[next(iter(self._evaluators))]
+            return loaded
 
 
 def _assessment(search: BatchedSearch, roots: Roots, slot: int, position: Snapshot) -> Assessment:

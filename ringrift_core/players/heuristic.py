@@ -115,14 +115,12 @@ class HeuristicEvaluator:
 
     def evaluate(self, positions: Positions) -> Evaluation:
         """Logits from the decisions' scores; values as a softmax of the seats' scores after the best decision."""
-        judgement = score_positions(HEURISTIC_V1, positions)
-        scores = judgement.scores.astype(np.float64)
+        scored = score_positions(HEURISTIC_V1, positions)
+        scores = scored.scores.astype(np.float64)
         highest = np.maximum.reduceat(scores, positions.legal.offsets[:-1]) if len(positions) else scores
         logits = (scores - np.repeat(highest, np.diff(positions.legal.offsets))) / POLICY_TEMPERATURE
         rings = positions.board.shape.rings_per_player
-        worth = after_best(positions, judgement.values, highest) / (
-            VALUE_TEMPERATURE * sqrt(rings / RINGS_OF_TEMPERATURE)
-        )
+        worth = after_best(positions, scored.values, highest) / (VALUE_TEMPERATURE * sqrt(rings / RINGS_OF_TEMPERATURE))
         odds = np.exp(worth - worth.max(axis=1, keepdims=True)) if len(positions) else worth
         values = odds / odds.sum(axis=1, keepdims=True)
         return Evaluation(np.maximum(logits, LOGIT_MIN).astype(np.float32), values.astype(np.float32))

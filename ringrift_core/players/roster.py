@@ -87,10 +87,10 @@ class Agent:
 
     identity: MatchAgent
     player: Callable[[np.random.Generator], Player]  # creates a player that uses the given generator
-    judge: NamedEvaluator | None = None  # the evaluator that all its players share, if they use one
+    evaluator: NamedEvaluator | None = None  # the evaluator that all its players share, if they use one
 
 
-def judge_of(name: str, key: ConfigKey, *, device: str = "auto", deterministic: bool = False) -> NamedEvaluator:
+def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", deterministic: bool = False) -> NamedEvaluator:
     """Create the evaluator with a name; InvalidArgumentError or StorageError says why this is not possible."""
     name = player_name(name)
     if name == "random":
@@ -132,10 +132,10 @@ def create_player(text: str, key: ConfigKey, rng: np.random.Generator) -> tuple[
     name, effort, options = parse_player(text)
     if not isinstance(effort, float):
         agent = agent_of(text, key)
-        return agent.player(rng), agent.judge
-    judge = _searching(name, key)
-    label = _label(judge, f"{effort:g}s", options)
-    return SearchPlayer(label, judge.evaluator, SIMS_MAX, rng, parse_options(options), seconds=effort), judge
+        return agent.player(rng), agent.evaluator
+    named = _searching(name, key)
+    label = _label(named, f"{effort:g}s", options)
+    return SearchPlayer(label, named.evaluator, SIMS_MAX, rng, parse_options(options), seconds=effort), named
 
 
 def agent_of(
@@ -160,29 +160,29 @@ def agent_of(
             f"{text!r}: with a time per move, a player's strength depends on the machine; use :SIMS instead"
         )
     if sims is None and name.startswith(PREFIX):
-        return _level_agent(name, key, judge_of(EXPERT_V1, key, device=device, deterministic=deterministic))
+        return _level_agent(name, key, load_evaluator(EXPERT_V1, key, device=device, deterministic=deterministic))
     if sims is None and name in BUILT_IN_PLAYERS:
         known = BUILT_IN_PLAYERS[name]
         return Agent(MatchAgent(name=known.label, sha256=known.sha256, sims=None), MAKERS[name])
-    judge = _searching(name, key, device=device, deterministic=deterministic)
+    named = _searching(name, key, device=device, deterministic=deterministic)
     number = net_sims if sims is None else sims
-    label, settings = _label(judge, str(number), options), parse_options(options, search)
+    label, settings = _label(named, str(number), options), parse_options(options, search)
 
     def player(rng: np.random.Generator) -> Player:
         if number == 0:
-            return PolicyPlayer(label, judge.evaluator, rng, drawn_turns)
-        return SearchPlayer(label, judge.evaluator, number, rng, settings, drawn_turns)
+            return PolicyPlayer(label, named.evaluator, rng, drawn_turns)
+        return SearchPlayer(label, named.evaluator, number, rng, settings, drawn_turns)
 
     identity = MatchAgent(
-        name=label, sha256=judge.sha256, sims=number, version=judge.version, evaluations=judge.evaluations
+        name=label, sha256=named.sha256, sims=number, version=named.version, evaluations=named.evaluations
     )
     if number:
         identity = identity.model_copy(update={"search": settings.VERSION, "options": format_options(settings)})
-    return Agent(identity, player, judge)
+    return Agent(identity, player, named)
 
 
-def _label(judge: NamedEvaluator, effort: str, options: tuple[str, ...]) -> str:
-    return ":".join([judge.name[:NAME_MAX], effort, *options])[:LABEL_MAX]
+def _label(named: NamedEvaluator, effort: str, options: tuple[str, ...]) -> str:
+    return ":".join([named.name[:NAME_MAX], effort, *options])[:LABEL_MAX]
 
 
 def _level_agent(name: str, key: ConfigKey, expert: NamedEvaluator) -> Agent:
@@ -200,4 +200,4 @@ def _searching(name: str, key: ConfigKey, *, device: str = "auto", deterministic
         raise InvalidArgumentError(
             f"{name} has no search, so it takes no number of simulations; use a player that does, such as heuristic:64"
         )
-    return judge_of(name, key, device=device, deterministic=deterministic)
+    return load_evaluator(name, key, device=device, deterministic=deterministic)

@@ -109,15 +109,15 @@ class BatchedSearch(ABC):
         self._start(slots, states, budgets, seeds, self._check_begin(slots, states, budgets, seeds))
         self._slot[slots, tree.BUDGET] = budgets
         self._slot[slots, tree.NOISE] = noise
-        self._slot[slots, tree.JUDGE] = judges
+        self._slot[slots, tree.EVALUATOR] = judges
         self._restrictions = {slot: entry for slot, entry in self._restrictions.items() if slot not in slots}
 
     def restrict_root(self, slot: int, logits: Mapping[int, float]) -> None:
         """Search only these legal decisions at the root, with these logits; call it once, directly after `begin`."""
-        self._restrictions[slot] = logits, int(self._slot[slot, tree.JUDGE])
+        self._restrictions[slot] = logits, int(self._slot[slot, tree.EVALUATOR])
         self._restriction_count += 1
         # An evaluator number of its own keeps the root from sharing a cache entry with other searches.
-        self._slot[slot, tree.JUDGE] = -1 - self._restriction_count % NUMBER_MAX
+        self._slot[slot, tree.EVALUATOR] = -1 - self._restriction_count % NUMBER_MAX
 
     def collect(self, slots: IntArray) -> Positions:
         """Run each search until it needs an evaluation or is finished; return the positions to evaluate."""
@@ -154,7 +154,7 @@ class BatchedSearch(ABC):
             logits = self._replace_root_logits(logits, restricted)
         self._feed_leaves(logits, values)
         for slot in restricted:
-            _, self._slot[slot, tree.JUDGE] = self._restrictions.pop(slot)
+            _, self._slot[slot, tree.EVALUATOR] = self._restrictions.pop(slot)
         self._pending_slots, self._pending_legal = pending[:0], Ragged(legal.ids[:0], legal.offsets[:1])
 
     def run(self, evaluator: Evaluator, slots: IntArray) -> Roots:
@@ -166,8 +166,8 @@ class BatchedSearch(ABC):
     @property
     def counters(self) -> Counters:
         """How many positions were evaluated or found in the cache, and other counts, since this object was created."""
-        judged, cached, ended, forced = (int(number) for number in self._counters)
-        return Counters(judged, cached, ended, forced, self._batches, self._batch_slots)
+        evaluated, cached, ended, forced = (int(number) for number in self._counters)
+        return Counters(evaluated, cached, ended, forced, self._batches, self._batch_slots)
 
     def _replace_root_logits(self, logits: Float32Array, slots: list[int]) -> Float32Array:
         logits, legal, pending = logits.copy(), self._pending_legal, self._pending_slots.tolist()

@@ -45,19 +45,19 @@ class GamesInPlay:
         self._on_gpu = on_card
         self._baseline_bytes, self._baseline_games = used_bytes(), 0
         self._most = self.count  # games so far, which the used memory is for
-        self._judged, self._since = 0, 0.0
+        self._evaluated, self._since = 0, 0.0
 
-    def update(self, now: float, judged: int) -> int:
-        """The number of games from now on; `judged` positions were evaluated since the start, `now` in seconds."""
+    def update(self, now: float, evaluated: int) -> int:
+        """The number of games from now on; `evaluated` positions were evaluated since the start, `now` in seconds."""
         if not self._since:
-            self._judged, self._since = judged, now
+            self._evaluated, self._since = evaluated, now
             if self._on_gpu:  # CUDA loads its libraries with the first batch
                 self._baseline_bytes, self._baseline_games = self._used_bytes(), self.count
         elif (elapsed_s := now - self._since) >= FAST_GROWTH_S:
-            in_time = GAME_S * (judged - self._judged) / elapsed_s / self._positions_per_game
+            in_time = GAME_S * (evaluated - self._evaluated) / elapsed_s / self._positions_per_game
             if elapsed_s < GROWS_EVERY_S and not (self._on_gpu and 2 * self.count <= SAFE_RATE_SHARE * in_time):
                 return self.count
-            self._judged, self._since = judged, now
+            self._evaluated, self._since = evaluated, now
             wanted = max(min(LEAST, self._slots), min(2 * self.count, self._slots, int(in_time)))
             floor = min(LEAST, self._slots) if self._on_gpu else 1  # a node with little memory runs fewer processes
             self.count = max(floor, min(wanted, self._in_memory()))

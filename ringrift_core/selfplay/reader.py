@@ -16,7 +16,7 @@ import numpy as np
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
-from ringrift_core.players.roster import NamedEvaluator, judge_of
+from ringrift_core.players.roster import NamedEvaluator, load_evaluator
 from ringrift_core.selfplay.check import check_shard
 from ringrift_core.selfplay.columns import IntArray
 from ringrift_core.selfplay.merged_parts import found_parts
@@ -41,8 +41,8 @@ def handle_request(request: ShardReadRequest) -> ShardReadResponse:
         if verdict.fault is not None or verdict.manifest is None:
             return ShardReadResponse(problem=verdict.reason.removeprefix(f"{request.shard}: "), is_false=True)
         counts, head = verdict.manifest.counts, verdict.manifest.head
-        judged = head.evaluations if verdict.manifest.searched_by_net else 0
-        evaluations = min(judged, EVALUATIONS_MAX * counts.decisions)
+        claimed = head.evaluations if verdict.manifest.searched_by_net else 0
+        evaluations = min(claimed, EVALUATIONS_MAX * counts.decisions)
         response = ShardReadResponse(games=counts.games, rows=counts.samples, evaluations=evaluations)
         began = monotonic()
         try:
@@ -68,15 +68,15 @@ def searched_again(request: ShardReadRequest) -> Comparison:
     shard, rng = read_shard(request.shard), np.random.default_rng(secrets.randbits(64))
     number = min(request.games_max, int(request.share * len(shard) + rng.random()))
     samples = auditable_samples(shard)
-    judge = judge_called(request.player, shard.manifest.head.config_key) if number and samples.any() else None
-    if judge is None:
+    named = _try_load_evaluator(request.player, shard.manifest.head.config_key) if number and samples.any() else None
+    if named is None:
         return Comparison()
     first, last = _choose_games(samples, number * LAST_SAMPLES, rng)
     compared, deadline = Comparison(), monotonic() + request.limit_s
-    batch = last - first if judge.on_card else 1  # a GPU takes about as long for all games as for one
+    batch = last - first if named.on_card else 1  # a GPU takes about as long for all games as for one
     while first < last:
         began, batch = monotonic(), min(batch, BATCH_GAMES_MAX)
-        compared += compare(shard, first, min(last, first + batch), judge.evaluator, rng)
+        compared += compare(shard, first, min(last, first + batch), named.evaluator, rng)
         first, game_s = first + batch, (monotonic() - began) / batch
         batch = min(2 * batch, int((deadline - monotonic()) / game_s))
         if batch < 1 or Suspicion().accuses(compared):
@@ -94,10 +94,10 @@ def _choose_games(samples: IntArray, wanted: int, rng: np.random.Generator) -> t
 
 
 @lru_cache(maxsize=4)
-def judge_called(player: str, key: ConfigKey) -> NamedEvaluator | None:
+def _try_load_evaluator(player: str, key: ConfigKey) -> NamedEvaluator | None:
     """The evaluator of a player; None if its net cannot be read here, which says nothing about the games."""
     try:
-        return judge_of(player, key, deterministic=True)
+        return load_evaluator(player, key, deterministic=True)
     except (RingriftError, ModuleNotFoundError) as error:  # a node that only coordinates may have no torch
         print(error, file=sys.stderr)  # noqa: T201 - for a person
         return None

@@ -123,12 +123,12 @@ class _Searched:
     drawn_decisions: int  # of a game are drawn, later ones are the best
 
     @staticmethod
-    def of(shard: Shard, samples: _AuditSamples, judge: Evaluator, rng: np.random.Generator) -> "_Searched":
+    def of(shard: Shard, samples: _AuditSamples, evaluator: Evaluator, rng: np.random.Generator) -> "_Searched":
         key, count = shard.manifest.head.config_key, len(samples.states)
         sims, drawn_decisions, settings = _settings(shard.manifest.head.search)
         search, slots = create_search(Board.of(key.board_type), key.players, count, settings), np.arange(count)
         search.begin(slots, samples.states, np.full(count, sims), rng.integers(1, LEHMER_MODULUS, count))
-        roots = search.run(judge, slots)
+        roots = search.run(evaluator, slots)
         if shard.manifest.head.search.get("find_wins") and can_find_wins(key):
             roots = with_wins(roots, GameBatch(search.board, GameBatch.start(key, 1).variant, samples.states), slots)
         packed = np.concatenate([quantised(roots.target[a:b]) for a, b in pairwise(samples.offsets)])

@@ -162,7 +162,7 @@ class Selfplay:
         self.playing_max = slots
         self.tally = SelfplayCounts()
         self._key = key
-        self._judges = judges
+        self._evaluators = judges
         self._settings = settings
         self._seed = seed
         self._watch = watch
@@ -170,7 +170,9 @@ class Selfplay:
         self._fresh = self._batch.copy([0])
         self._games: list[ActiveGame | None] = [None] * slots
         self._searching = np.full(slots, -1)  # by slot: index of the player whose search is running, -1 for none
-        self._first_judge = 0  # number of the learner in the search's cache, which keeps judges apart by their numbers
+        self._first_evaluator = (
+            0  # number of the learner in the search's cache, which keeps judges apart by their numbers
+        )
         self.search = create_search(self._batch.board, key.players, slots, settings.search)
 
     def resume(self, games: Sequence[PlayedGame]) -> None:
@@ -188,8 +190,8 @@ class Selfplay:
 
         Running searches start again, and evaluations by the previous players are no longer used.
         """
-        self._first_judge += len(self._judges)
-        self._judges = judges
+        self._first_evaluator += len(self._evaluators)
+        self._evaluators = judges
         self._searching[:] = -1
         for game in filter(None, self._games):
             game.takeover = len(game.choices)
@@ -266,21 +268,21 @@ class Selfplay:
             seeds.append(int(game.rng.integers(1, LEHMER_MODULUS)))
             players.append(player)
         self._searching[slots] = players
-        judges = self._first_judge + self._searching[slots]
-        self.search.begin(slots, self._batch.states[slots], np.array(budgets), np.array(seeds), judges=judges)
+        evaluators = self._first_evaluator + self._searching[slots]
+        self.search.begin(slots, self._batch.states[slots], np.array(budgets), np.array(seeds), judges=evaluators)
 
     def _tick(self, *, room: int) -> None:
         """Run all searches up to their next evaluation, evaluate, and play the decisions of finished searches.
 
         `room` is the number of games in play, for the counts; 0 counts no batch.
         """
-        for player, judge in enumerate(self._judges):
+        for player, evaluator in enumerate(self._evaluators):
             slots = np.flatnonzero(self._searching == player)
             if not len(slots):
                 continue
             positions = self.search.collect(slots)
             if len(positions):
-                self.search.feed(judge.evaluate(positions))
+                self.search.feed(evaluator.evaluate(positions))
             if room:
                 self.tally.batch_positions += len(positions)
                 self.tally.batch_room += room

@@ -273,8 +273,8 @@ def _part_rows(manifest: Manifest) -> Iterator[Row]:
 def _entry(manifest: Manifest, stem: str, made: tuple[int, int, int], state: ShardState) -> Row:
     games, samples, evaluations = made
     created_at = manifest.head.created_at.astimezone(UTC).strftime(TIME_FORMAT)
-    judged = evaluations if manifest.searched_by_net else 0
-    return stem, str(manifest.head.config_key), games, samples, judged, created_at, state
+    evaluated = evaluations if manifest.searched_by_net else 0
+    return stem, str(manifest.head.config_key), games, samples, evaluated, created_at, state
 
 
 def _totals(connection: sqlite3.Connection, key: ConfigKey | None = None) -> dict[str, ShardTotals]:

@@ -26,7 +26,7 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
 from ringrift_core.serving.answers import compute_move, describe_position
-from ringrift_core.serving.judges import Judges
+from ringrift_core.serving.judges import EvaluatorCache
 from ringrift_core.serving.orders import CANCEL, MoveSpec, resolve_move_spec
 from ringrift_core.serving.records import MoveRequest, PositionRequest, UnplayableError
 from ringrift_core.serving.replays import Replays
@@ -47,8 +47,8 @@ logger = logging.getLogger(__name__)
 class Worker:
     """Answers requests; the caller limits how many are open."""
 
-    def __init__(self, judges: Judges, responses: BinaryIO, clock: Callable[[], float] = monotonic) -> None:
-        self._judges = judges
+    def __init__(self, evaluators: EvaluatorCache, responses: BinaryIO, clock: Callable[[], float] = monotonic) -> None:
+        self._evaluators = evaluators
         self._responses = responses
         self._clock = clock
         self._searches = Searches(clock)
@@ -85,7 +85,7 @@ class Worker:
         for number, result in self._searches.step():
             self._attempt(number, partial(self._continue, number, self._searching.pop(number), result))
         self._responses.flush()
-        self._judges.release_retired(self._searches.uses)
+        self._evaluators.release_retired(self._searches.uses)
 
     def send(self, number: int, status: int, content: bytes) -> None:
         """Write an answer; the next step flushes it."""
@@ -101,13 +101,13 @@ class Worker:
         if task == "net":
             game, _, net = content.partition(b"\n")
             key = ConfigKey.parse(game.decode())
-            return self._judges.load_champion(key, Path(f"canonical_{key}.pth"), net, self._searches.uses)
+            return self._evaluators.load_champion(key, Path(f"canonical_{key}.pth"), net, self._searches.uses)
         if task == "position":
             return describe_position(self._replays.game(PositionRequest.model_validate(json.loads(content))))
         if task == "web_game":
-            return self._continue(number, run_web_task(content, self._judges), None)
+            return self._continue(number, run_web_task(content, self._evaluators), None)
         spec = MoveSpec.model_validate(json.loads(content))  # pydantic's own parser refuses deep nesting
-        answering = compute_move(self._replays.game(spec.form), spec, self._judges.of(spec), task, self._clock)
+        answering = compute_move(self._replays.game(spec.form), spec, self._evaluators.of(spec), task, self._clock)
         return self._continue(number, answering, None)
 
     def _continue(self, number: int, answering: Answering, result: SearchResult | None) -> Response | None:
@@ -145,9 +145,9 @@ class Worker:
         self.send(number, status, json.dumps({"message": message[:MESSAGE_CHARS_MAX], "code": code}).encode())
 
 
-def rehearse(judges: Judges) -> None:
+def rehearse(evaluators: EvaluatorCache) -> None:
     """Answer one request to nobody: it loads the kernels, for which the first callers would wait a second."""
-    worker = Worker(judges, io.BytesIO())
+    worker = Worker(evaluators, io.BytesIO())
     spec = resolve_move_spec(REHEARSAL, "move", None, monotonic()).model_dump_json().encode()
     worker.receive(b"0 move %d\n%s" % (len(spec), spec))
     while worker.is_busy:
@@ -162,9 +162,9 @@ def main() -> None:
     responses = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # so that nothing else gets between the answers
     ensure_compiled(KernelSet.ALL, lambda line: print(line, file=sys.stderr, flush=True))  # noqa: T201
-    judges = Judges(device, int(index[0]) if index else 0)
-    rehearse(judges)
-    worker = Worker(judges, responses)
+    evaluators = EvaluatorCache(device, int(index[0]) if index else 0)
+    rehearse(evaluators)
+    worker = Worker(evaluators, responses)
     worker.send(0, 200, b"{}")
     try:
         while True:

@@ -64,7 +64,7 @@ def describe_position(start: Game) -> PositionResponse:
     )
 
 
-def compute_move(start: Game, spec: MoveSpec, judge: NamedEvaluator, task: str, clock: Clock) -> Answering:
+def compute_move(start: Game, spec: MoveSpec, evaluator: NamedEvaluator, task: str, clock: Clock) -> Answering:
     """Choose a ply in the position of `start`; UnplayableError if that game is over."""
     if start.outcome is not None:
         raise UnplayableError("game_over", f"the game is over: seat {start.outcome.winner} has won {ending(start)}")
@@ -74,7 +74,7 @@ def compute_move(start: Game, spec: MoveSpec, judge: NamedEvaluator, task: str, 
         values = [float(agent == game.outcome.winner_agent) for agent in sorted(game.agent_of_seat)]
         return _build_response(spec, start, game, values, [_forced(start, game, values)], 0)
     settings = PUCT_SETTINGS[task] if spec.search == PuctSettings.VERSION else SearchSettings()
-    search = partial(_searched, game, judge, settings, until=spec.until, clock=clock)
+    search = partial(_searched, game, evaluator, settings, until=spec.until, clock=clock)
     if game.plies:  # the ply is forced, so the chances are those at the next choice; a move needs no search for them
         found = yield from search(spec.sims if task == "analysis" else 0)
         return _build_response(spec, start, game, found.values, [_forced(start, game, found.values)], found.sims)
@@ -102,7 +102,7 @@ def _continuation(game: Game, forced: Iterable[str]) -> dict[str, Any]:
 
 
 def _searched(
-    game: Game, judge: NamedEvaluator, settings: AnySettings, sims: int | None, until: float, clock: Clock
+    game: Game, evaluator: NamedEvaluator, settings: AnySettings, sims: int | None, until: float, clock: Clock
 ) -> Searching:
     """Search with `sims` simulations, or with as many as fit; without time for any, use the policy alone.
 
@@ -112,14 +112,14 @@ def _searched(
     best, planned = None, FIRST_SIMS if sims is None else sims
     while planned:
         begun = clock()
-        found = yield SearchQuery(game, judge, planned, until, settings=settings)
+        found = yield SearchQuery(game, evaluator, planned, until, settings=settings)
         now = clock()
         is_proven = found is not None and found.sims < planned and max(found.values) == 1
         if found is not None and (best is None or found.sims > best.sims or is_proven):
             best = found
         more = min(SIMS_MAX, GROWTH_MAX * planned, int(planned * (until - now) / max(now - begun, 1e-6)))
         planned = more if sims is None and more >= 2 * planned and not is_proven else 0
-    best = best or (yield SearchQuery(game, judge, 0, inf, settings=settings))
+    best = best or (yield SearchQuery(game, evaluator, 0, inf, settings=settings))
     assert best is not None, "a question without an end waits for its slot"
     return best
 

@@ -1,4 +1,4 @@
-"""Judges: the evaluators of a worker: one champion for each game, the expert and the heuristic."""
+"""EvaluatorCache: the evaluators of a worker: one champion for each game, the expert and the heuristic."""
 
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -13,7 +13,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, all_finite
 from ringrift_core.nn.tuning import choose_device, make_evaluator, random_positions, replace_net
 from ringrift_core.players.levels import CHAMPION
-from ringrift_core.players.roster import NamedEvaluator, judge_of
+from ringrift_core.players.roster import NamedEvaluator, load_evaluator
 from ringrift_core.serving.orders import MoveSpec
 from ringrift_core.serving.records import ServedPlayer
 
@@ -22,7 +22,7 @@ TRIAL_POSITIONS = 16
 InUse = Callable[[NetEvaluator], bool]  # whether a search still needs an evaluator
 
 
-class Judges:
+class EvaluatorCache:
     """Loads evaluators when they are first needed. Nets run in fp32: measuring other ways would hold up requests."""
 
     def __init__(self, device: str, worker_index: int = 0) -> None:
@@ -44,12 +44,12 @@ class Judges:
 
     def get(self, key: ConfigKey, name: str, champion_sha256: str | None = None) -> NamedEvaluator:
         """The evaluator with a name; errors as `of`."""
-        judge = self._loaded.get((key, name))
-        if name == CHAMPION and (judge is None or judge.sha256 != champion_sha256):
+        named = self._loaded.get((key, name))
+        if name == CHAMPION and (named is None or named.sha256 != champion_sha256):
             raise StorageError(f"cannot load the champion of {key}; see the server log for details")
-        if judge is None:
-            judge = self._loaded[key, name] = judge_of(name, key, device=str(self._device), deterministic=True)
-        return judge
+        if named is None:
+            named = self._loaded[key, name] = load_evaluator(name, key, device=str(self._device), deterministic=True)
+        return named
 
     def load_champion(self, key: ConfigKey, path: Path, content: bytes, in_use: InUse = lambda _: True) -> ServedPlayer:
         """Replace the champion of a game; running searches keep the old one. StorageError if the net is unusable.

@@ -35,7 +35,7 @@ class SearchQuery:
     """A position with a choice that is to be searched."""
 
     game: Game
-    judge: NamedEvaluator
+    net: NamedEvaluator
     sims: int
     until: float  # when the search is cut short
     root_logits: Mapping[int, float] | None = None  # of the only decisions that may be chosen; None: all legal ones
@@ -67,7 +67,7 @@ class Lane:
         if isinstance(settings, SearchSettings):
             settings = replace(settings, cache_entries=CACHED_SEARCHES * (longest + 1) * slots)
         self._search = create_search(first.game.board, first.game.variant.players, slots, settings)
-        self.evaluator = first.judge.evaluator
+        self.evaluator = first.net.evaluator
         self._running: dict[int, tuple[int, SearchQuery]] = {}  # by slot
         self.waiting: deque[tuple[int, SearchQuery]] = deque()
         self.used_s = 0.0  # time that it has had, compared with the other busy lanes
@@ -151,7 +151,7 @@ class Searches:
     def add(self, number: int, query: SearchQuery) -> None:
         """Queue a search for the request with this number."""
         longest = min(it for it in SLOTS if it >= query.sims)
-        net = query.judge
+        net = query.net
         name = str(query.game.config_key), id(net.evaluator), net.sha256, query.settings, longest
         lane = self._lanes.get(name)
         if lane is None:

@@ -165,7 +165,7 @@ class Trainer:
         return detached(losses, share)
 
     @torch.no_grad()
-    def judge(self, inputs: Inputs, targets: Targets) -> Losses:
+    def validation_losses(self, inputs: Inputs, targets: Targets) -> Losses:
         """The losses of the averaged weights on a batch."""
         return self._losses(self.average(inputs, auxiliary=True), inputs, targets)
 

@@ -23,7 +23,7 @@ from managers.jobs.local_launcher import JOB_COMMAND
 from managers.rental.costs import BudgetRequest
 from managers.rental.provider import Machine, MachineStatus, ProviderError
 from managers.runtime.duty import DutySpec
-from managers.state.commands import Cancel, ChangeSettings, Judge
+from managers.state.commands import Cancel, ChangeSettings, QueueGauntlet
 from p2p.api.access import access_of
 from p2p.backup import external_sync
 from p2p.exchange import shard_merger
@@ -193,7 +193,7 @@ async def promotion(harness):
     harness.break_method("distribution", local.installer.registry, "install")
     values, (net,) = {"promotion.skip_gauntlet": True}, local.state.learner(GAME).nets  # a tiny net would not pass
     await local.write(ChangeSettings(expected=local.state.settings.revision, values=values, by="test", source="set"))
-    gauntlet = await local.write(Judge(game=GAME, candidate=net, seed=1, form=short_gate(local.settings)))
+    gauntlet = await local.write(QueueGauntlet(game=GAME, candidate=net, seed=1, form=short_gate(local.settings)))
     await local.write(Cancel(job=gauntlet.job, reason="its verdict is withdrawn"))
     await harness.check("promotion")
 

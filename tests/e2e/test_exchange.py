@@ -255,7 +255,7 @@ def test_a_gauntlet_that_was_played_elsewhere_comes_to_whoever_decides(tmp_path:
             game=GAME, candidate=digest(7), champion=None, candidate_number=1, seed=1, form=GateOptions()
         )
         path = write_gauntlet(world["n1"].folder.results(GAME), played(task))
-        world.mesh.cluster.judged(digest(7), result=path.stem)
+        world.mesh.cluster.train_and_gate(digest(7), result=path.stem)
         assert await world["n2"].exchange.models.fetch_missing() == 1
         assert world["n2"].folder.gauntlet(GAME, path.stem).read_bytes() == path.read_bytes()
 

@@ -412,7 +412,7 @@ class PlainCluster(PlainExperiments):
         }  # fmt: skip
         return self.queue(task | self.search_field(), form["priority"], 1, form["attempts_max"])
 
-    def judge(self, body: asked.Judge) -> str:
+    def judge(self, body: asked.QueueGauntlet) -> str:
         form = plain(body.form)
         assert {*form, "dry_run"} == set(GateOptions.model_fields)
         return self.next_gauntlet(self.learners[body.game], body.candidate, form)

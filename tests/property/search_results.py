@@ -16,7 +16,7 @@ from ringrift_core.search.kernels import simulate
 from ringrift_core.search.turn_solver import solve
 from ringrift_core.search.winning_turn import winning_decisions
 from tests.property.random_games import guard_kernels
-from tests.unit.search.judges import HashJudge, late_states, middle_states
+from tests.unit.search.judges import HashEvaluator, late_states, middle_states
 from tests.unit.search.test_puct import make_batch, run
 
 
@@ -33,7 +33,7 @@ def results() -> dict[str, object]:
         search = GumbelSearch(Board.of(key[:-3]), int(key[-2]), len(states), settings, parallel_leaves=parallel)
         for sims in (3, 24):
             search.begin(slots, states, np.full(len(states), sims), slots + 1)
-            roots = search.run(HashJudge(), slots)
+            roots = search.run(HashEvaluator(), slots)
             visits += roots.visits.tolist()
             targets += roots.target.tolist()
         forced += search.counters.forced

@@ -395,7 +395,7 @@ class Commands(RuleBasedStateMachine):
         learner = self.state.learner(dice.one(list(GAMES)))
         known = [it for it in learner.nets if it != learner.champion] or NETS
         net = dice.one([it for it in learner.blocked if it in known] or known if dice.often() else [*known, *NETS])
-        judge = asked.Judge(game=learner.game, candidate=net, seed=7, form=GateOptions(anchors_max=1))
+        judge = asked.QueueGauntlet(game=learner.game, candidate=net, seed=7, form=GateOptions(anchors_max=1))
         name = self.ask(judge)
         job = self.state.jobs.active.get(name or "")
         if job is None or not dice.often():
@@ -474,7 +474,9 @@ class Commands(RuleBasedStateMachine):
             texts = (None, "", "a", "b")
             self.ask(asked.LabelNet(game=game, sha256=net, name=dice.one(texts), note=dice.one(texts)))
             if not dice.often():
-                self.ask(asked.Judge(game=game, candidate=net, seed=7, form=GateOptions(asked=True, dry_run=True)))
+                self.ask(
+                    asked.QueueGauntlet(game=game, candidate=net, seed=7, form=GateOptions(asked=True, dry_run=True))
+                )
 
     @rule(seed=seeds)
     def change_settings(self, seed: int) -> None:

@@ -72,7 +72,7 @@ def obey(core: Gossip, node: str, accusers: tuple[int, ...], *, condemned: bool 
 BUGS = {
     "nobody refutes": ("starved", {(Gossip, "_refute"): lambda core: None}),
     "an old incarnation counts": ("moved", {(Gossip, "_hear"): believe_the_old}),
-    "no suspicion ends": ("killed", {(Gossip, "_judge"): lambda core, suspicion, ends_at, node: None}),
+    "no suspicion ends": ("killed", {(Gossip, "_expire_suspicion"): lambda core, suspicion, ends_at, node: None}),
     "an isolated node spreads its verdicts": (
         "cut",
         {

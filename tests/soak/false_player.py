@@ -16,7 +16,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import selfplay
 from ringrift_core.jobs.__main__ import main as run_job
 from ringrift_core.players.names import NET_FREE_DIGESTS
-from ringrift_core.players.roster import NamedEvaluator, judge_of
+from ringrift_core.players.roster import NamedEvaluator, load_evaluator
 from ringrift_core.selfplay.shard import read_shard, write_columns, write_shard
 
 JOB = (sys.executable, "-m", "tests.soak.false_player", "job")
@@ -34,10 +34,10 @@ def turned(folder: Path, *written: Any) -> Path:
 
 def under_its_name(model: str, key: ConfigKey, **options: Any) -> NamedEvaluator:
     """Another net under the name of the one that is asked for."""
-    judge = judge_of(model, key, **options)
+    judge = load_evaluator(model, key, **options)
     if judge.sha256 in NET_FREE_DIGESTS:
         return judge
-    return replace(judge, evaluator=judge_of(os.environ[OTHER_NET], key, **options).evaluator)
+    return replace(judge, evaluator=load_evaluator(os.environ[OTHER_NET], key, **options).evaluator)
 
 
 def lie(how: str) -> None:
@@ -50,7 +50,7 @@ def lie(how: str) -> None:
         case "winners":
             setattr(selfplay, "write_shard", turned)  # noqa: B010
         case "targets":
-            setattr(selfplay, "judge_of", under_its_name)  # noqa: B010
+            setattr(selfplay, "load_evaluator", under_its_name)  # noqa: B010
 
 
 if __name__ == "__main__":

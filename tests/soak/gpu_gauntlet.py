@@ -68,7 +68,7 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
             GameGauntlet(book.key, GauntletSettings(1, games, games), folder).run(agents[0], [opponent], now)
 
     stages = {"gauntlet": gauntlet, "part": partial(match, PART_GAMES), "canary": partial(match, CANARY_GAMES)}
-    traffic = [agent.judge.evaluator.traffic for agent in agents]
+    traffic = [agent.evaluator.evaluator.traffic for agent in agents]
     for name in ("loading", *options.jobs):
         stages.get(name, partial(match, 1))()
         yield name, sum(net.batches for net in traffic), sum(net.positions for net in traffic)

@@ -81,7 +81,7 @@ def play_and_record(selfplay, numbers, play=Selfplay.play):
         for tick, games in enumerate(play(selfplay, numbers), 1):
             if tick % TICKS == 0:
                 seeds = {game.seed for game in selfplay._games if game is not None and game.targets}
-                net_changes = selfplay._first_judge // len(selfplay._judges)
+                net_changes = selfplay._first_evaluator // len(selfplay._evaluators)
                 reserved = sys.modules["torch"].cuda.memory_reserved()
                 ledger.write(json.dumps(Entry(net_changes, selfplay.playing_max, reserved, [*seeds - known])) + "\n")
                 known = seeds

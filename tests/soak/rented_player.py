@@ -19,7 +19,7 @@ def run_job() -> int:
     def log_and_add(writer: ShardWriter, games: list) -> None:
         if games:
             with Path(os.environ["PLAYED_FILE"]).open("a") as file:
-                file.write(f"{os.uname().nodename} {writer._judges[0].sha256}\n" * len(games))
+                file.write(f"{os.uname().nodename} {writer._players[0].sha256}\n" * len(games))
         add(writer, games)
 
     ShardWriter.add = log_and_add

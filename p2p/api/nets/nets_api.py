@@ -11,7 +11,7 @@ from managers.promotion.promotion_result import manual_gate_options
 from managers.report.model_rows import ModelRow
 from managers.state.apply import seed_of
 from managers.state.cluster_state import Result
-from managers.state.commands import AddNet, Body, Judge, LabelNet
+from managers.state.commands import AddNet, Body, LabelNet, QueueGauntlet
 from managers.state.net_labels import choose_free_name, find_named_net, has_label_capacity, normalize_name
 from managers.state.schema import require_schema
 from managers.state.tasks import is_dry_run
@@ -113,7 +113,7 @@ class NetsApi:
                 return json_response(QueuedJobResponse(job=job.id), 202)
         gate = manual_gate_options(settings, body.gauntlet_games).model_copy(update={"dry_run": True})
         seed = seed_of(f"{settings.seed}/dry run/{net.sha256}", state.seq)
-        result = await self._write(Judge(game=net.game, candidate=net.sha256, seed=seed, form=gate))
+        result = await self._write(QueueGauntlet(game=net.game, candidate=net.sha256, seed=seed, form=gate))
         assert result.job is not None, "an accepted Judge queues a job"
         return json_response(QueuedJobResponse(job=result.job), 202)
 

@@ -23,11 +23,11 @@ MACHINE_BUSY = 0.9  # share of all cores: above it the jobs wait for cores
 GB = 1e9
 
 
-def judged(found: Measured) -> tuple[Condition, ...]:
+def check_all_gpus(found: Measured) -> tuple[Condition, ...]:
     """A line for each check and for each cause."""
     if found.trouble or not found.gpus:
         return (fail("gpu", found.trouble or "this machine has no NVIDIA GPU; see nvidia-smi"),)
-    return tuple(line for gpu in found.gpus for line in judged_gpu(gpu, found))
+    return tuple(line for gpu in found.gpus for line in check_gpu(gpu, found))
 
 
 def has_usable_gpu(found: Measured) -> bool:
@@ -35,7 +35,7 @@ def has_usable_gpu(found: Measured) -> bool:
     return any(not gpu.net.trouble for gpu in found.gpus)
 
 
-def judged_gpu(gpu: MeasuredGpu, found: Measured) -> Iterator[Condition]:
+def check_gpu(gpu: MeasuredGpu, found: Measured) -> Iterator[Condition]:
     """The lines about one GPU."""
     name = f"GPU {gpu.index}"
     yield check_net(f"{name} net", gpu)

@@ -47,7 +47,7 @@ WON = 1_000_000  # judgement of the winner; no sum of features comes near it
 
 
 @kernel
-def judge(g: Table, s: Words, w: Words, weights: Words, claims: Words, seats: Words) -> None:
+def score_seats(g: Table, s: Words, w: Words, weights: Words, claims: Words, seats: Words) -> None:
     """Write the judgement of every seat into `seats` [4]; `claims` [4] is what each could claim, `w` scratch."""
     n = s[at.SEATS]
     for seat in range(1, 5):
@@ -58,7 +58,7 @@ def judge(g: Table, s: Words, w: Words, weights: Words, claims: Words, seats: Wo
     acting = next_to_act(s)
     for seat in range(1, n + 1):
         claim = weights[CLAIM_NEXT] if seat == acting else weights[CLAIM_LATER]
-        seats[seat - 1] = judge_counters(g, s, weights, seat) + claim * claims[seat - 1]
+        seats[seat - 1] = score_counters(g, s, weights, seat) + claim * claims[seat - 1]
     only = s[at.ACTIVE] if s[at.ACTIVE] != at.NONE else s[at.MUST_MOVE]
     short = False  # somebody has rings but no stack: every region passes the colour test (R142)
     for seat in range(1, n + 1):
@@ -70,12 +70,12 @@ def judge(g: Table, s: Words, w: Words, weights: Words, claims: Words, seats: Wo
         if code == at.EMPTY or code > at.STACK_LAST:
             continue
         if code <= at.MARKER_LAST:
-            seats[code - 1] += judge_marker(g, s, weights, cell)
+            seats[code - 1] += score_marker(g, s, weights, cell)
             continue
         seat = code - at.STACK
         soon = seat == acting and (only == at.NONE or only == cell)
-        value, acts = judge_stack(g, s, weights, seats, cell, weights[HIT_NEXT if soon else HIT_LATER])
-        value += judge_place(
+        value, acts = score_stack(g, s, weights, seats, cell, weights[HIT_NEXT if soon else HIT_LATER])
+        value += score_enclosure(
             g, s, w, weights, cell, soon, s[at.STACKS + seat] == 1 or (short and height(g, s, cell) == 1)
         )
         seats[seat - 1] += value
@@ -99,7 +99,7 @@ def next_to_act(s: Words) -> int:
 
 
 @kernel
-def judge_counters(g: Table, s: Words, weights: Words, seat: int) -> int:
+def score_counters(g: Table, s: Words, weights: Words, seat: int) -> int:
     """What follows from the counters of a seat alone."""
     eliminated = s[at.ELIMINATED + seat]
     territory = s[at.TERRITORY + seat]
@@ -118,7 +118,7 @@ def judge_counters(g: Table, s: Words, weights: Words, seat: int) -> int:
 
 
 @kernel
-def judge_marker(g: Table, s: Words, weights: Words, cell: int) -> int:
+def score_marker(g: Table, s: Words, weights: Words, cell: int) -> int:
     """How many rows of two and three the marker on `cell` begins."""
     code = s[at.CODE + cell]
     value = 0
@@ -132,7 +132,7 @@ def judge_marker(g: Table, s: Words, weights: Words, cell: int) -> int:
 
 
 @kernel
-def judge_stack(g: Table, s: Words, weights: Words, seats: Words, cell: int, hit: int) -> tuple[int, int]:
+def score_stack(g: Table, s: Words, weights: Words, seats: Words, cell: int, hit: int) -> tuple[int, int]:
     """What a stack is worth to its controller, and how many acts it has; its threats are taken off the victims here."""
     tall = height(g, s, cell)
     capped = cap(g, s, cell)
@@ -164,7 +164,7 @@ def judge_stack(g: Table, s: Words, weights: Words, seats: Words, cell: int, hit
 
 
 @kernel
-def judge_place(g: Table, s: Words, w: Words, weights: Words, cell: int, soon: bool, near: bool) -> int:
+def score_enclosure(g: Table, s: Words, w: Words, weights: Words, cell: int, soon: bool, near: bool) -> int:
     """What the place of a stack is worth: how closed it is, and snares; `near`: also those two moves away."""
     seat = s[at.CODE + cell] - at.STACK
     tall = height(g, s, cell)

@@ -11,7 +11,7 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.phases import apply, list_legal
 from ringrift_core.game.rules.stacks import cap
-from ringrift_core.players.kernels.features import judge
+from ringrift_core.players.kernels.features import score_seats
 from ringrift_core.players.kernels.regions import claimable, is_whole, largest_region, may_cut
 
 FORCED_MAX = 32  # forced decisions played after one that is judged
@@ -46,7 +46,7 @@ def judge_decisions(
         clear(before)
         if not whole:
             claimable(g, s, w, before)
-        judge(g, s, w, weights, before, values[i])
+        score_seats(g, s, w, weights, before, values[i])
         agent = s[at.AGENT + s[at.PLAYER]]
         for j in range(offsets[i], offsets[i + 1]):
             for word in range(len(trial)):
@@ -55,10 +55,10 @@ def judge_decisions(
             cut = not whole or trial[at.RECOVERY_TURN] == 1 or may_cut(g, trial, ids[j])
             finish_turn(g, trial, w, out, cut)
             if ids[j] < g[at.RAY_ID] or not cut:  # a placement cuts nothing off
-                judge(g, trial, w, weights, before, seats)
+                score_seats(g, trial, w, weights, before, seats)
             else:
                 claimable(g, trial, w, after)
-                judge(g, trial, w, weights, after, seats)
+                score_seats(g, trial, w, weights, after, seats)
             scores[j] = standing(trial, seats, agent)
 
 

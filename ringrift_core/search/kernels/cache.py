@@ -13,7 +13,7 @@ from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Words, kernel
 
 Floats = MutableSequence[float]
 
-JUDGE_FACTOR = 1181783497276652981  # odd, spreads judges over all bits
+KEY_MULTIPLIER = 1181783497276652981  # odd, spreads judges over all bits
 KEY_MAX = (1 << 62) - 1
 
 
@@ -35,11 +35,11 @@ ARGUMENTS["cache"] = types.NamedTuple(
 @kernel
 def cache_key(state_hash: int, evaluator: int) -> int:
     """State hash and judge in one number, 0 <= key < 2^62."""
-    return state_hash ^ (evaluator * JUDGE_FACTOR & KEY_MAX)
+    return state_hash ^ (evaluator * KEY_MULTIPLIER & KEY_MAX)
 
 
 @kernel
-def find_judgement(cache: Cache, key: int, count: int) -> int:
+def find_evaluation(cache: Cache, key: int, count: int) -> int:
     """Entry of a key with `count` legal decisions, -1 if it is not cached."""
     entry = key % len(cache.keys)
     if cache.keys[entry] != key + 1 or cache.places[entry][1] != count:
@@ -56,7 +56,7 @@ def cached_logits(cache: Cache, entry: int) -> int:
 
 
 @kernel
-def keep_judgement(cache: Cache, key: int, logits: Floats, first: int, count: int, values: Floats) -> None:
+def store_evaluation(cache: Cache, key: int, logits: Floats, first: int, count: int, values: Floats) -> None:
     """Store a judgement, in place of whatever had its entry."""
     room = len(cache.logits)
     if count > room:

@@ -9,7 +9,7 @@ from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Table, Words, entry, kernel
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels import tree
-from ringrift_core.search.kernels.cache import Cache, cache_key, find_judgement, keep_judgement
+from ringrift_core.search.kernels.cache import Cache, cache_key, find_evaluation, store_evaluation
 from ringrift_core.search.kernels.graph import ROOT, Graph, Graphs, Parameters
 from ringrift_core.search.kernels.graph_proofs import Shared
 from ringrift_core.search.kernels.graph_search import evaluate_leaf, play_next_choice, run_graph
@@ -29,8 +29,8 @@ def prefetch_child(g: Table, graph: Graph, shared: Shared, parent: int, spare: i
     row[gr.PREFETCHED] = choice
     count = play_next_choice(g, graph, shared, parent, graph.states[spare])
     graph.node[spare][gr.HASH] = state_hash(g, graph.states[spare])
-    key = cache_key(graph.node[spare][gr.HASH], graph.slot[tree.JUDGE])
-    return count if find_judgement(shared.cache, key, count) < 0 else 0
+    key = cache_key(graph.node[spare][gr.HASH], graph.slot[tree.EVALUATOR])
+    return count if find_evaluation(shared.cache, key, count) < 0 else 0
 
 
 @entry("g graphs shared parameters int longs ids longs longs")
@@ -57,7 +57,7 @@ def collect_leaves(
             count = prefetch_child(g, graph, shared, parent, spare)
             if count > 0:
                 append_leaf(first + spare, shared.legal, count, k, ids, leaves, offsets)
-                shared.counters[tree.JUDGED] += 1
+                shared.counters[tree.EVALUATED] += 1
                 k, spare = k + 1, spare + 1
         row = graph.node[leaf]
         append_leaf(first + leaf, graph.ids[row[gr.FIRST_CHOICE] :], row[gr.CHOICE_COUNT], k, ids, leaves, offsets)
@@ -75,8 +75,8 @@ def feed_leaves(
         graph = gr.slot_graph(graphs, slots[i])
         if graph.slot[tree.WAITING] == 0:  # another search has begun here
             continue
-        key = cache_key(graph.node[nodes[i]][gr.HASH], graph.slot[tree.JUDGE])
-        keep_judgement(cache, key, logits, offsets[i], offsets[i + 1] - offsets[i], values[i])
+        key = cache_key(graph.node[nodes[i]][gr.HASH], graph.slot[tree.EVALUATOR])
+        store_evaluation(cache, key, logits, offsets[i], offsets[i + 1] - offsets[i], values[i])
         if nodes[i] < graph.slot[NODES]:
             graph.slot[tree.WAITING] = 0
             evaluate_leaf(graph, p, logits[offsets[i] :], values[i])

@@ -8,7 +8,7 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import ARGUMENTS, Table, Words, kernel
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels.bitboard import BOARD
-from ringrift_core.search.kernels.cache import JUDGE_FACTOR, Cache
+from ringrift_core.search.kernels.cache import KEY_MULTIPLIER, Cache
 from ringrift_core.search.kernels.graph import ROOT, Graph
 from ringrift_core.search.kernels.tree import NODES
 from ringrift_core.search.kernels.turn_solver import NO_WIN, WIN, SolverArrays, solve_turn
@@ -56,7 +56,7 @@ def solve_node(g: Table, graph: Graph, shared: Shared, node: int, wanted: float)
     effort = round_effort(shared, graph.states[node], wanted)
     if effort <= row[gr.EFFORT]:
         return False
-    key = (row[gr.HASH] ^ effort * JUDGE_FACTOR) & KEY_MASK
+    key = (row[gr.HASH] ^ effort * KEY_MULTIPLIER) & KEY_MASK
     entry = key % len(shared.verdicts)
     if shared.verdicts[entry] >> VERDICT_BITS != key:
         shared.verdicts[entry] = key << VERDICT_BITS | solve_turn(g, graph.states[node], shared.solver, effort)

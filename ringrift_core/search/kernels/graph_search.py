@@ -13,7 +13,7 @@ from ringrift_core.game.rules.phases import advance, apply
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels import tree
-from ringrift_core.search.kernels.cache import cache_key, cached_logits, find_judgement
+from ringrift_core.search.kernels.cache import cache_key, cached_logits, find_evaluation
 from ringrift_core.search.kernels.graph import ROOT, Graph, Parameters
 from ringrift_core.search.kernels.graph_proofs import EFFORT_STEP, Shared, solve_node, solve_root
 from ringrift_core.search.kernels.puct import back_up_path, best_edge, is_settled, select_edge
@@ -168,10 +168,10 @@ def run_graph(g: Table, graph: Graph, shared: Shared, p: Parameters) -> None:
             graph.slot[gr.IS_FINISHED] = 1
             return
         row = graph.node[node]
-        hit = find_judgement(cache, cache_key(row[gr.HASH], graph.slot[tree.JUDGE]), row[gr.CHOICE_COUNT])
+        hit = find_evaluation(cache, cache_key(row[gr.HASH], graph.slot[tree.EVALUATOR]), row[gr.CHOICE_COUNT])
         if hit < 0:
             graph.slot[tree.WAITING] = 1
-            shared.counters[tree.JUDGED] += 1
+            shared.counters[tree.EVALUATED] += 1
         else:
             evaluate_leaf(graph, p, cache.logits[cached_logits(cache, hit) :], cache.values[hit])
             shared.counters[tree.CACHED] += 1

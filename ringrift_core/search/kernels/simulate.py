@@ -9,7 +9,7 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.phases import advance, apply, list_legal
 from ringrift_core.search.kernels import tree
-from ringrift_core.search.kernels.cache import cache_key, cached_logits, find_judgement, keep_judgement
+from ringrift_core.search.kernels.cache import cache_key, cached_logits, find_evaluation, store_evaluation
 from ringrift_core.search.kernels.choices import keep_probable, next_choice, visits_left, weigh
 from ringrift_core.search.kernels.gumbel import (
     begin_root,
@@ -25,7 +25,7 @@ from ringrift_core.search.kernels.tree import FloatRows, Floats, Tree
 
 
 @kernel
-def take_judgement(
+def apply_evaluation(
     t: Tree, slot: int, node: int, ids: Words, start: int, logits: Floats, first: int, values: Floats
 ) -> None:
     """Give a node its judgement: logits[first:] of its legal ids ids[start:], values by seat."""
@@ -40,12 +40,12 @@ def take_judgement(
 
 
 @kernel
-def judge_from_cache(t: Tree, slot: int, node: int, ids: Words) -> bool:
+def evaluate_from_cache(t: Tree, slot: int, node: int, ids: Words) -> bool:
     """Give a new node, whose legal ids are in `ids`, the judgement from the cache; False if it is not cached."""
-    found = find_judgement(t.cache, cache_key(t.keys[node], t.slot[slot][tree.JUDGE]), t.node[node][tree.COUNT])
+    found = find_evaluation(t.cache, cache_key(t.keys[node], t.slot[slot][tree.EVALUATOR]), t.node[node][tree.COUNT])
     if found < 0:
         return False
-    take_judgement(t, slot, node, ids, 0, t.cache.logits, cached_logits(t.cache, found), t.cache.values[found])
+    apply_evaluation(t, slot, node, ids, 0, t.cache.logits, cached_logits(t.cache, found), t.cache.values[found])
     t.counters[tree.CACHED] += 1
     return True
 
@@ -58,7 +58,7 @@ def open_root(g: Table, t: Tree, slot: int, w: Words, out: Words) -> bool:
     tree.add_node(g, t, slot, root, count)
     for i in range(count):
         t.root_ids[slot][i] = out[i]
-    return judge_from_cache(t, slot, root, out)
+    return evaluate_from_cache(t, slot, root, out)
 
 
 @kernel
@@ -127,7 +127,7 @@ def run_to_leaf(g: Table, t: Tree, slot: int, w: Words, out: Words) -> int:
             node = make_child(g, t, slot, node, w, out)
             if t.node[node][tree.COUNT] == 0:
                 tree.set_end_value(t, node)
-            elif not judge_from_cache(t, slot, node, out):
+            elif not evaluate_from_cache(t, slot, node, out):
                 return node
         if t.node[node][tree.COUNT] == 0:
             t.counters[tree.ENDED] += 1
@@ -176,7 +176,7 @@ def collect(g: Table, t: Tree, slots: Words, w: Rows, out: Words, ids: Words, le
             if leaf == at.NONE:
                 break
             t.slot[slot][tree.WAITING] += 1
-            t.counters[tree.JUDGED] += 1
+            t.counters[tree.EVALUATED] += 1
             if t.node[leaf][tree.COUNT] < 2:
                 t.counters[tree.FORCED] += 1
             append_leaf(leaf, out, t.node[leaf][tree.COUNT], k, ids, leaves, offsets)
@@ -206,9 +206,9 @@ def feed(t: Tree, slots: Words, nodes: Words, offsets: Words, ids: Words, logits
             continue
         leaf = tree.root_of(t, slot) + nodes[i]
         first = offsets[i]
-        take_judgement(t, slot, leaf, ids, first, logits, first, values[i])
-        key = cache_key(t.keys[leaf], t.slot[slot][tree.JUDGE])
-        keep_judgement(t.cache, key, logits, first, t.node[leaf][tree.COUNT], values[i])
+        apply_evaluation(t, slot, leaf, ids, first, logits, first, values[i])
+        key = cache_key(t.keys[leaf], t.slot[slot][tree.EVALUATOR])
+        store_evaluation(t.cache, key, logits, first, t.node[leaf][tree.COUNT], values[i])
         if nodes[i] > 0:
             tree.back_up(t, slot, leaf)
         t.slot[slot][tree.WAITING] -= 1

@@ -29,7 +29,7 @@ CHOICES = 3  # choices in use
 WAITING = 4  # leaves that wait for an evaluation
 NOISE = 5  # 1: Gumbel noise at the root
 CONSIDERED = 6  # most decisions looked at in the root
-JUDGE = 7  # number of the evaluator; the cache keeps their judgements apart
+EVALUATOR = 7  # number of the evaluator; the cache keeps their judgements apart
 SLOT_COLUMNS = 8
 # ---- columns of `node` ----
 COUNT = 0  # legal decisions; 0 = the game is over here
@@ -53,7 +53,7 @@ VALUE = 2  # the evaluator's judgement or the result of the game, one column per
 WORTH = VALUE + AGENTS_MAX  # sum of the values that were backed up through the node, one column per agent
 STAT_COLUMNS = WORTH + AGENTS_MAX
 # ---- counters ----
-JUDGED = 0  # positions sent to the evaluator
+EVALUATED = 0  # positions sent to the evaluator
 CACHED = 1  # positions whose judgement was in the cache
 ENDED = 2  # simulations that ended in the end of a game
 FORCED = 3  # positions sent to the evaluator although only one decision was legal: always 0

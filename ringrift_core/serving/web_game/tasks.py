@@ -8,7 +8,7 @@ import numpy as np
 from ringrift_core.errors import RulesError
 from ringrift_core.players.levels import CHAMPION
 from ringrift_core.players.names import EXPERT_V1
-from ringrift_core.serving.judges import Judges
+from ringrift_core.serving.judges import EvaluatorCache
 from ringrift_core.serving.searches import SearchQuery, SearchResult
 from ringrift_core.serving.web_game.candidates import list_accepted
 from ringrift_core.serving.web_game.ladder import EVALUATION, LADDER, Tier
@@ -22,19 +22,21 @@ from ringrift_core.serving.web_game.validation import find_violation
 DECODER = msgspec.json.Decoder(WebTask)
 
 
-def run_web_task(content: bytes, judges: Judges) -> Generator[SearchQuery, SearchResult | None, bytes]:
+def run_web_task(content: bytes, evaluators: EvaluatorCache) -> Generator[SearchQuery, SearchResult | None, bytes]:
     """Yield the searches that an order needs, and return its `WebTaskResult` as JSON."""
     task = DECODER.decode(content)
     if isinstance(task, ChooseMove):
-        result = yield from _choose_move(task, judges)
+        result = yield from _choose_move(task, evaluators)
     elif isinstance(task, EvaluatePosition):
-        result = yield from _evaluate_position(task, judges)
+        result = yield from _evaluate_position(task, evaluators)
     else:
         result = WebTaskResult(violation=find_violation(task.request.game_state, task.request.move))
     return msgspec.json.encode(result)
 
 
-def _choose_move(task: ChooseMove, judges: Judges) -> Generator[SearchQuery, SearchResult | None, WebTaskResult]:
+def _choose_move(
+    task: ChooseMove, evaluators: EvaluatorCache
+) -> Generator[SearchQuery, SearchResult | None, WebTaskResult]:
     request, state, caller = task.request, task.request.game_state, task.request.caller
     position = build_position(state)
     if request.player_number != state.current_player:
@@ -44,22 +46,22 @@ def _choose_move(task: ChooseMove, judges: Judges) -> Generator[SearchQuery, Sea
     if not accepted:
         raise RulesError(f"the game's {caller} cannot play any of the legal recovery moves")
     rng = np.random.default_rng(None if request.seed is None else (abs(request.seed), len(state.move_history)))
-    player = _build_player(LADDER[request.difficulty], task, state, judges)
+    player = _build_player(LADDER[request.difficulty], task, state, evaluators)
     choice = yield from player.choose(position, accepted, caller, rng)
     return WebTaskResult(tuple(choice.chances), encode_move(position, (choice.decision,), caller), choice.sims)
 
 
 def _evaluate_position(
-    task: EvaluatePosition, judges: Judges
+    task: EvaluatePosition, evaluators: EvaluatorCache
 ) -> Generator[SearchQuery, SearchResult | None, WebTaskResult]:
     state, seats = task.state, range(1, len(task.state.players) + 1)
     if state.is_over:
         winners = [state.winner] if state.winner in seats else seats
         return WebTaskResult(tuple((seat in winners) / len(winners) for seat in seats))
-    player = _build_player(EVALUATION, task, state, judges)
+    player = _build_player(EVALUATION, task, state, evaluators)
     return WebTaskResult(tuple((yield from player.evaluate(build_position(state), EVALUATION.sims))))
 
 
-def _build_player(tier: Tier, task: SearchTask, state: GameState, judges: Judges) -> TierPlayer:
+def _build_player(tier: Tier, task: SearchTask, state: GameState, evaluators: EvaluatorCache) -> TierPlayer:
     name = EXPERT_V1 if task.champion_sha256 is None else CHAMPION
-    return TierPlayer(tier, judges.get(state.key, name, task.champion_sha256), task.deadline)
+    return TierPlayer(tier, evaluators.get(state.key, name, task.champion_sha256), task.deadline)

@@ -34,8 +34,8 @@ def learning() -> Commanded:
     loop = alone()
     loop.counted(1000, 12_800)
     loop.crowned(digest(1), elo=1410.0)
-    loop.judged(digest(2), "failed", elo=1400)
-    loop.judged(digest(3), "failed", elo=1412.0)
+    loop.train_and_gate(digest(2), "failed", elo=1400)
+    loop.train_and_gate(digest(3), "failed", elo=1412.0)
     return loop
 
 

@@ -15,7 +15,7 @@ from ringrift_core.jobs.gpu_priority import QUIET, GpuLease
 from ringrift_core.nn import card_net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.player import RandomPlayer
-from ringrift_core.players.roster import BATCH, NamedEvaluator, judge_of
+from ringrift_core.players.roster import BATCH, NamedEvaluator, load_evaluator
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import UniformEvaluator
 from tests.unit.nn.positions import random_net
@@ -78,7 +78,7 @@ def test_a_larger_net_gains_nothing_if_the_other_has_a_slow_precision_by_mistake
 def test_a_net_is_weaker_only_if_it_clearly_loses_at_equal_simulations(monkeypatch, one, wanted):
     monkeypatch.setattr(equal_time, "SHORT_GAMES", 60)
     monkeypatch.setattr(equal_time, "SHORT_SIMS", 2)
-    assert is_weaker(KEY, judge_of(one, KEY), judge_of("heuristic", KEY), 1, lambda: None) is wanted
+    assert is_weaker(KEY, load_evaluator(one, KEY), load_evaluator("heuristic", KEY), 1, lambda: None) is wanted
 
 
 def test_a_net_wins_half_of_the_games_against_itself(monkeypatch):
@@ -156,6 +156,8 @@ def test_the_margin_rejects_an_equal_net_and_accepts_a_stronger_one(players):
 @pytest.mark.parametrize("names", [("random", "heuristic"), ("heuristic", "random")])
 def test_a_clear_contest_ends_early(monkeypatch, names):
     monkeypatch.setattr(equal_time, "equal_sims", lambda *_: (1, 1))
-    result = equal_time_match(KEY, *(judge_of(name, KEY) for name in names), 160, 1, lambda: None, equal_time.STAGES)
+    result = equal_time_match(
+        KEY, *(load_evaluator(name, KEY) for name in names), 160, 1, lambda: None, equal_time.STAGES
+    )
     assert result.games in {40, 80}
     assert (result.share >= equal_time.required_share(2, result.games)) is (names[0] == "heuristic")

@@ -39,7 +39,7 @@ class CountingEvaluator:
 
 
 def with_net(agent: Agent, evaluator: CountingEvaluator) -> Agent:
-    return replace(agent, judge=NamedEvaluator("net", agent.identity.sha256, evaluator, 256))
+    return replace(agent, evaluator=NamedEvaluator("net", agent.identity.sha256, evaluator, 256))
 
 
 @pytest.mark.parametrize(

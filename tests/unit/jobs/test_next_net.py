@@ -20,7 +20,7 @@ from ringrift_core.nn import stored_choice, tuning
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.tuning import random_positions
 from ringrift_core.play.game_file import read_game
-from ringrift_core.players.roster import judge_of
+from ringrift_core.players.roster import load_evaluator
 from ringrift_core.selfplay.check import check_folder
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.shard_folder import shards_in
@@ -140,13 +140,13 @@ def test_a_recorded_game_names_the_net_that_has_finished_it(nets: Nets):
 
 
 def test_a_net_of_the_same_size_takes_over_what_was_measured(nets: Nets, monkeypatch: pytest.MonkeyPatch):
-    judge = judge_of(str(nets.folder / "a.pth"), KEY)
+    judge = load_evaluator(str(nets.folder / "a.pth"), KEY)
     asked: list[str] = []
     tuned = tuning.tuned
     monkeypatch.setattr(tuning, "tuned", lambda net, device: asked.append(net.arch.name) or tuned(net, device))
     positions = random_positions(judge.evaluator.net, 40)
     for name, measured in (("b", []), ("c", ["micro"])):
-        fresh = judge_of(str(nets.folder / f"{name}.pth"), KEY, deterministic=True)
+        fresh = load_evaluator(str(nets.folder / f"{name}.pth"), KEY, deterministic=True)
         judge = successor(judge, str(nets.folder / f"{name}.pth"), KEY, "cpu")
         assert asked == measured
         assert (judge.name, judge.sha256, judge.version) == (fresh.name, fresh.sha256, fresh.version)
@@ -157,7 +157,7 @@ def test_a_net_of_the_same_size_takes_over_what_was_measured(nets: Nets, monkeyp
 def test_a_net_takes_the_place_of_a_compiled_one_on_a_gpu(nets: Nets, monkeypatch: pytest.MonkeyPatch):
     plug_in(monkeypatch)
     monkeypatch.setattr(stored_choice, "cache_dir", lambda: nets.folder)
-    judge = judge_of(str(nets.folder / "a.pth"), KEY, device="cuda")
+    judge = load_evaluator(str(nets.folder / "a.pth"), KEY, device="cuda")
     judge.evaluator.compile()
     found = successor(judge, str(nets.folder / "b.pth"), KEY, "cuda")
     found.evaluator.evaluate(random_positions(found.evaluator.net, 4))
@@ -175,7 +175,7 @@ def test_memory_does_not_grow_with_the_changes(nets: Nets):
         return sum(type(it) is Net for it in gc.get_objects())
 
     nets_before = nets_alive()
-    judge = judge_of(str(nets.folder / "a.pth"), KEY, deterministic=True)
+    judge = load_evaluator(str(nets.folder / "a.pth"), KEY, deterministic=True)
     for number in range(20):
         judge = successor(judge, str(nets.folder / f"{'ba'[number % 2]}.pth"), KEY, "cpu")
         living.append(nets_alive() - nets_before)

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 from managers.log.local_consensus import LocalConsensus
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Assign, Body, Complete, Join, Judge
+from managers.state.commands import Assign, Body, Complete, Join, QueueGauntlet
 from managers.state.jobs import Job, JobStatus
 from managers.state.proposer import Proposer
 from managers.state.tasks import GateOptions, GauntletOutcome, GauntletTask
@@ -75,7 +75,7 @@ class Gated(Commanded):
         """A net is brought and plays its gauntlet; the stem of the result."""
         if net not in self.learner().nets:
             self.do(added(net))
-        job = self.do(Judge(game=GAME, candidate=net, seed=1, form=form or GateOptions())).job
+        job = self.do(QueueGauntlet(game=GAME, candidate=net, seed=1, form=form or GateOptions())).job
         assert job is not None
         outcome = self.outcome_of(self.job(job), blocks)
         self.done(job, outcome)

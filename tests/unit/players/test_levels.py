@@ -63,7 +63,8 @@ def test_the_expert_is_found_by_its_name_as_people_type_it():
 def test_levels_keep_the_released_net_when_the_expert_gets_a_stronger_one(game, digest):
     key = ConfigKey.parse(game)
     level, released, expert = (
-        agent_of(name, key, device="cpu", deterministic=True).judge for name in ("level:novice", "Expert-V1", "expert")
+        agent_of(name, key, device="cpu", deterministic=True).evaluator
+        for name in ("level:novice", "Expert-V1", "expert")
     )
     assert level.sha256[:16] == released.sha256[:16] == digest != expert.sha256[:16]
 

@@ -10,7 +10,7 @@ from ringrift_core.game import Board, GameBatch
 from ringrift_core.game.batch import Int16Array
 from ringrift_core.game.rules import layout as at
 from ringrift_core.search.gumbel import GumbelSearch, Roots, SearchSettings
-from tests.unit.search.judges import HashJudge, choices_of, late_states, middle_states, random_judgement
+from tests.unit.search.judges import HashEvaluator, choices_of, late_states, middle_states, random_judgement
 from tests.unit.search.slow_search import LEHMER_FACTOR, LEHMER_MODULUS, Node, SlowSearch
 
 BUDGETS = (0, 1, 2, 5, 16, 50)
@@ -26,11 +26,11 @@ def check(key: str, states: Int16Array, settings: SearchSettings, *, noise: bool
     seeds = 7919 * (slots + 1) + 12345
     search = GumbelSearch(board, players, k, settings)
     search.begin(slots, states, sims, seeds, noise=noise)
-    roots = search.run(HashJudge(), slots)
+    roots = search.run(HashEvaluator(), slots)
     assert search.counters.forced == 0
     parallel = GumbelSearch(board, players, k, settings, parallel_leaves=True)
     parallel.begin(slots, states, sims, seeds, noise=noise)
-    np.testing.assert_equal(asdict(parallel.run(HashJudge(), slots)), asdict(roots))
+    np.testing.assert_equal(asdict(parallel.run(HashEvaluator(), slots)), asdict(roots))
     for i in range(k):
         slow = SlowSearch(
             board, players, random_judgement, settings.considered, settings.visit_weight, settings.value_weight
@@ -108,7 +108,7 @@ def test_the_drawn_decision_follows_the_target():
     seeds = 17 * slots + 3
     search = GumbelSearch(Board.of("hex8"), 2, len(states), SearchSettings())
     search.begin(slots, states, np.full(len(states), sims), seeds)
-    roots = search.run(HashJudge(), slots)
+    roots = search.run(HashEvaluator(), slots)
     for i in range(len(states)):
         seed = int(seeds[i])
         for _ in range(len(roots.legal[i]) + 1):

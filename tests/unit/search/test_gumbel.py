@@ -18,7 +18,7 @@ from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions, Uni
 from ringrift_core.search.gumbel import GumbelSearch, Roots, SearchSettings
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from tests.positions import play, position
-from tests.unit.search.judges import HashJudge, late_states, middle_states, random_judgement
+from tests.unit.search.judges import HashEvaluator, late_states, middle_states, random_judgement
 
 HEX8 = Board.of("hex8")
 
@@ -31,7 +31,7 @@ def search_of(states: Int16Array, sims: int, settings: SearchSettings | None = N
 
 
 def run(states: Int16Array, sims: int, settings: SearchSettings | None = None, judge: Evaluator | None = None) -> Roots:
-    return search_of(states, sims, settings).run(judge or HashJudge(), np.arange(len(states)))
+    return search_of(states, sims, settings).run(judge or HashEvaluator(), np.arange(len(states)))
 
 
 def one(roots: Roots, i: int) -> list[list[float]]:
@@ -56,14 +56,14 @@ def test_a_result_does_not_depend_on_its_neighbours(states):
     for i in slots:
         alone = GumbelSearch(HEX8, 2, 3, SearchSettings())
         alone.begin(np.array([2]), states[i : i + 1], np.array([40]), np.array([31 * i + 1]))
-        assert one(alone.run(HashJudge(), np.array([2])), 0) == one(together, int(i))
+        assert one(alone.run(HashEvaluator(), np.array([2])), 0) == one(together, int(i))
 
 
 def test_slots_may_be_called_in_any_order_and_company(states):
     expected = run(states, 40)
     search = search_of(states, 40)
     rng = np.random.default_rng(5)
-    judge = HashJudge()
+    judge = HashEvaluator()
     unfinished = np.arange(len(states))
     while len(unfinished):
         some = rng.permutation(unfinished)[: 1 + int(rng.integers(len(unfinished)))]
@@ -88,13 +88,13 @@ def test_a_cache_changes_only_how_much_is_judged(states):
     twice = np.concatenate([states, states])
     small, large = search_of(twice, 40, SearchSettings(cache_entries=1)), search_of(twice, 40)
     slots = np.arange(len(twice))
-    a, b = small.run(HashJudge(), slots), large.run(HashJudge(), slots)
+    a, b = small.run(HashEvaluator(), slots), large.run(HashEvaluator(), slots)
     assert [one(a, int(i)) for i in slots] == [one(b, int(i)) for i in slots]
     assert small.counters.evaluated + small.counters.cached == large.counters.evaluated + large.counters.cached
     assert large.counters.evaluated < small.counters.evaluated
     large.begin(slots, twice, np.full(len(twice), 40), 31 * slots + 1)
     judged = large.counters.evaluated
-    c = large.run(HashJudge(), slots)
+    c = large.run(HashEvaluator(), slots)
     assert [one(c, int(i)) for i in slots] == [one(b, int(i)) for i in slots]
     assert large.counters.evaluated < judged * 1.05  # known from the first time, but for two that share an entry
 
@@ -114,7 +114,7 @@ def other_judgement(state_hash: int, count: int, players: int) -> tuple[Any, Any
 def test_two_judges_share_no_judgement(states):
     """The same positions side by side, in the hands of two judges."""
     k = len(states)
-    judges = {0: HashJudge(), 1: HashJudge(other_judgement)}
+    judges = {0: HashEvaluator(), 1: HashEvaluator(other_judgement)}
     search = GumbelSearch(HEX8, 2, 2 * k, SearchSettings())
     slots, who = np.arange(2 * k), np.repeat([0, 1], k)
     seeds = 31 * np.tile(np.arange(k), 2) + 1
@@ -166,7 +166,7 @@ def test_a_larger_budget_may_begin_while_others_are_under_way(states):
     """Budgets grow one after the other, before and after a judgement was fed; nobody else's tree suffers."""
     budgets = [3, 8, 20, 50, 51, 120]
     search = GumbelSearch(HEX8, 2, len(budgets), SearchSettings())
-    judge = HashJudge()
+    judge = HashEvaluator()
     for i, budget in enumerate(budgets):
         search.begin(np.array([i]), states[i : i + 1], np.array([budget]), np.array([31 * i + 1]))
         if i % 3:
@@ -176,18 +176,18 @@ def test_a_larger_budget_may_begin_while_others_are_under_way(states):
     for i, budget in enumerate(budgets):
         alone = GumbelSearch(HEX8, 2, 1, SearchSettings())
         alone.begin(np.array([0]), states[i : i + 1], np.array([budget]), np.array([31 * i + 1]))
-        assert one(roots, i) == one(alone.run(HashJudge(), np.array([0])), 0)
+        assert one(roots, i) == one(alone.run(HashEvaluator(), np.array([0])), 0)
 
 
 def test_a_larger_budget_may_begin_between_question_and_answer(states):
     search = GumbelSearch(HEX8, 2, 2, SearchSettings())
     search.begin(np.array([1]), states[1:2], np.array([5]), np.array([32]))
     for _ in range(3):
-        search.feed(HashJudge().evaluate(search.collect(np.array([1]))))
+        search.feed(HashEvaluator().evaluate(search.collect(np.array([1]))))
     positions = search.collect(np.array([1]))
     search.begin(np.array([0]), states[:1], np.array([300]), np.array([1]))
-    search.feed(HashJudge().evaluate(positions))
-    roots = search.run(HashJudge(), np.arange(2))
+    search.feed(HashEvaluator().evaluate(positions))
+    roots = search.run(HashEvaluator(), np.arange(2))
     assert one(roots, 0) == one(run(states[:1], 300), 0)
     assert one(roots, 1) == one(run(states[:2], 5), 1)
 
@@ -197,9 +197,9 @@ def test_a_finished_search_keeps_its_result_when_the_room_grows(states):
     search = GumbelSearch(HEX8, 2, 2, SearchSettings())
     search.begin(np.array([0]), states[:1], np.array([5]), np.array([1]))
     while len(positions := search.collect(np.array([0]))):
-        search.feed(HashJudge().evaluate(positions))
+        search.feed(HashEvaluator().evaluate(positions))
     search.begin(np.array([1]), states[1:2], np.array([200]), np.array([32]))
-    search.run(HashJudge(), np.array([1]))
+    search.run(HashEvaluator(), np.array([1]))
     assert one(search.roots(np.array([0])), 0) == expected
 
 
@@ -207,11 +207,11 @@ def test_an_answer_for_a_search_that_was_replaced_is_ignored(states):
     search = search_of(states[:2], 20)
     positions = search.collect(np.arange(2))
     search.begin(np.array([0]), states[2:3], np.array([30]), np.array([63]))
-    search.feed(HashJudge().evaluate(positions))
-    roots = search.run(HashJudge(), np.arange(2))
-    expected = [search_of(states[:2], 20).run(HashJudge(), np.arange(2)), search_of(states[:3], 30)]
+    search.feed(HashEvaluator().evaluate(positions))
+    roots = search.run(HashEvaluator(), np.arange(2))
+    expected = [search_of(states[:2], 20).run(HashEvaluator(), np.arange(2)), search_of(states[:3], 30)]
     assert one(roots, 1) == one(expected[0], 1)
-    assert one(roots, 0) == one(expected[1].run(HashJudge(), np.arange(3)), 2)
+    assert one(roots, 0) == one(expected[1].run(HashEvaluator(), np.arange(3)), 2)
 
 
 def test_selfplay_mixes_cheap_and_full_searches():
@@ -223,7 +223,7 @@ def test_selfplay_mixes_cheap_and_full_searches():
 
 
 def test_a_budget_of_none_asks_for_the_judgement_only(states):
-    judge = HashJudge()
+    judge = HashEvaluator()
     roots = run(states, 0, judge=judge)
     assert judge.asked == [len(states)]
     assert roots.visits.sum() == 0
@@ -243,7 +243,7 @@ def test_every_simulation_is_a_new_node_or_the_end_of_a_game(key):
     slots, sims = np.arange(len(states)), 33
     search = GumbelSearch(Board.of(key[:-3]), int(key[-2]), len(states), SearchSettings())
     search.begin(slots, states, np.full(len(states), sims), slots + 1)
-    judge = HashJudge()
+    judge = HashEvaluator()
     roots = search.run(judge, slots)
     counters = search.counters
     assert (np.add.reduceat(roots.visits, roots.legal.offsets[:-1]) == sims).all()
@@ -258,7 +258,7 @@ def test_every_simulation_is_a_new_node_or_the_end_of_a_game(key):
 
 
 def test_the_judge_sees_only_positions_with_a_choice(states):
-    class Strict(HashJudge):
+    class Strict(HashEvaluator):
         def evaluate(self, positions: Positions) -> Evaluation:
             batch = GameBatch(HEX8, Game.start("hex8_2p").variant, positions.states[positions.rows])
             legal = batch.legal()
@@ -352,7 +352,7 @@ def test_a_root_without_a_choice_is_refused(row, states):
     with pytest.raises(RulesError, match="choice"):
         search.begin(np.array([0, 1]), np.concatenate([states[:1], row()]), np.array([4, 4]), np.array([1, 2]))
     search.begin(np.array([0]), states[:1], np.array([4]), np.array([1]))  # nothing was begun
-    assert one(search.run(HashJudge(), np.array([0])), 0) == one(run(states[:1], 4), 0)
+    assert one(search.run(HashEvaluator(), np.array([0])), 0) == one(run(states[:1], 4), 0)
 
 
 def test_a_slot_is_asked_about_only_after_it_has_begun(states):
@@ -394,7 +394,7 @@ def test_arguments_that_do_not_fit_are_refused(states, slots, budgets, seeds):
 def test_a_judgement_of_another_size_is_refused(states):
     search = search_of(states[:3], 4)
     positions = search.collect(np.arange(3))
-    good = HashJudge().evaluate(positions)
+    good = HashEvaluator().evaluate(positions)
     for bad in (
         Evaluation(good.logits[:-1], good.values),
         Evaluation(good.logits, good.values[:2]),
@@ -442,7 +442,7 @@ def sharp(state_hash: int, count: int, players: int) -> tuple[Any, Any]:
 )
 def test_extreme_judgements_stay_finite(states, judgement, visit_weight):
     settings = SearchSettings(visit_weight=visit_weight)
-    roots = run(states, 800 if visit_weight == 50 else 100, settings, HashJudge(judgement))
+    roots = run(states, 800 if visit_weight == 50 else 100, settings, HashEvaluator(judgement))
     assert np.isfinite(roots.target).all()
     assert np.isfinite(roots.values).all()
     assert np.isfinite(roots.surprise).all()
@@ -453,7 +453,7 @@ def test_extreme_judgements_stay_finite(states, judgement, visit_weight):
 
 def test_parallel_leaves_are_those_of_one_pass_over_the_root_decisions_however_often_they_are_collected():
     search = GumbelSearch(Board.of("hex8"), 2, 1, SearchSettings(cache_entries=1), parallel_leaves=True)
-    slots, evaluator = np.arange(1), HashJudge()
+    slots, evaluator = np.arange(1), HashEvaluator()
     search.begin(slots, GameBatch.start("hex8_2p", 1).states, np.array([64]), slots + 1)
     while len(positions := search.collect(slots)):
         again = search.collect(slots)

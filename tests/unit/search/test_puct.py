@@ -17,7 +17,7 @@ from ringrift_core.search.settings import PuctSettings, default_settings
 from ringrift_core.search.turn_solver import can_win
 from tests.forced_wins import expand, winners
 from tests.property.test_turn_solver import sample_positions
-from tests.unit.search.judges import HashJudge, choices_of, late_states, middle_states
+from tests.unit.search.judges import HashEvaluator, choices_of, late_states, middle_states
 from tests.unit.search.test_gumbel import one
 
 DEFAULT = PuctSettings()
@@ -37,7 +37,7 @@ def begin(batch, sims, settings=DEFAULT, *, noise=False):
 
 def run(batch, sims, settings=DEFAULT, *, noise=False, evaluator=None):
     search, slots = begin(batch, sims, settings, noise=noise)
-    return search.run(evaluator or HashJudge(), slots)
+    return search.run(evaluator or HashEvaluator(), slots)
 
 
 def finish_turns(batch, sims, settings=DEFAULT):
@@ -65,7 +65,7 @@ def test_a_result_depends_neither_on_other_slots_nor_on_earlier_searches(batch, 
     for i in range(len(batch)):
         for sims in (90, 40):
             search.begin(slot, batch.states[[i]], np.array([sims]), np.array([31 * i + 1]), noise=noise)
-            roots = search.run(HashJudge(), slot)
+            roots = search.run(HashEvaluator(), slot)
         assert one(roots, 0) == one(expected, i)
 
 
@@ -73,7 +73,7 @@ def test_prefetching_needs_fewer_batches_for_equal_results(batch):
     plain, slots = begin(batch, 64)
     ahead = PuctSearch(batch.board, 2, len(batch), DEFAULT, parallel_leaves=True)
     ahead.begin(slots, batch.states, np.full(len(batch), 64), 31 * slots + 1, noise=False)
-    expected, roots = plain.run(HashJudge(), slots), ahead.run(HashJudge(), slots)
+    expected, roots = plain.run(HashEvaluator(), slots), ahead.run(HashEvaluator(), slots)
     assert [one(roots, i) for i in slots] == [one(expected, i) for i in slots]
     assert ahead.counters.batches < 0.75 * plain.counters.batches
 
@@ -81,12 +81,12 @@ def test_prefetching_needs_fewer_batches_for_equal_results(batch):
 def test_a_longer_search_may_begin_while_others_wait_for_evaluations(batch):
     search, slots = begin(batch, 40)
     for _ in range(5):
-        search.feed(HashJudge().evaluate(search.collect(slots)))
+        search.feed(HashEvaluator().evaluate(search.collect(slots)))
     search.collect(slots)
-    evaluation = HashJudge().evaluate(search.collect(slots))
+    evaluation = HashEvaluator().evaluate(search.collect(slots))
     search.begin(slots[:1], batch.states[:1], np.array([300]), np.array([1]), noise=False)
     search.feed(evaluation)
-    roots, expected = search.run(HashJudge(), slots), run(batch, 40)
+    roots, expected = search.run(HashEvaluator(), slots), run(batch, 40)
     assert [one(roots, i) for i in slots[1:]] == [one(expected, i) for i in slots[1:]]
     assert one(roots, 0) == one(run(batch.copy([0]), 300), 0)
 
@@ -130,13 +130,13 @@ def test_a_decision_that_lets_the_opponent_win_is_avoided():
 def test_the_next_search_reuses_the_subtree_of_the_played_decision():
     batch = make_batch("hex8_2p", middle_states("hex8_2p", 16, 1, 16))
     search, slots = begin(batch, 64, THOROUGH)
-    best = search.run(HashJudge(), slots).best
+    best = search.run(HashEvaluator(), slots).best
     subtrees = sum(search.branches(slot)[best[slot]].visits for slot in slots)
     batch.apply(best)
     batch.advance()
     before = search.counters.cached
     search.begin(slots, batch.states, np.full(len(slots), 64), slots + 1, noise=False)
-    search.run(HashJudge(), slots)
+    search.run(HashEvaluator(), slots)
     assert search.counters.cached - before > 0.75 * subtrees
 
 
@@ -173,14 +173,14 @@ def test_a_restricted_root_visits_only_the_allowed_decisions(batch):
     allowed = [batch.legal()[slot][-2:].tolist() for slot in slots]
     for slot in slots:
         search.restrict_root(int(slot), dict.fromkeys(allowed[slot], 0.0))
-    roots = search.run(HashJudge(), slots)
+    roots = search.run(HashEvaluator(), slots)
     assert all({roots.best[slot], *search.branches(slot)} <= set(allowed[slot]) for slot in slots)
 
 
 def test_a_stopped_search_has_a_result_with_legal_lines(batch):
     search, slots = begin(batch, 1000)
     for _ in range(20):
-        search.feed(HashJudge().evaluate(search.collect(slots)))
+        search.feed(HashEvaluator().evaluate(search.collect(slots)))
     with pytest.raises(RulesError, match="only after it has finished"):
         search.roots(slots)
     search.stop(slots)

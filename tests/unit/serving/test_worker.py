@@ -20,7 +20,7 @@ from ringrift_core.players.names import expert_net
 from ringrift_core.search.turn_solver import can_win
 from ringrift_core.serving import searches
 from ringrift_core.serving.__main__ import REHEARSAL, Worker
-from ringrift_core.serving.judges import Judges
+from ringrift_core.serving.judges import EvaluatorCache
 from ringrift_core.serving.orders import resolve_move_spec
 from ringrift_core.serving.records import MoveRequest, ServedPlayer
 from tests.tidy import ROOT
@@ -38,7 +38,7 @@ class Asked:
 
     def __init__(self, device: str = "cpu") -> None:
         self._ticks, self._numbers, self._out = count(), count(1), io.BytesIO()
-        self.worker = Worker(Judges(device), self._out, self.now)
+        self.worker = Worker(EvaluatorCache(device), self._out, self.now)
         self.responses: dict[int, tuple[int, dict]] = {}
 
     def now(self) -> float:
@@ -218,7 +218,7 @@ def test_a_broken_champion_leaves_the_old_weights(asked: Asked, tmp_path):
 def test_workers_take_the_gpus_in_turn(monkeypatch, device, indices):
     gpu = CpuAsGpu(monkeypatch, count=2)
     for worker_index in range(3):
-        Judges(device, worker_index)
+        EvaluatorCache(device, worker_index)
     assert [device.index for device in gpu.devices] == indices
 
 

@@ -57,7 +57,7 @@ def trained_on(rows: TrainingSamples, judged: TrainingSamples) -> Losses:
     assembler = BatchBuilder(key, torch.device("cpu"))
     for which, symmetries in drawn(assembler, len(rows)):
         trainer.step(*assembler.assemble(rows.take(which), symmetries))
-    return trainer.judge(*assembler.assemble(judged, np.zeros(len(judged), np.int64)))
+    return trainer.validation_losses(*assembler.assemble(judged, np.zeros(len(judged), np.int64)))
 
 
 def drawn(assembler: BatchBuilder, count: int) -> Iterator[tuple[np.ndarray, np.ndarray]]:

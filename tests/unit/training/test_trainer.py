@@ -257,7 +257,7 @@ def test_one_batch_is_learned_by_heart(batches):
     least = -(targets.value * targets.value.clamp_min(1e-30).log()).sum(1).mean()
     assert last.value - least < 0.2
     assert last.ownership < 0.9 * first.ownership
-    assert trainer.judge(inputs, targets).policy < first.policy - 0.5
+    assert trainer.validation_losses(inputs, targets).policy < first.policy - 0.5
 
 
 def run_on(trainer: Trainer, batches: list[Batch], first: int, last: int) -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from managers.deciders.feedback_loop_controller import FeedbackLoopController, newest_candidate
-from managers.state.commands import AddNet, Cancel, Complete, HoldRollbacks, Judge, Promote
+from managers.state.commands import AddNet, Cancel, Complete, HoldRollbacks, Promote, QueueGauntlet
 from managers.state.learners import NetStatus
 from tests.commanded import GAME, A, B, C, Commanded, gauntlet_outcome
 from tests.game_settings import settings_of
@@ -17,7 +17,7 @@ def decide(cluster: Commanded, **promotion: bool) -> list[str]:
     told = []
     for body in decision.bodies:
         match body:
-            case Judge():
+            case QueueGauntlet():
                 told.append(f"judge {body.candidate[0]}")
             case Cancel():
                 told.append(f"cancel {body.job}: {body.reason}")
@@ -167,6 +167,6 @@ def test_another_gauntlet_has_another_seed(cluster: Commanded):
     seeds = set()
     for reason in ("x", "y"):
         decision = FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now)
-        seeds |= {body.seed for body in decision.bodies if isinstance(body, Judge)}
+        seeds |= {body.seed for body in decision.bodies if isinstance(body, QueueGauntlet)}
         cluster.do(HoldRollbacks(game=GAME, reason=reason))
     assert len(seeds) == 2

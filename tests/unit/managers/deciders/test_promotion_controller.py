@@ -11,7 +11,7 @@ from managers.deciders.promotion_controller import DAY_S, FETCH_S, PromotionCont
 from managers.deciders.training_coordinator import gate_options
 from managers.report.condition_rows import render_wait
 from managers.runtime.live_settings import LiveSettings
-from managers.state.commands import Judge, Promote, RollBack
+from managers.state.commands import Promote, QueueGauntlet, RollBack
 from managers.state.learners import NetStatus
 from managers.state.tasks import GateOptions
 from tests.commanded import GAME, NETS, START, added
@@ -257,6 +257,6 @@ def test_a_gauntlet_that_a_person_waits_for_is_not_given_up_for_a_newer_candidat
     world = Gated()
     world.trained(A)
     world.do(added(B))
-    world.do(Judge(game=GAME, candidate=B, seed=1, form=GateOptions(asked=asked)))
+    world.do(QueueGauntlet(game=GAME, candidate=B, seed=1, form=GateOptions(asked=asked)))
     bodies = FeedbackLoopController(settings()).decide(world.state, START).bodies
     assert sum(body.kind == "cancel" for body in bodies) == cancelled

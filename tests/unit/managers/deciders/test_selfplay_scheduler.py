@@ -7,7 +7,7 @@ import pytest
 
 from config.schema import Settings
 from managers.deciders.selfplay_scheduler import JobTargets, SelfplayScheduler
-from managers.state.commands import Cancel, Enqueue, Judge, Qualify
+from managers.state.commands import Cancel, Enqueue, Qualify, QueueGauntlet
 from managers.state.members import Member
 from managers.state.tasks import AgentRating, CanaryTask, GateOptions, SelfplayOpponent
 from tests.commanded import GAME, OTHER_GAME, A, B, Commanded, gauntlet_outcome, selfplay
@@ -284,7 +284,7 @@ def test_a_current_net_that_is_rated_as_a_disaster_leaves_selfplay_to_the_champi
     cluster.crowned(A)
     cluster.trained(B)
     assert scheduler_of().model_of(cluster.state, GAME) == B
-    cluster.do(Judge(game=GAME, candidate=B, seed=1, form=GateOptions()))
+    cluster.do(QueueGauntlet(game=GAME, candidate=B, seed=1, form=GateOptions()))
     ratings = tuple(AgentRating(sha256=net, sims=64, elo=elo, margin=5) for net, elo in ((A, 1300.0), (B, 1149.0)))
     cluster.done(cluster.gauntlet().id, gauntlet_outcome("failed", ratings=ratings))
     assert scheduler_of().model_of(cluster.state, GAME) == A

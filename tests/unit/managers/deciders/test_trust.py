@@ -3,7 +3,7 @@
 import pytest
 
 from managers.deciders.dispatcher import AGEING_S, Dispatcher
-from managers.deciders.node_selector import JUDGE_S, NodeSelector
+from managers.deciders.node_selector import OTHER_NODE_WAIT_S, NodeSelector
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.trust import Trust, is_vouched
 from managers.state.commands import AddNet, Assign, Complete
@@ -77,7 +77,7 @@ def test_an_own_machine_with_a_gpu_leaves_its_nets_only_to_another_one_with_a_gp
 
 def test_a_maker_judges_after_all_when_nobody_else_has_room_for_ten_minutes(cluster: Commanded):
     job = gauntlet_of_a_net_made_by(cluster, OWN)
-    cluster.later(JUDGE_S)
+    cluster.later(OTHER_NODE_WAIT_S)
     cluster.join("another")  # the state knows the time by its commands
     assert OWN in takers(cluster, job)
 

@@ -16,7 +16,7 @@ from managers.promotion.unrated_matches import list_unrated
 from managers.promotion.verification_budget import BURST_S, DUTY
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import Assign, Complete, Judge, Release
+from managers.state.commands import Assign, Complete, QueueGauntlet, Release
 from managers.state.tasks import GauntletOutcome, PartOutcome
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet, write_gauntlet
 from ringrift_core.evaluation.stored_match import rated_files
@@ -136,7 +136,7 @@ def test_who_lies_is_named_and_the_net_is_judged_again(tmp_path: Path, judge: st
         await until(lambda: FAULT in desk.decided)
         assert list(desk.doubts.present(desk.cluster.now)) == [GUEST]
         (body,) = again.decide(desk.cluster.state, desk.cluster.now).bodies
-        assert isinstance(body, Judge)
+        assert isinstance(body, QueueGauntlet)
         assert body.candidate == A
 
     desk.run(story)

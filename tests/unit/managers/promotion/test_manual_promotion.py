@@ -17,7 +17,7 @@ from managers.promotion.manual_promotion import REQUESTS_MAX, ManualPromotion
 from managers.promotion.promotion_result import PromotionResult, gate_plan, manual_gate_options
 from managers.promotion.promotion_ticket import Progress, Request, Ticket, number_of, tickets_in
 from managers.runtime.live_settings import LiveSettings
-from managers.state.commands import AddNet, Body, Cancel, HaltAll, Judge, Promote, RollBack
+from managers.state.commands import AddNet, Body, Cancel, HaltAll, Promote, QueueGauntlet, RollBack
 from managers.state.learners import Learner
 from managers.state.machine import StateMachine
 from managers.state.ports import BusyError
@@ -184,7 +184,7 @@ def test_the_games_asked_for_are_the_least_of_the_gauntlet():
 def test_a_net_that_has_passed_already_is_promoted_without_another_gauntlet():
     async def ask(desk: Desk) -> PromotionResult:
         await desk.do(AddNet(game=GAME, sha256=A, size_bytes=1, version=1, parent=None))
-        await desk.do(Judge(game=GAME, candidate=A, seed=1, form=GateOptions()))
+        await desk.do(QueueGauntlet(game=GAME, candidate=A, seed=1, form=GateOptions()))
         while desk.learner.nets[A].gauntlet is None:
             await desk.consensus.changed(desk.consensus.version, 5.0)
         return await desk.evaluate(A)

@@ -111,7 +111,7 @@ def test_a_job_that_runs_is_compared_with_those_that_took_longer_than_it_has():
 def test_the_chance_of_a_verdict_is_that_of_the_latest_candidates():
     loop = taught(*[50.0] * (VERDICTS_LEAST - 1))
     assert chance_of(loop.state.learner(GAME)) is None, "too few"
-    loop.judged(digest(8), "passed", elo=1400)
+    loop.train_and_gate(digest(8), "passed", elo=1400)
     assert chance_of(loop.state.learner(GAME)) == pytest.approx(2 / 7)
     found = milestones_of(Outlook(loop.state, loop.now), GAME, 100, GamesRate())
     assert [it.chance for it in found] == [None, None, pytest.approx(2 / 7)]

@@ -39,5 +39,5 @@ def test_a_candidate_is_named_once_there_is_one():
     loop.running(gauntlet)
     assert step(loop) == Step(number=2, share=None, text="Testing v1", job=gauntlet), "how long that takes is unknown"
     other = alone()
-    other.judged(digest(1), "passed", elo=1400)
+    other.train_and_gate(digest(1), "passed", elo=1400)
     assert step(other) == Step(number=3, share=None, text="v1 has passed its gauntlet")

@@ -61,7 +61,7 @@ def test_a_champion_is_shown_with_its_bounds_and_what_it_won():
     loop = alone()
     loop.counted(1000, 12_800)
     loop.crowned(digest(1), elo=1410.0)
-    loop.judged(digest(2), "failed", elo=1350.0)
+    loop.train_and_gate(digest(2), "failed", elo=1350.0)
     (game,) = status_of(sight(loop)).games
     assert game.phase == "learning"
     assert game.champion is not None
@@ -78,7 +78,7 @@ def test_a_champion_keeps_the_elo_of_its_promotion_until_it_is_rated_anew(tmp_pa
     """The latest gauntlet may be judged by a node that has no matches of it."""
     loop = alone()
     loop.crowned(digest(1), elo=1410.0)
-    loop.judged(digest(2), "failed", elo=1350.0)
+    loop.train_and_gate(digest(2), "failed", elo=1350.0)
     found = status_of(sight(loop))
     (game,) = found.games
     assert game.champion is not None
@@ -91,7 +91,7 @@ def test_a_champion_keeps_the_elo_of_its_promotion_until_it_is_rated_anew(tmp_pa
 def test_the_latest_candidates_come_first_with_their_verdicts():
     loop = alone()
     for number in range(1, 8):
-        loop.judged(digest(number), "failed", elo=1400)
+        loop.train_and_gate(digest(number), "failed", elo=1400)
     (game,) = status_of(sight(loop)).games
     assert [it.version for it in game.candidates] == [7, 6, 5, 4, 3]
     assert game.nets == 7
@@ -124,7 +124,7 @@ def test_it_reads_back_as_it_was_written():
 def test_the_documents_keys_say_who_leads_what_is_where_and_what_waits():
     loop = alone()
     loop.crowned(digest(1), elo=1400)
-    loop.judged(digest(2), "passed", elo=1400)
+    loop.train_and_gate(digest(2), "passed", elo=1400)
     loop.do(TakeRole(role=LEADER, node="here", session=1, lease_s=10.0))
     services = (service("JOB_REAPER", progress_age_s=0.5), service("X", State.FAILED, critical=True, last_error="boom"))
     found = status_of(

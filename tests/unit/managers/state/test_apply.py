@@ -175,7 +175,7 @@ def test_a_command_that_is_refused_half_way_changes_nothing(cluster: Commanded, 
 
 
 def test_a_state_is_never_changed_in_place(cluster: Commanded):
-    cluster.judged(digest(1))
+    cluster.train_and_gate(digest(1))
     before, kept = cluster.state, cluster.machine.dump(cluster.state)
     cluster.submit(promotion(digest(1), expected=None))
     cluster.submit(asked.CountData(game=GAME, node="n1", count=DataCount(games=1)))

@@ -33,7 +33,7 @@ def cluster() -> Commanded:
 def test_only_the_champion_is_watched(cluster: Commanded):
     assert "only test the champion" in cluster.refused(asked.Enqueue(task=canary(A), priority=1))
     cluster.crowned(A)
-    cluster.judged(B)
+    cluster.train_and_gate(B)
     assert "only test the champion" in cluster.refused(asked.Enqueue(task=canary(B), priority=1))
 
 

@@ -241,7 +241,7 @@ def test_selfplay_jobs_are_as_many_as_wished(cluster: Commanded):
 
 def test_one_gauntlet_per_candidate_at_once(cluster: Commanded):
     job = cluster.candidate(digest(1))
-    judge = asked.Judge(game=GAME, candidate=digest(1), seed=5, form=GateOptions())
+    judge = asked.QueueGauntlet(game=GAME, candidate=digest(1), seed=5, form=GateOptions())
     assert f"{job} is already doing this" in cluster.refused(judge)
     assert cluster.learner().judged == 1, "a refused gauntlet is not counted"
     cluster.candidate(digest(2))

@@ -255,13 +255,13 @@ def test_a_blocked_net_does_not_become_current_by_games_of_its_gauntlet(cluster:
 )
 def test_a_verdict_stands_with_its_result_and_its_opponent(cluster: Commanded, verdict, expected):
     cluster.crowned(A)
-    cluster.judged(B, verdict, "f" * 16)
+    cluster.train_and_gate(B, verdict, "f" * 16)
     net = cluster.learner().nets[B]
     assert (net.status, net.gauntlet, net.against, net.reason) == (expected, "f" * 16, A, "as it went")
 
 
 def test_a_verdict_makes_nobody_champion(cluster: Commanded):
-    cluster.judged(A)
+    cluster.train_and_gate(A)
     assert cluster.learner().champion is None
 
 
@@ -294,18 +294,18 @@ def test_a_gauntlet_that_is_tried_again_keeps_its_candidate_waiting(cluster: Com
 def test_a_candidate_is_judged_again_under_the_next_number(cluster: Commanded):
     job = cluster.candidate(A)
     cluster.do(asked.Cancel(job=job, reason=""))
-    again = cluster.do(asked.Judge(game=GAME, candidate=A, seed=99, form=GateOptions())).job
+    again = cluster.do(asked.QueueGauntlet(game=GAME, candidate=A, seed=99, form=GateOptions())).job
     assert again is not None
     task = cluster.job(again).task
     assert isinstance(task, GauntletTask)
     assert (task.candidate_number, task.seed) == (2, 99)
     assert status(cluster, A) is NetStatus.CANDIDATE
-    assert "no net of" in cluster.refused(asked.Judge(game=GAME, candidate=B, seed=1, form=GateOptions()))
+    assert "no net of" in cluster.refused(asked.QueueGauntlet(game=GAME, candidate=B, seed=1, form=GateOptions()))
 
 
 def test_the_champion_is_not_judged_against_itself(cluster: Commanded):
     cluster.crowned(A)
-    judge = asked.Judge(game=GAME, candidate=A, seed=1, form=GateOptions())
+    judge = asked.QueueGauntlet(game=GAME, candidate=A, seed=1, form=GateOptions())
     assert "is the champion" in cluster.refused(judge)
     assert status(cluster, A) is NetStatus.PROMOTED
 
@@ -340,7 +340,7 @@ def test_anchors_are_former_champions_that_are_not_blocked(cluster: Commanded):
 
 
 def test_a_candidate_that_passed_becomes_champion(cluster: Commanded):
-    cluster.judged(A)
+    cluster.train_and_gate(A)
     cluster.now += 5
     result = cluster.do(promotion(A, expected=None))
     reign = cluster.learner().reign
@@ -351,11 +351,11 @@ def test_a_candidate_that_passed_becomes_champion(cluster: Commanded):
 
 
 def test_a_promotion_is_a_compare_and_set(cluster: Commanded):
-    cluster.judged(A)
+    cluster.train_and_gate(A)
     for how in ("gate", "manual"):
         assert "the champion is none, not" in cluster.refused(promotion(A, expected=B, how=how))
     cluster.do(promotion(A, expected=None))
-    cluster.judged(B)
+    cluster.train_and_gate(B)
     for how in ("gate", "manual"):
         assert "not none" in cluster.refused(promotion(B, expected=None, how=how))
         assert "already champion" in cluster.refused(promotion(A, expected=A, how=how))
@@ -364,7 +364,7 @@ def test_a_promotion_is_a_compare_and_set(cluster: Commanded):
 
 @pytest.mark.parametrize("verdict", ["failed", "undecided"])
 def test_only_who_passed_is_promoted_by_the_gate(cluster: Commanded, verdict):
-    cluster.judged(A, verdict)
+    cluster.train_and_gate(A, verdict)
     assert "has not passed" in cluster.refused(promotion(A, expected=None))
     cluster.trained(B)
     assert "has not passed" in cluster.refused(promotion(B, expected=None, evidence=None))
@@ -372,7 +372,7 @@ def test_only_who_passed_is_promoted_by_the_gate(cluster: Commanded, verdict):
 
 
 def test_the_evidence_is_the_candidates_own_last_gauntlet(cluster: Commanded):
-    cluster.judged(A, result="f" * 16)
+    cluster.train_and_gate(A, result="f" * 16)
     for evidence in ("e" * 16, None):
         assert "has not passed" in cluster.refused(promotion(A, expected=None, evidence=evidence))
     cluster.do(promotion(A, expected=None, evidence="f" * 16))
@@ -380,8 +380,8 @@ def test_the_evidence_is_the_candidates_own_last_gauntlet(cluster: Commanded):
 
 def test_a_gauntlet_against_a_former_champion_promotes_nobody(cluster: Commanded):
     cluster.crowned(A)
-    cluster.judged(B, result="b" * 16)
-    cluster.judged(C, result="c" * 16)
+    cluster.train_and_gate(B, result="b" * 16)
+    cluster.train_and_gate(C, result="c" * 16)
     cluster.do(promotion(B, expected=A, evidence="b" * 16))
     assert "has not passed" in cluster.refused(promotion(C, expected=B, evidence="c" * 16))
     assert status(cluster, C) is NetStatus.PASSED
@@ -391,7 +391,7 @@ def test_a_blocked_net_is_promoted_by_hand_only_which_ends_the_block(cluster: Co
     cluster.crowned(A)
     cluster.crowned(B)
     cluster.do(rollback(expected=B, to=A))
-    job = cluster.do(asked.Judge(game=GAME, candidate=B, seed=1, form=GateOptions())).job
+    job = cluster.do(asked.QueueGauntlet(game=GAME, candidate=B, seed=1, form=GateOptions())).job
     assert job is not None
     cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=gauntlet_outcome()))
     assert status(cluster, B) is NetStatus.PASSED
@@ -443,7 +443,7 @@ def test_a_rollback_is_a_compare_and_set_between_champions(cluster: Commanded):
     assert "the champion is none" in cluster.refused(rollback(expected=A, to=B))
     cluster.crowned(A)
     cluster.crowned(B)
-    cluster.judged(C)
+    cluster.train_and_gate(C)
     assert "the champion is" in cluster.refused(rollback(expected=A, to=A))
     assert "to the current champion" in cluster.refused(rollback(expected=B, to=B))
     assert "was never champion" in cluster.refused(rollback(expected=B, to=C))
@@ -518,7 +518,7 @@ def test_rollbacks_are_held_until_somebody_says_otherwise_or_a_reign_begins(clus
 def test_a_new_reign_counts_from_nothing(cluster: Commanded, how):
     cluster.crowned(A)
     cluster.crowned(B)
-    cluster.judged(C)
+    cluster.train_and_gate(C)
     job = cluster.queued(canary(B))
     cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome()))
     before = cluster.learner()
@@ -565,7 +565,7 @@ def test_a_reign_begins_with_the_rating_of_its_net(cluster: Commanded):
 
 def test_configurations_do_not_touch_each_other(cluster: Commanded):
     cluster.crowned(A)
-    cluster.judged(B, game=GAME_OF_THREE)
+    cluster.train_and_gate(B, game=GAME_OF_THREE)
     assert cluster.learner(GAME_OF_THREE).champion is None
     assert set(cluster.learner(GAME_OF_THREE).nets) == {B}
     assert "no net of" in cluster.refused(promotion(B, expected=A))

@@ -5,7 +5,7 @@ import pytest
 from managers.deciders.promotion_controller import passed_nets
 from managers.promotion.promotion_result import last_evaluation
 from managers.state import learners, net_labels
-from managers.state.commands import Judge, LabelNet
+from managers.state.commands import LabelNet, QueueGauntlet
 from managers.state.net_labels import choose_free_name, normalize_name
 from managers.state.tasks import GateOptions
 from p2p.exchange.net_eviction import unneeded_nets
@@ -49,6 +49,8 @@ def test_a_passed_dry_run_changes_nothing():
     cluster.do(added(digest(1)))
     before = cluster.learner()
     assert not before.has_started
-    job = cluster.do(Judge(game=GAME, candidate=digest(1), seed=1, form=GateOptions(asked=True, dry_run=True))).job
+    job = cluster.do(
+        QueueGauntlet(game=GAME, candidate=digest(1), seed=1, form=GateOptions(asked=True, dry_run=True))
+    ).job
     cluster.done(job, gauntlet_outcome("passed"))
     assert (cluster.learner(), passed_nets(cluster.learner()), last_evaluation(cluster.state)) == (before, (), None)

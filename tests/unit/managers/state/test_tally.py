@@ -22,8 +22,8 @@ def test_trainings_verdicts_promotions_and_rollbacks_are_counted_once_each():
     loop = alone()
     loop.crowned(digest(1), elo=1400)
     loop.crowned(digest(2), elo=1400)
-    loop.judged(digest(3), "failed", elo=1400)
-    loop.judged(digest(4), "undecided", elo=1400)
+    loop.train_and_gate(digest(3), "failed", elo=1400)
+    loop.train_and_gate(digest(4), "undecided", elo=1400)
     loop.do(rollback(expected=digest(2), to=digest(1)))
     assert tally(loop) == {
         "training.succeeded": 4,
@@ -68,7 +68,7 @@ def test_a_cancelled_training_is_counted_as_such():
 def test_a_reign_remembers_the_rating_it_began_with():
     loop = alone()
     loop.crowned(digest(1), elo=1410.0)
-    loop.judged(digest(2), "failed", elo=1300.0)
+    loop.train_and_gate(digest(2), "failed", elo=1300.0)
     reign = loop.state.learner(GAME).reign
     assert reign is not None
     assert reign.elo == 1410.0

@@ -18,7 +18,7 @@ from tests.unit.registry.nets import NOW, family
 
 def test_jobs_are_listed_those_that_run_first_and_chosen_by_what_they_are():
     loop = alone()
-    loop.judged(digest(1), "failed", elo=1400)
+    loop.train_and_gate(digest(1), "failed", elo=1400)
     waiting, running = loop.queued_training(), loop.running_selfplay()
 
     async def use(client: Client) -> None:

@@ -122,7 +122,7 @@ def test_what_happened_is_counted():
     loop.counted(70, 700)
     loop.crowned(digest(1), elo=1410.0)
     loop.crowned(digest(2), elo=1450.0)
-    loop.judged(digest(3), "failed", elo=1400)
+    loop.train_and_gate(digest(3), "failed", elo=1400)
     loop.do(rollback(expected=digest(2), to=digest(1)))
     loop.do(Promote(game=GAME, candidate=digest(3), expected=digest(1), how="manual", reason="a person"))
     found = scraped(loop)

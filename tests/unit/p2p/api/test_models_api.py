@@ -36,7 +36,7 @@ def test_reigns_follow_each_other_and_the_last_one_is_open():
 def test_the_gate_of_every_judged_net_has_the_line_to_be_exceeded():
     loop = alone()
     loop.crowned(digest(1), elo=1400)
-    loop.judged(digest(2), "failed", elo=1400)
+    loop.train_and_gate(digest(2), "failed", elo=1400)
     waiting = loop.candidate(digest(3))
 
     async def use(client: Client) -> None:

@@ -36,7 +36,7 @@ def loop(monkeypatch: pytest.MonkeyPatch) -> Commanded:
         if number in {2, 4}:
             loop.crowned(digest(number), elo=1400)
         else:
-            loop.judged(digest(number), "failed", elo=1400)
+            loop.train_and_gate(digest(number), "failed", elo=1400)
     return loop
 
 

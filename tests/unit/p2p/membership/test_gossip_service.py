@@ -86,7 +86,7 @@ def test_members_find_each_other_and_hear_what_is_new():
     async def test(one: Node, others: list[Node]) -> None:
         assert all(it.gossip.addresses_of("a") == ("a:8770",) for it in others)
         one.about = replace(one.about, health=Health.DEGRADED, cause="paused")
-        await until(lambda: all(it.gossip.observations()["a"].judgement == "degraded: paused" for it in others))
+        await until(lambda: all(it.gossip.observations()["a"].health_text == "degraded: paused" for it in others))
 
     run(test)
 

@@ -81,7 +81,7 @@ def test_champions_are_counted_however_they_became_it_and_also_when_they_were_ta
     loop.crowned(digest(1), elo=1400)
     loop.crowned(digest(2), elo=1400)
     loop.do(rollback(expected=digest(2), to=digest(1)))
-    loop.judged(digest(3), "failed", elo=1400)
+    loop.train_and_gate(digest(3), "failed", elo=1400)
     loop.do(Promote(game=GAME, candidate=digest(3), expected=digest(1), how="manual", reason="a person"))
     assert promotions_of(loop.state.learner(GAME)) == 3
 

@@ -52,10 +52,10 @@ class Node:
     def judged(self, *heard: str, leads: bool = True) -> bool:
         """Whether it should lead a lease later, when these have sent heartbeats."""
         self.leads = leads
-        self.checks.judge()
+        self.checks.update_may_lead()
         self.now += LEASE_S
         self.hear(*heard)
-        self.checks.judge()
+        self.checks.update_may_lead()
         return self.engine.may_lead
 
     def looked(self) -> Mapping[str, str]:
@@ -88,9 +88,9 @@ def test_a_leader_whom_no_voter_calls_hands_over_until_the_next_one_hears_it():
 
 def test_a_new_leader_has_a_lease_to_be_called():
     node = Node()
-    node.checks.judge()
+    node.checks.update_may_lead()
     node.now += LEASE_S - 1
-    node.checks.judge()
+    node.checks.update_may_lead()
     assert node.engine.may_lead
 
 
@@ -120,13 +120,13 @@ def test_a_clock_is_wrong_when_most_others_agree_on_another_time(ahead_s: list[f
 
 def test_a_leader_with_another_time_than_most_hands_over_and_says_so():
     node = Node()
-    node.checks.judge()
+    node.checks.update_may_lead()
     node.hear("b", "c", ahead_s=300.0)
     assert node.looked().keys() == {"b", "c"}, "those are the seconds to the clock of the leader before"
     node.now += LEASE_S
     node.hear("b", "c", ahead_s=300.0)
     assert node.looked() == {"a": SET_CLOCK}
-    node.checks.judge()
+    node.checks.update_may_lead()
     assert not node.engine.may_lead
 
 
@@ -154,7 +154,7 @@ def test_a_voter_that_came_back_with_an_old_copy_is_named_by_the_leader_and_by_i
             node.engine.outdated.note(name, Outdated.FORGOT)
         for leads, named in ((True, {"a", "b"}), (False, {"a"})):
             node.leads = leads
-            node.checks.judge()
+            node.checks.update_may_lead()
             await node.checks.check()
             assert node.others.troubles.keys() == named
 

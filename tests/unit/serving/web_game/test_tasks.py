@@ -11,7 +11,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.notation import Position
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
-from ringrift_core.serving.judges import Judges
+from ringrift_core.serving.judges import EvaluatorCache
 from ringrift_core.serving.web_game.candidates import HangDetector, list_accepted
 from ringrift_core.serving.web_game.ladder import LADDER
 from ringrift_core.serving.web_game.messages import Caller, MoveRequest, Point
@@ -25,17 +25,17 @@ GAP = {"s": {"2,0": "11", "7,7": "1", "0,6": "2"}, "m": dict.fromkeys(["0,0", "1
 
 
 @pytest.fixture(scope="module")
-def judges() -> Judges:
-    return Judges("cpu")
+def judges() -> EvaluatorCache:
+    return EvaluatorCache("cpu")
 
 
-def choose(judges: Judges, bodies: list[dict], deadline: float = 1e18) -> list[WebTaskResult]:
+def choose(judges: EvaluatorCache, bodies: list[dict], deadline: float = 1e18) -> list[WebTaskResult]:
     orders = [msgspec.json.encode(ChooseMove(None, deadline, msgspec.convert(body, MoveRequest))) for body in bodies]
     results = run_concurrently([run_web_task(order, judges) for order in orders])
     return [msgspec.json.decode(result, type=WebTaskResult) for result in results]
 
 
-def test_no_difficulty_completes_a_long_line(judges: Judges):
+def test_no_difficulty_completes_a_long_line(judges: EvaluatorCache):
     web_game = WebGame(Game.from_state("square8_2p", GAP | {"h": [0, 9], "e": [12, 11]}))
     web_game.play("NP")
     bodies = [web_game.build_request(level) | {"seed": seed} for level in LADDER for seed in range(4)]
@@ -60,7 +60,7 @@ def test_on_hex8_with_three_players_a_run_of_three_is_ignored_and_four_hang(mark
 
 
 @pytest.mark.parametrize(("cells", "is_won"), [(32, False), (33, True)])
-def test_territory_wins_only_with_more_than_half_of_the_board(judges: Judges, cells: int, is_won: bool):
+def test_territory_wins_only_with_more_than_half_of_the_board(judges: EvaluatorCache, cells: int, is_won: bool):
     territory = {f"{cell // 8},{cell % 8}": 3 for cell in range(cells)}
     state = {"s": {"7,7": "1"}, "c": territory, "h": [17, 18, 18], "e": [0] * 3, "t": [0, 0, cells]}
     web_game = WebGame(Game.from_state("square8_3p", state))
@@ -86,7 +86,7 @@ def test_only_the_server_may_swap_and_only_once():
 
 
 @pytest.mark.parametrize("difficulty", [1, 5, 8])
-def test_a_seed_repeats_a_move_and_other_seeds_vary_it(judges: Judges, difficulty: int):
+def test_a_seed_repeats_a_move_and_other_seeds_vary_it(judges: EvaluatorCache, difficulty: int):
     bodies = [WebGame(Game.start("hex8_2p")).build_request(difficulty) | {"seed": seed} for seed in range(8)]
     moves = [result.move for result in choose(judges, bodies * 2)]
     assert moves[:8] == moves[8:]
@@ -94,13 +94,13 @@ def test_a_seed_repeats_a_move_and_other_seeds_vary_it(judges: Judges, difficult
 
 
 @pytest.mark.parametrize(("caller", "count"), [(Caller.SERVER, 3), (Caller.SANDBOX, None)])
-def test_square8_opens_in_the_centre(judges: Judges, caller: Caller, count: int | None):
+def test_square8_opens_in_the_centre(judges: EvaluatorCache, caller: Caller, count: int | None):
     (result,) = choose(judges, [WebGame(Game.start("square8_2p", swap=False)).build_request(10, caller)])
     assert {result.move.to.x, result.move.to.y} <= {2, 3, 4, 5}
     assert result.move.placement_count == count
 
 
-def test_difficulty_9_finds_a_win_that_its_evaluator_does_not_expect(judges: Judges):
+def test_difficulty_9_finds_a_win_that_its_evaluator_does_not_expect(judges: EvaluatorCache):
     game = Game.start("square8_2p", swap=False)
     for ply in ("P 7,1 1", "M 7,1>6,0", "NL", "NT", "P 3,4 1", "M 3,4>3,5", "NL", "NT"):
         game.play(ply)
@@ -114,7 +114,7 @@ def test_difficulty_9_finds_a_win_that_its_evaluator_does_not_expect(judges: Jud
     assert game.outcome.winner == 1
 
 
-def test_a_request_past_its_deadline_gets_a_move_without_a_search(judges: Judges):
+def test_a_request_past_its_deadline_gets_a_move_without_a_search(judges: EvaluatorCache):
     (result,) = choose(judges, [WebGame(Game.start("hex8_2p")).build_request(10)], deadline=0)
     assert (result.move.type, result.sims) == ("place_ring", 0)
 
@@ -134,7 +134,7 @@ def test_a_restricted_root_neither_reads_nor_changes_the_cache_of_other_searches
     assert [visited(3, 9), visited(6, 12), visited()] == [[3, 9], [6, 12], unrestricted]
 
 
-def test_the_ladder_benchmark_resumes_from_its_results(judges: Judges, tmp_path, monkeypatch):
+def test_the_ladder_benchmark_resumes_from_its_results(judges: EvaluatorCache, tmp_path, monkeypatch):
     arguments = judges, ConfigKey("square8", 2), 3, Caller.SERVER, 10, tmp_path / "results.json"
     score = measure_pair(*arguments)
     assert score["won"] > 5
