@@ -28,7 +28,7 @@ from benchmarks.selfplay_sides import (
 )
 from config.loading import load
 from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import AddNet, Body, Promote
+from managers.state.commands import AddNet, CommandPayload, Promote
 from managers.state.jobs import Job
 from managers.state.ports import Report
 from p2p.node.running import running_node
@@ -73,7 +73,7 @@ async def loop(asked: argparse.Namespace) -> None:
     settings, folder = load(overrides=overrides).settings, NodeFolder(asked.loop)
     (version,) = await asyncio.to_thread(ModelRegistry(folder.models).versions, ConfigKey.parse(asked.game))
     net = version.sha256
-    bodies: Sequence[Body] = (
+    bodies: Sequence[CommandPayload] = (
         AddNet(game=asked.game, **admitted_net(version).model_dump(exclude={"rules_digest"})),
         Promote(game=asked.game, candidate=net, expected=None, how="manual", reason="benchmark"),
     )

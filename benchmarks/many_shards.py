@@ -31,7 +31,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay.columns import Columns
-from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, STEM_DIGITS, Manifest, ShardHead, ShardPart, ShardPlayer
+from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, STEM_DIGITS, Manifest, ShardHeader, ShardPart, ShardPlayer
 from ringrift_core.selfplay.merge import merge_folder
 from ringrift_core.selfplay.played_game import Ending
 from ringrift_core.selfplay.shard import read_manifest
@@ -71,7 +71,7 @@ class ShardMaker:
         columns = replace(columns, seeds=np.arange(merged, dtype=np.uint64) + np.uint64(number * merged))
         content = columns.pack()
         player = ShardPlayer("random", "0" * 64)
-        head = ShardHead(KEY, KEY.players == 2, (player,), {}, 1, "benchmark", made_at)
+        head = ShardHeader(KEY, KEY.players == 2, (player,), {}, 1, "benchmark", made_at)
         counts, parts = columns.count(), tuple[ShardPart, ...]()
         if merged > 1:
             stems = (hashlib.sha256(f"{number} {part}".encode()).hexdigest()[:STEM_DIGITS] for part in range(merged))

@@ -35,7 +35,7 @@ from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.settings import NEWEST_SEARCH, default_settings
 from ringrift_core.selfplay import second_search
-from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
+from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.selfplay import Selfplay
 from ringrift_core.selfplay.shard import read_shard, write_shard
@@ -91,7 +91,9 @@ def audit(
         if not (batches := list(islice(ticks, SAMPLES_PER_NET * ticks_per_sample if nets[1:] else None))):
             break
         finished[turn] += [game for batch in batches for game in batch]
-    head = ShardHead(key, key.players == 2, (ShardPlayer("net", "0" * 64),), asdict(settings), 1, "", datetime.now(UTC))
+    head = ShardHeader(
+        key, key.players == 2, (ShardPlayer("net", "0" * 64),), asdict(settings), 1, "", datetime.now(UTC)
+    )
     totals, rng = defaultdict[str, Comparison](Comparison), np.random.default_rng(spec.seed)
     for turn, games in finished.items():
         shard, auditor = read_shard(write_shard(spec.out / label, games, head)), nets[turn][1]

@@ -112,12 +112,12 @@ def register_random_net(folder: NodeFolder, game: str) -> str:
     import torch  # noqa: PLC0415 - the processes of the sides do not need it
 
     from ringrift_core.nn.checkpoint import save_checkpoint  # noqa: PLC0415
-    from ringrift_core.nn.checkpoint_head import CheckpointHead  # noqa: PLC0415
+    from ringrift_core.nn.checkpoint_head import CheckpointMetadata  # noqa: PLC0415
     from ringrift_core.nn.net import Net  # noqa: PLC0415
 
     torch.manual_seed(1)
     path, now = folder.root / "net.pth", datetime.now(UTC)
-    save_checkpoint(path, Net(ConfigKey.parse(game), "nano", NET_VERSION), CheckpointHead(1, now.isoformat()))
+    save_checkpoint(path, Net(ConfigKey.parse(game), "nano", NET_VERSION), CheckpointMetadata(1, now.isoformat()))
     return ModelRegistry(folder.models).register(path, now).sha256
 
 

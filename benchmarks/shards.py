@@ -27,7 +27,7 @@ from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.check import check_shard
-from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
+from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, Ending, PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_shard
 
@@ -110,7 +110,7 @@ def measure(key: ConfigKey, folder: Path, *, longest: bool) -> dict[str, float]:
     endings = Ending.of(batch, range(count))
     games = [finished(drafts[i], endings[i], i, rng, longest=longest) for i in range(count)]
     nobody = ShardPlayer("random", "0" * 64)
-    head = ShardHead(key, key.players == 2, (nobody,), {}, 1, "benchmark", datetime(2026, 1, 1, tzinfo=UTC))
+    head = ShardHeader(key, key.players == 2, (nobody,), {}, 1, "benchmark", datetime(2026, 1, 1, tzinfo=UTC))
     path = write_shard(folder, games, head)
     shard = read_shard(path)
     counts = shard.manifest.counts

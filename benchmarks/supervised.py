@@ -21,7 +21,7 @@ from pydantic import BaseModel
 from config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.conversion import convert_net
 from ringrift_core.nn.cpu_learner import CpuLearner
 from ringrift_core.nn.net import Net
@@ -115,7 +115,7 @@ def main() -> None:
     training, held_out = load_samples(arguments.shards)
     for number, variant in enumerate(variants, 1):
         trainer, path = train(arguments.game, variant, training), arguments.out / f"{number}.pth"
-        save_checkpoint(path, trainer.average, CheckpointHead(1, datetime.now(UTC).isoformat()))
+        save_checkpoint(path, trainer.average, CheckpointMetadata(1, datetime.now(UTC).isoformat()))
         result = {"net": str(path), "steps": trainer.step_number, **validate(trainer.average, held_out)}
         print(json.dumps(variant.model_dump(mode="json", exclude_unset=True) | result), flush=True)
 

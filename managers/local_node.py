@@ -39,7 +39,7 @@ from managers.runtime.steady_clock import SteadyClock
 from managers.runtime.supervisor import Supervisor
 from managers.state.cluster_role import ClusterRole
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Body
+from managers.state.commands import CommandPayload
 from managers.state.jobs import Job
 from managers.state.leadership import Leadership
 from managers.state.ports import Launcher, LedConsensus, Report
@@ -150,7 +150,7 @@ class LocalNode:
             self._proposers[name] = Proposer(self.consensus, self._client(name), self.clock, self.leadership)
         return self._proposers[name]
 
-    async def write(self, body: Body) -> Result:
+    async def write(self, body: CommandPayload) -> Result:
         """Write a user's order to the replicated state; StorageError if that is impossible now."""
         work = self.proposer("ADMIN").propose(body)
         try:

@@ -53,7 +53,7 @@ from managers.runtime.gpu_probe import own_probe
 from managers.runtime.resource_watch import Resources, ResourceWatch
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
-from managers.state.commands import Body
+from managers.state.commands import CommandPayload
 from managers.state.jobs import JobStatus
 from managers.state.members import DISTILLATION_LEADER
 from managers.state.ports import JobInputs
@@ -378,9 +378,9 @@ class Pipeline:
                 self._note_write_problem(str(error))
                 return str(error)
             self._note_write_problem("")
-            for body, result in zip(bodies, results, strict=True):
+            for payload, result in zip(bodies, results, strict=True):
                 if not result.accepted:
-                    logger.info("%s: %s was refused: %s", name, body.kind, result.reason)
+                    logger.info("%s: %s was refused: %s", name, payload.kind, result.reason)
                     problem = result.reason
         return problem
 
@@ -537,9 +537,9 @@ class Pipeline:
         if (claim := self.node.leadership.claim_due(self.node.clock())) is not None:
             await self._propose_required(proposer, claim)
 
-    async def _propose_required(self, proposer: Proposer, body: Body) -> None:
+    async def _propose_required(self, proposer: Proposer, payload: CommandPayload) -> None:
         """Propose a command that this node cannot run without; RingriftError when it is refused."""
-        result = await proposer.propose(body)
+        result = await proposer.propose(payload)
         if not result.accepted:
             raise RingriftError(f"the node cannot start: {result.reason}")
 

@@ -13,7 +13,7 @@ from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.state import state_length
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.encoder import Encoder
 from ringrift_core.nn.net import Inputs, Net
 from ringrift_core.players.names import EXPERT, expert_net
@@ -47,7 +47,7 @@ def load_net(path: str | Path, game: str | None = None) -> Net:
 
 def save_net(net: Net, path: str | Path) -> str:
     """Write a checkpoint that all commands accept, and return its SHA-256."""
-    header = CheckpointHead(version=0, trained_at=datetime.now(UTC).isoformat(timespec="seconds"))
+    header = CheckpointMetadata(version=0, trained_at=datetime.now(UTC).isoformat(timespec="seconds"))
     return save_checkpoint(Path(path).expanduser(), net, header)
 
 

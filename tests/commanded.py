@@ -73,7 +73,7 @@ class Commanded:
         self.results: list[Result] = []  # of the commands that were accepted
 
     def submit(
-        self, body: asked.Body, client: str = "a", epoch: int | None = None, after_s: float | None = None
+        self, body: asked.CommandPayload, client: str = "a", epoch: int | None = None, after_s: float | None = None
     ) -> Result:
         """One command with the client's next number, whatever its answer."""
         self.later(self.tick_s if after_s is None else after_s)
@@ -88,19 +88,19 @@ class Commanded:
             self.results.append(result)
         return result
 
-    def command(self, body: asked.Body, client: str, sequence: int) -> asked.Command:
+    def command(self, body: asked.CommandPayload, client: str, sequence: int) -> asked.Command:
         """A command of now, in the schema of the state."""
         command = asked.Command(client=client, sequence=sequence, at=self.now, body=body)
         return asked.decode(encode_command(command, self.state))
 
-    def do(self, body: asked.Body, epoch: int | None = None, after_s: float | None = None) -> Result:
+    def do(self, body: asked.CommandPayload, epoch: int | None = None, after_s: float | None = None) -> Result:
         """A command that must be accepted."""
         result = self.submit(body, epoch=epoch, after_s=after_s)
         assert result.accepted, result.reason
         assert result.seq == self.state.seq
         return result
 
-    def refused(self, body: asked.Body, epoch: int | None = None) -> str:
+    def refused(self, body: asked.CommandPayload, epoch: int | None = None) -> str:
         """The reason why a command is refused, which changes nothing but the answer to its client."""
         before = self.state
         result = self.submit(body, epoch=epoch)

@@ -27,7 +27,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry.admission import AdmittedNet
 from ringrift_core.registry.model_version import ModelVersion, Stage
-from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, Counts, Manifest, ShardHead, ShardPlayer
+from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, Counts, Manifest, ShardHeader, ShardPlayer
 from ringrift_core.storage import make_folder
 
 GAME = "hex8_2p"
@@ -43,7 +43,7 @@ def content_of(chunks: float, seed: int = 1) -> bytes:
 
 def put_shard(folder: Path, content: bytes, *, hour: float = 0, rows: int = 10, game: str = GAME) -> Manifest:
     """A shard whose arrays are any bytes; its manifest names them."""
-    head = ShardHead(
+    head = ShardHeader(
         config_key=ConfigKey.parse(game),
         swap=True,
         players=(ShardPlayer("net", "ab" * 32),),

@@ -203,9 +203,9 @@ async def _read(reader: asyncio.StreamReader, content: bytearray) -> None:
 
 
 def _parse_response(content: bytes) -> RawResponse:
-    head, _, body = content.partition(b"\r\n\r\n")
-    if not head:
+    header_block, _, body = content.partition(b"\r\n\r\n")
+    if not header_block:
         return RawResponse(0, {}, b"")
-    status, *lines = head.decode("latin-1").split("\r\n")
+    status, *lines = header_block.decode("latin-1").split("\r\n")
     headers = {name.title(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
     return RawResponse(int(status.split()[1]), headers, body)

@@ -25,7 +25,7 @@ from managers.runtime.health import Health
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import ServiceStatus, State
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Body, HaltAll, ResumeAll
+from managers.state.commands import CommandPayload, HaltAll, ResumeAll
 from managers.state.refusal import CommandRefusal, RefusalCode
 from p2p.api.access import Access
 from p2p.api.admin_api import admin_handlers
@@ -133,7 +133,7 @@ class FakeDoor:
     def health(self) -> Health:
         return self.is_well
 
-    async def write(self, body: Body) -> Result:
+    async def write(self, body: CommandPayload) -> Result:
         if isinstance(body, ResumeAll):
             raise TimeoutError
         if not isinstance(body, HaltAll):

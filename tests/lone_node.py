@@ -15,7 +15,7 @@ from managers.runtime.duty import DutyRegistry
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Body
+from managers.state.commands import CommandPayload
 from managers.state.ports import NO_INPUTS, Launcher, LedConsensus
 from p2p.api.node_facade import NodeFacade
 
@@ -49,7 +49,7 @@ class StandIn:
     def clock(self) -> float:
         return self._cluster.now
 
-    async def write(self, body: Body) -> Result:
+    async def write(self, body: CommandPayload) -> Result:
         return self._cluster.submit(body, client=f"{self.name}/{self.session}/X")
 
     def proposer(self, _name: str) -> Any:

@@ -8,7 +8,7 @@ from typing import Any
 from ringrift_core.blob import BlobRef
 from ringrift_core.game import Game
 from ringrift_core.selfplay.manifest import Counts, Manifest
-from tests.played_games import shard_head
+from tests.played_games import shard_metadata
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
@@ -21,7 +21,7 @@ def manifest(
     key = head.pop("key", "hex8_2p")
     given = {"created_at": NOON + timedelta(minutes=number), "evaluations": 7, **head}
     counts = Counts(games=games, plies=40 * games, decisions=30 * games, samples=samples)
-    return Manifest(BlobRef(digest, 1000, digest), shard_head(key, **given), rules, counts)
+    return Manifest(BlobRef(digest, 1000, digest), shard_metadata(key, **given), rules, counts)
 
 
 def put(folder: Path, made: Manifest, name: str = "") -> Path:

@@ -12,7 +12,7 @@ import numpy as np
 from ringrift_core.blob import BlobRef
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
+from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, Ending, PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_columns
 
@@ -20,7 +20,7 @@ FULL_SHARE = 0.3
 OPENING_CHOICES = 4
 
 
-def shard_head(key: str = "hex8_2p", **changes: Any) -> ShardHead:
+def shard_metadata(key: str = "hex8_2p", **changes: Any) -> ShardHeader:
     """A head for games of a config, the swap option on where it exists."""
     config_key = ConfigKey.parse(key)
     given: dict[str, Any] = {
@@ -32,7 +32,7 @@ def shard_head(key: str = "hex8_2p", **changes: Any) -> ShardHead:
         "host": "here",
         "created_at": datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC),
     }
-    return ShardHead(**{**given, **changes})
+    return ShardHeader(**{**given, **changes})
 
 
 def random_target(rng: np.random.Generator, length: int) -> np.ndarray:
@@ -91,7 +91,7 @@ def played_games(key: str = "hex8_2p", count: int = 8, seed: int = 1) -> list[Pl
 def tampered(folder: Path, path: Path, head: dict[str, Any] | None = None, **columns: Any) -> Path:
     """A copy of a shard with other arrays or another head, its digest, name and counts made to fit."""
     shard = read_shard(path)
-    return write_columns(folder, replace(shard.columns, **columns), replace(shard.manifest.head, **(head or {})))
+    return write_columns(folder, replace(shard.columns, **columns), replace(shard.manifest.header, **(head or {})))
 
 
 def edited_manifest(path: Path, edit: Callable[[dict[str, Any]], object]) -> Path:

@@ -16,7 +16,7 @@ from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_manifest, write_shard
 from ringrift_core.training.stream import SampleStream, TrainingSamples
 from ringrift_core.training.window import ShardStore, Window, commit_window
-from tests.played_games import played_games, shard_head
+from tests.played_games import played_games, shard_metadata
 
 KEY = "hex8_2p"
 NOON = datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC)
@@ -33,7 +33,7 @@ def shard(folder: Path, played: Sequence[PlayedGame] | None = None, *, key: str 
     """A shard of some games in a folder; `hour` dates it."""
     hour = head.pop("hour", 0)
     head = {"created_at": NOON + timedelta(hours=hour), **head}
-    return write_shard(folder, games(key) if played is None else played, shard_head(key, **head))
+    return write_shard(folder, games(key) if played is None else played, shard_metadata(key, **head))
 
 
 def count_samples(*paths: Path) -> int:

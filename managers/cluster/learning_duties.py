@@ -129,7 +129,7 @@ class LearningDuties:
         running = (job for job in state.jobs.active.values() if job.status is JobStatus.RUNNING)
         playing = {job.game for job in running if job.kind == "selfplay"}
         training, feedback = TrainingCoordinator(settings), FeedbackLoopController(settings)
-        unevaluated = {body.game for body in feedback.decide(state, now).bodies if body.kind == "judge"}
+        unevaluated = {payload.game for payload in feedback.decide(state, now).bodies if payload.kind == "judge"}
         for game in self._games:
             self._update_selfplay(snapshot, game, is_playing=game in playing, is_busy=_is_any_running(jobs))
             self._update_jobs(snapshot, game, "training", jobs, is_due=training.obstacle(state, game, now) is None)

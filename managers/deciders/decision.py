@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Body
+from managers.state.commands import CommandPayload
 from managers.state.jobs import Job, JobCause, JobStatus
 from managers.state.wording import job_reason
 from ringrift_core.backoff import backoff_s
@@ -40,7 +40,7 @@ def waiting(game: str, work: str, message: str, *, is_stuck: bool = False, lacks
 class Decision:
     """Commands in the order in which to propose them, and what is waited for."""
 
-    bodies: tuple[Body, ...] = ()
+    bodies: tuple[CommandPayload, ...] = ()
     waits: tuple[Condition, ...] = ()
 
     def __add__(self, other: "Decision") -> "Decision":

@@ -39,7 +39,7 @@ from managers.deciders.trust import Trust
 from managers.deciders.trusted_network import TrustedNetwork, local_devices
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Body, Cancel, Release
+from managers.state.commands import Cancel, CommandPayload, Release
 from managers.state.jobs import Job, JobStatus
 from managers.state.tasks import CHILD_KINDS, GauntletTask, PartTask, is_child, nets_of
 
@@ -80,7 +80,7 @@ class Dispatcher:
         """
         if state.halt is not None:
             return Decision()
-        bodies: list[Body] = [*_drained(state), *self._move_to_gpus(state, now, unfit)]
+        bodies: list[CommandPayload] = [*_drained(state), *self._move_to_gpus(state, now, unfit)]
         if not (queued := _in_turn(state, now)):
             return Decision(tuple(bodies), tuple(_postponed(state, now)))
         places = self._places(state, now, unfit, machines)
@@ -182,7 +182,7 @@ class RoomTable:
         self._waiting: dict[tuple[str, str], tuple[Job, Mapping[str, str]]] = {}
         self._largest = sorted((room.memory_max_bytes, node) for node, room in rooms.items())[-2:]
 
-    def place(self, job: Job, now: float) -> list[Body]:
+    def place(self, job: Job, now: float) -> list[CommandPayload]:
         """Commands that give a job to the best node with room for it.
 
         A job that finds none and has waited for more than AGEING_S reserves every node that may have it and has enough
@@ -260,7 +260,7 @@ class RoomTable:
             return {node: found[node] or ranked[node] for node in sorted(ranked, key=lambda node: bool(ranked[node]))}
         return found
 
-    def _place_pinned(self, job: Job, node: str, now: float) -> list[Body]:
+    def _place_pinned(self, job: Job, node: str, now: float) -> list[CommandPayload]:
         """Only selfplay may wait for capacity without a limit: a queued run blocks all training of its game."""
         if not (reason := self._pinned_reason(job, node, now)):
             return self._rooms[node].assign(job)

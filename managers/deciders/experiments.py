@@ -14,7 +14,7 @@ from managers.deciders.training_machines import GUEST_GPUS_MAX
 from managers.deciders.trust import Trust
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Body, DiscardTrials, EndExperiment, Enqueue, MeterExperiment
+from managers.state.commands import CommandPayload, DiscardTrials, EndExperiment, Enqueue, MeterExperiment
 from managers.state.experiments import READING_S, Experiment, ExperimentStatus, SlotUsage
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.members import Member
@@ -33,7 +33,7 @@ def decide_experiments(
     settings: Settings, state: ClusterState, now: float, unfit: Collection[str] = (), withdrawn: Collection[str] = ()
 ) -> Decision:
     """The next steps of all experiments. `unfit` nodes get no jobs; the results of `withdrawn` guests do not count."""
-    bodies = list[Body]()
+    bodies = list[CommandPayload]()
     for experiment in admitted_experiments(state):
         if suspects := sorted({result.node for result in experiment.results.values() if result.node in withdrawn}):
             bodies += [DiscardTrials(experiment=experiment.id, node=node) for node in suspects]
@@ -48,7 +48,7 @@ def decide_experiments(
         is_due = any(reading.values()) and now - last.at >= READING_S
         if is_due or (usage.busy, usage.slots) != (last.busy, last.slots):
             bodies.append(MeterExperiment(experiment=experiment.id, busy=usage.busy, slots=usage.slots))
-        others = len(state.jobs.trials()) + sum(isinstance(body, Enqueue) for body in bodies) - len(jobs)
+        others = len(state.jobs.trials()) + sum(isinstance(payload, Enqueue) for payload in bodies) - len(jobs)
         wanted = min(_concurrency(experiment, usage, others) - len(jobs), _affordable(experiment, jobs, usage, now))
         bodies += _queue_trials(state, experiment, jobs, max(0, wanted))
     return Decision(tuple(bodies))

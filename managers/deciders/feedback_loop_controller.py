@@ -12,7 +12,7 @@ from managers.deciders.gauntlet_pace import rest_s, share_of_time
 from managers.deciders.training_coordinator import gate_options
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Body, Cancel, QueueGauntlet
+from managers.state.commands import Cancel, CommandPayload, QueueGauntlet
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.tasks import GauntletTask
@@ -59,13 +59,13 @@ class FeedbackLoopController:
             why = f"the next gauntlet starts in {rest:.0f} s, because gauntlets may use only {share:.0%} of the time"
             return Decision(waits=(waiting(learner.game, "gauntlet", why),))
         seed = seed_of(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
-        body = QueueGauntlet(game=learner.game, candidate=net.sha256, seed=seed, form=gate_options(self._settings))
+        payload = QueueGauntlet(game=learner.game, candidate=net.sha256, seed=seed, form=gate_options(self._settings))
         why = (
             "the champion has changed" if stale else "its gauntlet failed verification" if refuted else net_reason(net)
         )
-        return Decision((body,), (waiting(learner.game, "gauntlet", f"tested again: {why}"),) if why else ())
+        return Decision((payload,), (waiting(learner.game, "gauntlet", f"tested again: {why}"),) if why else ())
 
-    def _overtaken(self, state: ClusterState, learner: Learner) -> Iterator[Body]:
+    def _overtaken(self, state: ClusterState, learner: Learner) -> Iterator[CommandPayload]:
         """Cancellations of gauntlets against a former champion, and of queued ones when there is a newer candidate."""
         newest = newest_candidate(learner)
         for job in state.jobs.of_game(learner.game, "gauntlet"):

@@ -14,7 +14,7 @@ from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.trust import Trust
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Body, Cancel, Enqueue
+from managers.state.commands import Cancel, CommandPayload, Enqueue
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.members import Member
 from managers.state.tasks import GauntletTask, PartTask
@@ -34,7 +34,7 @@ class GauntletSplitter:
         """Parts to cancel and to queue; `ahead` are chunks that judges have yet to play, `unfit` nodes get no part."""
         if state.halt is not None:
             return Decision()
-        bodies: list[Body] = list(_orphans(state))
+        bodies: list[CommandPayload] = list(_orphans(state))
         waits: list[Condition] = []
         for job in state.jobs.active.values():
             if isinstance(job.task, GauntletTask) and job.status in ASSIGNED:
@@ -54,7 +54,7 @@ class GauntletSplitter:
     ) -> Decision:
         parts = parts_of(state, job)
         useless = tuple(_useless(job, parts, ahead))
-        gone = {body.job for body in useless}
+        gone = {payload.job for payload in useless}
         places = self._places(state, job, unfit)
         if not ahead or not places:
             return Decision(useless)

@@ -122,7 +122,7 @@ class PromotionController:
             return Decision(waits=(waiting(learner.game, "promotion", decision.reason, is_stuck=True),))
         if (objection := self._objection(learner, net)) is not None:
             return Decision(waits=(waiting(learner.game, "promotion", objection.why, is_stuck=objection.is_final),))
-        body = Promote(
+        payload = Promote(
             game=learner.game,
             candidate=net.sha256,
             expected=decision.replaces,
@@ -130,7 +130,7 @@ class PromotionController:
             evidence=net.gauntlet,
             reason=decision.reason,
         )
-        return Decision((body,))
+        return Decision((payload,))
 
     def _without_gauntlet(self, learner: Learner) -> Decision:
         """The promotion of the newest candidate without a gauntlet, as `promotion.skip_gauntlet` asks for."""
@@ -139,14 +139,14 @@ class PromotionController:
             return Decision()
         if (objection := self._objection(learner, net)) is not None:
             return Decision(waits=(waiting(learner.game, "promotion", objection.why, is_stuck=objection.is_final),))
-        body = Promote(
+        payload = Promote(
             game=learner.game,
             candidate=net.sha256,
             expected=learner.champion,
             how="manual",
             reason="promotion.skip_gauntlet (RINGRIFT_SKIP_GAUNTLET) is set",
         )
-        return Decision((body,))
+        return Decision((payload,))
 
     def _restraint(self, learner: Learner, net: NetRecord, now: float) -> str | None:
         promotion = self.settings.promotion

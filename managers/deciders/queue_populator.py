@@ -65,7 +65,7 @@ class QueuePopulator:
         turns = self._scheduler.turns(state, now)
         assigned = self._scheduler.assignment(state, now, unfit)
         ended = tuple(self._ended(state, turns, resting, assigned, now))
-        gone = {body.job for body in ended}
+        gone = {payload.job for payload in ended}
         draining = {member.node for member in state.members.values() if member.draining}
         kept = [job for job in _selfplay(state) if job.id not in gone and job.node not in draining]
         if (size := team_size(state)) == 1 and not assigned:

@@ -85,10 +85,10 @@ class RollbackManager:
             return Decision(waits=(waiting(learner.game, "rollback", f"{decision.reason}; {why}"),))
         if decision.action is Action.HALT or decision.trigger is None:
             return Decision((HoldRollbacks(game=learner.game, reason=decision.reason),))
-        body = self.rollback(learner, decision.trigger, decision.reason)
-        assert body is not None, "the policy holds where there is nothing to go back to"
+        payload = self.rollback(learner, decision.trigger, decision.reason)
+        assert payload is not None, "the policy holds where there is nothing to go back to"
         found = {name: None if value is None else float(value) for name, value in asdict(decision.statistics).items()}
-        return Decision((body.model_copy(update={"metrics": found}),))
+        return Decision((payload.model_copy(update={"metrics": found}),))
 
     def _doubt(self, state: ClusterState, learner: Learner, now: float) -> str:
         """Why the games that call for a rollback cannot be relied on yet; "" if they can."""

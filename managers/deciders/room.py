@@ -11,7 +11,7 @@ from managers.deciders.job_memory import GB, job_bytes
 from managers.deciders.selfplay_teams import is_preemptible, processes_of
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
-from managers.state.commands import Assign, Body, Cancel
+from managers.state.commands import Assign, Cancel, CommandPayload
 from managers.state.jobs import Job
 from managers.state.members import Member
 from managers.state.tasks import is_child
@@ -161,9 +161,9 @@ class Room:
         trainings = (job for job in self.on_gpu.values() if job.process_kind == "training")
         return sum(devices_of(job.task) for job in trainings) < self.member.gpus
 
-    def assign(self, job: Job) -> list[Body]:
+    def assign(self, job: Job) -> list[CommandPayload]:
         """Give a job its room; the commands for it: selfplay jobs to cancel, then the assignment."""
-        cores, needed, bodies = self.cores(job), self.needs(job), list[Body]()
+        cores, needed, bodies = self.cores(job), self.needs(job), list[CommandPayload]()
         if job.kind == "selfplay" and job.pinned_node is not None and uses_gpu(job.task) and not self.suits(job):
             holders = [other for other in self.selfplay if other.id in self.on_gpu]
             bodies += [self._preempt(holders[-1], job)] if holders else []

@@ -45,7 +45,7 @@ def is_auditable(ref: Ref, now: float) -> bool:
 
 def matches_listing(ref: Ref, manifest: Manifest) -> bool:
     """Whether a shard is what its node has listed."""
-    made_at, parts = int(manifest.head.created_at.timestamp()), tuple(it.stem for it in manifest.parts)
+    made_at, parts = int(manifest.header.created_at.timestamp()), tuple(it.stem for it in manifest.parts)
     actual = (manifest.blob.size_bytes, made_at, manifest.counts.samples, manifest.counts.games, parts)
     return actual == (ref.size_bytes, ref.at, ref.rows, ref.games, ref.parts)
 
@@ -70,15 +70,20 @@ class RequestedSelfplay:
 
         A guest's latest job always matches, because a node continues it while it is cut off.
         """
-        head = manifest.head
-        game, sha256, sims = str(head.config_key), head.players[0].sha256, head.search.get("sims")
+        header = manifest.header
+        game, sha256, sims = str(header.config_key), header.players[0].sha256, header.search.get("sims")
         player = BUILT_IN_PLAYERS.get(sha256, NET)
         if player == NET and sha256 not in self.state.learner(game).nets:
             return f"its games were played by an unknown {game} net"
         if type(sims) is not int:
             return "it does not name its number of simulations"
-        kind = (game, player, sims, _describe_search(head.search.get("search_version", 1), head.search.get("search")))
-        is_recent = kind in self._until and head.created_at.timestamp() <= self._until[kind] + JOB_LAG_S
+        kind = (
+            game,
+            player,
+            sims,
+            _describe_search(header.search.get("search_version", 1), header.search.get("search")),
+        )
+        is_recent = kind in self._until and header.created_at.timestamp() <= self._until[kind] + JOB_LAG_S
         if is_recent or self._latest.get((guest, game)) == kind:
             return ""
         return f"no job has asked for {game} games by the {player} player with {sims} simulations of this search"

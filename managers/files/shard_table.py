@@ -203,7 +203,11 @@ class ShardTable:
         except StorageError:
             return None
         blob, stamp = manifest.blob, stamp_of(path.with_suffix(ARRAYS))
-        right = (manifest.stem, str(manifest.head.config_key), manifest.rules_digest) == (path.stem, game, RULES_DIGEST)
+        right = (manifest.stem, str(manifest.header.config_key), manifest.rules_digest) == (
+            path.stem,
+            game,
+            RULES_DIGEST,
+        )
         if not right or stamp is None or stamp[0] != blob.size_bytes:
             return None
         return Ref(
@@ -212,7 +216,7 @@ class ShardTable:
             sha256=blob.sha256,
             size_bytes=blob.size_bytes,
             chunks=blob.chunks,
-            at=max(0, int(manifest.head.created_at.timestamp())),
+            at=max(0, int(manifest.header.created_at.timestamp())),
             own=own,
             rows=manifest.counts.samples,
             games=manifest.counts.games,

@@ -91,7 +91,7 @@ class DataCounter:
         own = sum((self._decide(state, learner, is_alone=is_alone) for learner in learners), Decision())
         least_s = 0.0 if is_audited else GUEST_S
         if not state.is_known_guest(self._node):
-            own += Decision(tuple(body for learner in learners for body in self._guests_of(state, learner)))
+            own += Decision(tuple(payload for learner in learners for payload in self._guests_of(state, learner)))
             least_s = 0.0
         if own.bodies:
             pause_s = len(own.bodies) * count_pause_s(state, self._node)

@@ -341,8 +341,8 @@ class JobManager:
         with suppress(StorageError, TimeoutError):
             async with asyncio.timeout(END_S):
                 for job in waiting:  # the tasks of the others have done so themselves
-                    body = Release(job=job.id, fence=job.fence, reason="the node is shutting down")
-                    await self._proposer_of("release").propose_once(body)
+                    payload = Release(job=job.id, fence=job.fence, reason="the node is shutting down")
+                    await self._proposer_of("release").propose_once(payload)
 
     async def _wait_for_jobs(
         self, tasks: set[asyncio.Task[None]], trouble: Callable[[], str]
@@ -527,7 +527,7 @@ class JobManager:
         """
         fields = {"job": job.id, "fence": job.fence, "games": report.get("games"), "wins": report.get("wins")}
         try:
-            body = Qualify.model_validate(fields, strict=True)
+            payload = Qualify.model_validate(fields, strict=True)
         except ValidationError:
             logger.warning(
                 "job %s reported a malformed result for its first games: %r, wins %r",
@@ -536,7 +536,7 @@ class JobManager:
                 fields["wins"],
             )
             return
-        result = await proposer.propose(body)
+        result = await proposer.propose(payload)
         if not result.accepted:
             logger.info("gauntlet %s: the candidate will not be used for selfplay: %s", job.id, result.reason)
 
@@ -548,11 +548,11 @@ class JobManager:
             return
         if ending.cause is EndCause.DONE and done is not None:
             try:
-                body = await build_completion(job, done, self._folder)
+                payload = await build_completion(job, done, self._folder)
             except (InvariantError, StorageError) as error:
                 await self._propose_failure(proposer, job, str(error))
                 return
-            result = await proposer.propose(body)
+            result = await proposer.propose(payload)
             if not result.accepted:
                 await self._propose_failure(proposer, job, f"its completion was refused: {result.reason}", retry=False)
             return

@@ -187,8 +187,8 @@ class MoveWorkers:
             self._ready.append(worker)
             self._wanted.clear()
             self._any_ready.set()
-            while (head := await self._next_head(worker)) is not None:
-                number, response = await _read_response(worker.process.reader, head)
+            while (header := await self._read_response_header(worker)) is not None:
+                number, response = await _read_response(worker.process.reader, header)
                 if (request := worker.open.pop(number, None)) is not None:
                     request.watchdog.cancel()
                     if not request.response.done():
@@ -199,7 +199,7 @@ class MoveWorkers:
         finally:
             self._retire(worker)
 
-    async def _next_head(self, worker: _Worker) -> bytes | None:
+    async def _read_response_header(self, worker: _Worker) -> bytes | None:
         """The first line of the next answer; None when the worker is no longer needed."""
         if not self._on_demand:
             return await worker.process.reader.readline()
@@ -221,6 +221,6 @@ class MoveWorkers:
         worker.open.clear()
 
 
-async def _read_response(reader: asyncio.StreamReader, head: bytes) -> tuple[int, PlayResponse]:
-    number, status, size = map(int, head.split())
+async def _read_response(reader: asyncio.StreamReader, header: bytes) -> tuple[int, PlayResponse]:
+    number, status, size = map(int, header.split())
     return number, PlayResponse(status, await reader.readexactly(size))

@@ -137,7 +137,7 @@ class PlayProcess:
         while True:
             try:
                 async with asyncio.timeout(CHECK_S):
-                    head = await reader.readline()
+                    header = await reader.readline()
             except TimeoutError:
                 now = time.monotonic()
                 if self._pending and now - self._responded_at > HANG_S:
@@ -146,9 +146,9 @@ class PlayProcess:
                     return
                 continue
             except ConnectionError:
-                head = b""
+                header = b""
             try:
-                status, size = map(int, head.split())
+                status, size = map(int, header.split())
                 content = await reader.readexactly(size)
             except (ValueError, asyncio.IncompleteReadError, ConnectionError):
                 why = f"the game server failed, and games in progress are lost; see {self._log}"

@@ -13,14 +13,14 @@ from itertools import pairwise
 
 from managers.log.log_files import LogFile, LogFiles
 from managers.log.log_format import (
-    HEAD_BYTES,
+    HEADER_BYTES,
     LOG_BYTES_MAX,
     LOG_MAGIC,
     SALT_BYTES,
     VERSION,
     encode_frame,
+    encode_header,
     encode_snapshot,
-    head,
 )
 from managers.log.log_recovery import LOG, SNAPSHOT, LogFolderContent, file_name, numbers, read_back, read_snapshot
 from ringrift_core.errors import StorageError
@@ -47,7 +47,7 @@ class LogSegment:
     name: str
     file: LogFile
     salt: bytes
-    end: int = HEAD_BYTES  # size of the valid part, in bytes
+    end: int = HEADER_BYTES  # size of the valid part, in bytes
 
 
 class DurableLog:
@@ -146,7 +146,7 @@ class DurableLog:
         assert self._snapshot < number <= self._last
         before = self._bytes
         with self._as_storage_errors():
-            if segment.end > HEAD_BYTES:
+            if segment.end > HEADER_BYTES:
                 self._begin_segment()
                 yield
             content = encode_snapshot(self._new_salt(), number, dump())
@@ -165,7 +165,7 @@ class DurableLog:
 
         Begins a new log file first, whose name shows where the last one must end, so that later damage there is found.
         """
-        if self._segment is not None and not self._refusal and self._segment.end > HEAD_BYTES:
+        if self._segment is not None and not self._refusal and self._segment.end > HEADER_BYTES:
             with suppress(OSError):  # all records are durable even without the new file
                 self._begin_segment()
         self._release()
@@ -210,7 +210,7 @@ class DurableLog:
         first, schema = self._last + 1, max(schema, self._schema)
         name, salt = file_name(LOG, first), self._new_salt()
         file = self._create_aside(name)
-        for _ in self._write(file, name, head(LOG_MAGIC, salt, first, schema)):
+        for _ in self._write(file, name, encode_header(LOG_MAGIC, salt, first, schema)):
             pass
         if self._segment is not None:
             self._close_file(self._segment.file)

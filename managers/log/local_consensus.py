@@ -45,7 +45,7 @@ class LogSettings:
 class PendingCommand(Generic[R]):
     """A command and the future that its proposer awaits."""
 
-    body: bytes
+    command: bytes
     result: asyncio.Future[R]
 
 
@@ -154,7 +154,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
         batch: list[PendingCommand[R]] = []
         room = FRAME_BYTES_MAX
         while self._waiting and len(batch) < self._settings.batch_max:
-            size = len(self._waiting[0].body) + LENGTH.size
+            size = len(self._waiting[0].command) + LENGTH.size
             if size > room:
                 break
             proposal = self._waiting.popleft()
@@ -168,7 +168,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
         try:
             if self._log is not None:
                 self._writing_since = asyncio.get_running_loop().time()
-                await self._on_disk(partial(_append, self._log, [proposal.body for proposal in batch]))
+                await self._on_disk(partial(_append, self._log, [proposal.command for proposal in batch]))
             self._refusal = ""
         except StorageError as error:
             self._refusal = str(error)
@@ -181,7 +181,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
             self._writing_since = None
         try:
             for proposal in batch:
-                result = self._apply(proposal.body)
+                result = self._apply(proposal.command)
                 if not proposal.result.done():
                     proposal.result.set_result(result)
         finally:
@@ -216,9 +216,9 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
             LOGGER.error("%s; the previous snapshot and its records were read instead", text)
         state = self._machine.initial() if found.snapshot is None else self._machine.load(found.snapshot)
         first_read = len(found.records) - READ_BACK_MAX
-        for index, body in enumerate(found.records):
+        for index, command in enumerate(found.records):
             before = state
-            state, result = self._machine.apply(before, body)
+            state, result = self._machine.apply(before, command)
             if self._read_back is not None and index >= first_read:
                 self._read_back(before, state, result)
         return state, found.number + len(found.records)

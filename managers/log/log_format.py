@@ -15,7 +15,7 @@ from ringrift_core.errors import InvalidArgumentError, PreconditionError, Storag
 
 VERSION = 1  # of snapshots; that of a log file is the state schema that a reader of the log must support
 LOG_MAGIC, SNAPSHOT_MAGIC = b"RINGLOG\n", b"RINGSNP\n"
-HEAD = struct.Struct("<8sI16sQ")  # magic, version, salt, number: first of a log, last of a snapshot
+HEADER = struct.Struct("<8sI16sQ")  # magic, version, salt, number: first of a log, last of a snapshot
 FRAME_MAGIC = b"\xf1RRF"
 FRAME = struct.Struct("<4sIIQ8s")  # magic, records, payload bytes, number of the first record, payload checksum
 LENGTH = struct.Struct("<I")  # before each record of a payload
@@ -27,8 +27,8 @@ RECORD_BYTES_MAX = 1 << 20  # a record is a command; bulk data is sent as blobs
 FRAME_BYTES_MAX = 4 << 20  # of payload; bounds how much one fsync has to write
 LOG_BYTES_MAX = 1 << 28  # of one log file; it is read into memory as a whole
 SNAPSHOT_BYTES_MAX = 1 << 28
-HEAD_BYTES = HEAD.size + CHECK_BYTES
-FRAME_HEAD_BYTES = FRAME.size + CHECK_BYTES
+HEADER_BYTES = HEADER.size + CHECK_BYTES
+FRAME_HEADER_BYTES = FRAME.size + CHECK_BYTES
 MEND = "restore the folder from a backup, or move it aside to start without its contents"
 
 
@@ -65,12 +65,12 @@ class LogContent:
     @property
     def end(self) -> int:
         """Size of the valid part, in bytes."""
-        return self.frames[-1].end if self.frames else HEAD_BYTES
+        return self.frames[-1].end if self.frames else HEADER_BYTES
 
 
-def head(magic: bytes, salt: bytes, number: int, version: int = VERSION) -> bytes:
+def encode_header(magic: bytes, salt: bytes, number: int, version: int = VERSION) -> bytes:
     """Encode the head of a log file or snapshot."""
-    fields = HEAD.pack(magic, version, salt, number)
+    fields = HEADER.pack(magic, version, salt, number)
     return fields + _check(b"", fields)
 
 
@@ -81,14 +81,14 @@ def encode_frame(salt: bytes, at: int, first: int, bodies: Sequence[bytes]) -> b
         raise InvalidArgumentError(
             f"a record of {longest} bytes is too large; the log accepts at most {RECORD_BYTES_MAX}"
         )
-    payload = b"".join(part for body in bodies for part in (LENGTH.pack(len(body)), body))
+    payload = b"".join(part for record in bodies for part in (LENGTH.pack(len(record)), record))
     if len(payload) > FRAME_BYTES_MAX:
         raise InvalidArgumentError(
             f"{len(bodies)} log records totaling {len(payload)} bytes are too large; at most {FRAME_BYTES_MAX} "
             "bytes can be appended at once"
         )
     fields = FRAME.pack(FRAME_MAGIC, len(bodies), len(payload), first, _check(salt, payload))
-    return fields + _head_check(salt, fields, at) + payload
+    return fields + _header_checksum(salt, fields, at) + payload
 
 
 def encode_snapshot(salt: bytes, number: int, state: bytes) -> bytes:
@@ -98,38 +98,38 @@ def encode_snapshot(salt: bytes, number: int, state: bytes) -> bytes:
             f"the state is too large to save ({len(state)} bytes); a snapshot can hold at most "
             f"{SNAPSHOT_BYTES_MAX} bytes"
         )
-    return head(SNAPSHOT_MAGIC, salt, number) + SIZE.pack(len(state), _check(salt, state)) + state
+    return encode_header(SNAPSHOT_MAGIC, salt, number) + SIZE.pack(len(state), _check(salt, state)) + state
 
 
 def decode_snapshot(content: bytes, number: int, name: str) -> bytes:
     """Decode the state in a snapshot; StorageError, whose text begins with `name`, when anything in it is damaged."""
-    salt, _ = _decode_head(content, SNAPSHOT_MAGIC, number, name)
-    start = HEAD_BYTES + SIZE.size
+    salt, _ = _decode_header(content, SNAPSHOT_MAGIC, number, name)
+    start = HEADER_BYTES + SIZE.size
     state = content[start:]
-    if len(content) < start or SIZE.unpack_from(content, HEAD_BYTES) != (len(state), _check(salt, state)):
+    if len(content) < start or SIZE.unpack_from(content, HEADER_BYTES) != (len(state), _check(salt, state)):
         raise StorageError(f"{name}: damaged; {MEND}")
     return state
 
 
 def decode_log(content: bytes, first: int, name: str) -> LogContent:
     """Decode a log file up to its first invalid frame; StorageError when the head is damaged or a record is missing."""
-    salt, version = _decode_head(content, LOG_MAGIC, first, name)
+    salt, version = _decode_header(content, LOG_MAGIC, first, name)
     frames: list[Frame] = []
-    number, at = first, HEAD_BYTES
+    number, at = first, HEADER_BYTES
     while frame := _frame(content, salt, at):
         if frame.first != number:
             raise StorageError(f"{name}: record {number} is missing, found record {frame.first} instead; {MEND}")
         frames.append(frame)
         number, at = frame.last + 1, frame.end
-    return LogContent(first, salt, tuple(frames), next(_frame_heads(content, salt, at + 1), None), version)
+    return LogContent(first, salt, tuple(frames), next(_find_frame_headers(content, salt, at + 1), None), version)
 
 
-def _decode_head(content: bytes, magic: bytes, number: int, name: str) -> tuple[bytes, int]:
+def _decode_header(content: bytes, magic: bytes, number: int, name: str) -> tuple[bytes, int]:
     """Check a file's head, which must contain `number`, and return its salt and version."""
-    fields, check = content[: HEAD.size], content[HEAD.size : HEAD_BYTES]
-    if len(content) < HEAD_BYTES or not content.startswith(magic) or check != _check(b"", fields):
+    fields, check = content[: HEADER.size], content[HEADER.size : HEADER_BYTES]
+    if len(content) < HEADER_BYTES or not content.startswith(magic) or check != _check(b"", fields):
         raise StorageError(f"{name}: damaged, or not a file of this log; {MEND}")
-    _, version, salt, found = HEAD.unpack(fields)
+    _, version, salt, found = HEADER.unpack(fields)
     newest = SCHEMA_NEWEST if magic == LOG_MAGIC else VERSION
     if not 1 <= version <= newest:
         raise StorageError(
@@ -145,10 +145,10 @@ def _decode_head(content: bytes, magic: bytes, number: int, name: str) -> tuple[
 
 def _frame(content: bytes, salt: bytes, at: int) -> Frame | None:
     """Decode the frame at an offset; None when it is invalid."""
-    if not _sound_head(content, salt, at):
+    if not _is_valid_header(content, salt, at):
         return None
     _, count, size, first, check = FRAME.unpack_from(content, at)
-    start = at + FRAME_HEAD_BYTES
+    start = at + FRAME_HEADER_BYTES
     payload = content[start : start + size]
     if len(payload) != size or _check(salt, payload) != check:
         return None
@@ -161,22 +161,22 @@ def _frame(content: bytes, salt: bytes, at: int) -> Frame | None:
     return Frame(first, tuple(bodies), at, start + size)
 
 
-def _frame_heads(content: bytes, salt: bytes, start: int) -> Iterator[int]:
+def _find_frame_headers(content: bytes, salt: bytes, start: int) -> Iterator[int]:
     """Offsets of valid frame heads from `start` on. A frame is only written once all frames before it are durable."""
     at = content.find(FRAME_MAGIC, start)
     while at >= 0:
-        if _sound_head(content, salt, at):
+        if _is_valid_header(content, salt, at):
             yield at
         at = content.find(FRAME_MAGIC, at + 1)
 
 
-def _sound_head(content: bytes, salt: bytes, at: int) -> bool:
+def _is_valid_header(content: bytes, salt: bytes, at: int) -> bool:
     fields = content[at : at + FRAME.size]
-    check = content[at + FRAME.size : at + FRAME_HEAD_BYTES]
-    return len(check) == CHECK_BYTES and fields.startswith(FRAME_MAGIC) and check == _head_check(salt, fields, at)
+    check = content[at + FRAME.size : at + FRAME_HEADER_BYTES]
+    return len(check) == CHECK_BYTES and fields.startswith(FRAME_MAGIC) and check == _header_checksum(salt, fields, at)
 
 
-def _head_check(salt: bytes, fields: bytes, at: int) -> bytes:
+def _header_checksum(salt: bytes, fields: bytes, at: int) -> bytes:
     return _check(salt, fields + OFFSET.pack(at))
 
 

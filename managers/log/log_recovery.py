@@ -109,7 +109,7 @@ def _read_log(files: LogFiles, first: int, following: int | None) -> Tail:
 
 def _after(number: int, log: Tail) -> list[bytes]:
     """The records of a log file whose numbers are higher than `number`."""
-    return [body for frame in log.content.frames for body in frame.bodies[max(0, number + 1 - frame.first) :]]
+    return [record for frame in log.content.frames for record in frame.bodies[max(0, number + 1 - frame.first) :]]
 
 
 def _read(files: LogFiles, name: str, size_max: int) -> bytes:

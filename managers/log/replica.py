@@ -26,7 +26,7 @@ class Machine(Protocol[S, R_co]):
     def initial(self) -> S:
         """The state before the first record."""
 
-    def apply(self, state: S, body: bytes) -> tuple[S, R_co]:
+    def apply(self, state: S, command: bytes) -> tuple[S, R_co]:
         """Return the next state and the result; never raises, whatever the bytes are."""
 
     def dump(self, state: S) -> bytes:
@@ -105,13 +105,13 @@ class Replica(Generic[S, R]):
         for listener in self._snapshot_listeners:
             listener(version_before, before, state)
 
-    def _apply(self, body: bytes, listeners: Sequence[Listener[S, R]] | None = None) -> R:
+    def _apply(self, command: bytes, listeners: Sequence[Listener[S, R]] | None = None) -> R:
         """Apply the next record, call the listeners, or `listeners` in their place, and return the result."""
         before = self._state
-        self._state, result = self._machine.apply(before, body)
+        self._state, result = self._machine.apply(before, command)
         self._version += 1
         for record_listener in self._record_listeners:
-            record_listener(self._version, body)
+            record_listener(self._version, command)
         for listener in self._listeners if listeners is None else listeners:
             listener(before, self._state, result)
         return result

@@ -120,19 +120,21 @@ class ManualRollback:
         to = numbers.select(to_version, to_sha256)
         if refusal := _refusal(learner, to):
             return RollbackResult(model_id=model_id, success=False, reason=reason, failure_reason=refusal)
-        body = self._manager.rollback(learner, Trigger.MANUAL, reason, to)
-        assert body is not None, "the game has a champion and a target"
-        response = await self._written(body)
+        payload = self._manager.rollback(learner, Trigger.MANUAL, reason, to)
+        assert payload is not None, "the game has a champion and a target"
+        response = await self._written(payload)
         return RollbackResult(
             model_id=model_id,
             success=response.accepted,
-            from_version=numbers.listed.get(body.expected),
-            from_sha256=body.expected,
-            to_version=numbers.listed.get(body.to),
-            to_sha256=body.to,
+            from_version=numbers.listed.get(payload.expected),
+            from_sha256=payload.expected,
+            to_version=numbers.listed.get(payload.to),
+            to_sha256=payload.to,
             reason=reason,
             failure_reason=None if response.accepted else response.reason,
-            canonical_path=await self._installer.installed_path(learner.game, body.to) if response.accepted else None,
+            canonical_path=await self._installer.installed_path(learner.game, payload.to)
+            if response.accepted
+            else None,
         )
 
     async def get_rollback_history(
@@ -169,16 +171,16 @@ class ManualRollback:
         if not result.accepted:
             raise PreconditionError(f"the baseline of {key} was stored only on this node: {result.reason}")
 
-    async def _written(self, body: RollBack | SetBaseline) -> Result:
+    async def _written(self, payload: RollBack | SetBaseline) -> Result:
         try:
             return await wait_while_possible(
-                self._proposer.propose(body), lambda: self._consensus.write_problem, WRITE_S
+                self._proposer.propose(payload), lambda: self._consensus.write_problem, WRITE_S
             )
         except TimeoutError as error:
-            if isinstance(body, SetBaseline):
-                raise StorageError(f"the baseline of {body.game} could not be shared ({error}); try again") from None
+            if isinstance(payload, SetBaseline):
+                raise StorageError(f"the baseline of {payload.game} could not be shared ({error}); try again") from None
             raise StorageError(
-                f"the rollback of {body.game} could not be saved ({error}); check the history, then try again"
+                f"the rollback of {payload.game} could not be saved ({error}); check the history, then try again"
             ) from None
 
     def _learner(self, model_id: str) -> Learner:

@@ -149,43 +149,45 @@ def refuse(state: ClusterState, code: RefusalCode, **params: str | int) -> Resul
 # ---- jobs ----
 
 
-def _enqueue(change: WorkingState, body: asked.Enqueue) -> None:
-    learner = change.state.learner(body.task.game)
-    if isinstance(body.task, GauntletTask):
+def _enqueue(change: WorkingState, payload: asked.Enqueue) -> None:
+    learner = change.state.learner(payload.task.game)
+    if isinstance(payload.task, GauntletTask):
         raise CommandRefused(RefusalCode.GAUNTLET_NEEDS_JUDGE)
-    if isinstance(body.task, PartTask):
-        queue.refuse_part(change.state.jobs, body.task)
-    if isinstance(body.task, ChildTask):
-        require_parent(change.state.jobs, body.task)
-    if isinstance(body.task, TrialTask):
-        require_open_trial(change.state.experiments, body.task)
-    if isinstance(body.task, CanaryTask):
-        if body.task.model != learner.champion:
+    if isinstance(payload.task, PartTask):
+        queue.refuse_part(change.state.jobs, payload.task)
+    if isinstance(payload.task, ChildTask):
+        require_parent(change.state.jobs, payload.task)
+    if isinstance(payload.task, TrialTask):
+        require_open_trial(change.state.experiments, payload.task)
+    if isinstance(payload.task, CanaryTask):
+        if payload.task.model != learner.champion:
             raise CommandRefused(RefusalCode.CANARY_NEEDS_CHAMPION)
         change.learner(learner.model_copy(update={"canaries": learner.canaries + 1, "canary_at": change.now}))
-    change.queue(body.task, body.priority, body.cores, body.attempts_max, body.pinned_node)
+    change.queue(payload.task, payload.priority, payload.cores, payload.attempts_max, payload.pinned_node)
 
 
-def _assign(change: WorkingState, body: asked.Assign) -> None:
+def _assign(change: WorkingState, payload: asked.Assign) -> None:
     state = change.state
     if state.halt is not None:
         raise CommandRefused(RefusalCode.HALTED, by=state.halt.by)
-    member = people.known_member(state.members, body.node, body.session)
+    member = people.known_member(state.members, payload.node, payload.session)
     if member.draining:
-        raise CommandRefused(RefusalCode.NODE_DRAINING, node=body.node)
-    jobs = queue.assign(state.jobs, body.job, node=body.node, session=body.session, fence=change.seq, now=change.now)
+        raise CommandRefused(RefusalCode.NODE_DRAINING, node=payload.node)
+    jobs = queue.assign(
+        state.jobs, payload.job, node=payload.node, session=payload.session, fence=change.seq, now=change.now
+    )
     change.update(jobs=jobs)
-    _note_job(change, TransitionKind.JOB_LEASED, body.job)
+    _note_job(change, TransitionKind.JOB_LEASED, payload.job)
 
 
-def _start(change: WorkingState, body: asked.Start) -> None:
-    change.update(jobs=queue.start(change.state.jobs, body.job, body.fence, change.now))
-    _note_job(change, TransitionKind.JOB_STARTED, body.job)
+def _start(change: WorkingState, payload: asked.Start) -> None:
+    change.update(jobs=queue.start(change.state.jobs, payload.job, payload.fence, change.now))
+    _note_job(change, TransitionKind.JOB_STARTED, payload.job)
 
 
-def _report_pace(change: WorkingState, body: asked.ReportPace) -> None:
-    change.update(jobs=queue.record_pace(change.state.jobs, body.job, body.fence, body.pace))
-    _note_job(change, TransitionKind.JOB_MEASURED, body.job)
+def _report_pace(change: WorkingState, payload: asked.ReportPace) -> None:
+    change.update(jobs=queue.record_pace(change.state.jobs, payload.job, payload.fence, payload.pace))
+    _note_job(change, TransitionKind.JOB_MEASURED, payload.job)
 
 
 def _has_changed_training(change: WorkingState) -> bool:
@@ -198,14 +200,14 @@ def _cancel_orphans(change: WorkingState) -> None:
         _cancel(change, asked.Cancel(job=job.id, reason=reason))
 
 
-def _complete(change: WorkingState, body: asked.Complete) -> None:
-    change.update(jobs=queue.complete(change.state.jobs, body.job, body.fence, body.outcome, change.now))
-    _note_job(change, TransitionKind.JOB_SUCCEEDED, body.job)
-    job = change.state.jobs.finished[body.job]
+def _complete(change: WorkingState, payload: asked.Complete) -> None:
+    change.update(jobs=queue.complete(change.state.jobs, payload.job, payload.fence, payload.outcome, change.now))
+    _note_job(change, TransitionKind.JOB_SUCCEEDED, payload.job)
+    job = change.state.jobs.finished[payload.job]
     learner = change.state.learner(job.game)
-    match job.task, body.outcome:
+    match job.task, payload.outcome:
         case TrainingTask() as task, TrainingOutcome() as outcome:
-            _trained(change, _record_run(change.state, job, body.curve), job, task, outcome)
+            _trained(change, _record_run(change.state, job, payload.curve), job, task, outcome)
         case GauntletTask() as task, GauntletOutcome() as outcome:
             change.learner(learn.record_verdict(learner, task, outcome, change.now))
         case CanaryTask() as task, CanaryOutcome() as outcome:
@@ -254,35 +256,37 @@ def _queue_next_gauntlet(change: WorkingState, game: str, candidate: str, gate: 
     change.queue(task, gate.priority, 1, gate.attempts_max)
 
 
-def _fail(change: WorkingState, body: asked.Fail) -> None:
-    retry_at = None if body.retry_after_s is None else change.now + body.retry_after_s
-    job = queue.assigned_job(change.state.jobs, body.job, body.fence)
+def _fail(change: WorkingState, payload: asked.Fail) -> None:
+    retry_at = None if payload.retry_after_s is None else change.now + payload.retry_after_s
+    job = queue.assigned_job(change.state.jobs, payload.job, payload.fence)
     if isinstance(job.task, CanaryTask):
         learner = change.state.learner(job.game)
         change.learner(learn.add_canary_games(learner, job.task, job.node, failed=True, at=change.now))
-    cause = JobCause.GAMES_LOST if body.available is not None and job.kind == "training" else body.cause
-    jobs = queue.fail(change.state.jobs, body.job, body.fence, body.reason, change.now, cause=cause, retry_at=retry_at)
+    cause = JobCause.GAMES_LOST if payload.available is not None and job.kind == "training" else payload.cause
+    jobs = queue.fail(
+        change.state.jobs, payload.job, payload.fence, payload.reason, change.now, cause=cause, retry_at=retry_at
+    )
     # Only after the last attempt: the nodes that hold the games may just be restarting.
-    if body.available is not None and isinstance(job.task, TrainingTask) and job.id not in jobs.active:
-        change.learner(learn.record_lost_games(change.state.learner(job.game), job.task, body.available))
+    if payload.available is not None and isinstance(job.task, TrainingTask) and job.id not in jobs.active:
+        change.learner(learn.record_lost_games(change.state.learner(job.game), job.task, payload.available))
     change.update(jobs=jobs)
-    _ended(change, body.job, TransitionKind.JOB_RETRIED, job.node)
+    _ended(change, payload.job, TransitionKind.JOB_RETRIED, job.node)
 
 
-def _release(change: WorkingState, body: asked.Release) -> None:
-    node = queue.assigned_job(change.state.jobs, body.job, body.fence).node
-    change.update(jobs=queue.release(change.state.jobs, body.job, body.fence, body.reason, body.cause))
-    _note_job(change, TransitionKind.JOB_RELEASED, body.job, node)
+def _release(change: WorkingState, payload: asked.Release) -> None:
+    node = queue.assigned_job(change.state.jobs, payload.job, payload.fence).node
+    change.update(jobs=queue.release(change.state.jobs, payload.job, payload.fence, payload.reason, payload.cause))
+    _note_job(change, TransitionKind.JOB_RELEASED, payload.job, node)
 
 
-def _cancel(change: WorkingState, body: asked.Cancel) -> None:
-    change.update(jobs=queue.cancel(change.state.jobs, body.job, body.reason, change.now))
-    _ended(change, body.job, TransitionKind.JOB_CANCELLED)
+def _cancel(change: WorkingState, payload: asked.Cancel) -> None:
+    change.update(jobs=queue.cancel(change.state.jobs, payload.job, payload.reason, change.now))
+    _ended(change, payload.job, TransitionKind.JOB_CANCELLED)
 
 
-def _expire(change: WorkingState, body: asked.Expire) -> None:
-    people.known_member(change.state.members, body.node, body.session)
-    _lose(change, body.node, body.session + 1, JobCause.LEASE_EXPIRED)
+def _expire(change: WorkingState, payload: asked.Expire) -> None:
+    people.known_member(change.state.members, payload.node, payload.session)
+    _lose(change, payload.node, payload.session + 1, JobCause.LEASE_EXPIRED)
 
 
 def _lose(change: WorkingState, node: str, session: int, cause: JobCause) -> None:
@@ -315,56 +319,56 @@ def _note_job(change: WorkingState, what: TransitionKind, name: str, node: str |
 # ---- learners ----
 
 
-def _count_data(change: WorkingState, body: asked.CountData) -> None:
-    people.known_member(change.state.members, body.node)
-    change.learner(learn.count_data(change.state.learner(body.game), body.node, body.count))
-    change.note(TransitionKind.DATA_COUNTED, game=body.game, node=body.node)
+def _count_data(change: WorkingState, payload: asked.CountData) -> None:
+    people.known_member(change.state.members, payload.node)
+    change.learner(learn.count_data(change.state.learner(payload.game), payload.node, payload.count))
+    change.note(TransitionKind.DATA_COUNTED, game=payload.game, node=payload.node)
 
 
-def _qualify(change: WorkingState, body: asked.Qualify) -> None:
-    job = queue.assigned_job(change.state.jobs, body.job, body.fence)
+def _qualify(change: WorkingState, payload: asked.Qualify) -> None:
+    job = queue.assigned_job(change.state.jobs, payload.job, payload.fence)
     if not isinstance(job.task, GauntletTask) or job.task.champion is None:
-        raise CommandRefused(RefusalCode.NO_CHAMPION_TO_PLAY, job=body.job)
+        raise CommandRefused(RefusalCode.NO_CHAMPION_TO_PLAY, job=payload.job)
     learner = change.state.learner(job.game)
-    change.learner(learn.qualify(learner, job.task, games=body.games, wins=body.wins))
+    change.learner(learn.qualify(learner, job.task, games=payload.games, wins=payload.wins))
 
 
-def _queue_gauntlet(change: WorkingState, body: asked.QueueGauntlet) -> None:
-    _queue_next_gauntlet(change, body.game, body.candidate, body.form, body.seed)
+def _queue_gauntlet(change: WorkingState, payload: asked.QueueGauntlet) -> None:
+    _queue_next_gauntlet(change, payload.game, payload.candidate, payload.form, payload.seed)
 
 
-def _add_net(change: WorkingState, body: asked.AddNet) -> None:
-    learner = change.state.learner(body.game)
-    if body.sha256 in learner.nets:
-        raise CommandRefused(RefusalCode.DUPLICATE_NET, net=body.sha256[:16])
+def _add_net(change: WorkingState, payload: asked.AddNet) -> None:
+    learner = change.state.learner(payload.game)
+    if payload.sha256 in learner.nets:
+        raise CommandRefused(RefusalCode.DUPLICATE_NET, net=payload.sha256[:16])
     net = learn.NetRecord(
-        **body.model_dump(exclude={"kind", "game"}), at=change.now, job=None, status=learn.NetStatus.UNJUDGED
+        **payload.model_dump(exclude={"kind", "game"}), at=change.now, job=None, status=learn.NetStatus.UNJUDGED
     )
     change.learner(learn.with_net(learner, net))
-    change.note(TransitionKind.CANDIDATE_ADDED, game=body.game)
+    change.note(TransitionKind.CANDIDATE_ADDED, game=payload.game)
 
 
-def _label_net(change: WorkingState, body: asked.LabelNet) -> None:
-    change.learner(label_net(change.state.learners, body.game, body.sha256, body.name, body.note))
+def _label_net(change: WorkingState, payload: asked.LabelNet) -> None:
+    change.learner(label_net(change.state.learners, payload.game, payload.sha256, payload.name, payload.note))
 
 
-def _promote(change: WorkingState, body: asked.Promote) -> None:
-    learner = change.state.learner(body.game)
-    gauntlet = change.state.jobs.find_gauntlet(body.candidate, body.evidence)
+def _promote(change: WorkingState, payload: asked.Promote) -> None:
+    learner = change.state.learner(payload.game)
+    gauntlet = change.state.jobs.find_gauntlet(payload.candidate, payload.evidence)
     task = None if gauntlet is None else gauntlet.task
     reign = learn.Reign(
-        sha256=body.candidate,
+        sha256=payload.candidate,
         seq=change.seq,
         at=change.now,
-        kind=body.how,
-        replaced=body.expected,
-        evidence=body.evidence,
-        reason=body.reason,
+        kind=payload.how,
+        replaced=payload.expected,
+        evidence=payload.evidence,
+        reason=payload.reason,
         search=task.search if isinstance(task, GauntletTask) else change.state.search_version,
     )
-    baselines = baselines_of(change.state, body.game, body.candidate, body.evidence)
-    change.learner(learn.promote(learner, reign, expected=body.expected, baselines=baselines))
-    change.note(TransitionKind.CHAMPION_PROMOTED, game=body.game)
+    baselines = baselines_of(change.state, payload.game, payload.candidate, payload.evidence)
+    change.learner(learn.promote(learner, reign, expected=payload.expected, baselines=baselines))
+    change.note(TransitionKind.CHAMPION_PROMOTED, game=payload.game)
 
 
 def baselines_of(state: ClusterState, game: str, candidate: str, evidence: str | None) -> tuple[learn.Baseline, ...]:
@@ -387,124 +391,124 @@ def baselines_of(state: ClusterState, game: str, candidate: str, evidence: str |
     return ()
 
 
-def _roll_back(change: WorkingState, body: asked.RollBack) -> None:
+def _roll_back(change: WorkingState, payload: asked.RollBack) -> None:
     rollback = learn.Rollback(
-        from_sha256=body.expected,
-        to_sha256=body.to,
+        from_sha256=payload.expected,
+        to_sha256=payload.to,
         seq=change.seq,
         at=change.now,
-        trigger=body.trigger,
-        reason=body.reason,
-        metrics=body.metrics,
+        trigger=payload.trigger,
+        reason=payload.reason,
+        metrics=payload.metrics,
     )
-    change.learner(learn.roll_back(change.state.learner(body.game), rollback, change.state.search_version))
-    change.note(TransitionKind.CHAMPION_ROLLED_BACK, game=body.game)
+    change.learner(learn.roll_back(change.state.learner(payload.game), rollback, change.state.search_version))
+    change.note(TransitionKind.CHAMPION_ROLLED_BACK, game=payload.game)
 
 
-def _set_sync_strategy(change: WorkingState, body: asked.SetSyncStrategy) -> None:
-    override = learn.SyncOverride(sha256=body.sha256, strategy=body.strategy)
-    change.learner(change.state.learner(body.game).model_copy(update={"sync_override": override}))
+def _set_sync_strategy(change: WorkingState, payload: asked.SetSyncStrategy) -> None:
+    override = learn.SyncOverride(sha256=payload.sha256, strategy=payload.strategy)
+    change.learner(change.state.learner(payload.game).model_copy(update={"sync_override": override}))
 
 
-def _set_baseline(change: WorkingState, body: asked.SetBaseline) -> None:
-    learner = change.state.learner(body.game)
-    net = learn.known_net(learner, body.sha256).model_copy(update={"user_baseline": body.baseline})
+def _set_baseline(change: WorkingState, payload: asked.SetBaseline) -> None:
+    learner = change.state.learner(payload.game)
+    net = learn.known_net(learner, payload.sha256).model_copy(update={"user_baseline": payload.baseline})
     change.learner(learn.with_net(learner, net))
 
 
-def _hold_rollbacks(change: WorkingState, body: asked.HoldRollbacks) -> None:
-    learner = change.state.learner(body.game)
-    if learner.held == body.reason:
+def _hold_rollbacks(change: WorkingState, payload: asked.HoldRollbacks) -> None:
+    learner = change.state.learner(payload.game)
+    if learner.held == payload.reason:
         raise CommandRefused(RefusalCode.NO_CHANGE)
-    change.learner(learner.model_copy(update={"held": body.reason}))
-    change.note(TransitionKind.ROLLBACKS_HELD, game=body.game)
+    change.learner(learner.model_copy(update={"held": payload.reason}))
+    change.note(TransitionKind.ROLLBACKS_HELD, game=payload.game)
 
 
 # ---- members, roles, halt ----
 
 
-def _found(change: WorkingState, body: asked.Found) -> None:
+def _found(change: WorkingState, payload: asked.Found) -> None:
     if change.state.cluster_id:
         raise CommandRefused(RefusalCode.ALREADY_FOUNDED, cluster_id=change.state.cluster_id)
-    change.update(cluster_id=body.cluster_id)
+    change.update(cluster_id=payload.cluster_id)
 
 
-def _finalize(change: WorkingState, body: asked.Finalize) -> None:
-    if body.schema_version <= change.state.schema_version:
+def _finalize(change: WorkingState, payload: asked.Finalize) -> None:
+    if payload.schema_version <= change.state.schema_version:
         raise CommandRefused(RefusalCode.NO_CHANGE)
-    change.update(form=state_format(body.schema_version))
+    change.update(form=state_format(payload.schema_version))
     change.note(TransitionKind.UPGRADE_FINALIZED)
 
 
-def _join(change: WorkingState, body: asked.Join) -> None:
-    member = people.Member(**body.model_dump(exclude={"kind"}), joined_at=change.now)
+def _join(change: WorkingState, payload: asked.Join) -> None:
+    member = people.Member(**payload.model_dump(exclude={"kind"}), joined_at=change.now)
     change.state = identity.join(change.state, member)
-    change.note(TransitionKind.MEMBER_JOINED, node=body.node)
-    _lose(change, body.node, body.session, JobCause.NODE_RESTARTED)
+    change.note(TransitionKind.MEMBER_JOINED, node=payload.node)
+    _lose(change, payload.node, payload.session, JobCause.NODE_RESTARTED)
 
 
-def _report_network(change: WorkingState, body: asked.ReportNetwork) -> None:
-    member = people.known_member(change.state.members, body.node, body.session)
-    member = member.model_copy(update={"trusted_address": body.address, "gpu_model": body.gpu_model})
-    change.update(members={**change.state.members, body.node: member})
-    change.note(TransitionKind.MEMBER_CHANGED, node=body.node)
+def _report_network(change: WorkingState, payload: asked.ReportNetwork) -> None:
+    member = people.known_member(change.state.members, payload.node, payload.session)
+    member = member.model_copy(update={"trusted_address": payload.address, "gpu_model": payload.gpu_model})
+    change.update(members={**change.state.members, payload.node: member})
+    change.note(TransitionKind.MEMBER_CHANGED, node=payload.node)
 
 
-def _drain(change: WorkingState, body: asked.Drain) -> None:
-    change.state = identity.drain(change.state, body.node, draining=body.draining)
-    change.note(TransitionKind.MEMBER_CHANGED, node=body.node)
+def _drain(change: WorkingState, payload: asked.Drain) -> None:
+    change.state = identity.drain(change.state, payload.node, draining=payload.draining)
+    change.note(TransitionKind.MEMBER_CHANGED, node=payload.node)
 
 
-def _leave(change: WorkingState, body: asked.Leave) -> None:
-    member = change.state.members.get(body.node)
-    change.state = identity.leave(change.state, body.node)
+def _leave(change: WorkingState, payload: asked.Leave) -> None:
+    member = change.state.members.get(payload.node)
+    change.state = identity.leave(change.state, payload.node)
     if member is None:
         return
-    if body.node in change.state.voters:
-        raise CommandRefused(RefusalCode.VOTER_CANNOT_LEAVE, node=body.node)
-    change.note(TransitionKind.MEMBER_LEFT, node=body.node)
-    _lose(change, body.node, member.session + 1, JobCause.NODE_LEFT)
+    if payload.node in change.state.voters:
+        raise CommandRefused(RefusalCode.VOTER_CANNOT_LEAVE, node=payload.node)
+    change.note(TransitionKind.MEMBER_LEFT, node=payload.node)
+    _lose(change, payload.node, member.session + 1, JobCause.NODE_LEFT)
 
 
 def _without_transitions(
     reducer: Callable[[ClusterState, Any, float], ClusterState],
 ) -> Callable[[WorkingState, Any], None]:
-    def reduce(change: WorkingState, body: asked.Body) -> None:
-        change.state = reducer(change.state, body, change.now)
+    def reduce(change: WorkingState, payload: asked.CommandPayload) -> None:
+        change.state = reducer(change.state, payload, change.now)
 
     return reduce
 
 
-def _take_role(change: WorkingState, body: asked.TakeRole) -> None:
-    people.known_member(change.state.members, body.node, body.session)
-    before = change.state.roles.get(body.role)
+def _take_role(change: WorkingState, payload: asked.TakeRole) -> None:
+    people.known_member(change.state.members, payload.node, payload.session)
+    before = change.state.roles.get(payload.role)
     role = people.RoleLease(
-        name=body.role,
-        node=body.node,
-        session=body.session,
+        name=payload.role,
+        node=payload.node,
+        session=payload.session,
         seq=change.seq,
-        until=change.now + body.lease_s,
-        term=body.term,
+        until=change.now + payload.lease_s,
+        term=payload.term,
     )
     change.update(roles=people.take_role(change.state.roles, role, change.now))
-    if before is None or change.state.roles[body.role].seq != before.seq:
-        change.note(TransitionKind.ROLE_CHANGED, node=body.node)
+    if before is None or change.state.roles[payload.role].seq != before.seq:
+        change.note(TransitionKind.ROLE_CHANGED, node=payload.node)
 
 
-def _yield_role(change: WorkingState, body: asked.YieldRole) -> None:
-    change.update(roles=people.yield_role(change.state.roles, body.role, body.node, body.session))
-    change.note(TransitionKind.ROLE_CHANGED, node=body.node)
+def _yield_role(change: WorkingState, payload: asked.YieldRole) -> None:
+    change.update(roles=people.yield_role(change.state.roles, payload.role, payload.node, payload.session))
+    change.note(TransitionKind.ROLE_CHANGED, node=payload.node)
 
 
-def _set_voters(change: WorkingState, body: asked.SetVoters) -> None:
-    change.update(voters=people.set_voters(change.state.members, change.state.voters, body.voters))
+def _set_voters(change: WorkingState, payload: asked.SetVoters) -> None:
+    change.update(voters=people.set_voters(change.state.members, change.state.voters, payload.voters))
     change.note(TransitionKind.VOTERS_CHANGED)
 
 
-def _halt(change: WorkingState, body: asked.HaltAll) -> None:
+def _halt(change: WorkingState, payload: asked.HaltAll) -> None:
     if change.state.halt is not None:
         raise CommandRefused(RefusalCode.ALREADY_HALTED, by=change.state.halt.by)
-    change.update(halt=people.Halt(by=body.by, reason=body.reason, at=change.now))
+    change.update(halt=people.Halt(by=payload.by, reason=payload.reason, at=change.now))
     change.note(TransitionKind.HALTED)
 
 
@@ -515,22 +519,24 @@ def _resume(change: WorkingState, _body: asked.ResumeAll) -> None:
     change.note(TransitionKind.RESUMED)
 
 
-def _change_settings(change: WorkingState, body: asked.ChangeSettings) -> None:
+def _change_settings(change: WorkingState, payload: asked.ChangeSettings) -> None:
     settings = change.state.settings or ClusterSettings()
-    origin = Provenance(revision=body.expected + 1, by=body.by, source=body.source)
-    change.update(settings=add_revision(settings, origin, body.values, body.unset, at=change.now, reason=body.reason))
+    origin = Provenance(revision=payload.expected + 1, by=payload.by, source=payload.source)
+    change.update(
+        settings=add_revision(settings, origin, payload.values, payload.unset, at=change.now, reason=payload.reason)
+    )
     change.note(TransitionKind.SETTINGS_CHANGED)
 
 
-def _end_experiment(change: WorkingState, body: asked.EndExperiment) -> None:
-    change.state = experiment_commands.end(change.state, body, change.now)
-    for job in change.state.jobs.trials(body.experiment):
-        _cancel(change, asked.Cancel(job=job.id, reason=f"experiment {body.experiment} has ended"))
+def _end_experiment(change: WorkingState, payload: asked.EndExperiment) -> None:
+    change.state = experiment_commands.end(change.state, payload, change.now)
+    for job in change.state.jobs.trials(payload.experiment):
+        _cancel(change, asked.Cancel(job=job.id, reason=f"experiment {payload.experiment} has ended"))
 
 
-def _adopt_variant(change: WorkingState, body: asked.AdoptVariant) -> None:
-    change.state = experiment_commands.record_adoption(change.state, body)
-    _change_settings(change, body.change)
+def _adopt_variant(change: WorkingState, payload: asked.AdoptVariant) -> None:
+    change.state = experiment_commands.record_adoption(change.state, payload)
+    _change_settings(change, payload.change)
 
 
 def seed_of(name: str, seq: int) -> int:

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 
 from managers.state.cluster_state import Result
-from managers.state.commands import Body, TakeRole, YieldRole
+from managers.state.commands import CommandPayload, TakeRole, YieldRole
 from managers.state.members import RoleLease
 from managers.state.ports import StateSource
 from managers.state.proposer import Clock
@@ -12,7 +12,7 @@ from ringrift_core.errors import StorageError
 LEASE_S = 400.0
 RENEWED_S = 300.0  # a lease that ends sooner is renewed
 
-Write = Callable[[Body], Awaitable[Result]]  # StorageError while the state cannot be written
+Write = Callable[[CommandPayload], Awaitable[Result]]  # StorageError while the state cannot be written
 
 
 class ClusterRole:
@@ -51,8 +51,8 @@ class ClusterRole:
         """Let another node have the role before the lease ends; if that cannot be written, it waits for the end."""
         await self._refusal(YieldRole(role=self._name, node=self._node, session=self._session))
 
-    async def _refusal(self, body: Body) -> str:
+    async def _refusal(self, payload: CommandPayload) -> str:
         try:
-            return (await self._write(body)).reason
+            return (await self._write(payload)).reason
         except StorageError as error:
             return str(error)

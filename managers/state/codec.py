@@ -24,11 +24,11 @@ def encode_command(command: Command, state: ClusterState) -> bytes:
     if isinstance(command.body, Finalize):
         return encode(command.model_copy(update={"version": command.body.schema_version}))
     version = state.schema_version
-    body = training.upgrade_command(command.body)  # programs may pass JobManager.run_training a task of schema 1
-    body = convert.downgrade_command(body, state) if version == 1 else body
-    content = encode(command.model_copy(update={"version": version, "body": body}))
+    payload = training.upgrade_command(command.body)  # programs may pass JobManager.run_training a task of schema 1
+    payload = convert.downgrade_command(payload, state) if version == 1 else payload
+    content = encode(command.model_copy(update={"version": version, "body": payload}))
     if version < SCHEMA_NEWEST:
-        require_schema(state.schema_version, required_schema(decode(content)), f"the command {body.kind}")
+        require_schema(state.schema_version, required_schema(decode(content)), f"the command {payload.kind}")
     return content
 
 

@@ -458,7 +458,7 @@ class AdoptVariant(StateRecord):
     change: ChangeSettings
 
 
-Body = Annotated[
+CommandPayload = Annotated[
     Enqueue | Assign | Start | Complete | Fail | Release | Cancel | Found | Join | Expire | Drain | Leave | ReportPace
     | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken | ReportNetwork | SetSyncStrategy
     | StartExperiment | MeterExperiment | DiscardTrials | EndExperiment | AdoptVariant
@@ -476,7 +476,7 @@ class Command(StateRecord):
     sequence: Annotated[int, Field(ge=1, lt=1 << 62)]
     at: Annotated[Time, Field(lt=AT_MAX)]
     epoch: Count | None = None  # of the leadership that decided this; the command is refused in any other epoch
-    body: Body
+    body: CommandPayload
 
 
 _COMMAND = TypeAdapter(Command)

@@ -8,15 +8,15 @@ from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.tasks import TrialOutcome, TrialTask
 
 
-def start(state: ClusterState, body: StartExperiment, now: float) -> ClusterState:
+def start(state: ClusterState, payload: StartExperiment, now: float) -> ClusterState:
     """Add an experiment."""
-    return state.model_copy(update={"experiments": add_experiment(state.experiments, body.plan, now)})
+    return state.model_copy(update={"experiments": add_experiment(state.experiments, payload.plan, now)})
 
 
-def meter(state: ClusterState, body: MeterExperiment, now: float) -> ClusterState:
+def meter(state: ClusterState, payload: MeterExperiment, now: float) -> ClusterState:
     """Charge the time since the previous reading, and store the new one."""
-    experiment = require_running(state.experiments, body.experiment)
-    usage = experiment.usage.advance(now).model_copy(update={"busy": body.busy, "slots": body.slots})
+    experiment = require_running(state.experiments, payload.experiment)
+    usage = experiment.usage.advance(now).model_copy(update={"busy": payload.busy, "slots": payload.slots})
     return _store(state, experiment, usage=usage)
 
 
@@ -26,26 +26,28 @@ def complete_trial(state: ClusterState, job: Job, task: TrialTask, outcome: Tria
     return _store(state, add_result(experiment, job, task.number, outcome, now))
 
 
-def discard_trials(state: ClusterState, body: DiscardTrials, _now: float) -> ClusterState:
+def discard_trials(state: ClusterState, payload: DiscardTrials, _now: float) -> ClusterState:
     """Forget the results of one node."""
-    experiment = require_running(state.experiments, body.experiment)
-    results = {number: result for number, result in experiment.results.items() if result.node != body.node}
+    experiment = require_running(state.experiments, payload.experiment)
+    results = {number: result for number, result in experiment.results.items() if result.node != payload.node}
     return _store(state, experiment, results=results)
 
 
-def end(state: ClusterState, body: EndExperiment, now: float) -> ClusterState:
+def end(state: ClusterState, payload: EndExperiment, now: float) -> ClusterState:
     """End an experiment; its results stay."""
-    experiment = require_running(state.experiments, body.experiment)
+    experiment = require_running(state.experiments, payload.experiment)
     usage = experiment.usage.advance(now)
-    return _store(state, experiment, status=body.status, reason=body.reason, ended_at=now, usage=usage)
+    return _store(state, experiment, status=payload.status, reason=payload.reason, ended_at=now, usage=usage)
 
 
-def record_adoption(state: ClusterState, body: AdoptVariant) -> ClusterState:
+def record_adoption(state: ClusterState, payload: AdoptVariant) -> ClusterState:
     """Remember which revision of the settings applies a variant."""
-    experiment = state.experiments.get(body.experiment)
-    if experiment is None or not 0 < body.variant < len(experiment.plan.arms):
-        raise CommandRefused(RefusalCode.UNKNOWN_VARIANT, experiment=body.experiment, variant=body.variant)
-    return _store(state, experiment, adopted=AdoptedVariant(variant=body.variant, revision=body.change.expected + 1))
+    experiment = state.experiments.get(payload.experiment)
+    if experiment is None or not 0 < payload.variant < len(experiment.plan.arms):
+        raise CommandRefused(RefusalCode.UNKNOWN_VARIANT, experiment=payload.experiment, variant=payload.variant)
+    return _store(
+        state, experiment, adopted=AdoptedVariant(variant=payload.variant, revision=payload.change.expected + 1)
+    )
 
 
 def _store(state: ClusterState, experiment: Experiment, **changes: object) -> ClusterState:

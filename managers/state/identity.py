@@ -13,18 +13,18 @@ T = TypeVar("T")
 Node = TypeVar("Node", Member, PendingGuest)
 
 
-def invite(state: ClusterState, body: Invite, now: float) -> ClusterState:
+def invite(state: ClusterState, payload: Invite, now: float) -> ClusterState:
     """Add an invitation."""
-    _require_free_name(state, body.node)
-    invitation = PendingGuest(**body.model_dump(exclude={"kind"}), created_at=now)
-    return state.model_copy(update={"invitations": {**state.invitations, body.node: invitation}})
+    _require_free_name(state, payload.node)
+    invitation = PendingGuest(**payload.model_dump(exclude={"kind"}), created_at=now)
+    return state.model_copy(update={"invitations": {**state.invitations, payload.node: invitation}})
 
 
-def add_view_token(state: ClusterState, body: AddViewToken, now: float) -> ClusterState:
+def add_view_token(state: ClusterState, payload: AddViewToken, now: float) -> ClusterState:
     """Add a view token."""
-    _require_free_name(state, body.name)
-    token = ViewToken(**body.model_dump(exclude={"kind"}), created_at=now)
-    return state.model_copy(update={"view_tokens": {**state.view_tokens, body.name: token}})
+    _require_free_name(state, payload.name)
+    token = ViewToken(**payload.model_dump(exclude={"kind"}), created_at=now)
+    return state.model_copy(update={"view_tokens": {**state.view_tokens, payload.name: token}})
 
 
 def join(state: ClusterState, member: Member) -> ClusterState:
@@ -64,9 +64,9 @@ def leave(state: ClusterState, name: str) -> ClusterState:
     return state.model_copy(update={"members": remaining, "former_members": former})
 
 
-def confirm_rentals(state: ClusterState, body: ConfirmRentals, _now: float) -> ClusterState:
+def confirm_rentals(state: ClusterState, payload: ConfirmRentals, _now: float) -> ClusterState:
     """Turn the unconfirmed rentals that the renter does not list into invited guests."""
-    unlisted = set(state.unconfirmed_rentals) - set(body.nodes)
+    unlisted = set(state.unconfirmed_rentals) - set(payload.nodes)
 
     def demote(table: dict[str, Node]) -> dict[str, Node]:
         nodes = (node for node in unlisted if node in table and table[node].origin is Origin.RENTED)
@@ -76,15 +76,15 @@ def confirm_rentals(state: ClusterState, body: ConfirmRentals, _now: float) -> C
     return state.model_copy(update=tables)
 
 
-def set_admin_token(state: ClusterState, body: SetAdminToken, _now: float) -> ClusterState:
+def set_admin_token(state: ClusterState, payload: SetAdminToken, _now: float) -> ClusterState:
     """Set or replace the admin token."""
-    members.known_member(state.members, body.node, body.session)
-    return state.model_copy(update={"admin_token": AdminTokenRecord(**body.model_dump(exclude={"kind"}))})
+    members.known_member(state.members, payload.node, payload.session)
+    return state.model_copy(update={"admin_token": AdminTokenRecord(**payload.model_dump(exclude={"kind"}))})
 
 
-def revoke_admin_token(state: ClusterState, body: RevokeAdminToken, _now: float) -> ClusterState:
+def revoke_admin_token(state: ClusterState, payload: RevokeAdminToken, _now: float) -> ClusterState:
     """Remove the admin token, unless it has been replaced."""
-    is_current = state.admin_token == AdminTokenRecord(**body.model_dump(exclude={"kind"}))
+    is_current = state.admin_token == AdminTokenRecord(**payload.model_dump(exclude={"kind"}))
     return state.model_copy(update={"admin_token": None}) if is_current else state
 
 

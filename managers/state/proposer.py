@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.codec import encode_command
-from managers.state.commands import Body, Command
+from managers.state.commands import Command, CommandPayload
 from managers.state.leadership import Leadership
 from managers.state.ports import BusyError, Consensus
 from ringrift_core.backoff import backoff_s
@@ -47,10 +47,10 @@ class Proposer:
         """The epoch that commands carry now; None: they are valid in any epoch."""
         return None if self._leadership is None else self._leadership.epoch
 
-    async def propose(self, body: Body) -> Result:
+    async def propose(self, payload: CommandPayload) -> Result:
         """Propose a command and return its result; retries for as long as the command cannot be written."""
         async with self._turn:
-            command = self._next(body)
+            command = self._next(payload)
             pause_s = PAUSE_FIRST_S
             while True:
                 try:
@@ -59,7 +59,7 @@ class Proposer:
                     if pause_s == PAUSE_FIRST_S:
                         logger.warning(
                             "%s of %s cannot be written: %s; retrying",
-                            body.kind,
+                            payload.kind,
                             self._client,
                             error_text(error),
                         )
@@ -67,19 +67,19 @@ class Proposer:
                 pause_s = backoff_s(pause_s, 1, PAUSE_MAX_S)
                 command = command.model_copy(update={"at": self._clock()})
 
-    async def propose_once(self, body: Body) -> Result:
+    async def propose_once(self, payload: CommandPayload) -> Result:
         """Propose a command without retries; StorageError when it cannot be written, so the caller can decide again."""
         async with self._turn:
-            return await self._once(body.kind, self._next(body))
+            return await self._once(payload.kind, self._next(payload))
 
-    async def propose_together(self, bodies: Sequence[Body]) -> list[Result]:
+    async def propose_together(self, bodies: Sequence[CommandPayload]) -> list[Result]:
         """Like `propose_once`, but without waiting for each answer, so that the commands share writes to the disk.
 
         A command that is overtaken by a later one is refused. Use it only on the leader, where that is rare, and for
         decisions that the next pass repeats.
         """
         async with self._turn:
-            pending = [self._once(body.kind, self._next(body)) for body in bodies]
+            pending = [self._once(payload.kind, self._next(payload)) for payload in bodies]
             results = await asyncio.gather(*pending, return_exceptions=True)
         for result in results:
             if isinstance(result, BaseException):
@@ -95,9 +95,9 @@ class Proposer:
     async def _send(self, command: Command) -> Result:
         return await self._consensus.propose(encode_command(command, self._consensus.state), PROPOSE_S)
 
-    def _next(self, body: Body) -> Command:
+    def _next(self, payload: CommandPayload) -> Command:
         self._sequence += 1
-        return Command(client=self._client, sequence=self._sequence, at=self._clock(), epoch=self.epoch, body=body)
+        return Command(client=self._client, sequence=self._sequence, at=self._clock(), epoch=self.epoch, body=payload)
 
 
 def error_text(error: Exception) -> str:

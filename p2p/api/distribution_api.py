@@ -30,7 +30,7 @@ from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 
-HEADS = ("canonical_", "ringrift_best_")  # of the names of production files; the configuration follows
+CHAMPION_PREFIXES = ("canonical_", "ringrift_best_")  # of the names of production files; the configuration follows
 
 
 def distribution_handlers(node: NodeFacade) -> Handlers:
@@ -93,10 +93,10 @@ def learner_of(node: NodeFacade, body: DistributeRequest, path: Path, sha256: st
             return learner
     name = Path(body.model_path).name if path.stem == sha256 else path.name  # a converted net is named by its digest
     stem = name.partition(".")[0]
-    for head in HEADS:
-        if stem.startswith(head):
+    for prefix in CHAMPION_PREFIXES:
+        if stem.startswith(prefix):
             try:
-                return state.learner(str(ConfigKey.parse(stem.removeprefix(head))))
+                return state.learner(str(ConfigKey.parse(stem.removeprefix(prefix))))
             except RulesError:
                 break
     raise RequestError(f"{name} does not show which game it is for; set board_type and num_players")

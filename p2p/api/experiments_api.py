@@ -19,7 +19,7 @@ from managers.experiments.records import (
     VariantReport,
 )
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import AdoptVariant, Body, EndExperiment, StartExperiment
+from managers.state.commands import AdoptVariant, CommandPayload, EndExperiment, StartExperiment
 from managers.state.experiments import Experiment, ExperimentStatus
 from managers.state.schema import require_schema
 from managers.state.settings import ChangeSource
@@ -108,7 +108,7 @@ class ExperimentsApi:
     async def _report(self, experiment: Experiment) -> ExperimentReport:
         return (await asyncio.to_thread(_build_reports, self._node.state, [experiment]))[0]
 
-    async def _write(self, command: Body) -> None:
+    async def _write(self, command: CommandPayload) -> None:
         result = await self._node.local.write(command)
         if not result.accepted:
             raise RequestError(result.reason, 409)

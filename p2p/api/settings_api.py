@@ -20,7 +20,7 @@ from config.loading import DEFAULT
 from config.schema import Settings
 from managers.deciders.settings_changes import drop_redundant, plan_game_change, plan_undo
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Body, ChangeSettings
+from managers.state.commands import ChangeSettings, CommandPayload
 from managers.state.schema import NotFinalizedError, require_schema
 from managers.state.settings import ChangeSource, ClusterSettings
 from p2p.api import settings_records as records
@@ -118,7 +118,7 @@ class SettingsApi:
         body: records.WriteRequest,
         plan: Plan,
         source: ChangeSource = ChangeSource.SET,
-        wrap: Callable[[ChangeSettings], Body] = lambda change: change,
+        wrap: Callable[[ChangeSettings], CommandPayload] = lambda change: change,
     ) -> web.Response:
         """Validate and make the change that `plan` returns; `wrap` makes it a part of another command."""
         async with self._write_lock:

@@ -17,7 +17,7 @@ from managers.state.machine import StateMachine
 from p2p.backup.contents import FILE_BYTES_MAX, INVENTORY, PREVIOUS, Inventory, read_inventory
 from p2p.backup.drive import describe_unmounted, remember_drive
 from p2p.backup.files import LAYOUT, DataFile, list_files, list_subfolders, select_newest
-from p2p.backup.head import HEAD, STATE, BackupHead, read_head
+from p2p.backup.head import HEADER, STATE, BackupHeader, read_backup_header
 from p2p.backup.lock import LOCK, lock_backup
 from p2p.backup.restore import is_successor
 from ringrift_core.errors import RingriftError, StorageError
@@ -75,10 +75,10 @@ def write_backup(
     prepare_folder(target)
     with lock_backup(target):
         remember_drive(folder, target)
-        head = read_head(target)
-        if head is not None and head.cluster_id != state.cluster_id:
-            _archive_predecessor(folder, state, target, head)
-        elif head is not None:
+        header = read_backup_header(target)
+        if header is not None and header.cluster_id != state.cluster_id:
+            _archive_predecessor(folder, state, target, header)
+        elif header is not None:
             state = _choose_newer_state(state, target)
         writer = _BackupWriter(folder, target)
         copy_spending(folder, NodeFolder(target))
@@ -86,7 +86,7 @@ def write_backup(
             for file in _select_files(folder, games_bytes):
                 writer.add(file)
                 progress()
-        return writer.commit(state, at, is_first=head is None)
+        return writer.commit(state, at, is_first=header is None)
 
 
 class _BackupWriter:
@@ -140,7 +140,7 @@ class _BackupWriter:
         for name, content in (
             (INVENTORY, inventory.model_dump_json().encode()),
             (STATE, snapshot),
-            (HEAD, BackupHead(cluster_id=state.cluster_id, at=at).model_dump_json().encode()),
+            (HEADER, BackupHeader(cluster_id=state.cluster_id, at=at).model_dump_json().encode()),
         ):
             self._require_drives()
             write_whole(self._target / name, content)
@@ -199,15 +199,19 @@ def _choose_newer_state(state: ClusterState, target: Path) -> ClusterState:
     return stored
 
 
-def _archive_predecessor(folder: NodeFolder, state: ClusterState, target: Path, head: BackupHead) -> None:
+def _archive_predecessor(folder: NodeFolder, state: ClusterState, target: Path, header: BackupHeader) -> None:
     """Keep the backup of the cluster that this one continues; RingriftError for any other cluster."""
-    if not is_successor(folder, state, head.cluster_id):
-        raise RingriftError(f"{target} contains a backup of another cluster ({head.cluster_id}): choose another folder")
-    archive = target / PREVIOUS / (head.cluster_id if head.cluster_id.isalnum() else "unnamed")
-    if read_head(archive) != head:  # else an interrupted backup has archived it, and may have replaced the state
+    if not is_successor(folder, state, header.cluster_id):
+        raise RingriftError(
+            f"{target} contains a backup of another cluster ({header.cluster_id}): choose another folder"
+        )
+    archive = target / PREVIOUS / (header.cluster_id if header.cluster_id.isalnum() else "unnamed")
+    if (
+        read_backup_header(archive) != header
+    ):  # else an interrupted backup has archived it, and may have replaced the state
         make_folder(archive)
         discard_unfinished(archive)
-        for name in (INVENTORY, STATE, HEAD):
+        for name in (INVENTORY, STATE, HEADER):
             copy_whole(target / name, archive / name)
             sync_folder(archive)
         sync_folder(archive.parent)

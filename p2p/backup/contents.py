@@ -11,7 +11,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
 from p2p.backup.files import DataFile, list_files
-from p2p.backup.head import HEAD, STATE, BackupHead, read_head
+from p2p.backup.head import HEADER, STATE, BackupHeader, read_backup_header
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.storage import exists, read_bounded
@@ -35,7 +35,7 @@ class Contents:
     """What can be restored from a backup."""
 
     root: Path  # the folder with the files
-    head: BackupHead
+    header: BackupHeader
     state: ClusterState
     files: list[DataFile]  # the intact ones
     problems: list[str]  # one for each damaged or missing file
@@ -61,8 +61,8 @@ def verify_backup(backup: Path) -> Verification:
     for manifest in (read_manifest(file.path) for file in contents.files if file.kind == "shard"):
         games |= {part.stem: part.games for part in manifest.parts} or {manifest.stem: manifest.counts.games}
     return Verification(
-        cluster_id=contents.head.cluster_id,
-        at=contents.head.at,
+        cluster_id=contents.header.cluster_id,
+        at=contents.header.at,
         files=len(contents.files),
         games=sum(games.values()),
         problems=tuple(contents.problems),
@@ -72,9 +72,9 @@ def verify_backup(backup: Path) -> Verification:
 
 def read_contents(backup: Path) -> Contents:
     """Check every file of a backup; RingriftError if nothing can be restored from it."""
-    head = read_head(backup)
-    if head is None:
-        raise RingriftError(f"{backup} does not contain a backup: it has no {HEAD}")
+    header = read_backup_header(backup)
+    if header is None:
+        raise RingriftError(f"{backup} does not contain a backup: it has no {HEADER}")
     # In the reverse order of writing, so that a backup that is being updated does not seem damaged.
     snapshot, problems = read_bounded(backup / STATE, FILE_BYTES_MAX), list[str]()
     try:
@@ -82,7 +82,7 @@ def read_contents(backup: Path) -> Contents:
     except StorageError as error:
         inventory = None
         problems.append(str(error))
-    if inventory and inventory.at == head.at and inventory.state_sha256 != hashlib.sha256(snapshot).hexdigest():
+    if inventory and inventory.at == header.at and inventory.state_sha256 != hashlib.sha256(snapshot).hexdigest():
         raise StorageError(f"{backup / STATE}: damaged: it has changed since it was backed up; use another backup")
     try:
         state = StateMachine().load(snapshot)
@@ -100,7 +100,7 @@ def read_contents(backup: Path) -> Contents:
         if learner.champion and not exists(folder.net(learner.champion)):
             missing[folder.net(learner.champion)] = f"the champion of {game} is missing"
     problems += [f"{path}: {text}" for path, text in missing.items()]
-    return Contents(folder.root, head, state, intact, problems, inventory is not None)
+    return Contents(folder.root, header, state, intact, problems, inventory is not None)
 
 
 def read_inventory(backup: Path) -> Inventory | None:
@@ -115,4 +115,4 @@ def read_inventory(backup: Path) -> Inventory | None:
 def _find_root(backup: Path) -> Path:
     """The backup of a previous cluster shares the files of the backup that contains it."""
     parent = backup.resolve().parent
-    return parent.parent if parent.name == PREVIOUS and exists(parent.parent / HEAD) else backup
+    return parent.parent if parent.name == PREVIOUS and exists(parent.parent / HEADER) else backup

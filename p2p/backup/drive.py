@@ -12,7 +12,7 @@ from typing import Literal
 from pydantic import BaseModel, ValidationError
 
 from managers.runtime.node_folder import NodeFolder
-from p2p.backup.head import HEAD
+from p2p.backup.head import HEADER
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, read_bounded, write_whole
 
@@ -30,7 +30,7 @@ class KnownDrives(BaseModel):
 
 def describe_unmounted(folder: NodeFolder, target: Path) -> str:
     """A message if `target` belongs on a drive that is not mounted, else ""."""
-    if not exists(target / HEAD):
+    if not exists(target / HEADER):
         for mount_point in _read_mount_points(folder):
             if target.resolve().is_relative_to(mount_point) and not os.path.ismount(mount_point):
                 return (

@@ -21,7 +21,7 @@ from managers.runtime.service import Beat, Service
 from managers.state.cluster_role import ClusterRole
 from managers.state.proposer import Clock
 from p2p.backup.drive import describe_unmounted
-from p2p.backup.head import HEAD
+from p2p.backup.head import HEADER
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, stat_if_exists
 
@@ -128,8 +128,8 @@ class ExternalSync:
         self._is_drive_known |= is_present or bool(unmounted)
         if not is_present:
             return f"{self._target} does not exist", None
-        head = stat_if_exists(self._target / HEAD)
-        return unmounted, head.st_mtime if head else None
+        header = stat_if_exists(self._target / HEADER)
+        return unmounted, header.st_mtime if header else None
 
     async def _may_write(self) -> bool:
         """Take the role or renew its lease; False if another node has it. Without a majority a backup matters most."""

@@ -107,7 +107,7 @@ def select_newest(shards: Iterable[DataFile], size_bytes: int) -> Iterator[DataF
                 rank, parts = (0.0, status.st_mtime_ns, shard.name), []
             else:
                 parts = [part.stem for part in manifest.parts]
-                rank = (manifest.head.created_at.timestamp(), len(parts), shard.name)
+                rank = (manifest.header.created_at.timestamp(), len(parts), shard.name)
             ranked.append((rank, shard, status.st_size, parts))
     ranked.sort(key=lambda entry: entry[0], reverse=True)
     included = set[str]()

@@ -8,12 +8,12 @@ from pydantic import BaseModel, ConfigDict, ValidationError
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import exists, read_bounded
 
-HEAD = "backup.json"  # describes the backup
+HEADER = "backup.json"  # describes the backup
 STATE = "state.json"  # the snapshot of the replicated state
-HEAD_BYTES_MAX = 1 << 16
+HEADER_BYTES_MAX = 1 << 16
 
 
-class BackupHead(BaseModel):
+class BackupHeader(BaseModel):
     """The file backup.json."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
@@ -23,12 +23,12 @@ class BackupHead(BaseModel):
     at: float  # unix seconds
 
 
-def read_head(backup: Path) -> BackupHead | None:
+def read_backup_header(backup: Path) -> BackupHeader | None:
     """The description of a backup; None if the folder has none. RingriftError if it is of another version."""
-    path = backup / HEAD
+    path = backup / HEADER
     if not exists(path):
         return None
     try:
-        return BackupHead.model_validate_json(read_bounded(path, HEAD_BYTES_MAX))
+        return BackupHeader.model_validate_json(read_bounded(path, HEADER_BYTES_MAX))
     except ValidationError:
         raise RingriftError(f"{path}: not a backup that this version can read") from None

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from p2p.backup.contents import INVENTORY
 from p2p.backup.files import list_subfolders
-from p2p.backup.head import HEAD, STATE
+from p2p.backup.head import HEADER, STATE
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import TEMPORARY, discard_unfinished, list_folder
 
@@ -35,6 +35,6 @@ def lock_backup(target: Path) -> Iterator[None]:
             for subfolder in list_subfolders(target):
                 discard_unfinished(subfolder)
             for path in list_folder(target):  # the user's own files may be here, too
-                if path.name.startswith(tuple(TEMPORARY + name for name in (HEAD, STATE, INVENTORY))):
+                if path.name.startswith(tuple(TEMPORARY + name for name in (HEADER, STATE, INVENTORY))):
                     path.unlink()
         yield

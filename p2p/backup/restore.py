@@ -21,7 +21,7 @@ from managers.state.machine import StateMachine
 from managers.state.schema_marks import read_snapshot_schema
 from p2p.backup.contents import PREVIOUS, read_contents
 from p2p.backup.files import DataFile, list_subfolders
-from p2p.backup.head import read_head
+from p2p.backup.head import read_backup_header
 from p2p.membership.lineage import read_predecessors, write_lineage
 from p2p.membership.recovery import ID_BYTES, SEQ_LEAP
 from ringrift_core.errors import RingriftError, StorageError
@@ -58,7 +58,7 @@ def restore(backup: Path, folder: NodeFolder) -> Restored:
     prepare_folder(folder.root)
     copied = _copy_missing(_drop_merged_parts(contents.files), folder.root)
     copy_spending(NodeFolder(contents.root), folder)
-    if (latest := read_head(contents.root)) is None:  # else its files would pass for damaged ones
+    if (latest := read_backup_header(contents.root)) is None:  # else its files would pass for damaged ones
         raise StorageError(f"{backup} was unmounted or removed during the restore: reconnect it and try again")
     new = for_new_cluster(contents.state, secrets.token_hex(ID_BYTES))
     earlier = (path.name for path in list_folder(contents.root / PREVIOUS))

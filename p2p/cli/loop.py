@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from config.yaml_file import Plain
     from managers.report.status_records import Status
     from managers.state.cluster_state import Result
-    from managers.state.commands import Body
+    from managers.state.commands import CommandPayload
     from p2p.node.running import NodeWish
 
 DONE_MESSAGES = {"halt": "halted", "resume": "resumed"}
@@ -270,7 +270,7 @@ def ordered(settings: "Settings", name: str, reason: str, url: str | None = None
     return result.accepted, result.reason
 
 
-async def written(settings: "Settings", body: "Body") -> "Result":
+async def written(settings: "Settings", payload: "CommandPayload") -> "Result":
     """Write a command into the log of a folder in which no loop runs."""
     import secrets
 
@@ -281,7 +281,7 @@ async def written(settings: "Settings", body: "Body") -> "Result":
 
     async with opened_state(settings) as consensus:
         at = SteadyClock(at_least=consensus.state.now)()
-        command = Command(client=f"command line/{secrets.token_hex(8)}", sequence=1, at=at, body=body)
+        command = Command(client=f"command line/{secrets.token_hex(8)}", sequence=1, at=at, body=payload)
         return await consensus.propose(encode_command(command, consensus.state), 30.0)
 
 

@@ -94,15 +94,15 @@ def elo_text(champion: ChampionStatus) -> str:
 
 def first_line(status: Status) -> Text:
     """The node and how long it has run, and who has halted it."""
-    head = Text(f"RingRift loop {one_line(status.node_id)}", "bold")
+    header = Text(f"RingRift loop {one_line(status.node_id)}", "bold")
     if status.running:
-        head.append(f"  process {status.pid}, up {span(status.uptime_s)}, seq {status.seq}", "dim")
+        header.append(f"  process {status.pid}, up {span(status.uptime_s)}, seq {status.seq}", "dim")
     else:
-        head.append(f"  not running; last state of {one_line(status.data_dir)}, seq {status.seq}", "yellow")
+        header.append(f"  not running; last state of {one_line(status.data_dir)}, seq {status.seq}", "yellow")
     if status.halt is not None:
         text = one_line(f"halted by {status.halt.by}: {status.halt.reason}")
-        head.append(f"\n{text}; resume with `ringrift loop --resume`", "bold yellow")
-    return head
+        header.append(f"\n{text}; resume with `ringrift loop --resume`", "bold yellow")
+    return header
 
 
 def sentences(status: Status) -> Iterator[Text]:

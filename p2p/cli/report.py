@@ -10,7 +10,7 @@ import typer
 from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
 
 BYTES_MAX = 5_000_000
-HEAD_BYTES = 1000  # in which a report says that it is one
+HEADER_BYTES = 1000  # in which a report says that it is one
 
 
 def report(
@@ -77,5 +77,5 @@ def refuse_file(file: Path, *, force: bool) -> None:
         raise RingriftError(f"{file} is a folder")
     if file.exists() and not force:
         with file.open("rb") as found:
-            if MARK not in found.read(HEAD_BYTES):
+            if MARK not in found.read(HEADER_BYTES):
                 raise RingriftError(f"{file} exists and is not a report; use --force to overwrite it")

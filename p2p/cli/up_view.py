@@ -33,9 +33,9 @@ SHOWN = {"starts again": "restarting", "given up": "failed", "ends": "stopping",
 def view_of(view: LocalClusterView) -> RenderableType:
     """Render the whole cluster."""
     if view.is_starting:
-        return Group(_head(view), Text(STARTING))
+        return Group(_render_header(view), Text(STARTING))
     leading = view.leading
-    parts: list[RenderableType] = [_head(view)]
+    parts: list[RenderableType] = [_render_header(view)]
     if leading is not None:
         parts += [*sentences(leading), games_table(leading), section("expected", expected_lines(leading))]
         parts.append(section("busy", list(_busy(view))))
@@ -87,18 +87,18 @@ def _shown(node: NodeView) -> str:
     return SHOWN.get(text, text)
 
 
-def _head(view: LocalClusterView) -> Text:
-    head = Text(f"RingRift local cluster of {len(view.nodes)}", "bold")
+def _render_header(view: LocalClusterView) -> Text:
+    header = Text(f"RingRift local cluster of {len(view.nodes)}", "bold")
     rate = "" if view.games_per_s is None else f", {view.games_per_s:.2f} games/s"
     aim = f", until there is {view.goal}" if view.goal else ""
-    head.append(f"  up {span(view.uptime_s)}{rate}{aim}", "dim")
+    header.append(f"  up {span(view.uptime_s)}{rate}{aim}", "dim")
     if view.ready:
-        head.append(f"\n{view.ready}", "bold magenta")
+        header.append(f"\n{view.ready}", "bold magenta")
     leading = view.leading
     if leading is not None and leading.halt is not None:
         text = one_line(f"halted by {leading.halt.by}: {leading.halt.reason}")
-        head.append(f"\n{text}; resume with `ringrift loop --resume --data-dir {leading.data_dir}`", "bold yellow")
-    return head
+        header.append(f"\n{text}; resume with `ringrift loop --resume --data-dir {leading.data_dir}`", "bold yellow")
+    return header
 
 
 def _busy(view: LocalClusterView) -> Iterator[str]:

@@ -67,9 +67,9 @@ async def wait_for_model_distribution(
 def game_of(model: str) -> ConfigKey:
     """The configuration in the file name of a production net; RulesError for other files."""
     name = model.rpartition("/")[2]
-    for head, tail in NAMES:
-        if name.startswith(head) and name.endswith(tail):
-            return ConfigKey.parse(name.removeprefix(head).removesuffix(tail))
+    for prefix, tail in NAMES:
+        if name.startswith(prefix) and name.endswith(tail):
+            return ConfigKey.parse(name.removeprefix(prefix).removesuffix(tail))
     raise InvalidArgumentError(f"{model[:100]!r} is not a production net; use a name such as canonical_hex8_2p.pth")
 
 

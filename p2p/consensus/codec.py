@@ -15,7 +15,7 @@ from ringrift_core.errors import InvariantError
 LogEntry = tuple[bytes, int, int]  # command, index, term
 BODIES, NO_OP, MEMBERSHIP = b"\x00", b"\x01", b"\x02"  # as in pysyncobj.syncobj._COMMAND_TYPE
 TAG_BYTES = 16  # a body is the tag of its proposer, followed by a command of the cluster's state
-BODY_BYTES_MAX = (1 << 20) + TAG_BYTES
+PAYLOAD_BYTES_MAX = (1 << 20) + TAG_BYTES
 ENTRY_BYTES_MAX = 4 << 20
 INTEGER_MAX = (1 << 63) - 1
 NODE = re.compile("[A-Za-z0-9][A-Za-z0-9._-]{0,63}")  # as NODE_NAME in config, whose import would load pydantic
@@ -51,7 +51,7 @@ def bodies_of(command: bytes) -> tuple[bytes, ...]:
     bodies = listed(unpack(command[1:]))
     if not bodies:
         raise ValueError("invalid log entry: its list of commands is empty")
-    return tuple(octets(body, BODY_BYTES_MAX) for body in bodies)
+    return tuple(octets(payload, PAYLOAD_BYTES_MAX) for payload in bodies)
 
 
 def change_of(command: bytes) -> MembershipChange | None:

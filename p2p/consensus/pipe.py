@@ -278,12 +278,12 @@ def applied_parts(applied: Applied) -> Iterator[Applied]:
     """Split applied bodies into messages that fit a frame."""
     bodies: list[bytes] = []
     version, size = applied.version, 0
-    for body in applied.bodies:
-        if bodies and size + len(body) > BODIES_BYTES_MAX:
+    for payload in applied.bodies:
+        if bodies and size + len(payload) > BODIES_BYTES_MAX:
             yield Applied(version, tuple(bodies))
             version, bodies, size = version + len(bodies), [], 0
-        bodies.append(body)
-        size += len(body)
+        bodies.append(payload)
+        size += len(payload)
     if bodies:
         yield Applied(version, tuple(bodies))
 

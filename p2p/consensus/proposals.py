@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from pysyncobj.config import FAIL_REASON
 
-from p2p.consensus.codec import BODY_BYTES_MAX, ENTRY_BYTES_MAX, bodies_command
+from p2p.consensus.codec import ENTRY_BYTES_MAX, PAYLOAD_BYTES_MAX, bodies_command
 from p2p.consensus.effects import ProposalFailed
 from ringrift_core.errors import InvalidArgumentError
 
@@ -29,7 +29,7 @@ class Proposal:
     """A body and the number that its proposer gave it."""
 
     number: int
-    body: bytes
+    payload: bytes
 
 
 class Proposals:
@@ -43,32 +43,34 @@ class Proposals:
         self._count = 0
         self._bytes = 0
 
-    def add(self, number: int, body: bytes) -> None:
+    def add(self, number: int, payload: bytes) -> None:
         """Queue a body for the next entry; RulesError when it is too large, `ProposalFailed` when too many wait."""
-        if len(body) > BODY_BYTES_MAX:
-            raise InvalidArgumentError(f"a command of {len(body)} bytes is too large; the maximum is {BODY_BYTES_MAX}")
-        if self._count >= WAITING_MAX or self._bytes + len(body) > WAITING_BYTES_MAX:
+        if len(payload) > PAYLOAD_BYTES_MAX:
+            raise InvalidArgumentError(
+                f"a command of {len(payload)} bytes is too large; the maximum is {PAYLOAD_BYTES_MAX}"
+            )
+        if self._count >= WAITING_MAX or self._bytes + len(payload) > WAITING_BYTES_MAX:
             self._refused(
                 ProposalFailed(number, f"{self._count} commands are waiting for a response; try again", maybe=False)
             )
             return
-        self._new.append(Proposal(number, body))
+        self._new.append(Proposal(number, payload))
         self._count += 1
-        self._bytes += len(body)
+        self._bytes += len(payload)
 
     def submit_to(self, submit: Callable[[bytes, OnOutcome], None]) -> None:
         """Pass the queued bodies to `submit` in as few commands as possible, each with a callback for its outcome."""
         group: list[Proposal] = []
         room = ENTRY_ROOM_BYTES
         for proposal in self._new:
-            size = len(proposal.body) + OVERHEAD_BYTES
+            size = len(proposal.payload) + OVERHEAD_BYTES
             if size > room:
-                submit(bodies_command([it.body for it in group]), self._outcome_callback(group))
+                submit(bodies_command([it.payload for it in group]), self._outcome_callback(group))
                 group, room = [], ENTRY_ROOM_BYTES
             group.append(proposal)
             room -= size
         if group:
-            submit(bodies_command([it.body for it in group]), self._outcome_callback(group))
+            submit(bodies_command([it.payload for it in group]), self._outcome_callback(group))
         self._new = []
 
     def refuse_new(self, reason: str) -> None:
@@ -93,4 +95,4 @@ class Proposals:
 
     def _done(self, group: Sequence[Proposal]) -> None:
         self._count -= len(group)
-        self._bytes -= sum(len(it.body) for it in group)
+        self._bytes -= sum(len(it.payload) for it in group)

@@ -161,9 +161,9 @@ class Raft:
             case _ if not self._store.must_not_vote and self._is_relevant(peer, message):
                 self._deliver(peer, message)
 
-    def propose(self, number: int, body: bytes) -> None:
+    def propose(self, number: int, payload: bytes) -> None:
         """Queue a body for the log; RulesError when it is larger than BODY_BYTES_MAX."""
-        self._proposals.add(number, body)
+        self._proposals.add(number, payload)
 
     def add_voter(self, node: str) -> None:
         """Make a connected node a voter; RulesError if that is impossible now: not the leader, a change is pending."""
@@ -514,10 +514,10 @@ class Raft:
         if base is None:
             return []
         bodies = [
-            body
+            payload
             for command, index, _ in self._store[:]
             if base.last[1] < index <= self._core.applied_index
-            for body in bodies_of(command)
+            for payload in bodies_of(command)
         ]
         story: list[Effect] = [SnapshotInstalled(base.version, base.dump, self._store.must_not_vote)]
         first, wanted = base.version + 1, self._dumps.awaited_version

@@ -36,7 +36,7 @@ class _NotPlacedError(Exception):
 class _Proposal(Generic[R]):
     """A pending body and the future for its result."""
 
-    body: bytes  # with its tag
+    payload: bytes  # with its tag
     result: asyncio.Future[R]
     reason: str = ""  # why the last attempt failed
 
@@ -57,20 +57,20 @@ class Requests(Generic[R]):
         self._group_changes: dict[int, asyncio.Future[str]] = {}
         self._retry = asyncio.Event()  # set, and replaced, when another attempt may succeed
 
-    async def propose(self, body: bytes, timeout_s: float) -> R:
+    async def propose(self, payload: bytes, timeout_s: float) -> R:
         """Propose a body, again while it is in no log; return its result. Errors as in managers/state/ports.py."""
-        if len(body) > RECORD_BYTES_MAX:
+        if len(payload) > RECORD_BYTES_MAX:
             raise InvalidArgumentError(
-                f"a command of {len(body)} bytes is too large; the maximum is {RECORD_BYTES_MAX}"
+                f"a command of {len(payload)} bytes is too large; the maximum is {RECORD_BYTES_MAX}"
             )
-        if len(self._waiting) >= WAITING_MAX or self._waiting_bytes + len(body) > WAITING_BYTES_MAX:
+        if len(self._waiting) >= WAITING_MAX or self._waiting_bytes + len(payload) > WAITING_BYTES_MAX:
             raise BusyError(
                 f"{len(self._waiting)} commands are waiting for the voters, so no more are accepted; try again later"
             )
         tag = self._tag_prefix + self._next().to_bytes(COUNT_BYTES, "big")
-        proposal = _Proposal[R](tag + body, asyncio.get_running_loop().create_future())
+        proposal = _Proposal[R](tag + payload, asyncio.get_running_loop().create_future())
         self._waiting[tag] = proposal
-        self._waiting_bytes += len(body)
+        self._waiting_bytes += len(payload)
         try:
             async with asyncio.timeout(timeout_s):
                 return await self._pursue(proposal)
@@ -79,7 +79,7 @@ class Requests(Generic[R]):
             raise TimeoutError(f"{why}; {MAYBE}") from None
         finally:
             del self._waiting[tag]
-            self._waiting_bytes -= len(body)
+            self._waiting_bytes -= len(payload)
 
     async def change_group(self, action: GroupAction, node: str | None) -> None:
         """Request a change of the group; RulesError when it is refused, StorageError without an answer."""
@@ -97,9 +97,9 @@ class Requests(Generic[R]):
         if reason:
             raise PreconditionError(reason)
 
-    def applied(self, body: bytes, result: R) -> None:
+    def applied(self, payload: bytes, result: R) -> None:
         """Pass the result of an applied body, given with its tag, to its proposer."""
-        proposal = self._waiting.get(body[:TAG_BYTES])
+        proposal = self._waiting.get(payload[:TAG_BYTES])
         if proposal is not None and not proposal.result.done():
             proposal.result.set_result(result)
 
@@ -136,7 +136,7 @@ class Requests(Generic[R]):
         while True:
             proposal.result = asyncio.get_running_loop().create_future()
             number = self._next()
-            if self._send(Propose(number, proposal.body)):
+            if self._send(Propose(number, proposal.payload)):
                 self._placed[number] = proposal
                 try:
                     return await proposal.result

@@ -274,7 +274,7 @@ class RaftStore:
         self._bytes += len(command)
         self._note_changes((added,))
         if FINALIZE_KIND in command:
-            schemas = (read_finalized_schema(body[TAG_BYTES:]) for body in bodies_of(command))
+            schemas = (read_finalized_schema(payload[TAG_BYTES:]) for payload in bodies_of(command))
             self._added_schema = max((self._added_schema, *schemas))
 
     def clear(self) -> None:

@@ -61,7 +61,7 @@ def decode(content: bytes) -> Records | DumpPiece:
             fields = msgpack.unpackb(_decompress(compressed), strict_map_key=True)
     match fields:
         case [1, first, list() as bodies] if len(bodies) <= RECORDS_MAX:
-            return Records(_number(first), tuple(_octets(body, RECORD_BYTES_MAX) for body in bodies))
+            return Records(_number(first), tuple(_octets(payload, RECORD_BYTES_MAX) for payload in bodies))
         case [2, version, total, offset, piece]:
             found = DumpPiece(_number(version), _number(total), _number(offset), _octets(piece, CONTENT_BYTES_MAX))
             if found.total > DUMP_BYTES_MAX or found.offset + len(found.content) > found.total:

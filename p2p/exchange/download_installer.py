@@ -153,8 +153,8 @@ def check_manifest(content: bytes, sha256: str, game: str) -> None:
         manifest = Manifest.parse(content)
         if manifest.blob.sha256 != sha256:
             raise StorageError("its manifest is for a different shard")
-        if str(manifest.head.config_key) != game:
-            raise StorageError(f"it belongs to {manifest.head.config_key}")
+        if str(manifest.header.config_key) != game:
+            raise StorageError(f"it belongs to {manifest.header.config_key}")
         if manifest.rules_digest != RULES_DIGEST:
             raise StorageError(
                 f"its games were played under rules {manifest.rules_digest[:16]}, but this version uses rules "

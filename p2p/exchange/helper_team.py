@@ -23,7 +23,7 @@ from p2p.exchange.round_transfer import READY_S, ROUND_S, WeightsRef, fetch_weig
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.ddp.protocol import GroupEndpoint
 from ringrift_core.storage import write_whole
-from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, read_round_head
+from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, read_round_header
 
 CLIENT = "SHARED_RUNS"  # of the replicated state
 POLL_S = 0.25  # between two reads of the helper jobs
@@ -128,7 +128,7 @@ class HelperTeam:
     async def _round(self) -> dict[str, Path]:
         """Return the files with the changes that arrive in time, by helper."""
         start, time = await offer_weights(self._files, self.folder / START), asyncio.get_running_loop().time
-        allowed_s = (await asyncio.to_thread(read_round_head, self.folder / START)).seconds
+        allowed_s = (await asyncio.to_thread(read_round_header, self.folder / START)).seconds
         began, helpers, changes = time(), dict(self._helpers), dict[str, Path]()
         limit = asyncio.timeout(ROUND_S + CALL_S)
 

@@ -33,8 +33,8 @@ class NetworkReporter:
         gpus = node.jobs.gpus.devices() if address else ()
         gpu_model = (gpus[0].name or "GPU") if gpus else ""
         if (member.trusted_address, member.gpu_model) != (address, gpu_model):
-            body = ReportNetwork(node=node.name, session=node.session, address=address, gpu_model=gpu_model)
-            await node.proposer(NAME).propose(body)
+            payload = ReportNetwork(node=node.name, session=node.session, address=address, gpu_model=gpu_model)
+            await node.proposer(NAME).propose(payload)
 
     async def _run(self, _beat: Beat) -> None:
         await every(CHECK_S, self.report, timeout_s=TIMEOUT_S)

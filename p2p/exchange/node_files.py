@@ -151,10 +151,10 @@ class NodeFiles:
 
     async def fetch_player(self, manifest: Manifest) -> str:
         """Return the name or the net file of a shard's player, for the reader; FetchError if no node has the net."""
-        sha256 = manifest.head.players[0].sha256
+        sha256 = manifest.header.players[0].sha256
         if sha256 in BUILT_IN_PLAYERS:
             return BUILT_IN_PLAYERS[sha256]
-        await self.fetch_net(str(manifest.head.config_key), sha256)
+        await self.fetch_net(str(manifest.header.config_key), sha256)
         return str(self.node.folder.net(sha256))
 
     async def offer(self, what: str, nodes: Iterable[str], path: str, body: bytes, timeout_s: float) -> bool:

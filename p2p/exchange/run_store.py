@@ -34,9 +34,9 @@ class RunStore:
         """Return the copy of a run that is here."""
         with self._lock:
             found = (
-                RunRef(sha256=path.stem, size_bytes=path.stat().st_size, step=head.step)
-                for path, head in self._copies()
-                if head.job == job
+                RunRef(sha256=path.stem, size_bytes=path.stat().st_size, step=header.step)
+                for path, header in self._copies()
+                if header.job == job
             )
             return max(found, key=lambda it: it.step, default=None)
 
@@ -56,8 +56,8 @@ class RunStore:
     def keep_only(self, job: str, sha256: str | None) -> None:
         """Delete the copies of a job but for one; None: all."""
         with self._lock:
-            for path, head in [*self._copies()]:
-                if head.job == job and path.stem != sha256:
+            for path, header in [*self._copies()]:
+                if header.job == job and path.stem != sha256:
                     path.unlink(missing_ok=True)
 
     def delete(self, sha256: str) -> None:
@@ -68,17 +68,17 @@ class RunStore:
     def discard_ended(self, state: ClusterState) -> None:
         """Delete the copies of jobs that have ended."""
         with self._lock:
-            for path, head in [*self._copies()]:
+            for path, header in [*self._copies()]:
                 is_old = state.now - path.stat().st_mtime > UNKNOWN_S
-                if head.job in state.jobs.finished or (head.job not in state.jobs.active and is_old):
+                if header.job in state.jobs.finished or (header.job not in state.jobs.active and is_old):
                     path.unlink(missing_ok=True)
 
-    def _pack(self, run: Path, head: RunCopy) -> None:
+    def _pack(self, run: Path, header: RunCopy) -> None:
         """Make a copy of a run, in the place of older ones."""
         make_folder(self._folder.run_copies)
-        aside = self._folder.run_copies / f"{TEMPORARY}{head.job}"
+        aside = self._folder.run_copies / f"{TEMPORARY}{header.job}"
         try:
-            pack_run(run, aside, head)
+            pack_run(run, aside, header)
             with aside.open("rb") as file:
                 sha256 = hashlib.file_digest(file, "sha256").hexdigest()
             move_whole(aside, self.path(sha256))
@@ -86,7 +86,7 @@ class RunStore:
             raise StorageError(f"{aside}: cannot be read ({error.strerror})") from error
         finally:
             aside.unlink(missing_ok=True)
-        self.keep_only(head.job, sha256)
+        self.keep_only(header.job, sha256)
 
     def _copies(self) -> Iterator[tuple[Path, RunCopy]]:
         for path in self._folder.run_copies.glob(f"*{RUN_COPY}"):

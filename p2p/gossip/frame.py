@@ -24,7 +24,7 @@ from p2p.gossip.member import (
 from p2p.gossip.neighbours import PLACE_MAX, key_of
 
 FRAME_BYTES_MAX = 1200
-HEAD_BYTES = 32  # of a frame with a list: its number, its other fields and the headers
+HEADER_BYTES = 32  # of a frame with a list: its number, its other fields and the headers
 ACCUSERS_MAX = 8
 BUCKETS = 64  # of a summary
 BUCKET_BYTES = 8
@@ -136,11 +136,11 @@ def encode_versions(low: int, high: int, versions: Sequence[Version]) -> Iterato
 def _grouped(packed: Iterable[bytes]) -> Iterator[Sequence[bytes]]:
     """Divide encoded items into groups, each of which fits in one frame."""
     items: list[bytes] = []
-    size = HEAD_BYTES
+    size = HEADER_BYTES
     for item in packed:
         if items and size + len(item) > FRAME_BYTES_MAX:
             yield items
-            items, size = [], HEAD_BYTES
+            items, size = [], HEADER_BYTES
         items.append(item)
         size += len(item)
     if items:
@@ -149,8 +149,8 @@ def _grouped(packed: Iterable[bytes]) -> Iterator[Sequence[bytes]]:
 
 def _listed(code: int, fields: Sequence[int], items: Sequence[bytes]) -> bytes:
     """Encode a message whose last field is an array of encoded items."""
-    head = bytes((SHORT_ARRAY + len(fields) + 2, code)) + b"".join(map(msgpack.packb, fields))
-    return head + LONG_ARRAY + len(items).to_bytes(2) + b"".join(items)
+    header = bytes((SHORT_ARRAY + len(fields) + 2, code)) + b"".join(map(msgpack.packb, fields))
+    return header + LONG_ARRAY + len(items).to_bytes(2) + b"".join(items)
 
 
 def decode(frame: bytes) -> Message:

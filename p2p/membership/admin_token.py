@@ -12,7 +12,7 @@ from managers.local_node import LocalNode
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Body, RevokeAdminToken, SetAdminToken
+from managers.state.commands import CommandPayload, RevokeAdminToken, SetAdminToken
 from p2p.membership.voter_view import VoterView
 from p2p.net.cluster_tokens import ClusterTokens
 from ringrift_core.errors import StorageError
@@ -23,7 +23,7 @@ LOOK_TIMEOUT_S = 60.0
 logger = logging.getLogger(__name__)
 
 
-def changes(state: ClusterState, node: str, own_digest: str | None, *, leads: bool) -> tuple[Body, ...]:
+def changes(state: ClusterState, node: str, own_digest: str | None, *, leads: bool) -> tuple[CommandPayload, ...]:
     """What a voter writes to the state; `own_digest` is that of its admin token, None if it has no token."""
     present, me = state.admin_token, state.members.get(node)
     if me is None:
@@ -59,9 +59,9 @@ class AdminToken:
         if not self._voters.is_voter or (self._node.state.admin_token is None and not self._node.leads):
             return
         digest = await self._tokens.own_digest()
-        for body in changes(self._node.state, self._node.name, digest, leads=self._node.leads):
+        for payload in changes(self._node.state, self._node.name, digest, leads=self._node.leads):
             try:
-                result = await self._node.proposer("ADMIN_TOKEN").propose_once(body)
+                result = await self._node.proposer("ADMIN_TOKEN").propose_once(payload)
             except StorageError:
                 return  # the next check tries again
-            logger.info("cluster admin token: %s %s", body.kind, result.reason or "done")
+            logger.info("cluster admin token: %s %s", payload.kind, result.reason or "done")

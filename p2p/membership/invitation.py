@@ -27,11 +27,11 @@ from p2p.net.expiry import format_time
 from p2p.net.node_key import FOLDER, KEY_BYTES, NAME, NodeKey, decode_base64url, encode_base64url, encode_key
 from p2p.net.pin_file import PINS_NAME, save_pins
 from p2p.net.private_file import make_private_folder, write_new_private
-from p2p.net.view_token import HEAD as VIEW_HEAD
+from p2p.net.view_token import VIEW_TOKEN_PREFIX as VIEW_HEAD
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import prepare_folder
 
-HEAD = "rr1."  # of a token
+JOIN_TOKEN_PREFIX = "rr1."  # of a token
 FOR_S_MIN = 60
 FOR_S_MAX = 365 * 86_400.0
 USES_MAX = 100
@@ -97,7 +97,7 @@ def invite(
         expires_at=None if rented or state.schema_version == 1 else int(until),
     )
     record = Invite(node=name, origin=origin, public_key=NodeKey(private).text, expires_at=int(until))
-    return record, HEAD + encode_base64url(content.model_dump_json(exclude_none=True).encode())
+    return record, JOIN_TOKEN_PREFIX + encode_base64url(content.model_dump_json(exclude_none=True).encode())
 
 
 def invitations(state: ClusterState) -> TokensResponse:
@@ -118,7 +118,7 @@ def accept(root: Path, token: str, now: float = 0.0, note: Callable[[str], None]
             "this token only opens the dashboard; create one for a machine with `ringrift-p2p tokens create`"
         )
     try:
-        found = Invitation.model_validate_json(decode_base64url(token.strip().removeprefix(HEAD)))
+        found = Invitation.model_validate_json(decode_base64url(token.strip().removeprefix(JOIN_TOKEN_PREFIX)))
         key = encode_key(decode_base64url(found.key))
     except (ValidationError, ValueError):
         raise RingriftError(

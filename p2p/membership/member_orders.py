@@ -13,7 +13,7 @@ from pydantic import Field
 
 from managers.deciders.voter_policy import is_able
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Body, Drain, Leave, SetVoters
+from managers.state.commands import CommandPayload, Drain, Leave, SetVoters
 from managers.state.members import Member
 from managers.state.record import Name, StateRecord, Text
 from managers.state.tokens import PendingGuest
@@ -225,7 +225,7 @@ class MemberAdmin:
             raise RequestError(f"{error}; run this on that machine: {here}", 503) from None
         return MemberResponse.model_validate_json(content)
 
-    async def _do(self, body: Body) -> None:
-        result = await self._local.write(body)
+    async def _do(self, payload: CommandPayload) -> None:
+        result = await self._local.write(payload)
         if not result.accepted:
-            raise RequestError(f"{body.kind} was refused: {result.reason}", 409)
+            raise RequestError(f"{payload.kind} was refused: {result.reason}", 409)

@@ -138,8 +138,8 @@ def state_of(store: RaftStore) -> tuple[ClusterState, int, int]:
     assert base is not None
     state, version, uncertain = machine.load(base.dump), base.version, 0
     for command, index, _term in store[2:]:  # the first two are in the dump
-        for body in bodies_of(command):
-            state, _ = machine.apply(state, body[TAG_BYTES:])
+        for payload in bodies_of(command):
+            state, _ = machine.apply(state, payload[TAG_BYTES:])
             version += 1
             uncertain += index > store.getRaftCommitIndex()
     return state, version, uncertain

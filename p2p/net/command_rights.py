@@ -31,13 +31,13 @@ COUNT_SLACK_S = 10.0  # shards of the same second may come in two counts
 Right = Callable[[Any, str, ClusterState], bool]
 
 
-def _about_itself(body: asked.YieldRole | asked.RevokeAdminToken, node: str, _: ClusterState) -> bool:
-    return body.node == node
+def _about_itself(payload: asked.YieldRole | asked.RevokeAdminToken, node: str, _: ClusterState) -> bool:
+    return payload.node == node
 
 
-def _about_itself_unless_guest(body: asked.ReportNetwork, node: str, state: ClusterState) -> bool:
+def _about_itself_unless_guest(payload: asked.ReportNetwork, node: str, state: ClusterState) -> bool:
     """A guest's private address belongs to another network, even if it lies in the trusted range."""
-    return body.node == node and not state.is_guest(node)
+    return payload.node == node and not state.is_guest(node)
 
 
 def _is_trusted(_: asked.SetBaseline, node: str, state: ClusterState) -> bool:
@@ -45,44 +45,46 @@ def _is_trusted(_: asked.SetBaseline, node: str, state: ClusterState) -> bool:
     return not state.is_guest(node)
 
 
-def _made_there(body: asked.CountData, node: str, state: ClusterState) -> bool:
-    return body.node == node or (not state.is_guest(node) and state.is_known_guest(body.node))
+def _made_there(payload: asked.CountData, node: str, state: ClusterState) -> bool:
+    return payload.node == node or (not state.is_guest(node) and state.is_known_guest(payload.node))
 
 
-def _refuse_guest_count(body: asked.CountData, state: ClusterState, now: float, *, may_count: bool) -> Refusal | None:
+def _refuse_guest_count(
+    payload: asked.CountData, state: ClusterState, now: float, *, may_count: bool
+) -> Refusal | None:
     """Counts never shrink and size the replay window, so one absurd count would last for good."""
-    member = state.members.get(body.node)
+    member = state.members.get(payload.node)
     if not may_count or member is None:
-        return _not_allowed(f"{body.node} is not allowed to count its own games")
-    known, count = state.learner(body.game).data.get(body.node, DataCount()), body.count
+        return _not_allowed(f"{payload.node} is not allowed to count its own games")
+    known, count = state.learner(payload.game).data.get(payload.node, DataCount()), payload.count
     elapsed_s = max(0.0, count.newest_at - (known.newest_at or member.joined_at)) + COUNT_SLACK_S
     growth = max(count.rows - known.rows, count.games - known.games)
     if count.newest_at > now + 2 * APART_MAX_S or growth > SAMPLES_PER_S_MAX * elapsed_s:
-        return Refusal(OUT_OF_BOUNDS, 403, f"{body.node} reports more games than a machine can have played by now")
+        return Refusal(OUT_OF_BOUNDS, 403, f"{payload.node} reports more games than a machine can have played by now")
     return None
 
 
-def _to_work(body: asked.TakeRole, node: str, state: ClusterState) -> bool:
+def _to_work(payload: asked.TakeRole, node: str, state: ClusterState) -> bool:
     """A guest gets no say in what is spent or stored; a term would override the lease of another node."""
-    return body.role in ROLES and body.node == node and not body.term and not state.is_guest(node)
+    return payload.role in ROLES and payload.node == node and not payload.term and not state.is_guest(node)
 
 
-def _is_renting(_: asked.Body, node: str, state: ClusterState) -> bool:
+def _is_renting(_: asked.CommandPayload, node: str, state: ClusterState) -> bool:
     role = state.roles.get(RENTER)
     return role is not None and role.node == node and role.until > state.now
 
 
-def _about_its_guest(body: asked.Drain | asked.Leave, node: str, state: ClusterState) -> bool:
-    return _is_renting(body, node, state) and state.is_known_guest(body.node)
+def _about_its_guest(payload: asked.Drain | asked.Leave, node: str, state: ClusterState) -> bool:
+    return _is_renting(payload, node, state) and state.is_known_guest(payload.node)
 
 
-def _itself_or_its_guest(body: asked.Leave, node: str, state: ClusterState) -> bool:
-    return body.node == node or _about_its_guest(body, node, state)
+def _itself_or_its_guest(payload: asked.Leave, node: str, state: ClusterState) -> bool:
+    return payload.node == node or _about_its_guest(payload, node, state)
 
 
-def _joins_itself(body: asked.Join, node: str, state: ClusterState) -> bool:
+def _joins_itself(payload: asked.Join, node: str, state: ClusterState) -> bool:
     """A guest may be removed before its `join` is applied, and then gets the origin that it has claimed."""
-    return body.node == node and body.origin is (Origin.INVITED if state.is_guest(node) else Origin.OWN)
+    return payload.node == node and payload.origin is (Origin.INVITED if state.is_guest(node) else Origin.OWN)
 
 
 def _is_latest_renter(_: asked.ConfirmRentals, node: str, state: ClusterState) -> bool:
@@ -90,35 +92,35 @@ def _is_latest_renter(_: asked.ConfirmRentals, node: str, state: ClusterState) -
 
 
 def _about_its_job(
-    body: asked.Start | asked.Complete | asked.Fail | asked.Release | asked.Qualify | asked.ReportPace,
+    payload: asked.Start | asked.Complete | asked.Fail | asked.Release | asked.Qualify | asked.ReportPace,
     node: str,
     state: ClusterState,
 ) -> bool:
-    job = state.jobs.get(body.job)
+    job = state.jobs.get(payload.job)
     return job is not None and job.node == node
 
 
-def _its_own_restart(body: asked.ChangeSettings, node: str, state: ClusterState) -> bool:
+def _its_own_restart(payload: asked.ChangeSettings, node: str, state: ClusterState) -> bool:
     """Seeds and admin requests are written by the leader."""
-    is_restart = body.source is ChangeSource.RESTART and body.by == node
+    is_restart = payload.source is ChangeSource.RESTART and payload.by == node
     return is_restart and state.settings is not None and not state.is_guest(node)
 
 
-def _refuse_settings(body: asked.ChangeSettings, settings: ClusterSettings) -> Refusal | None:
-    if body.expected > settings.revision:  # it could apply to values that were not validated with it
-        return _not_allowed(f"the settings have no revision {body.expected}")
+def _refuse_settings(payload: asked.ChangeSettings, settings: ClusterSettings) -> Refusal | None:
+    if payload.expected > settings.revision:  # it could apply to values that were not validated with it
+        return _not_allowed(f"the settings have no revision {payload.expected}")
     try:
-        validate_patch(settings.values, Patch(body.values, body.unset))
+        validate_patch(settings.values, Patch(payload.values, payload.unset))
     except ConfigError as error:
         return Refusal(OUT_OF_BOUNDS, 403, f"invalid settings: {error}")
     return None
 
 
-def _about_its_job_or_helper(body: asked.Fail, node: str, state: ClusterState) -> bool:
+def _about_its_job_or_helper(payload: asked.Fail, node: str, state: ClusterState) -> bool:
     """Only the node of a training run can tell that a helper is late or sends bad changes."""
-    job = state.jobs.active.get(body.job)
+    job = state.jobs.active.get(payload.job)
     run = state.jobs.active.get(job.task.run) if job is not None and isinstance(job.task, HelperTask) else None
-    return _about_its_job(body, node, state) or (run is not None and run.node == node)
+    return _about_its_job(payload, node, state) or (run is not None and run.node == node)
 
 
 RIGHTS: Mapping[type, Right] = {

@@ -20,7 +20,7 @@ from ringrift_core.errors import StorageError
 
 FOLDER = "identity"
 NAME = "node.key"
-HEAD = "ringrift node key 1"
+FILE_HEADER = "ringrift node key 1"
 KEY_BYTES = 32
 SIGNATURE_BYTES = 64
 FILE_BYTES_MAX = 1024
@@ -90,13 +90,13 @@ def node_key(data_dir: Path) -> NodeKey:
 
 def encode_key(private: bytes) -> bytes:
     """The content of a key file."""
-    return "\n".join((HEAD, encode_base64url(private), NodeKey(private).text, "")).encode()
+    return "\n".join((FILE_HEADER, encode_base64url(private), NodeKey(private).text, "")).encode()
 
 
 def decode_key(content: bytes) -> NodeKey:
     """The key in the content of a key file; ValueError if the content is invalid."""
-    head, private, public, end = content.decode("ascii").split("\n")
-    if head != HEAD or end:
+    header, private, public, end = content.decode("ascii").split("\n")
+    if header != FILE_HEADER or end:
         raise ValueError("it is not a key file")
     key = NodeKey(decode_base64url(private))
     if key.text != public:

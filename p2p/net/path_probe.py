@@ -100,14 +100,14 @@ class PathProbe:
     async def _passes(self, segment_bytes: int, *, outward: bool = True, inward: bool = True) -> bool:
         """Whether a probe gets its whole response; `outward`: with a large request, `inward`: a large response."""
         padding = "x" * MOST_BYTES if outward else ""
-        head = f"{'GET' if inward else 'HEAD'} {LARGE_FILE} HTTP/1.1\r\nHost: {self._address}\r\nConnection: close"
+        headers = f"{'GET' if inward else 'HEAD'} {LARGE_FILE} HTTP/1.1\r\nHost: {self._address}\r\nConnection: close"
         name = self._address.rpartition(":")[0].strip("[]") if self._tls else None
         try:
             async with asyncio.timeout(self._limit_s):
                 connection = await connected(self._place, segment_bytes)
                 reader, writer = await asyncio.open_connection(sock=connection, ssl=self._tls, server_hostname=name)
                 try:
-                    writer.write(f"{head}\r\nAccept-Encoding: gzip\r\nX-Padding: {padding}\r\n\r\n".encode())
+                    writer.write(f"{headers}\r\nAccept-Encoding: gzip\r\nX-Padding: {padding}\r\n\r\n".encode())
                     response = await (reader.readexactly(RESPONSE_BYTES) if inward else reader.readline())
                 finally:
                     writer.transport.abort()

@@ -11,7 +11,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import AddViewToken
 from p2p.net.node_key import encode_base64url
 
-HEAD = "rrv1."
+VIEW_TOKEN_PREFIX = "rrv1."
 NAME_PREFIX = "guest."
 NAME_BYTES = 4  # random ones (managers/state/tokens.py: GUEST_NAME)
 SECRET_BYTES = 32
@@ -21,15 +21,15 @@ DOMAIN = b"ringrift-view/1\0"
 def make_view_token(until: float) -> tuple[AddViewToken, str]:
     """Make a token that is valid until a time (unix seconds); the command that adds it to the state, and its text."""
     name = secrets.token_hex(NAME_BYTES)
-    text = f"{HEAD}{name}.{encode_base64url(secrets.token_bytes(SECRET_BYTES))}"
+    text = f"{VIEW_TOKEN_PREFIX}{name}.{encode_base64url(secrets.token_bytes(SECRET_BYTES))}"
     return AddViewToken(name=NAME_PREFIX + name, digest=_digest(text), expires_at=int(until)), text
 
 
 def may_view(state: ClusterState, text: str, now: float) -> bool:
     """Whether a string is a view token that is valid now."""
-    if not text.startswith(HEAD):
+    if not text.startswith(VIEW_TOKEN_PREFIX):
         return False
-    token = state.view_tokens.get(f"{NAME_PREFIX}{text.removeprefix(HEAD).partition('.')[0]}")
+    token = state.view_tokens.get(f"{NAME_PREFIX}{text.removeprefix(VIEW_TOKEN_PREFIX).partition('.')[0]}")
     return token is not None and now < token.expires_at and hmac.compare_digest(token.digest, _digest(text))
 
 

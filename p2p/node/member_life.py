@@ -199,9 +199,9 @@ class MemberLife:
             return
         with suppress(StorageError):  # the next count decides again
             policy = MemberPolicy(self._local.settings)
-            for body in policy.decide(self._local.state, self._local.clock(), silent_s).bodies:
-                result = await self._local.leader_proposer("MEMBER_POLICY").propose_once(body)
-                logger.info("removed a node that had been silent for a long time: %s %s", body, result.reason)
+            for payload in policy.decide(self._local.state, self._local.clock(), silent_s).bodies:
+                result = await self._local.leader_proposer("MEMBER_POLICY").propose_once(payload)
+                logger.info("removed a node that had been silent for a long time: %s %s", payload, result.reason)
 
 
 def _seconds(fact: Json) -> dict[str, float]:

@@ -37,7 +37,7 @@ from ringrift_core.registry.model_files import SIZE_MAX
 from ringrift_core.storage import read_bounded
 
 DAEMON_CONFIG = Path("config/promotion_daemon.yaml")  # settings of --daemon without --config
-HEAD = f"{'opponent':22} {'games':>6} {'wins':>6} {'share':>7}  {'95 %':15} outcome"
+TABLE_HEADER = f"{'opponent':22} {'games':>6} {'wins':>6} {'share':>7}  {'95 %':15} outcome"
 
 
 def settings_of(
@@ -172,7 +172,7 @@ def text_of(result: PromotionResult) -> str:
     """Format the result of a promotion as text."""
     lines = []
     if result.met:
-        lines.append(HEAD)
+        lines.append(TABLE_HEADER)
     for who, matchup in zip(result.win_rates, result.met, strict=True):
         bounds = f"{matchup.low:.1%}-{matchup.high:.1%}"
         lines.append(f"{who:22} {matchup.games:6} {matchup.wins:6} {matchup.share:7.1%}  {bounds:15} {matchup.outcome}")

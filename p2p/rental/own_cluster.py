@@ -10,7 +10,7 @@ from contextlib import suppress
 from managers.local_node import LocalNode
 from managers.rental.cluster_view import ClusterView
 from managers.rental.view_builder import Observations, build_cluster_view
-from managers.state.commands import Body, Drain
+from managers.state.commands import CommandPayload, Drain
 from managers.state.members import RENTER
 from p2p.membership.bootstrap import Contact, contacts_in
 from p2p.membership.invitation import invite
@@ -98,7 +98,7 @@ class OwnCluster:
             return NO_SOURCE.format(why="the node has no public address" if self._package else "see its log")
         return ""
 
-    async def _do(self, body: Body) -> None:
-        result = await self._node.write(body)
+    async def _do(self, payload: CommandPayload) -> None:
+        result = await self._node.write(payload)
         if not result.accepted:
-            raise RingriftError(f"{body.kind} was refused: {result.reason}")
+            raise RingriftError(f"{payload.kind} was refused: {result.reason}")

@@ -48,10 +48,10 @@ def archive_of(files: Mapping[str, Path]) -> bytes:
     ):
         for name, path in files.items():
             content = read_commit(path.parents[1]).encode() if name == COMMIT_FILE else path.read_bytes()
-            head = tarfile.TarInfo(name)
+            header = tarfile.TarInfo(name)
             is_program = path.suffix == ".sh" or path.stat().st_mode & 0o100  # installers may drop the mode
-            head.size, head.mode = len(content), 0o755 if is_program else 0o644
-            archive.addfile(head, io.BytesIO(content))
+            header.size, header.mode = len(content), 0o755 if is_program else 0o644
+            archive.addfile(header, io.BytesIO(content))
     return packed.getvalue()
 
 

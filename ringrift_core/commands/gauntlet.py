@@ -16,7 +16,7 @@ from ringrift_core.evaluation.thresholds import Thresholds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import Agent, agent_of
 
-HEAD = (
+TABLE_HEADER = (
     f"{'opponent':10} {'agent':28} {'games':>5} {'wins':>5} {'share':>6}  {'95 %':14} {'H0':>6} {'H1':>6} "
     f"{'LLR':>6}  {'bounds':14} outcome"
 )
@@ -92,7 +92,7 @@ def progress_line(candidate: str, progress: MatchupProgress) -> str:
 
 def table(result: GauntletResult) -> str:
     """The result row by row, and the verdict."""
-    lines = [f"{result.candidate.name} on {result.config_key}, seed {result.seed}, {result.book.name}", HEAD]
+    lines = [f"{result.candidate.name} on {result.config_key}, seed {result.seed}, {result.book.name}", TABLE_HEADER]
     for matchup in result.rows:
         low, high = Sprt(matchup.h0, matchup.h1, matchup.alpha, matchup.beta).bounds
         lines.append(

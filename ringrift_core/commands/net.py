@@ -11,7 +11,7 @@ from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.adaptation import adapted
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.conversion import convert_net
 from ringrift_core.nn.export import export_net
 from ringrift_core.nn.growth import grown
@@ -44,13 +44,13 @@ def new_net(
     else:
         net = convert_net(adapted(known.net, key), version or 1)
         net = grown(net, keyword(size)) if size else net
-    head = CheckpointHead(
+    metadata = CheckpointMetadata(
         version=0,
         trained_at=datetime.now(UTC).isoformat(timespec="seconds"),
         parent=None if known is None else known.sha256,
         train={"steps": 0, "seed": seed},
     )
-    digest = save_checkpoint(path, net, head)
+    digest = save_checkpoint(path, net, metadata)
     made = "random weights" if known is None else f"the weights of a net for {known.net.key}"
     count = weights_of(str(key), net.arch.name, net.arch.version)
     return f"wrote {path}: {net.arch.name} net for {key} with {made}, {count} parameters, sha256 {digest}"

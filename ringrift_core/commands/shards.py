@@ -64,7 +64,7 @@ def _row(path: Path) -> dict[str, Any]:
         "game": fields["config_key"],
         "games": manifest.counts.games,
         "samples": manifest.counts.samples,
-        "players": ",".join(sorted({player.name for player in manifest.head.players})),
+        "players": ",".join(sorted({player.name for player in manifest.header.players})),
         "bytes": manifest.blob.size_bytes,
         "created": fields["created_at"],
     }
@@ -170,7 +170,7 @@ def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -
         "game": number,
         "id": shard.game_ids()[number],
         "config_key": str(game.config_key),
-        "players": [shard.manifest.head.players[i].name for i in shard.columns.players[number]],
+        "players": [shard.manifest.header.players[i].name for i in shard.columns.players[number]],
         "seed": int(shard.columns.seeds[number]),
         "forced_before": before,
         "choices": [asdict(choice) for choice in choices],
@@ -186,8 +186,8 @@ def _shown_choices(shard: Shard, number: int) -> tuple[Game, list[str], list[Sho
     sample_at = {int(choice): sample for sample, (_, choice) in enumerate(samples.row_of)}
     offsets = shard.replayer().choice_offsets
     played = slice(offsets[number], offsets[number + 1])
-    head = shard.manifest.head
-    game = Game.start(head.config_key, swap=head.swap)
+    header = shard.manifest.header
+    game = Game.start(header.config_key, swap=header.swap)
     game.advance()
     before, choices = game.plies, []
     for choice, (action, flags) in enumerate(
@@ -209,9 +209,9 @@ def _shown_choices(shard: Shard, number: int) -> tuple[Game, list[str], list[Sho
 
 
 def _game_text(fields: dict[str, Any]) -> str:
-    head = f"{fields['config_key']}, game {fields['game']} of {fields['shard']}, id {fields['id']}"
+    header = f"{fields['config_key']}, game {fields['game']} of {fields['shard']}, id {fields['id']}"
     players = ", ".join(f"agent {i} {name}" for i, name in enumerate(fields["players"], 1))
-    lines = [head, players, f"{'':>4} {'; '.join(fields['forced_before'])}".rstrip()]
+    lines = [header, players, f"{'':>4} {'; '.join(fields['forced_before'])}".rstrip()]
     for choice in fields["choices"]:
         marks = " ".join(choice["flags"])
         targets = "  ".join(f"{action}:{share:.2f}" for action, share in choice["targets"])

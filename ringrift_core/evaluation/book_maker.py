@@ -109,9 +109,11 @@ def names(batch: GameBatch, rows: IntArray) -> list[int]:
 
 def format_book(key: ConfigKey, version: int, openings: Sequence[Opening]) -> str:
     """The text of a book's file."""
-    head = f"# ringrift.openings/1 {key} v{version} seed {SEED}: the choices of an opening a line, forced ones left out"
+    header = (
+        f"# ringrift.openings/1 {key} v{version} seed {SEED}: the choices of an opening a line, forced ones left out"
+    )
     lines = [" ".join(map(str, opening.choices)) for opening in openings]
-    return "\n".join([head, *lines]) + "\n"
+    return "\n".join([header, *lines]) + "\n"
 
 
 def main(folder: str, *keys: str) -> None:

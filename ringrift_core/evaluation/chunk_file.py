@@ -24,7 +24,7 @@ from ringrift_core.storage import ADVICE, make_folder, read_bounded, sync_file, 
 CHUNK_FILE_BYTES_MAX = 2 * MATCH_BYTES_MAX  # usually it holds a few matches of a few megabytes
 
 
-class Head(FrozenModel):
+class JournalHeader(FrozenModel):
     """The first line of the file."""
 
     form: Literal["ringrift.chunks/1"] = "ringrift.chunks/1"
@@ -39,7 +39,7 @@ class ChunkLine(FrozenModel):
     games: tuple[StoredGame, ...]
 
 
-Line = TypeVar("Line", Head, ChunkLine)
+Line = TypeVar("Line", JournalHeader, ChunkLine)
 
 
 class ChunkFile:
@@ -49,7 +49,7 @@ class ChunkFile:
         """`job` identifies the job: chunks of other jobs are ignored. `now` becomes `begun_at` if the job is new."""
         self._path = path
         self._job = job
-        self._head = Head(begun_at=now)
+        self._header = JournalHeader(begun_at=now)
         self._chunks: dict[tuple[str, int], tuple[MatchGame, ...]] = {}
         self._file = -1
 
@@ -73,7 +73,7 @@ class ChunkFile:
     @property
     def begun_at(self) -> datetime:
         """When the job began; restarts do not change it."""
-        return self._head.begun_at
+        return self._header.begun_at
 
     @property
     def games(self) -> int:
@@ -98,14 +98,14 @@ class ChunkFile:
 
     def _read(self) -> None:
         lines = read_bounded(self._path, CHUNK_FILE_BYTES_MAX).splitlines(keepends=True)
-        heads = [self._content(line, Head) for line in lines[:1]]
-        if not heads or heads[0] is None:
+        headers = [self._content(line, JournalHeader) for line in lines[:1]]
+        if not headers or headers[0] is None:
             with self._errors():
                 os.ftruncate(self._file, 0)
-            self._append(self._head)
+            self._append(self._header)
             sync_folder(self._path.parent)
             return
-        self._head = heads[0]
+        self._header = headers[0]
         size_bytes = len(lines[0])
         for line in lines[1:]:
             chunk = self._content(line, ChunkLine)

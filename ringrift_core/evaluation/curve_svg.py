@@ -180,8 +180,8 @@ def _strip(curve: Curve, across: Scale) -> list[str]:
         own = "own" if css in CLASSES else css
         shown = _fitting(places, [LETTER_PX * len(word) for word in words])
         numbers = [_text(places[point], y, words[point], own, anchor="middle", size=11) for point in shown]
-        head = _text(LEFT_PX - 8, y, label, own, anchor="end", size=11)
-        parts.append(f"<g class='strip {css if css in CLASSES else ''}'>{head}{''.join(numbers)}</g>")
+        heading = _text(LEFT_PX - 8, y, label, own, anchor="end", size=11)
+        parts.append(f"<g class='strip {css if css in CLASSES else ''}'>{heading}{''.join(numbers)}</g>")
     return parts
 
 

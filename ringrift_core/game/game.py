@@ -9,7 +9,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.explain import why_illegal
 from ringrift_core.game.game_view import GameOutcome, GameView
 from ringrift_core.game.notation import Ids, Position, legal_sequences, likely_id, ply_text
-from ringrift_core.game.record import RECORD_VERSION, GameRecord, as_number, parse_head, plies_of
+from ringrift_core.game.record import RECORD_VERSION, GameRecord, as_number, parse_header, plies_of
 from ringrift_core.game.rules import entries, jit
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules_digest import RULES_DIGEST
@@ -78,19 +78,19 @@ class Game:
 
         RulesError names the illegal ply or says what is wrong with the head or the end.
         """
-        head = parse_head(record)
-        if head.start_state is None:
-            game = cls.start(head.key, swap=head.swap)
-        elif head.swap:
+        header = parse_header(record)
+        if header.start_state is None:
+            game = cls.start(header.key, swap=header.swap)
+        elif header.swap:
             raise RulesError(
                 "invalid game record: a game that starts from a custom position (init) has no swap option, so sw "
                 "must be 0"
             )
         else:
-            game = cls.from_state(head.key, head.start_state)
-        if head.line_length not in {None, game.variant.line_length}:
+            game = cls.from_state(header.key, header.start_state)
+        if header.line_length not in {None, game.variant.line_length}:
             raise RulesError(
-                f"invalid game record: the line length L is {head.line_length}, but in this game lines have "
+                f"invalid game record: the line length L is {header.line_length}, but in this game lines have "
                 f"{game.variant.line_length} markers (R120)"
             )
         for number, text in enumerate(plies_of(record, plies), 1):
@@ -123,7 +123,7 @@ class Game:
 
     def to_json(self, game_id: str) -> GameRecord:
         """The record of the game: head, plies, end (null while the game is active)."""
-        head: GameRecord = {
+        header: GameRecord = {
             "record_version": RECORD_VERSION,
             "id": game_id,
             "bd": self.board.board_type,
@@ -131,7 +131,7 @@ class Game:
             "sw": int(self.variant.swap),
         }
         if self.start_state is not None:
-            head["init"] = self.start_state
+            header["init"] = self.start_state
         outcome, end = self.outcome, None
         if outcome is not None:
             end = {
@@ -143,7 +143,7 @@ class Game:
                 "agents": outcome.agents,
                 "hash": f"{self.hash():016x}",
             }
-        return {**head, "plies": self.plies, "end": end}
+        return {**header, "plies": self.plies, "end": end}
 
     @classmethod
     def _begin(cls, board: Board, variant: Variant, state: dict[str, Any] | None) -> "Game":

@@ -103,7 +103,7 @@ def _json_values(text: str) -> Iterator[tuple[int, object]]:
 
 
 @dataclass(frozen=True, slots=True)
-class GameHead:
+class RecordHeader:
     """The settings of a recorded game: board, players, options and start position."""
 
     key: ConfigKey
@@ -112,7 +112,7 @@ class GameHead:
     start_state: dict[str, Any] | None  # None: the empty board
 
 
-def parse_head(record: GameRecord) -> GameHead:
+def parse_header(record: GameRecord) -> RecordHeader:
     """Parse the head of a record; RulesError says what is missing or wrong."""
     if not isinstance(record, dict):
         raise RulesError("invalid game record: it must be a JSON object")
@@ -133,7 +133,7 @@ def parse_head(record: GameRecord) -> GameHead:
     if state is not None:
         # stacks ("s") are strings of digits, not numbers
         state = {key: value if key == "s" else _with_numbers(value) for key, value in state.items()}
-    return GameHead(ConfigKey(keyword(board_type), players), bool(swap), length, state)
+    return RecordHeader(ConfigKey(keyword(board_type), players), bool(swap), length, state)
 
 
 def as_number(value: object) -> object:

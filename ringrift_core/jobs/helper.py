@@ -11,7 +11,7 @@ from ringrift_core.jobs.ranks import of_first_rank, ranks
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.jobs.training import Run
 from ringrift_core.training.batches import Batch
-from ringrift_core.training.round_files import CHANGE, START, RoundHead
+from ringrift_core.training.round_files import CHANGE, START, RoundHeader
 from ringrift_core.training.round_weights import read_weights, write_weights
 from ringrift_core.training.run_folder import WINDOW
 from ringrift_core.training.trainer import Trainer
@@ -45,12 +45,12 @@ def run_helper(spec: TrainingSpec, folder: Path, emit: Emit, stopped: Callable[[
             run.report("device", device=run.trainer.computed_on)
             run.report("ready")
             while _arrives(folder / START, stopped):
-                head, start = read_weights(folder / START, count)
+                header, start = read_weights(folder / START, count)
                 run.trainer.load_weights(start)
-                steps = _learn(run.trainer, batches, head, stopped)
+                steps = _learn(run.trainer, batches, header, stopped)
                 if rank.writes:
                     (folder / START).unlink()
-                    made = head.model_copy(update={"steps": steps})
+                    made = header.model_copy(update={"steps": steps})
                     write_weights(folder / CHANGE, made, run.trainer.weights() - start)
                 run.report("ready")
         run.report("stopped")
@@ -65,7 +65,7 @@ def _arrives(path: Path, stopped: Callable[[], bool]) -> bool:
         sleep(POLL_S)
 
 
-def _learn(trainer: Trainer, batches: Iterator[Batch], header: RoundHead, stopped: Callable[[], bool]) -> int:
+def _learn(trainer: Trainer, batches: Iterator[Batch], header: RoundHeader, stopped: Callable[[], bool]) -> int:
     """Make the steps of a round, as far as its time allows; returns how many."""
     until = monotonic() + header.seconds
     for made in range(1, header.steps + 1):

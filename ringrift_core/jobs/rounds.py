@@ -18,7 +18,7 @@ from ringrift_core.jobs.ranks import of_first_rank
 from ringrift_core.storage import make_folder, read_bounded
 from ringrift_core.training.change_validator import ChangeValidator
 from ringrift_core.training.rank import Rank
-from ringrift_core.training.round_files import CLOSED, CLOSED_BYTES_MAX, ROUNDS, START, ClosedRound, RoundHead
+from ringrift_core.training.round_files import CLOSED, CLOSED_BYTES_MAX, ROUNDS, START, ClosedRound, RoundHeader
 from ringrift_core.training.round_weights import Change, ChangeMerger, read_weights, write_weights
 from ringrift_core.training.trainer import Trainer
 
@@ -37,7 +37,7 @@ class Rounds:
         self._trainer, self._rank, self._report = trainer, rank, report
         self._merger = ChangeMerger()
         self._validators = defaultdict[str, ChangeValidator](ChangeValidator)  # by helper
-        self._open: RoundHead | None = None
+        self._open: RoundHeader | None = None
         self._start = torch.zeros(0)  # the weights from which the open round began
         self._made, self._timed_from = 0, 0.0
 
@@ -78,7 +78,7 @@ class Rounds:
         if helpers and self._left:
             self._begin(weights, helpers + 1)
 
-    def _changes(self, closed: ClosedRound, expected: RoundHead, own: Change) -> Iterator[Change]:
+    def _changes(self, closed: ClosedRound, expected: RoundHeader, own: Change) -> Iterator[Change]:
         """The changes that can be used; reports each helper."""
         for helper, path in closed.changes.items():
             try:
@@ -95,15 +95,15 @@ class Rounds:
         step = self._trainer.step_number
         steps = ceil(min(self._left / machines, max(STEPS_LEAST, self._trainer.settings.steps / ROUNDS / machines)))
         seconds, rate = PATIENCE * steps * self._step_s, self._trainer.rate_at(step + steps // 2)
-        self._open = RoundHead(step=step, steps=steps, seconds=seconds, learning_rate=rate)
+        self._open = RoundHeader(step=step, steps=steps, seconds=seconds, learning_rate=rate)
         self._start = weights
         write_weights(self._folder / START, self._open, weights)
         self._report("round", machines=machines)
 
 
-def _read_change(path: Path, expected: RoundHead, own: Change) -> Change:
+def _read_change(path: Path, expected: RoundHeader, own: Change) -> Change:
     """Read a helper's change; StorageError unless it belongs to this round and net."""
-    head, weights = read_weights(path, len(own.weights))
-    if head.step != expected.step or head.steps > expected.steps:
+    header, weights = read_weights(path, len(own.weights))
+    if header.step != expected.step or header.steps > expected.steps:
         raise StorageError("the change belongs to a different round")
-    return Change(weights, head.steps)
+    return Change(weights, header.steps)

@@ -31,7 +31,7 @@ from ringrift_core.players.names import NET_FREE_DIGESTS
 from ringrift_core.players.roster import NamedEvaluator, load_evaluator
 from ringrift_core.search.gumbel import SearchSettings
 from ringrift_core.selfplay.games_in_play import GamesInPlay, positions_per_game
-from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
+from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.search_settings import net_search_settings
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
@@ -99,7 +99,7 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
 
 def _save_unfinished(folder: Path, selfplay: Selfplay, writer: "ShardWriter") -> None:
     try:
-        write_unfinished(folder, selfplay.unfinished(), writer.head())
+        write_unfinished(folder, selfplay.unfinished(), writer.shard_header())
     except (StorageError, InvariantError) as error:  # no space, or too many
         logger.warning("the unfinished games are lost: %s", error)
 
@@ -202,9 +202,9 @@ class ShardWriter:
             for path in pack_spool(self._spec.spool, self._spec.out, now, force=force, interval_s=interval_s):
                 self._report_shard(path)
 
-    def head(self) -> ShardHead:
+    def shard_header(self) -> ShardHeader:
         """What the next shard says of its origin."""
-        return ShardHead(
+        return ShardHeader(
             config_key=self._key,
             swap=self._key.players == 2,
             players=tuple(ShardPlayer(player.name, player.sha256) for player in self._players),
@@ -216,12 +216,12 @@ class ShardWriter:
         )
 
     def _write(self, games: list[PlayedGame]) -> None:
-        head, spool = self.head(), self._spec.spool
+        header, spool = self.shard_header(), self._spec.spool
         with nullcontext() if spool is None else lock_spool(spool):
-            path = write_shard(spool or self._spec.out, games, head)
+            path = write_shard(spool or self._spec.out, games, header)
             manifest = read_manifest(path)
         self._age_s = self._spec.shard_seconds
-        self._evaluations += head.evaluations
+        self._evaluations += header.evaluations
         self.shards += 1
         self.games += manifest.counts.games
         self.samples += manifest.counts.samples

@@ -30,7 +30,7 @@ from ringrift_core.jobs.ranks import StopVote, broadcast_file, device_of, ranks
 from ringrift_core.jobs.rounds import Rounds
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.conversion import convert_net
 from ringrift_core.nn.fastest import RunSettings
 from ringrift_core.nn.growth import grown
@@ -227,10 +227,10 @@ class Run:
         if validation:
             journal.write(self._steps, "validation", validation)
         path = self._spec.out / CANDIDATE
-        head = self._head(validation)
-        self._done(head, self.trainer.average.arch.name, save_checkpoint(path, self.trainer.average, head))
+        metadata = self._candidate_metadata(validation)
+        self._done(metadata, self.trainer.average.arch.name, save_checkpoint(path, self.trainer.average, metadata))
 
-    def _done(self, head: CheckpointHead, arch: str, sha256: str) -> None:
+    def _done(self, metadata: CheckpointMetadata, arch: str, sha256: str) -> None:
         """Register the finished candidate if the spec names a registry, then report it."""
         if not self._rank.writes:
             return
@@ -243,11 +243,11 @@ class Run:
             sha256=sha256,
             size_bytes=path.stat().st_size,
             arch=arch,
-            version=head.version,
-            rows=head.data.get("rows"),
-            evaluations=head.data.get("evaluations"),
-            samples_total=head.train.get("samples_total"),
-            validation=head.train.get("validation"),
+            version=metadata.version,
+            rows=metadata.data.get("rows"),
+            evaluations=metadata.data.get("evaluations"),
+            samples_total=metadata.train.get("samples_total"),
+            validation=metadata.train.get("validation"),
         )
 
     def _validate(self) -> dict[str, float]:
@@ -395,12 +395,12 @@ class Run:
             net = convert_net(parent.net, version)
             return net if size is None else grown(net, size)
 
-    def _head(self, validation: dict[str, float]) -> CheckpointHead:
+    def _candidate_metadata(self, validation: dict[str, float]) -> CheckpointMetadata:
         """The candidate's metadata: its parent, data and training settings."""
         spec, window, parent = self._spec, self._window, self._parent
         samples = self._steps * spec.batch
         before = samples_here(samples_before(parent), self._samples_generated(window), spec.passes)
-        return CheckpointHead(
+        return CheckpointMetadata(
             version=1 if parent is None else parent.head.version + 1,
             trained_at=datetime.now(UTC).isoformat(timespec="seconds"),
             parent=None if parent is None else parent.sha256,

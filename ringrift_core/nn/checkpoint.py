@@ -26,7 +26,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import (
     FIELDS,
     FORMATS,
-    CheckpointHead,
+    CheckpointMetadata,
     NetDescription,
     comment_of,
     describe,
@@ -61,7 +61,7 @@ class Checkpoint:
     """A net with its metadata, as read from a file."""
 
     net: Net
-    head: CheckpointHead
+    head: CheckpointMetadata
     sha256: str  # of the file
     is_standard: bool = True  # False: the file must be converted before other nodes get it
 
@@ -82,7 +82,7 @@ DAMAGE = (
 )
 
 
-def save_checkpoint(path: Path, net: Net, head: CheckpointHead) -> str:
+def save_checkpoint(path: Path, net: Net, head: CheckpointMetadata) -> str:
     """Write a checkpoint, completely or not at all, and return its SHA-256.
 
     StorageError when `load_checkpoint` would reject the file or it cannot be written.
@@ -94,7 +94,7 @@ def save_checkpoint(path: Path, net: Net, head: CheckpointHead) -> str:
     return hashlib.sha256(content).hexdigest()
 
 
-def encode_checkpoint(path: Path, net: Net, head: CheckpointHead) -> bytes:
+def encode_checkpoint(path: Path, net: Net, head: CheckpointMetadata) -> bytes:
     """The content that `save_checkpoint` writes; errors name `path`."""
     content = io.BytesIO()
     stored = description_to_dict(NetDescription(net.key, net.arch.name, head, net.arch.version))
@@ -221,7 +221,7 @@ def _parse_export(path: Path, content: bytes, header: dict[str, Any], offset: in
                 raise StorageError(f"{path}: its weights are invalid: {name[:80]!r} is not a float32 tensor")
             begin, end = entry["data_offsets"]
             weights[name] = torch.from_numpy(data[begin:end].view("<f4").reshape(entry["shape"]))
-        head = CheckpointHead(int(metadata["version"]), UNKNOWN_TIME, parent=metadata["sha256"])
+        head = CheckpointMetadata(int(metadata["version"]), UNKNOWN_TIME, parent=metadata["sha256"])
     except DAMAGE:
         raise StorageError(f"{path}: this safetensors file is truncated or damaged; copy or export it again") from None
     return {**metadata, **asdict(head), "format": FORMATS[version], "state_dict": weights}

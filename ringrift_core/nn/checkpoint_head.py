@@ -25,7 +25,7 @@ COMMENT_MAX = 0xFFFF  # bytes
 
 
 @dataclass(frozen=True, slots=True)
-class CheckpointHead:
+class CheckpointMetadata:
     """Metadata of the net in a checkpoint; mappings hold plain values only."""
 
     version: int
@@ -37,8 +37,8 @@ class CheckpointHead:
     gauntlet: Mapping[str, Any] = field(default_factory=dict)
 
 
-HEAD_FIELDS = tuple(CheckpointHead.__dataclass_fields__)
-HEAD_TYPES: dict[str, tuple[type, ...]] = {
+METADATA_FIELDS = tuple(CheckpointMetadata.__dataclass_fields__)
+METADATA_TYPES: dict[str, tuple[type, ...]] = {
     "version": (int,),
     "trained_at": (str,),
     "elo": (float, int, type(None)),
@@ -47,7 +47,7 @@ HEAD_TYPES: dict[str, tuple[type, ...]] = {
     "train": (dict,),
     "gauntlet": (dict,),
 }
-FIELDS = ("format", *HEAD_FIELDS, "config_key", "arch", "encoder", "rules_digest")
+FIELDS = ("format", *METADATA_FIELDS, "config_key", "arch", "encoder", "rules_digest")
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +56,7 @@ class NetDescription:
 
     key: ConfigKey
     arch: str
-    head: CheckpointHead
+    head: CheckpointMetadata
     net_version: int
 
 
@@ -64,7 +64,7 @@ def description_to_dict(description: NetDescription) -> dict[str, Any]:
     """The fields of a checkpoint, without the weights."""
     return {
         "format": FORMATS[description.net_version],
-        **{name: getattr(description.head, name) for name in HEAD_FIELDS},
+        **{name: getattr(description.head, name) for name in METADATA_FIELDS},
         "config_key": str(description.key),
         "arch": description.arch,
         "encoder": ENCODERS[description.net_version],
@@ -77,13 +77,13 @@ def describe(path: Path, fields: Mapping[str, Any], key: ConfigKey | None = None
     for name in FIELDS:
         if name not in fields:
             raise StorageError(f"{path}: {name!r} is missing")
-    for name, kinds in HEAD_TYPES.items():
+    for name, kinds in METADATA_TYPES.items():
         if type(fields[name]) not in kinds or not _is_plain(fields[name], DEPTH_MAX):
             raise StorageError(f"{path}: {name!r} is of the wrong type or contains something other than plain values")
     version = find_version(FORMATS, fields["format"]) or max(FORMATS)
     _refuse_foreign(path, fields, key, version)
-    head = CheckpointHead(**{name: fields[name] for name in HEAD_FIELDS})
-    return NetDescription(ConfigKey.parse(fields["config_key"]), normalize_size(fields["arch"]), head, version)
+    metadata = CheckpointMetadata(**{name: fields[name] for name in METADATA_FIELDS})
+    return NetDescription(ConfigKey.parse(fields["config_key"]), normalize_size(fields["arch"]), metadata, version)
 
 
 def find_version(formats: Mapping[int, str], mark: object) -> int | None:

@@ -41,7 +41,7 @@ class SeatInfo(PlayRecord):
     search: Annotated[int, Field(exclude_if=lambda version: version == 1)] = 1  # version of the search
 
 
-class GameHead(PlayRecord):
+class GameMetadata(PlayRecord):
     """What lists and recordings tell of a game."""
 
     id: str
@@ -56,7 +56,7 @@ class GameHead(PlayRecord):
     searched: bool  # it has search data
 
 
-class GameRow(GameHead):
+class GameRow(GameMetadata):
     """A game in a list."""
 
     plies: int
@@ -125,7 +125,7 @@ class PlyDetails(PlayRecord):
     forced: bool = False  # no other ply was legal
 
 
-class Recording(GameHead):
+class Recording(GameMetadata):
     """A game to be replayed; with the query `from` its plies begin there."""
 
     board: BoardShape
@@ -297,7 +297,7 @@ class DecisivePositionsResponse(PlayRecord):
     positions: tuple[DecidedPosition, ...]
 
 
-def newest_first_key(row: GameHead) -> tuple[float, str]:
+def newest_first_key(row: GameMetadata) -> tuple[float, str]:
     """The sort key for newest first, the same on every node."""
     return -row.at, row.id
 

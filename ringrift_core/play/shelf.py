@@ -21,7 +21,7 @@ from ringrift_core.play.game_file import KINDS, LIVE, SUFFIX, Findings, GameFile
 from ringrift_core.play.games_query import GamesQuery, matches_query
 from ringrift_core.play.records import (
     RESIGNED,
-    GameHead,
+    GameMetadata,
     GameRow,
     GamesResponse,
     Recording,
@@ -147,14 +147,14 @@ class Shelf:
         end = game.end
         if end is None:
             return ()
-        head = self._file_head(source.path, game, source.at)
+        meta = self._file_metadata(source.path, game, source.at)
         chances = (it.values[end.winner - 1] for it in game.findings.values())
-        return (GameRow(**dict(head), plies=end.plies, surprise=_surprise(chances)),)
+        return (GameRow(**dict(meta), plies=end.plies, surprise=_surprise(chances)),)
 
     def _list_match_games(self, source: Source) -> tuple[GameRow, ...]:
         match = read_match(source.path)
         return tuple(
-            GameRow(**dict(self._match_head(match, number, source)), plies=game.plies)
+            GameRow(**dict(self._match_metadata(match, number, source)), plies=game.plies)
             for number, game in enumerate(match.games)
         )
 
@@ -165,7 +165,7 @@ class Shelf:
         values = np.split(columns.root_values, searched[np.cumsum(columns.counts[:-1], dtype=np.int64)])
         return tuple(
             GameRow(
-                **dict(self._shard_head(shard, number, source.at)),
+                **dict(self._shard_metadata(shard, number, source.at)),
                 plies=plies,
                 surprise=_surprise(values[number][:, columns.winners[number] - 1].tolist()),
             )
@@ -174,7 +174,7 @@ class Shelf:
 
     # ---- one game ----
 
-    def open(self, game_id: str) -> tuple[GameHead, Tape]:
+    def open(self, game_id: str) -> tuple[GameMetadata, Tape]:
         """Replay a game; RulesError for an id of another form, StorageError if the game is not here or damaged."""
         stem, number, node = parts_of(game_id)
         if number is None:
@@ -194,17 +194,17 @@ class Shelf:
 
     def recording(self, game_id: str, first: int = 0) -> Recording:
         """A game with its plies from `first` on; errors as `open`."""
-        head, tape = self.open(game_id)
+        meta, tape = self.open(game_id)
         return Recording(
-            **dict(head),
+            **dict(meta),
             board=shape_of(tape.board),
             limits=limits_of(tape.game),
-            ending=ending_of(tape.game, head.reason),
+            ending=ending_of(tape.game, meta.reason),
             start={},
             plies=tuple(tape.plies[first:]),
         )
 
-    def _open_file(self, stem: str, node: str) -> tuple[GameHead, Tape]:
+    def _open_file(self, stem: str, node: str) -> tuple[GameMetadata, Tape]:
         if node == self._folders.node:
             for kind in (LIVE, *KINDS):
                 for path in (self._folders.games / kind).glob(f"*-{stem}{SUFFIX}"):
@@ -215,7 +215,7 @@ class Shelf:
                             raise
         raise MissingGameError(f"the game {stem}~{node}", node=node)
 
-    def _filed(self, path: Path) -> tuple[GameHead, Tape]:
+    def _filed(self, path: Path) -> tuple[GameMetadata, Tape]:
         """A game in its own file; one that was replayed before is only continued."""
         at, game = _changed_at(path), read_game(path)
         tape = self._tapes.pop(path.name, None)
@@ -225,17 +225,17 @@ class Shelf:
         self._tapes[path.name] = tape
         while len(self._tapes) > TAPES_KEPT:
             del self._tapes[next(iter(self._tapes))]
-        head = self._file_head(path, game, at)
-        return _checked(head, tape, None if game.end is None else game.end.plies)
+        meta = self._file_metadata(path, game, at)
+        return _checked(meta, tape, None if game.end is None else game.end.plies)
 
-    def _open_in_match(self, path: Path, number: int) -> tuple[GameHead, Tape]:
+    def _open_in_match(self, path: Path, number: int) -> tuple[GameMetadata, Tape]:
         at, match = _changed_at(path), read_match(path)
         if number >= len(match.games):
             raise MissingGameError(f"the game {path.stem}.{number}")
         played, tape = match.games[number], Tape(match.config_key)
         tape.replay(played.decisions, {}, complete=True)
         source = Source(at, path, match.config_key, Shelf._list_match_games)
-        return _checked(self._match_head(match, number, source), tape, played.plies)
+        return _checked(self._match_metadata(match, number, source), tape, played.plies)
 
     def _merged_with(self, stem: str) -> Iterator[tuple[Path, int]]:
         """The merged shard that has the games of a former one, and the number of its first game there."""
@@ -250,25 +250,25 @@ class Shelf:
                             if stem in stems:
                                 yield path, sum(part.games for part in parts[: stems.index(stem)])
 
-    def _open_in_shard(self, path: Path, number: int) -> tuple[GameHead, Tape]:
+    def _open_in_shard(self, path: Path, number: int) -> tuple[GameMetadata, Tape]:
         at, shard = _changed_at(path.with_suffix(MANIFEST)), read_shard(path)
         if number >= len(shard):
             raise MissingGameError(f"the game {path.stem}.{number}")
-        head, columns = shard.manifest.head, shard.columns
+        meta, columns = shard.manifest.header, shard.columns
         first = int(columns.counts[:number].sum())
         chosen = slice(first, first + int(columns.counts[number]))
         full = np.flatnonzero(columns.flags[chosen] & FULL)
         sample = int((columns.flags[:first] & FULL != 0).sum())
         values = columns.root_values[sample : sample + len(full)].astype(float).tolist()
         findings = {int(at): Findings(values=tuple(it)) for at, it in zip(full, values, strict=True)}
-        tape = Tape(head.config_key, swap=head.swap)
+        tape = Tape(meta.config_key, swap=meta.swap)
         tape.replay(columns.choices[chosen].tolist(), findings, complete=False)
-        return _checked(self._shard_head(shard, number, at), tape, int(columns.plies[number]))
+        return _checked(self._shard_metadata(shard, number, at), tape, int(columns.plies[number]))
 
     # ---- heads: seats are those of the start, and the winner is an agent, until a replay has seen a swap ----
 
-    def _file_head(self, path: Path, game: GameFile, at: float) -> GameHead:
-        return GameHead(
+    def _file_metadata(self, path: Path, game: GameFile, at: float) -> GameMetadata:
+        return GameMetadata(
             id=f"{path.name.removesuffix(SUFFIX).rpartition('-')[2]}~{self._folders.node}",
             game=game.config_key,
             kind=game.kind,
@@ -281,9 +281,9 @@ class Shelf:
             searched=any(it.top for it in game.findings.values()),
         )
 
-    def _match_head(self, match: StoredMatch, number: int, source: Source) -> GameHead:
+    def _match_metadata(self, match: StoredMatch, number: int, source: Source) -> GameMetadata:
         game, players = match.games[number], match.players
-        return GameHead(
+        return GameMetadata(
             id=f"{source.path.stem}.{number}",
             game=match.config_key,
             kind="gauntlet",
@@ -296,11 +296,11 @@ class Shelf:
             searched=False,
         )
 
-    def _shard_head(self, shard: Shard, number: int, at: float) -> GameHead:
+    def _shard_metadata(self, shard: Shard, number: int, at: float) -> GameMetadata:
         columns, manifest = shard.columns, shard.manifest
-        return GameHead(
+        return GameMetadata(
             id=f"{manifest.stem}.{number}",
-            game=str(manifest.head.config_key),
+            game=str(manifest.header.config_key),
             kind="selfplay",
             node=self._folders.node,
             at=at,
@@ -333,9 +333,9 @@ def parts_of(game_id: str) -> tuple[str, int | None, str]:
     return stem, None if number is None else int(number), node or ""
 
 
-def row_of(head: GameHead, tape: Tape) -> GameRow:
+def row_of(meta: GameMetadata, tape: Tape) -> GameRow:
     """The row of a game that was replayed."""
-    return GameRow(**dict(head), plies=len(tape.plies))
+    return GameRow(**dict(meta), plies=len(tape.plies))
 
 
 def seat_of(agent: MatchAgent) -> SeatInfo:
@@ -344,8 +344,8 @@ def seat_of(agent: MatchAgent) -> SeatInfo:
 
 
 def _players(manifest: Manifest, players: list[int]) -> tuple[SeatInfo, ...]:
-    sims, search = manifest.head.search.get("sims"), manifest.head.search.get("search_version")
-    table = manifest.head.players
+    sims, search = manifest.header.search.get("sims"), manifest.header.search.get("search_version")
+    table = manifest.header.players
     versions = [NET.fullmatch(player.name) for player in table]
     return tuple(
         SeatInfo(
@@ -382,18 +382,18 @@ def _surprise(chances: Iterable[float]) -> int | None:
     return None if least is None else round(100 * (1 - least))
 
 
-def _checked(head: GameHead, tape: Tape, plies: int | None) -> tuple[GameHead, Tape]:
+def _checked(meta: GameMetadata, tape: Tape, plies: int | None) -> tuple[GameMetadata, Tape]:
     """The head with what the replay shows; StorageError if the game ends otherwise than recorded."""
     outcome, agents = tape.game.outcome, tape.game.agent_of_seat
     winner, reason = (None, None) if outcome is None else (outcome.winner_agent, outcome.reason)
-    if outcome is None and head.reason == RESIGNED:
-        winner, reason = head.winner, head.reason
-    if plies is not None and (winner, reason, len(tape.plies)) != (head.winner, head.reason, plies):
-        raise StorageError(f"invalid record: when replayed, game {head.id} does not end as recorded")
+    if outcome is None and meta.reason == RESIGNED:
+        winner, reason = meta.winner, meta.reason
+    if plies is not None and (winner, reason, len(tape.plies)) != (meta.winner, meta.reason, plies):
+        raise StorageError(f"invalid record: when replayed, game {meta.id} does not end as recorded")
     update = {
-        "seats": tuple(head.seats[agent - 1] for agent in agents),
+        "seats": tuple(meta.seats[agent - 1] for agent in agents),
         "winner": None if winner is None else agents.index(winner) + 1,
         "reason": reason,
         "turns": tape.game.turn,
     }
-    return head.model_copy(update=update), tape
+    return meta.model_copy(update=update), tape

@@ -18,7 +18,16 @@ from ringrift_core.game.state import StateVector
 from ringrift_core.game.words import describe, turn_prompt
 from ringrift_core.play.game_file import GAME_FORMAT, new_id, path_of, prune, write_game
 from ringrift_core.play.hint import hint_in
-from ringrift_core.play.records import RESIGNED, GameHead, GameRow, HintResponse, LegalPly, PlayState, PlyKind, SeatInfo
+from ringrift_core.play.records import (
+    RESIGNED,
+    GameMetadata,
+    GameRow,
+    HintResponse,
+    LegalPly,
+    PlayState,
+    PlyKind,
+    SeatInfo,
+)
 from ringrift_core.play.tape import PHASES, Tape, cells_in, ending_of, limits_of, shape_of, standing
 from ringrift_core.play.thinker import Snapshot, Thinker
 
@@ -198,8 +207,8 @@ class Tables:
                 path = path_of(self._folder, PERSON, str(table.tape.game.config_key), name)
                 write_game(path, session_to_game_file(table))
                 prune(path.parent, self._bytes_max)
-                head = self._head(table).model_copy(update={"id": f"{name}~{self._node}"})
-                table.saved = GameRow(**dict(head), plies=len(table.tape.plies))
+                meta = self._build_metadata(table).model_copy(update={"id": f"{name}~{self._node}"})
+                table.saved = GameRow(**dict(meta), plies=len(table.tape.plies))
             return table.saved
 
     def end(self, table_id: str) -> bool:
@@ -274,7 +283,7 @@ class Tables:
         legal = [] if end or is_thinking else game.legal_plies()
         state = game.row
         return PlayState(
-            **dict(self._head(table)),
+            **dict(self._build_metadata(table)),
             board=shape_of(game.board),
             limits=limits_of(game),
             ending=ending_of(game, end and end[1]),
@@ -290,10 +299,10 @@ class Tables:
             changes=table.changes,
         )
 
-    def _head(self, table: Table) -> GameHead:
+    def _build_metadata(self, table: Table) -> GameMetadata:
         game = table.tape.game
         winner, reason = table.end or (None, None)
-        return GameHead(
+        return GameMetadata(
             id=table.id,
             game=str(game.config_key),
             kind="person",

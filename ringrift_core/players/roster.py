@@ -110,14 +110,14 @@ def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", determini
 
     checkpoint = load_checkpoint(path, key)
     evaluator = make_evaluator(checkpoint.net, choose_device(device), deterministic=deterministic)
-    head = checkpoint.head
-    made_of = head.data.get("evaluations")
+    header = checkpoint.head
+    made_of = header.data.get("evaluations")
     return NamedEvaluator(
-        name if name in EXPERTS else f"{path.stem} v{head.version}",
+        name if name in EXPERTS else f"{path.stem} v{header.version}",
         checkpoint.sha256,
         evaluator,
         evaluator.batch,
-        head.version,
+        header.version,
         made_of if type(made_of) is int and made_of >= 0 else None,
     )
 

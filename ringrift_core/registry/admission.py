@@ -12,7 +12,7 @@ from typing import Annotated
 from pydantic import BaseModel, ConfigDict, Field
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.registry.model_registry import PREFIX, ModelRegistry
 from ringrift_core.registry.model_version import ModelVersion
 
@@ -59,10 +59,10 @@ def admit_adapted(models: Path, path: Path, key: ConfigKey, now: datetime) -> Ad
     from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint  # noqa: PLC0415
 
     known = load_checkpoint(path)
-    head = CheckpointHead(version=0, trained_at=known.head.trained_at, parent=known.sha256, train={"steps": 0})
+    header = CheckpointMetadata(version=0, trained_at=known.head.trained_at, parent=known.sha256, train={"steps": 0})
     made = models / "incoming" / f"{known.sha256}-{key}.pth"
     try:
-        save_checkpoint(made, adapted(known.net, key), head)
+        save_checkpoint(made, adapted(known.net, key), header)
         return admit(models, made, key, now)
     finally:
         made.unlink(missing_ok=True)

@@ -377,11 +377,11 @@ class ModelRegistry:
         with self._index.read() as tables:
             known = {version.sha256 for version in tables.versions()}
         unknown = [path for path in self._files.blobs() if path.stem not in known and digest_of(path) == path.stem]
-        heads = []
+        headers = []
         for path in unknown:
             with suppress(StorageError):
-                heads.append((_load(path, path.stem, None).head, path))
-        for _, path in sorted(heads, key=lambda pair: (pair[0].trained_at, pair[0].version, pair[1].name)):
+                headers.append((_load(path, path.stem, None).head, path))
+        for _, path in sorted(headers, key=lambda pair: (pair[0].trained_at, pair[0].version, pair[1].name)):
             version = self.register(path, now)
             yield f"indexed {path.stem[:16]} as {version.key} version {version.version}"
 
@@ -427,16 +427,16 @@ def _convert(path: Path, content: bytes, key: ConfigKey | None) -> tuple[NetDesc
     from ringrift_core.nn.output_check import require_finite_outputs  # noqa: PLC0415
 
     checkpoint = parse_checkpoint(path, content, key)
-    net, head = checkpoint.net, checkpoint.head
+    net, header = checkpoint.net, checkpoint.head
     require_finite_outputs(path, net)
-    standard = content if checkpoint.is_standard else encode_checkpoint(path, net, head)
-    return NetDescription(net.key, net.arch.name, head, net.arch.version), standard
+    standard = content if checkpoint.is_standard else encode_checkpoint(path, net, header)
+    return NetDescription(net.key, net.arch.name, header, net.arch.version), standard
 
 
 def _new_version(
     tables: RegistryTables, described: NetDescription, sha256: str, size_bytes: int, stage: Stage, now: datetime
 ) -> ModelVersion:
-    key, head = described.key, described.head
+    key, header = described.key, described.head
     return ModelVersion(
         key=key,
         version=tables.next_version(key),
@@ -445,13 +445,13 @@ def _new_version(
         stage=stage,
         arch=described.arch,
         rules_digest=RULES_DIGEST,
-        label=head.version,
-        trained_at=head.trained_at,
-        elo=head.elo,
-        parent=head.parent,
-        data=head.data,
-        train=head.train,
-        gauntlet=head.gauntlet,
+        label=header.version,
+        trained_at=header.trained_at,
+        elo=header.elo,
+        parent=header.parent,
+        data=header.data,
+        train=header.train,
+        gauntlet=header.gauntlet,
         registered_at=now,
     )
 

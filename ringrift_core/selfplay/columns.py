@@ -174,7 +174,7 @@ class _Unpacking:
     def __init__(self, archive: zipfile.ZipFile, manifest: Manifest) -> None:
         self.archive = archive
         self.counts = manifest.counts
-        self.seats = manifest.head.config_key.players
+        self.seats = manifest.header.config_key.players
         expected = sorted(f"{column.name}.npy" for column in fields(Columns))
         if sorted(info.filename for info in archive.infolist()) != expected:
             raise StorageError("not a shard: its arrays do not match the format")
@@ -228,7 +228,7 @@ def _header(dtype: np.dtype[np.generic], shape: tuple[int, ...]) -> bytes:
 
 def _check(columns: Columns, manifest: Manifest) -> None:
     """StorageError unless the arrays fit together, so that no kernel reads beyond their ends."""
-    seats = manifest.head.config_key.players
+    seats = manifest.header.config_key.players
     full = (columns.flags & FULL) != 0
     for name, sound in (
         (
@@ -259,7 +259,7 @@ def _check(columns: Columns, manifest: Manifest) -> None:
         ),
         (
             "invalid shard: a game has a player that is not in the manifest",
-            (columns.players < len(manifest.head.players)).all(),
+            (columns.players < len(manifest.header.players)).all(),
         ),
         ("invalid shard: a game number is negative", (columns.numbers >= 0).all()),
         (

@@ -51,7 +51,7 @@ class ShardPlayer:
 
 
 @dataclass(frozen=True, slots=True)
-class ShardHead:
+class ShardHeader:
     """The part of a manifest that the writer of a shard provides; the rest is computed from the games."""
 
     config_key: ConfigKey
@@ -89,7 +89,7 @@ class Manifest:
     """The whole manifest: digests of the content, the writer's part, the digest of the rules, and the counts."""
 
     blob: BlobRef
-    head: ShardHead
+    header: ShardHeader
     rules_digest: str
     counts: Counts
     parts: tuple[ShardPart, ...] = ()  # of a merged shard, in the order of their games
@@ -103,7 +103,7 @@ class Manifest:
     @property
     def searched_by_net(self) -> bool:
         """Whether a net evaluated the positions, not rules of thumb."""
-        return self.head.players[0].sha256 not in NET_FREE_DIGESTS
+        return self.header.players[0].sha256 not in NET_FREE_DIGESTS
 
     @property
     def lacks_takeovers(self) -> bool:
@@ -112,25 +112,25 @@ class Manifest:
 
     def dump(self) -> bytes:
         """The JSON form; InvariantError when `parse` would refuse it."""
-        head = self.head
-        if head.created_at.tzinfo is None:
+        header = self.header
+        if header.created_at.tzinfo is None:
             raise InvariantError("created_at needs a time zone")
-        players = [asdict(player) for player in head.players]
+        players = [asdict(player) for player in header.players]
         if self.takeovers is not None:
             players[0]["takeovers"] = self.takeovers  # earlier releases refuse unknown keys at the top level
         data = {
             "schema": SCHEMA,
             "version": MERGED_VERSION if self.parts else VERSION,
             "blob": asdict(self.blob),
-            "config_key": str(head.config_key),
-            "swap": head.swap,
+            "config_key": str(header.config_key),
+            "swap": header.swap,
             "rules_digest": self.rules_digest,
             "players": players,
-            "search": dict(head.search),
-            "seed": head.seed,
-            "host": head.host,
-            "created_at": head.created_at.astimezone(UTC).strftime(TIME_FORMAT),
-            "evaluations": head.evaluations,
+            "search": dict(header.search),
+            "seed": header.seed,
+            "host": header.host,
+            "created_at": header.created_at.astimezone(UTC).strftime(TIME_FORMAT),
+            "evaluations": header.evaluations,
             "counts": asdict(self.counts),
         }
         if self.parts:
@@ -176,7 +176,7 @@ class Manifest:
                 reader.number(SHARD_BYTES_MAX, "blob", "size_bytes"),
                 reader.digest("blob", "chunks"),
             ),
-            head=reader.head(),
+            header=reader.read_header(),
             rules_digest=reader.digest("rules_digest"),
             counts=counts,
             parts=() if version == VERSION else reader.parts(counts),
@@ -190,7 +190,7 @@ class _ManifestReader:
 
     data: dict[str, Any] = field(repr=False)
 
-    def head(self) -> ShardHead:
+    def read_header(self) -> ShardHeader:
         text = self.text("config_key")
         if text not in map(str, CONFIG_KEYS):
             raise StorageError(f"manifest: config_key: unknown game {text[:40]!r}")
@@ -205,7 +205,7 @@ class _ManifestReader:
             created = datetime.strptime(self.text("created_at"), TIME_FORMAT).replace(tzinfo=UTC)
         except ValueError:
             raise StorageError("manifest: created_at: must be a time such as 2026-01-31T12:00:00Z") from None
-        return ShardHead(
+        return ShardHeader(
             config_key=key,
             swap=swap,
             players=self.players(),

@@ -50,11 +50,11 @@ def groups(manifests: Sequence[Manifest]) -> Iterator[list[Manifest]]:
     The newest of a kind wait until there are enough of them.
     """
     begun: dict[tuple[object, ...], list[Manifest]] = {}
-    for manifest in sorted(manifests, key=lambda it: (it.head.created_at, it.stem)):
-        head = manifest.head
-        search = json.dumps(dict(head.search), sort_keys=True)
+    for manifest in sorted(manifests, key=lambda it: (it.header.created_at, it.stem)):
+        header = manifest.header
+        search = json.dumps(dict(header.search), sort_keys=True)
         size = merged_samples_max(manifest.counts.samples)
-        kind = (head.config_key, head.swap, head.host, search, manifest.searched_by_net, size)
+        kind = (header.config_key, header.swap, header.host, search, manifest.searched_by_net, size)
         group = begun.setdefault(kind, [])
         if group and not _fits([*group, manifest]):
             if len(group) >= PARTS_LEAST:
@@ -64,7 +64,7 @@ def groups(manifests: Sequence[Manifest]) -> Iterator[list[Manifest]]:
 
 
 def _made_at(manifest: Manifest) -> float:
-    return manifest.head.created_at.timestamp()
+    return manifest.header.created_at.timestamp()
 
 
 def _fits(group: Sequence[Manifest]) -> bool:
@@ -72,7 +72,7 @@ def _fits(group: Sequence[Manifest]) -> bool:
         len(group) <= PARTS_MAX
         and sum(it.counts.samples for it in group) <= merged_samples_max(group[0].counts.samples)
         and sum(it.blob.size_bytes for it in group) <= BYTES_MAX
-        and len({player for it in group for player in it.head.players}) <= PLAYERS_MAX
+        and len({player for it in group for player in it.header.players}) <= PLAYERS_MAX
     )
 
 
@@ -82,19 +82,19 @@ def _merge(folder: Path, group: Sequence[Manifest]) -> Path | None:
         shards = [read_shard(folder / it.stem) for it in group]
     except ShardError:
         return None
-    table = tuple(dict.fromkeys(player for it in group for player in it.head.players))
-    head = replace(
-        group[0].head,
+    table = tuple(dict.fromkeys(player for it in group for player in it.header.players))
+    header = replace(
+        group[0].header,
         players=table,
-        created_at=group[-1].head.created_at,
-        evaluations=sum(it.head.evaluations for it in group),
+        created_at=group[-1].header.created_at,
+        evaluations=sum(it.header.evaluations for it in group),
     )
     columns = Columns.joined([with_players(shard, table) for shard in shards])
-    parts = tuple(ShardPart(it.stem, it.counts.games, it.counts.samples, it.head.evaluations) for it in group)
-    return write_columns(folder, columns, head, parts)
+    parts = tuple(ShardPart(it.stem, it.counts.games, it.counts.samples, it.header.evaluations) for it in group)
+    return write_columns(folder, columns, header, parts)
 
 
 def with_players(shard: Shard, table: Sequence[ShardPlayer]) -> Columns:
     """The columns of a shard with the numbers of its players in another table."""
-    number = np.array([table.index(player) for player in shard.manifest.head.players], np.uint16)
+    number = np.array([table.index(player) for player in shard.manifest.header.players], np.uint16)
     return replace(shard.columns, players=number[shard.columns.players])

@@ -36,9 +36,9 @@ def _is_in(whole: Shard, first: int, last: int, path: Path) -> bool:
         if is_read_error(error):
             raise
         return False
-    table, head = whole.manifest.head.players, part.manifest.head
-    alike = (head.config_key, head.swap) == (whole.manifest.head.config_key, whole.manifest.head.swap)
-    if not alike or part.manifest.stem != path.stem or last > len(whole) or not {*head.players} <= {*table}:
+    table, header = whole.manifest.header.players, part.manifest.header
+    alike = (header.config_key, header.swap) == (whole.manifest.header.config_key, whole.manifest.header.swap)
+    if not alike or part.manifest.stem != path.stem or last > len(whole) or not {*header.players} <= {*table}:
         return False
     ours, theirs = with_players(part, table), whole.columns.cut(first, last)
     return all(np.array_equal(getattr(ours, it.name), getattr(theirs, it.name)) for it in fields(Columns))

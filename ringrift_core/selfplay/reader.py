@@ -40,8 +40,8 @@ def handle_request(request: ShardReadRequest) -> ShardReadResponse:
             return ShardReadResponse(problem=verdict.reason, is_unreadable=True)
         if verdict.fault is not None or verdict.manifest is None:
             return ShardReadResponse(problem=verdict.reason.removeprefix(f"{request.shard}: "), is_false=True)
-        counts, head = verdict.manifest.counts, verdict.manifest.head
-        claimed = head.evaluations if verdict.manifest.searched_by_net else 0
+        counts, header = verdict.manifest.counts, verdict.manifest.header
+        claimed = header.evaluations if verdict.manifest.searched_by_net else 0
         evaluations = min(claimed, EVALUATIONS_MAX * counts.decisions)
         response = ShardReadResponse(games=counts.games, rows=counts.samples, evaluations=evaluations)
         began = monotonic()
@@ -68,7 +68,7 @@ def searched_again(request: ShardReadRequest) -> Comparison:
     shard, rng = read_shard(request.shard), np.random.default_rng(secrets.randbits(64))
     number = min(request.games_max, int(request.share * len(shard) + rng.random()))
     samples = auditable_samples(shard)
-    named = _try_load_evaluator(request.player, shard.manifest.head.config_key) if number and samples.any() else None
+    named = _try_load_evaluator(request.player, shard.manifest.header.config_key) if number and samples.any() else None
     if named is None:
         return Comparison()
     first, last = _choose_games(samples, number * LAST_SAMPLES, rng)

@@ -46,7 +46,7 @@ def auditable_samples(shard: Shard) -> IntArray:
     """
     manifest, columns = shard.manifest, shard.columns
     takeovers = manifest.takeovers if manifest.searched_by_net else None  # only nets take over games
-    sims, _, _ = _settings(manifest.head.search)
+    sims, _, _ = _settings(manifest.header.search)
     if sims > SIMS_MAX:
         return np.zeros(len(shard), np.int64)
     offsets, samples_before = offsets_of(columns.counts), offsets_of(columns.flags & np.uint8(FULL))
@@ -124,12 +124,12 @@ class _Searched:
 
     @staticmethod
     def of(shard: Shard, samples: _AuditSamples, evaluator: Evaluator, rng: np.random.Generator) -> "_Searched":
-        key, count = shard.manifest.head.config_key, len(samples.states)
-        sims, drawn_decisions, settings = _settings(shard.manifest.head.search)
+        key, count = shard.manifest.header.config_key, len(samples.states)
+        sims, drawn_decisions, settings = _settings(shard.manifest.header.search)
         search, slots = create_search(Board.of(key.board_type), key.players, count, settings), np.arange(count)
         search.begin(slots, samples.states, np.full(count, sims), rng.integers(1, LEHMER_MODULUS, count))
         roots = search.run(evaluator, slots)
-        if shard.manifest.head.search.get("find_wins") and can_find_wins(key):
+        if shard.manifest.header.search.get("find_wins") and can_find_wins(key):
             roots = with_wins(roots, GameBatch(search.board, GameBatch.start(key, 1).variant, samples.states), slots)
         packed = np.concatenate([quantised(roots.target[a:b]) for a, b in pairwise(samples.offsets)])
         values = np.take_along_axis(roots.values, samples.agents, 1)

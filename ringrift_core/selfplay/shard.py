@@ -26,7 +26,7 @@ from ringrift_core.selfplay.manifest import (
     SHARD_BYTES_MAX,
     STEM_DIGITS,
     Manifest,
-    ShardHead,
+    ShardHeader,
     ShardPart,
 )
 from ringrift_core.selfplay.played_game import PlayedGame, check_game
@@ -47,13 +47,13 @@ class Shard:
 
     def game_ids(self) -> list[str]:
         """The id of each game: the first 16 hex digits of a SHA-256 over config, swap option and choices."""
-        head = f"{self.manifest.head.config_key} {int(self.manifest.head.swap)}\n".encode()
+        header = f"{self.manifest.header.config_key} {int(self.manifest.header.swap)}\n".encode()
         games = np.split(self.columns.choices.astype("<u2"), np.cumsum(self.columns.counts[:-1], dtype=np.int64))
-        return [hashlib.sha256(head + game.tobytes()).hexdigest()[:STEM_DIGITS] for game in games]
+        return [hashlib.sha256(header + game.tobytes()).hexdigest()[:STEM_DIGITS] for game in games]
 
     def replayer(self) -> Replayer:
         """A replayer for the games of this shard."""
-        return Replayer(self.manifest.head.config_key, self.columns, swap=self.manifest.head.swap)
+        return Replayer(self.manifest.header.config_key, self.columns, swap=self.manifest.header.swap)
 
     def samples(self, first: int = 0, last: int | None = None) -> Samples:
         """The training rows of the games first .. last - 1 (None: all); ShardError when one does not replay."""
@@ -76,7 +76,7 @@ class Shard:
             raise ShardError(ShardFault.REPLAY, f"shard {self.manifest.stem}: {error}") from error
 
 
-def write_shard(folder: Path, games: Sequence[PlayedGame], head: ShardHead) -> Path:
+def write_shard(folder: Path, games: Sequence[PlayedGame], head: ShardHeader) -> Path:
     """Write games as a shard and return the path of its `.npz`; after that the shard survives a power cut.
 
     InvariantError when a game is inconsistent or does not replay, StorageError when the files cannot be written.
@@ -99,13 +99,13 @@ def write_shard(folder: Path, games: Sequence[PlayedGame], head: ShardHead) -> P
 def write_columns(
     folder: Path,
     columns: Columns,
-    head: ShardHead,
+    header: ShardHeader,
     parts: tuple[ShardPart, ...] = (),
     takeovers: tuple[int, ...] | None = None,
 ) -> Path:
     """Write columns without checking them: first the arrays, then the manifest. `parts`: of a merged shard."""
     content = columns.pack()
-    manifest = Manifest(BlobRef.of(content), head, RULES_DIGEST, columns.count(), parts, takeovers)
+    manifest = Manifest(BlobRef.of(content), header, RULES_DIGEST, columns.count(), parts, takeovers)
     manifest_json = manifest.dump()
     make_folder(folder)
     path = folder / f"{manifest.stem}{ARRAYS}"

@@ -259,7 +259,7 @@ def _keep(connection: sqlite3.Connection, place: str, change: _Change) -> None:
 
 def _row(manifest: Manifest) -> Row:
     """The entry of a shard; a merged one adds nothing to the totals, since its parts have entries."""
-    counts, evaluations = manifest.counts, manifest.head.evaluations
+    counts, evaluations = manifest.counts, manifest.header.evaluations
     made = (0, 0, 0) if manifest.parts else (counts.games, counts.samples, evaluations)
     return _entry(manifest, manifest.stem, made, ShardState.KEPT)
 
@@ -272,9 +272,9 @@ def _part_rows(manifest: Manifest) -> Iterator[Row]:
 
 def _entry(manifest: Manifest, stem: str, made: tuple[int, int, int], state: ShardState) -> Row:
     games, samples, evaluations = made
-    created_at = manifest.head.created_at.astimezone(UTC).strftime(TIME_FORMAT)
+    created_at = manifest.header.created_at.astimezone(UTC).strftime(TIME_FORMAT)
     evaluated = evaluations if manifest.searched_by_net else 0
-    return stem, str(manifest.head.config_key), games, samples, evaluated, created_at, state
+    return stem, str(manifest.header.config_key), games, samples, evaluated, created_at, state
 
 
 def _totals(connection: sqlite3.Connection, key: ConfigKey | None = None) -> dict[str, ShardTotals]:

@@ -75,12 +75,12 @@ def _finish_batch(spool: Path, out: Path, now: float) -> list[Path]:
     packed = list[Path]()
     if exists(spool / PACKING):
         for group in _group_alike(list(_read_batch(spool))):
-            evaluations = sum(it.head.evaluations for it in group)
-            made_at = min(now, max(manifest.head.created_at.timestamp() for manifest in group) + DATE_LAG_S)
-            head = replace(group[0].head, created_at=datetime.fromtimestamp(made_at, UTC), evaluations=evaluations)
+            evaluations = sum(it.header.evaluations for it in group)
+            made_at = min(now, max(manifest.header.created_at.timestamp() for manifest in group) + DATE_LAG_S)
+            header = replace(group[0].header, created_at=datetime.fromtimestamp(made_at, UTC), evaluations=evaluations)
             columns = Columns.joined([read_shard(spool / it.stem).columns for it in group])
             takeovers = tuple(choice for manifest in group for choice in manifest.takeovers or ())
-            packed.append(write_columns(out, columns, head, (), takeovers or None))
+            packed.append(write_columns(out, columns, header, (), takeovers or None))
         move_whole(spool / PACKING, spool / PACKED)
     for name in (spool / PACKED).read_text().split() if (spool / PACKED).exists() else ():
         for suffix in (MANIFEST, ARRAYS):
@@ -101,9 +101,9 @@ def _group_alike(manifests: Sequence[Manifest]) -> Iterator[list[Manifest]]:
     """Yield groups with the same players and search, each as large as fits in a shard."""
     groups: dict[object, list[Manifest]] = {}
     for manifest in manifests:
-        head = manifest.head
-        search = json.dumps(dict(head.search), sort_keys=True)
-        kind = (tuple(it.sha256 for it in head.players), search, manifest.takeovers is None)
+        header = manifest.header
+        search = json.dumps(dict(header.search), sort_keys=True)
+        kind = (tuple(it.sha256 for it in header.players), search, manifest.takeovers is None)
         if kind in groups and not _fits([*groups[kind], manifest]):
             yield groups.pop(kind)
         groups.setdefault(kind, []).append(manifest)

@@ -22,7 +22,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state import REASONS
 from ringrift_core.selfplay.columns import Columns, offsets_of, restored
-from ringrift_core.selfplay.manifest import Manifest, ShardHead
+from ringrift_core.selfplay.manifest import Manifest, ShardHeader
 from ringrift_core.selfplay.played_game import FULL, Ending, PlayedGame
 from ringrift_core.selfplay.unfinished_files import BYTES_MAX, parts_of, store_unfinished, unfinished_in, written_at
 from ringrift_core.storage import UnreadableError, read_bounded
@@ -38,13 +38,13 @@ def no_ending(players: int) -> Ending:
     return Ending(hash=0, winner=1, ranks=(1,) * players, reason=REASONS[1], plies=0)
 
 
-def write_unfinished(folder: Path, games: Sequence[PlayedGame], head: ShardHead) -> None:
+def write_unfinished(folder: Path, games: Sequence[PlayedGame], header: ShardHeader) -> None:
     """Write games as a file in a folder; StorageError if that fails."""
     if not games:
         return
     columns = Columns.of(games)
     arrays = columns.pack(FASTEST)
-    manifest = Manifest(BlobRef.of(arrays), head, RULES_DIGEST, columns.count()).dump()
+    manifest = Manifest(BlobRef.of(arrays), header, RULES_DIGEST, columns.count()).dump()
     store_unfinished(folder, json.dumps(json.loads(manifest)).encode() + b"\n" + arrays)
 
 
@@ -66,8 +66,8 @@ def take_unfinished(folder: Path, key: ConfigKey, players: Sequence[str], now_s:
         except (OSError, StorageError):  # taken by another job, damaged, or too large
             path.unlink(missing_ok=True)
             continue
-        if not is_late and manifest.head.config_key == key and manifest.rules_digest == RULES_DIGEST:
-            return _seated(_games_of(columns, key.players), [it.sha256 for it in manifest.head.players], players)
+        if not is_late and manifest.header.config_key == key and manifest.rules_digest == RULES_DIGEST:
+            return _seated(_games_of(columns, key.players), [it.sha256 for it in manifest.header.players], players)
     return []
 
 

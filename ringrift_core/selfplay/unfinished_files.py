@@ -25,7 +25,7 @@ def store_unfinished(folder: Path, content: bytes) -> None:
     """Store what is, or was, the content of such a file; StorageError if it is invalid or cannot be written."""
     manifest, _ = parts_of(content)
     make_folder(folder)
-    write_whole(folder / f"{manifest.head.config_key}-{manifest.stem}{SUFFIX}", content)
+    write_whole(folder / f"{manifest.header.config_key}-{manifest.stem}{SUFFIX}", content)
     for path in unfinished_in(folder)[FILES_MAX:]:
         path.unlink(missing_ok=True)
 

@@ -67,8 +67,8 @@ class EvaluatorCache:
             if old is not None:
                 self._retired.append(old)
         self._loaded[key, CHAMPION] = NamedEvaluator(CHAMPION, checkpoint.sha256, evaluator, evaluator.batch)
-        head = checkpoint.head
-        return ServedPlayer(name=CHAMPION, sha256=checkpoint.sha256, version=head.version, elo=head.elo)
+        header = checkpoint.head
+        return ServedPlayer(name=CHAMPION, sha256=checkpoint.sha256, version=header.version, elo=header.elo)
 
     def release_retired(self, in_use: InUse) -> None:
         """Free the GPU memory of earlier champions whose searches have ended."""

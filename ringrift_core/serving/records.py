@@ -9,7 +9,7 @@ from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.record import GameRecord, parse_head
+from ringrift_core.game.record import GameRecord, parse_header
 from ringrift_core.play.records import BoardShape, LegalPly, Phase, PlayRecord
 from ringrift_core.players.levels import LevelName
 from ringrift_core.search.settings import NEWEST_SEARCH
@@ -63,7 +63,7 @@ class PositionRequest(BaseModel):
     @property
     def key(self) -> ConfigKey:
         """The board and the number of players; RulesError if the game is unknown."""
-        return ConfigKey.parse_typed(self.game or "") if self.record is None else parse_head(self.record).key
+        return ConfigKey.parse_typed(self.game or "") if self.record is None else parse_header(self.record).key
 
 
 class MoveRequest(PositionRequest):

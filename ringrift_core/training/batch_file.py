@@ -16,7 +16,7 @@ from ringrift_core.errors import InvariantError
 from ringrift_core.training.block_layout import BlockLayout
 
 SLOT_BYTES = 1 << 34  # from one slot to the next; only what is written takes memory
-HEAD_BYTES = 4096  # for the layout, before the arrays
+HEADER_BYTES = 4096  # for the layout, before the arrays
 
 
 class BatchFile:
@@ -28,21 +28,21 @@ class BatchFile:
     def write(self, slot: int, arrays: Mapping[str, npt.NDArray[Any]]) -> int:
         """Write a batch; returns its size in bytes."""
         layout, first = BlockLayout.of(arrays), slot * SLOT_BYTES
-        self._write(first, layout.dump().ljust(HEAD_BYTES))
+        self._write(first, layout.dump().ljust(HEADER_BYTES))
         for name, place in layout.places.items():
             content = np.ascontiguousarray(arrays[name]).reshape(-1).view(np.uint8)
-            self._write(first + HEAD_BYTES + place.first, content.data)
-        return HEAD_BYTES + layout.size_bytes
+            self._write(first + HEADER_BYTES + place.first, content.data)
+        return HEADER_BYTES + layout.size_bytes
 
     def layout(self, slot: int) -> BlockLayout:
         """The layout of the batch in a slot."""
-        return BlockLayout.parse(os.pread(self._file, HEAD_BYTES, slot * SLOT_BYTES))
+        return BlockLayout.parse(os.pread(self._file, HEADER_BYTES, slot * SLOT_BYTES))
 
     def read(self, slot: int, block: npt.NDArray[np.uint8]) -> None:
         """Fill a block of the layout's size with the arrays of the batch in a slot."""
         done = 0
         while done < len(block):  # a single call reads at most 2 GiB
-            count = self._read_into(block[done:].data, slot * SLOT_BYTES + HEAD_BYTES + done)
+            count = self._read_into(block[done:].data, slot * SLOT_BYTES + HEADER_BYTES + done)
             if count == 0:
                 raise InvariantError(f"slot {slot} of the batch file ends after {done} of {len(block)} bytes")
             done += count

@@ -14,11 +14,11 @@ ROUNDS = 16  # of a run; each costs two transfers of the weights for each helper
 START = "start.weights"  # from which all machines begin a round
 CHANGE = "change.weights"  # that a helper has made to them
 CLOSED = "closed.json"  # ends a round, and asks for the next one
-HEAD_BYTES_MAX = 1024
+HEADER_BYTES_MAX = 1024
 CLOSED_BYTES_MAX = 1 << 16
 
 
-class RoundHead(BaseModel):
+class RoundHeader(BaseModel):
     """The first line of a file of weights, or of changes to them."""
 
     model_config = ConfigDict(frozen=True, extra="ignore", allow_inf_nan=False)
@@ -38,11 +38,11 @@ class ClosedRound(BaseModel):
     helpers: Annotated[int, Field(ge=0)]  # in the next round
 
 
-def read_round_head(path: Path) -> RoundHead:
+def read_round_header(path: Path) -> RoundHeader:
     """Read the first line of a file of weights; StorageError when it is another file."""
     try:
         with path.open("rb") as file:
-            return RoundHead.model_validate_json(file.readline(HEAD_BYTES_MAX))
+            return RoundHeader.model_validate_json(file.readline(HEADER_BYTES_MAX))
     except OSError as error:
         raise StorageError(f"{path}: cannot be read ({error.strerror})") from error
     except ValidationError:

@@ -16,7 +16,7 @@ from torch import Tensor
 
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import read_bounded, write_whole
-from ringrift_core.training.round_files import HEAD_BYTES_MAX, RoundHead, read_round_head
+from ringrift_core.training.round_files import HEADER_BYTES_MAX, RoundHeader, read_round_header
 
 STORED = np.dtype("<i2")  # the bits of a bfloat16; helpers return only changes, so the run's weights are never rounded
 
@@ -48,19 +48,19 @@ class ChangeMerger:
         return mean + kept * self._momentum
 
 
-def write_weights(path: Path, head: RoundHead, weights: Tensor) -> None:
+def write_weights(path: Path, header: RoundHeader, weights: Tensor) -> None:
     """Replace a file of weights atomically."""
     bits = weights.bfloat16().view(torch.int16).numpy().astype(STORED)
-    write_whole(path, head.model_dump_json().encode() + b"\n" + bits.tobytes())
+    write_whole(path, header.model_dump_json().encode() + b"\n" + bits.tobytes())
 
 
-def read_weights(path: Path, count: int) -> tuple[RoundHead, Tensor]:
+def read_weights(path: Path, count: int) -> tuple[RoundHeader, Tensor]:
     """Read a file from another machine; StorageError unless it has `count` finite weights."""
-    head, size_bytes = read_round_head(path), count * STORED.itemsize
-    content = read_bounded(path, HEAD_BYTES_MAX + size_bytes).partition(b"\n")[2]
+    header, size_bytes = read_round_header(path), count * STORED.itemsize
+    content = read_bounded(path, HEADER_BYTES_MAX + size_bytes).partition(b"\n")[2]
     if len(content) != size_bytes:
         raise StorageError(f"{path}: the weights are for a different net")
     weights = torch.from_numpy(np.frombuffer(content, STORED).astype(np.int16)).view(torch.bfloat16)
     if not weights.isfinite().all():
         raise StorageError(f"{path}: some weights are NaN or infinite")
-    return head, weights
+    return header, weights

@@ -18,8 +18,8 @@ from ringrift_core.errors import StorageError
 from ringrift_core.storage import COPY_BYTES, make_folder
 from ringrift_core.training.run_folder import JOURNAL, RUN, SAVED, STATE, WINDOW
 
-HEAD = "copy.json"
-HEAD_BYTES_MAX = 4096
+HEADER_FILE = "copy.json"
+HEADER_BYTES_MAX = 4096
 FILES = (RUN, WINDOW, STATE, SAVED, JOURNAL)
 
 
@@ -37,13 +37,13 @@ class RunCopy(BaseModel):
 def copied_bytes(folder: Path) -> int:
     """The size that a copy of the run in a folder has at most; StorageError when a file is missing."""
     with _as_storage_errors(folder):
-        return sum((folder / name).stat().st_size for name in FILES) + 2 * HEAD_BYTES_MAX
+        return sum((folder / name).stat().st_size for name in FILES) + 2 * HEADER_BYTES_MAX
 
 
-def pack_run(folder: Path, target: Path, head: RunCopy) -> None:
+def pack_run(folder: Path, target: Path, header: RunCopy) -> None:
     """Write a copy of the run in a folder; the run may be working. StorageError when a file is missing."""
     with _as_storage_errors(target), ZipFile(target, "w", ZIP_STORED) as archive:
-        archive.writestr(HEAD, head.model_dump_json())
+        archive.writestr(HEADER_FILE, header.model_dump_json())
         for name in FILES:
             archive.write(folder / name, name)
 
@@ -51,7 +51,7 @@ def pack_run(folder: Path, target: Path, head: RunCopy) -> None:
 def read_run_copy(path: Path) -> RunCopy:
     """Read the head of a copy; StorageError when the file is not a copy of a run."""
     with _opened(path) as archive:
-        return RunCopy.model_validate_json(archive.read(HEAD))
+        return RunCopy.model_validate_json(archive.read(HEADER_FILE))
 
 
 def unpack_run(path: Path, folder: Path) -> None:
@@ -68,9 +68,9 @@ def _opened(path: Path) -> Iterator[ZipFile]:
     """Open a copy that another node may have made: exactly the expected files, none larger than the archive."""
     with _as_storage_errors(path), ZipFile(path) as archive:
         found, size = archive.infolist(), path.stat().st_size
-        is_copy = sorted(it.filename for it in found) == sorted((HEAD, *FILES))
+        is_copy = sorted(it.filename for it in found) == sorted((HEADER_FILE, *FILES))
         is_plain = all(it.compress_type == ZIP_STORED and it.file_size <= size for it in found)
-        if not is_copy or not is_plain or archive.getinfo(HEAD).file_size > HEAD_BYTES_MAX:
+        if not is_copy or not is_plain or archive.getinfo(HEADER_FILE).file_size > HEADER_BYTES_MAX:
             raise StorageError(f"{path}: not a training run archive")
         yield archive
 

@@ -37,7 +37,7 @@ class FoundShard:
     @property
     def at(self) -> int:
         """When it was made, in unix seconds."""
-        return int(self.manifest.head.created_at.timestamp())
+        return int(self.manifest.header.created_at.timestamp())
 
     @property
     def rows(self) -> int:
@@ -108,7 +108,7 @@ class Survey:
             manifest = replace(manifest, parts=())
             it = self._found.setdefault(stem, FoundShard(manifest, parts))
             if it.paths:
-                it.manifest = min(it.manifest, manifest, key=lambda it: (it.head.created_at, it.dump()))
+                it.manifest = min(it.manifest, manifest, key=lambda it: (it.header.created_at, it.dump()))
             it.paths.append(path)
         return self._found.get(stem)
 
@@ -119,7 +119,7 @@ class Survey:
         except ShardError as error:
             self.refused[path] = reason_of(path, error)
             return None
-        if manifest.head.config_key != self._key:
+        if manifest.header.config_key != self._key:
             return None
         if manifest.rules_digest != RULES_DIGEST:
             self.refused[path] = (

@@ -182,7 +182,7 @@ def commit_window(
             refuse_older_data(store.folders)
             raise StorageError(f"{where}; create some with `ringrift selfplay`")
         raise StorageError(f"{where}; {refused[0][0]}: {refused[0][1]}")
-    newest = chosen[0].manifest.head.created_at
+    newest = chosen[0].manifest.header.created_at
     if age_max is not None and now - newest > age_max:
         hours = (now - newest).total_seconds() / 3600
         raise StorageError(
@@ -198,7 +198,7 @@ def commit_window(
         rules_digest=RULES_DIGEST,
         shards=tuple(_named(it, inspector.duplicates[it.sha256]) for it in chosen),
         newest_at=newest,
-        oldest_at=chosen[-1].manifest.head.created_at,
+        oldest_at=chosen[-1].manifest.header.created_at,
         games_total=sum(it.manifest.counts.games for it in known) * rows_total // sum(it.rows for it in known),
         rows_total=rows_total,
         evaluations_total=_evaluations(known, rows_total, past),
@@ -236,7 +236,7 @@ def _evaluations(shards: list[FoundShard], rows_total: int, past: Past) -> int:
     Where these are not all, the rows made since the parent was trained count as much as those of nets in `shards`.
     """
     by_nets = [it for it in shards if it.manifest.searched_by_net]
-    counted = sum(it.manifest.head.evaluations for it in by_nets)
+    counted = sum(it.manifest.header.evaluations for it in by_nets)
     if sum(it.rows for it in shards) >= rows_total:
         return counted
     since = past if past.samples <= rows_total else Past()

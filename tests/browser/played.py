@@ -19,7 +19,7 @@ from ringrift_core.play.records import (
     Choice,
     DecidedPosition,
     DecisivePositionsResponse,
-    GameHead,
+    GameMetadata,
     GameRow,
     GamesResponse,
     LiveGamesResponse,
@@ -191,5 +191,5 @@ def decided() -> DecisivePositionsResponse:
 
 def row_of(game: Recording) -> GameRow:
     """A recording in a list."""
-    head = {name: getattr(game, name) for name in GameHead.model_fields}
+    head = {name: getattr(game, name) for name in GameMetadata.model_fields}
     return GameRow(**head, plies=len(game.plies), surprise=92 if game.game == GAMES[0] else 50)

@@ -15,7 +15,7 @@ import pytest
 
 from managers.state.cluster_state import Result
 from managers.state.codec import decode_command, decode_result, encode_command, encode_result
-from managers.state.commands import Body, Command, Finalize, ResumeAll
+from managers.state.commands import Command, CommandPayload, Finalize, ResumeAll
 from managers.state.machine import StateMachine
 from managers.state.refusal import RefusalCode
 from managers.state.schema1.refusals import SENTENCES
@@ -125,5 +125,7 @@ def test_the_logs_have_every_released_command_and_refusal():
                 kinds.add(json.loads(command)["body"]["kind"])
             else:
                 codes.add(result.refusal.code)
-    assert kinds == {body.model_fields["kind"].default for body in get_args(get_args(Body)[0]) if body.SINCE == 1}
+    assert kinds == {
+        body.model_fields["kind"].default for body in get_args(get_args(CommandPayload)[0]) if body.SINCE == 1
+    }
     assert codes == set(SENTENCES)

@@ -25,7 +25,7 @@ from managers.jobs.local_launcher import LocalLauncher
 from managers.log.durable_log import DurableLog
 from managers.pipeline import Pipeline
 from managers.state.cluster_state import ClusterState, Result, StateTransition, TransitionKind
-from managers.state.commands import Body, HaltAll, Promote, ResumeAll
+from managers.state.commands import CommandPayload, HaltAll, Promote, ResumeAll
 from managers.state.jobs import Job
 from managers.state.ports import Leftover, Report
 from managers.state.tasks import GateOptions
@@ -120,7 +120,7 @@ async def live(settings: Settings) -> None:
     say({"down": True})
 
 
-def body_of(order: str, pipeline: Pipeline) -> Body | None:
+def body_of(order: str, pipeline: Pipeline) -> CommandPayload | None:
     """What a person asks of the state."""
     if order == "halt":
         return HaltAll(by="killer", reason="on request")

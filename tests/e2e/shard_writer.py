@@ -18,7 +18,7 @@ import numpy as np
 from ringrift_core.selfplay import shard
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import write_shard
-from tests.played_games import played_games, shard_head
+from tests.played_games import played_games, shard_metadata
 
 LIFE_S_MAX = 0.1  # a writer is killed after a random part of this, from its start; a write takes some milliseconds
 GAP_S = 0.03  # of the planted bug, so long that most kills fall into it
@@ -37,7 +37,7 @@ def write_for_ever(folder: Path, games: list[PlayedGame], first: int) -> None:
     """Write shards that all differ; a name is printed when its write has returned."""
     number = first
     while True:
-        written = write_shard(folder, [replace(game, number=number) for game in games], shard_head())
+        written = write_shard(folder, [replace(game, number=number) for game in games], shard_metadata())
         os.write(sys.stdout.fileno(), f"{written.name}\n".encode())
         number += 1
 
@@ -46,7 +46,7 @@ def main(folder: Path, seed: int, kills: int) -> None:
     """Fork a writer, kill it after a random while, and so on."""
     rng = np.random.default_rng(seed)
     games = played_games(count=6)
-    write_shard(folder / "warm", games, shard_head())
+    write_shard(folder / "warm", games, shard_metadata())
     for kill in range(kills):
         begun, begins = os.pipe()
         writer = os.fork()

@@ -59,7 +59,7 @@ def play(world: World, guest: str, games=4, fault="", seed=0) -> str:
     evaluator = UniformEvaluator() if fault == "targets" else HeuristicEvaluator()
     kind, seed = RandomMoves if fault == "moves" else Selfplay, 100 * seed + int(guest[-1], 16)
     made = played(world.root / "aside", evaluator, kind, seed=seed, games=games, settings=FAST)
-    columns, head, parts = made.columns, replace(made.manifest.head, created_at=NOON), ()
+    columns, head, parts = made.columns, replace(made.manifest.header, created_at=NOON), ()
     match fault:
         case "winners":
             columns = replace(columns, winners=3 - columns.winners)
@@ -174,7 +174,7 @@ def test_a_guest_that_leaves_nothing_to_search_again_is_named_but_not_accused(tm
         for seed, guest in enumerate((A, INVITED)):
             evaluator = HeuristicEvaluator() if kept else UniformEvaluator()
             made = played(tmp_path / "aside", evaluator, seed=seed, games=110, settings=FAST)
-            head = replace(made.manifest.head, created_at=NOON, players=(ShardPlayer("net", NET_DIGEST),))
+            head = replace(made.manifest.header, created_at=NOON, players=(ShardPlayer("net", NET_DIGEST),))
             takeovers = None if kept is None else tuple((made.columns.counts - kept).tolist())
             write_columns(world[guest].folder.shards(GAME), made.columns, head, takeovers=takeovers)
         await world.look(OWNER)

@@ -16,7 +16,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.jobs import JobStatus
 from p2p.backup import external_sync
 from p2p.backup.contents import verify_backup
-from p2p.backup.head import read_head
+from p2p.backup.head import read_backup_header
 from p2p.backup.restore import restore
 from p2p.consensus.state_copy import write_copy
 from p2p.membership.recovery import recover, recoverable
@@ -85,7 +85,7 @@ def test_a_new_cluster_goes_on_with_what_the_old_one_had(old: Path, tmp_path: Pa
             assert all(job.status is JobStatus.QUEUED for job in state.jobs.active.values())
             # while the node runs
             async with asyncio.timeout(2 * INSTALLED_S):
-                while read_head(backup).cluster_id != state.cluster_id:  # noqa: ASYNC110 - another process writes it
+                while read_backup_header(backup).cluster_id != state.cluster_id:  # noqa: ASYNC110 - another process writes it
                     await asyncio.sleep(0.1)
             (previous,) = (backup / "previous").iterdir()
             assert json.loads((previous / "state.json").read_text()) == old_state

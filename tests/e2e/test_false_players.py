@@ -61,7 +61,7 @@ def test_a_guest_whose_games_do_not_replay_is_accused_until_a_person_lets_it_go_
         await world.look()
         made = read_shard(shard(world[LIAR].folder.root / "aside"))
         turned = replace(made.columns, winners=3 - made.columns.winners)
-        write_columns(world[LIAR].folder.shards(GAME), turned, made.manifest.head)
+        write_columns(world[LIAR].folder.shards(GAME), turned, made.manifest.header)
         await world.look()
         assert "winner" in accused_by(world, "n1", "n2")[LIAR]
         monkeypatch.setattr(withdrawn_guests, "LET_GO_S", -1.0)

@@ -25,7 +25,7 @@ from ringrift_core.registry import ModelRegistry
 from ringrift_core.selfplay.shard import write_shard
 from tests.e2e.loop_process import GAME, tiny
 from tests.e2e.test_loop_faults import World, node
-from tests.played_games import played_games, shard_head
+from tests.played_games import played_games, shard_metadata
 from tests.unit.managers.fake_nvml import FakeCard, FakeNvml
 from tests.unit.registry.nets import saved_net
 from tests.waiting import until
@@ -41,7 +41,7 @@ async def node_with_net(tmp_path: Path, cores: int) -> AsyncIterator[tuple[Pipel
     nets.mkdir()
     net = saved_net(nets, 1)
     version = ModelRegistry(folder.models).register(net.path, NOW)
-    write_shard(folder.shards(GAME), played_games(GAME, 16, 1), shard_head(GAME, created_at=NOW))
+    write_shard(folder.shards(GAME), played_games(GAME, 16, 1), shard_metadata(GAME, created_at=NOW))
     added = AddNet(
         game=GAME, sha256=net.sha256, size_bytes=version.size_bytes, arch=version.arch, version=1, parent=None
     )

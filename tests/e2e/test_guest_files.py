@@ -34,7 +34,7 @@ def replacing(node: Node, stems: Sequence[str], first: int = 20) -> str:
     counts = made.manifest.counts
     rows = [counts.samples, *[0] * (len(stems) - 1)]
     parts = tuple(ShardPart(stem, 1, row, 0) for stem, row in zip(stems, rows, strict=True))
-    return write_columns(node.folder.shards(GAME), made.columns, made.manifest.head, parts).stem
+    return write_columns(node.folder.shards(GAME), made.columns, made.manifest.header, parts).stem
 
 
 def real(node: Node, number: int) -> str:
@@ -77,7 +77,7 @@ def test_a_merged_shard_cannot_hide_further_games_behind_its_checked_parts(tmp_p
         first, second = real(world[GUEST], 0), real(world[GUEST], 1)
         whole = read_shard(shard(tmp_path / "aside", games(count=40)))
         parts = ShardPart(first, 2, 0, 0), ShardPart(second, 38, whole.manifest.counts.samples, 0)
-        write_columns(world[GUEST].folder.shards(GAME), whole.columns, whole.manifest.head, parts)
+        write_columns(world[GUEST].folder.shards(GAME), whole.columns, whole.manifest.header, parts)
         await world.look()
         assert world["n1"].shards() == {first, second}
 

@@ -36,7 +36,7 @@ from ringrift_core.selfplay.shard import write_shard
 from ringrift_core.storage import TEMPORARY
 from tests.e2e.loop_process import GAME, tiny
 from tests.lone_node import lone_pipeline
-from tests.played_games import played_games, shard_head
+from tests.played_games import played_games, shard_metadata
 from tests.unit.registry.nets import saved_net
 from tests.waiting import until
 
@@ -201,7 +201,7 @@ def test_without_torch_training_says_so_and_the_other_selfplay_goes_on(tmp_path:
         tmp_path, {"node.cores": 2, "games": (GAME, OTHER), "selfplay.bootstrap_games": 16, "jobs.attempts_max": 1}
     )
     made_at = datetime(2026, 1, 31, tzinfo=UTC)
-    write_shard(NodeFolder(tmp_path).shards(GAME), played_games(GAME, 16, 1), shard_head(GAME, created_at=made_at))
+    write_shard(NodeFolder(tmp_path).shards(GAME), played_games(GAME, 16, 1), shard_metadata(GAME, created_at=made_at))
 
     async def run() -> None:
         async with node(settings, world) as pipeline:
@@ -238,7 +238,9 @@ def test_shards_that_cannot_be_counted_are_told_and_counted_later(tmp_path: Path
     settings = tiny(tmp_path, {"node.disable_local_tasks": True})
     folder = NodeFolder(tmp_path)
     write_shard(
-        folder.shards(GAME), played_games(GAME, 16, 1), shard_head(GAME, created_at=datetime(2026, 1, 31, tzinfo=UTC))
+        folder.shards(GAME),
+        played_games(GAME, 16, 1),
+        shard_metadata(GAME, created_at=datetime(2026, 1, 31, tzinfo=UTC)),
     )
     folder.shard_index.mkdir()
 

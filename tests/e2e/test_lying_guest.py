@@ -20,7 +20,7 @@ from managers.cluster.sightings import NodeReport
 from managers.cluster.versions import PRESENT
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import Body, Command, Complete, CountData, Join, Start
+from managers.state.commands import Command, CommandPayload, Complete, CountData, Join, Start
 from managers.state.learners import DataCount
 from managers.state.tasks import GauntletOutcome, GauntletTask, TrainingOutcome
 from p2p.api.cluster_reach_api import cluster_reach_handlers
@@ -83,7 +83,7 @@ class Liar:
         self.session = int(1000 * time.time())
         self.asked = 0
 
-    async def say(self, body: Body) -> None:
+    async def say(self, body: CommandPayload) -> None:
         self.asked += 1
         command = Command(client=f"{self.name}/1/lies", sequence=self.asked, at=time.time(), body=body)
         answer = await self.post("/cluster/propose", command.model_dump_json())

@@ -92,7 +92,7 @@ def test_a_job_changes_its_net_twice_and_loses_no_game(tmp_path: Path, command: 
         process.send_signal(signal.SIGTERM)
         done = until("done")
     shards = whole_shards(tmp_path)
-    players = {shard.manifest.head.players[0].sha256 for shard in shards}
+    players = {shard.manifest.header.players[0].sha256 for shard in shards}
     assert players >= {digests[0]}
     assert len(players) == NETS
     written = [number for shard in shards for number in shard.columns.numbers.tolist()]

@@ -21,14 +21,14 @@ from p2p.exchange import helper_team
 from p2p.exchange.exchange import Exchange
 from p2p.exchange.round_transfer import WeightsRef
 from p2p.net.node_calls import CallRefused
-from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, RoundHead
+from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, RoundHeader
 from tests.commanded import training
 from tests.exchange_files import fresh, intake_of
 from tests.mesh_nodes import Mesh
 from tests.unit.managers.jobs.test_job_manager import Node
 
 OTHERS = ("n2", "n3", "n4")
-WEIGHTS = RoundHead(step=1, steps=1, seconds=0, learning_rate=1).model_dump_json() + "\nweights"
+WEIGHTS = RoundHeader(step=1, steps=1, seconds=0, learning_rate=1).model_dump_json() + "\nweights"
 
 
 async def until(what):

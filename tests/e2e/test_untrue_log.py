@@ -14,7 +14,7 @@ from managers.log.durable_log import DurableLog
 from managers.log.log_files import DiskFiles
 from managers.runtime.node_folder import NodeFolder
 from managers.state.bounds import COUNT_MAX
-from managers.state.commands import Assign, Body, Command, Complete, CountData, Enqueue, Join, encode
+from managers.state.commands import Assign, Command, CommandPayload, Complete, CountData, Enqueue, Join, encode
 from managers.state.learners import DataCount
 from managers.state.tasks import GateOptions
 from tests.commanded import GAME, GAME_OF_THREE, digest, gauntlet_outcome, training, training_outcome
@@ -26,7 +26,7 @@ SETTINGS = (
 )  # fmt: skip
 
 
-def claims() -> Iterator[Body]:
+def claims() -> Iterator[CommandPayload]:
     """What the member w says, and a leader that believes it; each job is named after the seq that queues it."""
     most = DataCount(games=COUNT_MAX, rows=COUNT_MAX, evaluations=COUNT_MAX)
     yield Join(node="w", session=1, cores=COUNT_MAX, gpus=COUNT_MAX, memory_bytes=COUNT_MAX)

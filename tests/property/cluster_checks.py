@@ -72,7 +72,7 @@ def check_jobs(before: ClusterState, after: ClusterState) -> None:
         assert job.fence == (old.fence if old.status in ASSIGNED else after.seq)
 
 
-def check_champions(before: ClusterState, body: asked.Body, after: ClusterState) -> None:
+def check_champions(before: ClusterState, body: asked.CommandPayload, after: ClusterState) -> None:
     """A champion changes by a promotion or a rollback that expected the one there was."""
     for game in {*before.learners, *after.learners}:
         old, new = before.learner(game), after.learner(game)

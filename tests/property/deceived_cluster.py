@@ -36,7 +36,7 @@ from managers.report.status import Sight, status_of
 from managers.report.status_records import encode_status
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Body, Command, Found, Join, TakeRole, encode
+from managers.state.commands import Command, CommandPayload, Found, Join, TakeRole, encode
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from managers.state.schema import SCHEMA_NEWEST
@@ -196,14 +196,14 @@ class Leader:
             lambda state: seen.expired(state, self.at),
         )
 
-    def do(self, body: Body) -> Result:
+    def do(self, body: CommandPayload) -> Result:
         """A command of the leader itself."""
         self._sequence += 1
         return self.log.apply(
             encode(Command(version=SCHEMA_NEWEST, client="v/1/X", sequence=self._sequence, at=self.at, body=body))
         )
 
-    async def _admit(self, body: Body) -> Result:
+    async def _admit(self, body: CommandPayload) -> Result:
         return self.do(body)
 
     async def post(self, path: str, sender: str, content: bytes) -> bool:

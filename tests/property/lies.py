@@ -161,7 +161,7 @@ class Member:
     def _one(self, choices: Sequence[Any]) -> Any:
         return choices[int(self._rng.integers(len(choices)))]
 
-    def _command(self, body: asked.Body) -> asked.Command:
+    def _command(self, body: asked.CommandPayload) -> asked.Command:
         client = f"{self.name}/1/{self._turns}"  # a new one each time: the last may have used up its numbers
         return asked.Command(version=SCHEMA_NEWEST, client=client, sequence=1, at=self._leader.at, body=body)
 
@@ -171,7 +171,7 @@ class Member:
             public_key=key_of(self.name).text, addresses=(f"{self.name}:8770",), rules=PRESENT.rules,
         )  # fmt: skip
 
-    def _about_itself(self) -> asked.Body:
+    def _about_itself(self) -> asked.CommandPayload:
         match int(self._rng.integers(12)):
             case 0:
                 return self._join(self.session + 1)
@@ -190,7 +190,7 @@ class Member:
         more = DataCount(games=games, rows=rows, newest_at=self._leader.at)
         return asked.CountData(game=GAME, node=self.name, count=more)
 
-    def _about(self, job: Job) -> asked.Body:
+    def _about(self, job: Job) -> asked.CommandPayload:
         match int(self._rng.integers(8)):
             case 0:
                 return asked.Start(job=job.id, fence=job.fence)

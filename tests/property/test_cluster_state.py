@@ -120,13 +120,13 @@ class Commands(RuleBasedStateMachine):
             check_round_trip(self.state)
         return result.job
 
-    def ask(self, body: asked.Body, skip: int = 1, epoch: int | None = None) -> str | None:
+    def ask(self, body: asked.CommandPayload, skip: int = 1, epoch: int | None = None) -> str | None:
         """The next command of some client."""
         client = self.dice.one(CLIENTS)
         self.sequences[client] = self.sequences.get(client, 0) + skip
         return self.give(client, self.sequences[client], body, epoch)
 
-    def give(self, client: str, sequence: int, body: asked.Body, epoch: int | None = None) -> str | None:
+    def give(self, client: str, sequence: int, body: asked.CommandPayload, epoch: int | None = None) -> str | None:
         command = asked.Command(client=client, sequence=sequence, at=self.at, epoch=epoch, body=body)
         content = encode_command(command, self.state)
         return self.send(content, asked.decode(content))
@@ -185,7 +185,7 @@ class Commands(RuleBasedStateMachine):
         dice = self.roll(seed)
         node = dice.one(NODES)
         session, off = self.session(node), dice.one((0, 1, 1, 2))
-        bodies: Sequence[asked.Body] = (
+        bodies: Sequence[asked.CommandPayload] = (
             asked.Join(node=node, session=session + off, cores=4, public_key=self.key(node)),
             asked.Join(
                 node=node, session=session + off, cores=8, gpus=1, public_key=self.key(node), raft_address="h:1"
@@ -280,7 +280,7 @@ class Commands(RuleBasedStateMachine):
             node = self.ready()
             self.ask(asked.Assign(job=found.id, node=node, session=self.session(node) + dice.one((0, 0, 0, 1))))
 
-    def orders(self, job: Job, fence: int) -> Sequence[asked.Body]:
+    def orders(self, job: Job, fence: int) -> Sequence[asked.CommandPayload]:
         """What nodes and people say of a job that is assigned, now and then with an outcome of another kind."""
         outcome = self.outcome(job, self.dice.one(NETS), self.dice.one(VERDICTS), self.dice.one(STEMS))
         wrong = commanded.canary_outcome() if job.kind == "selfplay" else commanded.selfplay_outcome()
@@ -315,7 +315,7 @@ class Commands(RuleBasedStateMachine):
         fence = self.state.seq
         if dice.often():
             self.ask(asked.Start(job=found.id, fence=fence))
-        ends: Sequence[asked.Body] = (
+        ends: Sequence[asked.CommandPayload] = (
             asked.Join(node=node, session=session + 1, cores=4, public_key=self.key(node)),
             asked.Expire(node=node, session=session),
             asked.Leave(node=node),
@@ -463,7 +463,7 @@ class Commands(RuleBasedStateMachine):
         dice = self.roll(seed)
         game, net, number = dice.one(list(GAMES)), dice.one(NETS), dice.one(range(4))
         data = DataCount(games=number, rows=3 - number, evaluations=number, newest_at=number / 2)
-        bodies: Sequence[asked.Body] = (
+        bodies: Sequence[asked.CommandPayload] = (
             asked.CountData(game=game, node=dice.one(NODES), count=data),
             asked.AddNet(game=game, sha256=net, size_bytes=3, version=0, parent=None),
             asked.HoldRollbacks(game=game, reason=dice.one(("", "two in a day", "three in a day"))),

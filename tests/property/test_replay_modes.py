@@ -8,14 +8,14 @@ import sys
 import pytest
 
 from ringrift_core.selfplay.shard import write_shard
-from tests.played_games import played_games, shard_head
+from tests.played_games import played_games, shard_metadata
 from tests.property.shard_rows import SPOILT, digests
 from tests.tidy import ROOT
 
 
 @pytest.mark.parametrize("key", ["hex8_2p", "square8_3p"])
 def test_guarded_kernels_give_the_same_rows(tmp_path, key):
-    path = write_shard(tmp_path, played_games(key, 1), shard_head(key))
+    path = write_shard(tmp_path, played_games(key, 1), shard_metadata(key))
     done = subprocess.run(
         [sys.executable, "-m", "tests.property.shard_rows", str(path)],
         env={**os.environ, "NUMBA_DISABLE_JIT": "1"},

@@ -16,7 +16,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.columns import Columns
 from ringrift_core.selfplay.manifest import Manifest
 from ringrift_core.selfplay.shard import Shard, read_shard, write_shard
-from tests.played_games import played_games, shard_head
+from tests.played_games import played_games, shard_metadata
 from tests.property import SCALE
 
 NAMES = [column.name for column in fields(Columns)]
@@ -25,7 +25,7 @@ NAMES = [column.name for column in fields(Columns)]
 @cache
 def original() -> tuple[bytes, Manifest]:
     with TemporaryDirectory() as folder:
-        path = write_shard(Path(folder), played_games(count=2), shard_head())
+        path = write_shard(Path(folder), played_games(count=2), shard_metadata())
         return path.read_bytes(), read_shard(path).manifest
 
 

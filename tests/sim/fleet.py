@@ -19,7 +19,7 @@ from managers.rental.life_cycle import RoleGrant, taken_over
 from managers.rental.provider import MachineOrder
 from managers.rental.traffic import GB, INSTALL_GB, READING_S, TrafficReading
 from managers.rental.view_builder import Observations, build_cluster_view
-from managers.state.commands import Body, Drain, Invite, Leave
+from managers.state.commands import CommandPayload, Drain, Invite, Leave
 from managers.state.members import Origin
 from p2p.exchange.net_retention import ENDED_RUNS_BYTES
 from p2p.rental.renter import LOOK_S, Renter
@@ -108,7 +108,7 @@ class Fleet:
     async def forget(self, node: str) -> None:
         await self._write(Leave(node=node))
 
-    async def _write(self, body: Body) -> None:
+    async def _write(self, body: CommandPayload) -> None:
         applied = asyncio.Event()
         self._client.propose(body, lambda _: applied.set())
         await applied.wait()

@@ -39,7 +39,7 @@ from managers.runtime.condition import Condition
 from managers.runtime.live_settings import LiveSettings
 from managers.state.apply import apply
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
-from managers.state.commands import AddNet, Body, Cancel, Command, HaltAll, Promote, ResumeAll, decode, encode
+from managers.state.commands import AddNet, Cancel, Command, CommandPayload, HaltAll, Promote, ResumeAll, decode, encode
 from managers.state.learners import NetStatus
 from managers.state.machine import StateMachine
 from managers.state.schema import SCHEMA_NEWEST
@@ -259,7 +259,7 @@ class Client:
         self._name = name
         self._reachable = reachable
         self._sequence = 0
-        self._queue: list[tuple[Body, Callable[[Result], None]]] = []
+        self._queue: list[tuple[CommandPayload, Callable[[Result], None]]] = []
         self._asking = False
         self.ended = False  # nobody asks any more; what was sent may still arrive
 
@@ -268,7 +268,7 @@ class Client:
         """Whether something is asked that has no answer yet."""
         return bool(self._queue)
 
-    def propose(self, body: Body, then: Callable[[Result], None] = lambda _: None) -> None:
+    def propose(self, body: CommandPayload, then: Callable[[Result], None] = lambda _: None) -> None:
         """Ask, and go on with the answer."""
         self._queue.append((body, then))
         if not self._asking:

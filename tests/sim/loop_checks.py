@@ -6,7 +6,7 @@ from config.schema import Settings
 from managers.deciders.job_memory import job_bytes
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
-from managers.state.commands import Assign, Body, Command, Complete, Enqueue, Promote, RollBack
+from managers.state.commands import Assign, Command, CommandPayload, Complete, Enqueue, Promote, RollBack
 from managers.state.jobs import Job
 from managers.state.learners import Learner
 from managers.state.tasks import GauntletTask, TrainingTask
@@ -51,7 +51,7 @@ class Checks:
             if learner is not before.learners.get(game):
                 self._learner(before.learner(game), learner)
 
-    def _commanded(self, before: ClusterState, body: Body, after: ClusterState) -> None:
+    def _commanded(self, before: ClusterState, body: CommandPayload, after: ClusterState) -> None:
         match body:
             case Complete():
                 self._completed(before, after, body)

@@ -20,7 +20,7 @@ from managers.promotion.net_intake import version_path
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint import save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.registry.admission import admit_read
 from tests.soak.servers import NAMES, Servers, crown, hindered, servers
@@ -41,7 +41,7 @@ def nets(models: Path, net: Net, seconds: float, turn: int) -> list[str]:
     found, count = list[str](), 1 + int(seconds / LEAST_S)
     for number in range(count):
         now = datetime.now(UTC)
-        save_checkpoint(path := models / "new.pth", net, CheckpointHead(turn * count + number, now.isoformat()))
+        save_checkpoint(path := models / "new.pth", net, CheckpointMetadata(turn * count + number, now.isoformat()))
         known = admit_read(models, path, net.key, now, lambda _: True)
         assert known is not None, "every checkpoint says what it is"
         found.append(known.sha256)

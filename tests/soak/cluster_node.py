@@ -17,7 +17,7 @@ from managers.deciders.promotion_controller import PromotionController
 from managers.runtime import resource_watch
 from managers.state import jobs as queue
 from managers.state.cluster_state import Result
-from managers.state.commands import Body, Complete
+from managers.state.commands import CommandPayload, Complete
 from managers.state.jobs import Job, Jobs
 from managers.state.leadership import Leadership
 from managers.state.members import LEADER
@@ -58,7 +58,7 @@ def lax(jobs: Jobs, job: str, _fence: int) -> Job:
 def twice(propose: Any) -> Any:
     """A proposer that has each completion written twice."""
 
-    async def proposed(self: Proposer, body: Body) -> Result:
+    async def proposed(self: Proposer, body: CommandPayload) -> Result:
         answer: Result = await propose(self, body)
         return await propose(self, body) if isinstance(body, Complete) else answer
 

@@ -29,7 +29,7 @@ def turned(folder: Path, *written: Any) -> Path:
     made = read_shard(path)
     for each in (path, path.with_suffix(".json")):
         each.unlink()
-    return write_columns(folder, replace(made.columns, winners=3 - made.columns.winners), made.manifest.head)
+    return write_columns(folder, replace(made.columns, winners=3 - made.columns.winners), made.manifest.header)
 
 
 def under_its_name(model: str, key: ConfigKey, **options: Any) -> NamedEvaluator:

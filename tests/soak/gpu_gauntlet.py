@@ -42,7 +42,7 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
     from ringrift_core.evaluation.series import Series
     from ringrift_core.nn import tuning
     from ringrift_core.nn.checkpoint import save_checkpoint
-    from ringrift_core.nn.checkpoint_head import CheckpointHead
+    from ringrift_core.nn.checkpoint_head import CheckpointMetadata
     from ringrift_core.nn.fastest import RunSettings
     from ringrift_core.nn.net import Net
     from ringrift_core.players import search_player
@@ -54,7 +54,7 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
     book, now, agents = Book.of(options.game), datetime.now(UTC), []
     for version in (1, 2):
         save_checkpoint(
-            folder / "net.pth", Net(book.key, options.size, version=2), CheckpointHead(version, now.isoformat())
+            folder / "net.pth", Net(book.key, options.size, version=2), CheckpointMetadata(version, now.isoformat())
         )
         agents.append(agent_of(str(folder / "net.pth"), book.key, search=options.search, device="cuda"))
 

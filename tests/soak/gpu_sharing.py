@@ -33,7 +33,7 @@ from ringrift_core.selfplay.shard import write_shard
 from tests.cards.node import add_net, playing_node
 from tests.cards.simulated_gpu import SimulatedGpu
 from tests.e2e.test_loop_faults import jobs
-from tests.played_games import played_games, shard_head
+from tests.played_games import played_games, shard_metadata
 from tests.soak.gpu_ledger import Ledgers, stored_seeds
 from tests.soak.upgrade import ROOT, released_tree
 
@@ -164,7 +164,7 @@ async def measure(folder: Path, scenario: Scenario) -> Result:
                 while not ledgers.seeds:
                     await asyncio.sleep(POLL_S)
                     ledgers.update()
-            write_shard(node.shards(GAME), games, shard_head(GAME, created_at=datetime.now(UTC)))
+            write_shard(node.shards(GAME), games, shard_metadata(GAME, created_at=datetime.now(UTC)))
             result = await watch(folder, gpu, pipeline, scenario, ledgers)
     ledgers.update()
     result.games = len(ledgers.seeds)

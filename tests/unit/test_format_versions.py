@@ -9,7 +9,7 @@ from managers.runtime.node_folder import NodeFolder
 from p2p.node.data_folder import owned
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.unrated import UNRATED, read_unrated, write_unrated
-from ringrift_core.game.record import parse_head
+from ringrift_core.game.record import parse_header
 from ringrift_core.training.run_folder import SAVED, note_saved, saved_step
 
 
@@ -60,6 +60,6 @@ def test_the_saved_step(tmp_path):
 
 def test_a_game_record():
     record = {"bd": "hex8", "n": 2}
-    assert parse_head(record) == parse_head({**record, "record_version": "1"})
+    assert parse_header(record) == parse_header({**record, "record_version": "1"})
     with pytest.raises(RulesError, match="unknown version 2"):
-        parse_head({**record, "record_version": 2})
+        parse_header({**record, "record_version": 2})

@@ -1,26 +1,26 @@
 """Converts commands, results and states between schema 1 and typed fields, subject by subject."""
 
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Body, Complete
+from managers.state.commands import CommandPayload, Complete
 from managers.state.schema1 import canary_players, job_causes, members, net_archs, refusals, training
 
 
-def upgrade_command(body: Body, state: ClusterState) -> Body:
+def upgrade_command(payload: CommandPayload, state: ClusterState) -> CommandPayload:
     """What a command of version 1 means in `state`, which may have any schema."""
-    body = members.upgrade_command(body)
-    body = job_causes.upgrade_command(body)
-    body = net_archs.upgrade_command(body, state)
-    return training.upgrade_command(body)
+    payload = members.upgrade_command(payload)
+    payload = job_causes.upgrade_command(payload)
+    payload = net_archs.upgrade_command(payload, state)
+    return training.upgrade_command(payload)
 
 
-def downgrade_command(body: Body, state: ClusterState) -> Body:  # noqa: ARG001
+def downgrade_command(payload: CommandPayload, state: ClusterState) -> CommandPayload:  # noqa: ARG001
     """A command as version 1 encodes it; what version 1 cannot express is left in place."""
-    body = members.downgrade_command(body)
-    body = job_causes.downgrade_command(body)
-    body = net_archs.downgrade_command(body)
-    if isinstance(body, Complete):  # schema 1 keeps no history of runs
-        body = body.model_copy(update={"curve": ()})
-    return training.downgrade_command(body)
+    payload = members.downgrade_command(payload)
+    payload = job_causes.downgrade_command(payload)
+    payload = net_archs.downgrade_command(payload)
+    if isinstance(payload, Complete):  # schema 1 keeps no history of runs
+        payload = payload.model_copy(update={"curve": ()})
+    return training.downgrade_command(payload)
 
 
 def upgrade_result(result: Result) -> Result:

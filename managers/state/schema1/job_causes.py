@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Body, Fail, Release
+from managers.state.commands import CommandPayload, Fail, Release
 from managers.state.jobs import Job, JobCause, JobStatus
 from managers.state.learners import AbortedGauntlet, NetRecord
 from managers.state.record import shortened
@@ -30,18 +30,18 @@ MEMORY_PHRASES = (  # of release 0.1.0, which has no prefix
 ABORTED_GAUNTLET = re.compile(r"(gauntlet-[a-z0-9_]{1,20}-[0-9]{1,20}) (failed|cancelled|lost): (.*)", re.DOTALL)
 
 
-def upgrade_command(body: Body) -> Body:
+def upgrade_command(payload: CommandPayload) -> CommandPayload:
     """Name the cause of a failure whose message says that memory ran out."""
-    if isinstance(body, Fail | Release) and _is_out_of_memory(body.reason):
-        return body.model_copy(update={"cause": JobCause.OUT_OF_MEMORY})
-    return body
+    if isinstance(payload, Fail | Release) and _is_out_of_memory(payload.reason):
+        return payload.model_copy(update={"cause": JobCause.OUT_OF_MEMORY})
+    return payload
 
 
-def downgrade_command(body: Body) -> Body:
+def downgrade_command(payload: CommandPayload) -> CommandPayload:
     """Move the cause of a failure into its message."""
-    if isinstance(body, Fail | Release) and body.cause is not None:
-        return body.model_copy(update={"reason": _encode_reason(body.reason, body.cause), "cause": None})
-    return body
+    if isinstance(payload, Fail | Release) and payload.cause is not None:
+        return payload.model_copy(update={"reason": _encode_reason(payload.reason, payload.cause), "cause": None})
+    return payload
 
 
 def upgrade_state(state: ClusterState) -> ClusterState:

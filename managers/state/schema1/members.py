@@ -19,8 +19,8 @@ from managers.state.apply import apply
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import (
     AddViewToken,
-    Body,
     Command,
+    CommandPayload,
     Invite,
     Join,
     Leave,
@@ -59,49 +59,53 @@ def new_guest_name(origin: GuestOrigin) -> str:
 # ---- commands ----
 
 
-def upgrade_command(body: Body) -> Body:
+def upgrade_command(payload: CommandPayload) -> CommandPayload:
     """The typed command for one that has exactly the old encoding."""
-    typed: Body = body
-    if isinstance(body, Join) and _is_token(body):
-        if body.spot:
-            origin = _decode_guest_origin(body.node, is_renting=True)
-            typed = Invite(node=body.node, origin=origin, public_key=body.public_key, expires_at=body.session)
+    typed: CommandPayload = payload
+    if isinstance(payload, Join) and _is_token(payload):
+        if payload.spot:
+            origin = _decode_guest_origin(payload.node, is_renting=True)
+            typed = Invite(node=payload.node, origin=origin, public_key=payload.public_key, expires_at=payload.session)
         else:
-            typed = AddViewToken(name=body.node, digest=body.public_key, expires_at=body.session)
-    elif isinstance(body, TakeRole | YieldRole) and body.role.startswith(ADMIN_ROLE_PREFIX):
-        command_type = SetAdminToken if isinstance(body, TakeRole) else RevokeAdminToken
-        typed = command_type(digest=body.role.removeprefix(ADMIN_ROLE_PREFIX), node=body.node, session=body.session)
-    if typed is not body and downgrade_command(typed) == body:
+            typed = AddViewToken(name=payload.node, digest=payload.public_key, expires_at=payload.session)
+    elif isinstance(payload, TakeRole | YieldRole) and payload.role.startswith(ADMIN_ROLE_PREFIX):
+        command_type = SetAdminToken if isinstance(payload, TakeRole) else RevokeAdminToken
+        typed = command_type(
+            digest=payload.role.removeprefix(ADMIN_ROLE_PREFIX), node=payload.node, session=payload.session
+        )
+    if typed is not payload and downgrade_command(typed) == payload:
         return typed
-    if isinstance(body, Join) and is_guest_name(body.node):
-        return body.model_copy(update={"origin": Origin.INVITED})
-    return body
+    if isinstance(payload, Join) and is_guest_name(payload.node):
+        return payload.model_copy(update={"origin": Origin.INVITED})
+    return payload
 
 
-def downgrade_command(body: Body) -> Body:
+def downgrade_command(payload: CommandPayload) -> CommandPayload:
     """The old encoding of a command."""
-    match body:
-        case Join() if is_guest_name(body.node):
-            return body.model_copy(update={"origin": Origin.OWN})
-        case Invite() if body.origin is _decode_guest_origin(body.node, is_renting=True):
-            return Join(node=body.node, session=body.expires_at, cores=0, public_key=body.public_key, spot=True)
+    match payload:
+        case Join() if is_guest_name(payload.node):
+            return payload.model_copy(update={"origin": Origin.OWN})
+        case Invite() if payload.origin is _decode_guest_origin(payload.node, is_renting=True):
+            return Join(
+                node=payload.node, session=payload.expires_at, cores=0, public_key=payload.public_key, spot=True
+            )
         case AddViewToken():
-            return Join(node=body.name, session=body.expires_at, cores=0, public_key=body.digest)
+            return Join(node=payload.name, session=payload.expires_at, cores=0, public_key=payload.digest)
         case SetAdminToken():
-            role = ADMIN_ROLE_PREFIX + body.digest
-            return TakeRole(role=role, node=body.node, session=body.session, lease_s=ADMIN_LEASE_S)
+            role = ADMIN_ROLE_PREFIX + payload.digest
+            return TakeRole(role=role, node=payload.node, session=payload.session, lease_s=ADMIN_LEASE_S)
         case RevokeAdminToken():
-            return YieldRole(role=ADMIN_ROLE_PREFIX + body.digest, node=body.node, session=body.session)
+            return YieldRole(role=ADMIN_ROLE_PREFIX + payload.digest, node=payload.node, session=payload.session)
         case _:
-            return body
+            return payload
 
 
 def apply_command(state: ClusterState, command: Command) -> tuple[ClusterState, Result]:
     """Apply a command to a state of schema 1."""
-    body = downgrade_command(command.body) if command.version == 1 else command.body
-    names_token = getattr(body, "node", None) in state.schema1_members
-    if names_token or isinstance(body, Join | Leave | TakeRole | YieldRole | SetVoters):
-        merged, result = apply(_merge_tables(state), command.model_copy(update={"body": body}))
+    payload = downgrade_command(command.body) if command.version == 1 else command.body
+    names_token = getattr(payload, "node", None) in state.schema1_members
+    if names_token or isinstance(payload, Join | Leave | TakeRole | YieldRole | SetVoters):
+        merged, result = apply(_merge_tables(state), command.model_copy(update={"body": payload}))
         after = upgrade_state(merged)
         if after.members == state.members:  # readers cache by the identity of this table
             after = after.model_copy(update={"members": state.members})

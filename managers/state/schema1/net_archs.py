@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import AddNet, Body, Complete
+from managers.state.commands import AddNet, CommandPayload, Complete
 from managers.state.jobs import Job
 from managers.state.learners import NetRecord
 from managers.state.schema1.records import map_jobs, map_nets
@@ -36,22 +36,26 @@ def guess_arch(game: str, size_bytes: int) -> str:
     return ARCHS[distances.index(min(distances))]
 
 
-def upgrade_command(body: Body, state: ClusterState) -> Body:
+def upgrade_command(payload: CommandPayload, state: ClusterState) -> CommandPayload:
     """Name the architecture of a net that a command adds."""
-    if isinstance(body, AddNet):
-        return _add_arch(body, body.game)
-    if isinstance(body, Complete) and isinstance(body.outcome, TrainingOutcome) and (job := state.jobs.get(body.job)):
-        return body.model_copy(update={"outcome": _add_arch(body.outcome, job.game)})
-    return body
+    if isinstance(payload, AddNet):
+        return _add_arch(payload, payload.game)
+    if (
+        isinstance(payload, Complete)
+        and isinstance(payload.outcome, TrainingOutcome)
+        and (job := state.jobs.get(payload.job))
+    ):
+        return payload.model_copy(update={"outcome": _add_arch(payload.outcome, job.game)})
+    return payload
 
 
-def downgrade_command(body: Body) -> Body:
+def downgrade_command(payload: CommandPayload) -> CommandPayload:
     """Drop the architecture of a net that a command adds."""
-    if isinstance(body, AddNet):
-        return _drop_arch(body)
-    if isinstance(body, Complete) and isinstance(body.outcome, TrainingOutcome):
-        return body.model_copy(update={"outcome": _drop_arch(body.outcome)})
-    return body
+    if isinstance(payload, AddNet):
+        return _drop_arch(payload)
+    if isinstance(payload, Complete) and isinstance(payload.outcome, TrainingOutcome):
+        return payload.model_copy(update={"outcome": _drop_arch(payload.outcome)})
+    return payload
 
 
 def upgrade_state(state: ClusterState) -> ClusterState:

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Body, Enqueue
+from managers.state.commands import CommandPayload, Enqueue
 from managers.state.jobs import Job
 from managers.state.schema1.records import map_jobs
 from managers.state.tasks import TrainingTask
@@ -13,14 +13,14 @@ SEPARATOR = " or "
 Convert = Callable[[TrainingTask], TrainingTask]
 
 
-def upgrade_command(body: Body) -> Body:
+def upgrade_command(payload: CommandPayload) -> CommandPayload:
     """Move the second size of a contest to `rival_size`."""
-    return _convert_command(body, _split_sizes)
+    return _convert_command(payload, _split_sizes)
 
 
-def downgrade_command(body: Body) -> Body:
+def downgrade_command(payload: CommandPayload) -> CommandPayload:
     """Join both sizes of a contest in `size`."""
-    return _convert_command(body, _join_sizes)
+    return _convert_command(payload, _join_sizes)
 
 
 def upgrade_state(state: ClusterState) -> ClusterState:
@@ -44,10 +44,10 @@ def _join_sizes(task: TrainingTask) -> TrainingTask:
     return task.model_copy(update={"size": f"{task.size}{SEPARATOR}{task.rival_size}", "rival_size": None})
 
 
-def _convert_command(body: Body, convert: Convert) -> Body:
-    if isinstance(body, Enqueue) and isinstance(body.task, TrainingTask):
-        return body.model_copy(update={"task": convert(body.task)})
-    return body
+def _convert_command(payload: CommandPayload, convert: Convert) -> CommandPayload:
+    if isinstance(payload, Enqueue) and isinstance(payload.task, TrainingTask):
+        return payload.model_copy(update={"task": convert(payload.task)})
+    return payload
 
 
 def _convert_state(state: ClusterState, convert: Convert) -> ClusterState:

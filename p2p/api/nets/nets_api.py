@@ -11,7 +11,7 @@ from managers.promotion.promotion_result import manual_gate_options
 from managers.report.model_rows import ModelRow
 from managers.state.apply import seed_of
 from managers.state.cluster_state import Result
-from managers.state.commands import AddNet, Body, LabelNet, QueueGauntlet
+from managers.state.commands import AddNet, CommandPayload, LabelNet, QueueGauntlet
 from managers.state.net_labels import choose_free_name, find_named_net, has_label_capacity, normalize_name
 from managers.state.schema import require_schema
 from managers.state.tasks import is_dry_run
@@ -121,7 +121,7 @@ class NetsApi:
         """Bypasses the cache of `GET /models`, because the net may just have been added or changed."""
         return one_model(await asyncio.to_thread(list_models, self._node), prefix.lower())
 
-    async def _write(self, command: Body) -> Result:
+    async def _write(self, command: CommandPayload) -> Result:
         result = await self._node.local.write(command)
         if not result.accepted:
             raise RequestError(result.reason, 409)

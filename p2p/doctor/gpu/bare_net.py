@@ -25,7 +25,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.parent import end_with_parent
 from ringrift_core.nn import card_net, cards
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.fastest import GPU_PRECISIONS
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
@@ -63,7 +63,7 @@ def make_net(spec: NetSpec) -> str:
     for parameter in net.parameters():
         if not parameter.any():
             nn.init.normal_(parameter, std=WEIGHT)
-    return save_checkpoint(spec.net, net, CheckpointHead(1, datetime.now(UTC).isoformat(timespec="seconds")))
+    return save_checkpoint(spec.net, net, CheckpointMetadata(1, datetime.now(UTC).isoformat(timespec="seconds")))
 
 
 def measured(spec: NetSpec) -> BareNet:

@@ -12,12 +12,12 @@ from ringrift_core.commands.shards import check_shards, list_shards, show_shard
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
 from ringrift_core.selfplay.shard import write_shard
-from tests.played_games import edited_manifest, played_games, shard_head
+from tests.played_games import edited_manifest, played_games, shard_metadata
 
 
 @pytest.fixture
 def path(tmp_path) -> Path:
-    return write_shard(tmp_path, played_games(count=3), shard_head())
+    return write_shard(tmp_path, played_games(count=3), shard_metadata())
 
 
 def lines_of(call, *given, **options) -> list[str]:

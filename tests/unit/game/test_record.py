@@ -9,7 +9,7 @@ import pytest
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
 from ringrift_core.game import record as record_file
-from ringrift_core.game.record import parse_head, plies_of, read_records
+from ringrift_core.game.record import parse_header, plies_of, read_records
 
 GAMES = [
     {"id": "A", "bd": "hex8", "n": 2, "sw": 1, "plies": ["P 0,0 1", "M 0,0>1,0"], "end": None},
@@ -101,8 +101,8 @@ def test_only_what_is_not_one_game_a_line_has_a_size_limit(tmp_path, monkeypatch
     ],
 )
 def test_numbers_and_names_of_other_programs_mean_the_same(head):
-    assert str(parse_head(head).key) == "hex8_2p"
-    assert parse_head(head).swap
+    assert str(parse_header(head).key) == "hex8_2p"
+    assert parse_header(head).swap
     assert Game.from_json(head | {"plies": ["p 0,0 1"], "end": {"n": "1", "w": None}}).plies == ["P 0,0 1"]
     position = {
         "s": {"0,0": "12"},
@@ -114,5 +114,5 @@ def test_numbers_and_names_of_other_programs_mean_the_same(head):
         "p": "1",
         "f": "rp",
     }
-    assert parse_head(head | {"init": position}).start_state == position | {"m": {"1,0": 2}, "h": [1, 2], "p": 1}
+    assert parse_header(head | {"init": position}).start_state == position | {"m": {"1,0": 2}, "h": [1, 2], "p": 1}
     assert plies_of({"plies": [{"l": ["SP", "NP"], "i": "1"}]}) == ["NP"]

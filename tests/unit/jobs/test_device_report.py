@@ -14,11 +14,11 @@ from ringrift_core.jobs.ranks import take_own_gpu
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import CanarySpec, GauntletSpec, PartSpec, SelfplaySpec
 from ringrift_core.nn.checkpoint import save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from tests.unit.nn.positions import random_net
 
 GAME = "hex8_2p"
-HEAD = CheckpointHead(version=1, trained_at="2026-01-31T12:00:00+00:00")
+HEAD = CheckpointMetadata(version=1, trained_at="2026-01-31T12:00:00+00:00")
 
 
 def jobs(net: Path, out: Path) -> dict[str, tuple[Callable[..., None], Any]]:

@@ -83,7 +83,7 @@ def played(nets: Nets) -> dict[int, str]:
     found: dict[int, str] = {}
     for path in shards_in(folder):
         shard = read_shard(path)
-        (player,) = shard.manifest.head.players
+        (player,) = shard.manifest.header.players
         numbers = shard.columns.numbers.tolist()
         assert not found.keys() & set(numbers)
         found |= dict.fromkeys(numbers, player.sha256)

@@ -59,7 +59,7 @@ def test_nets_search_with_other_settings_than_the_heuristic_and_the_shard_has_th
     new_net(tmp_path / "net.pth", "hex8_2p", "nano", 1)
     for model, sims, search in (("heuristic", 4, (16, 1.0)), (str(tmp_path / "net.pth"), 4, (2, 4.0))):
         play(spec(tmp_path / str(sims) / Path(model).stem, model=model, sims=sims, games=2))
-        found = only_shard(tmp_path / str(sims) / Path(model).stem).manifest.head.search["search"]
+        found = only_shard(tmp_path / str(sims) / Path(model).stem).manifest.header.search["search"]
         assert (found["considered"], found["value_weight"]) == search
     considered = [settings_of(spec(tmp_path, sims=sims), by_net=True).search.considered for sims in (1, 16, 64)]
     assert considered == [2, 8, 16]
@@ -92,7 +92,7 @@ def test_against_an_opponent_only_the_learner_leaves_samples(tmp_path: Path):
     asked = spec(tmp_path, games=30, opponents=[{"model": "heuristic", "share": 0.5}], opening_max=0)
     play(asked)
     shard = only_shard(tmp_path)
-    assert [player.name for player in shard.manifest.head.players] == ["uniform", "heuristic-v1"]
+    assert [player.name for player in shard.manifest.header.players] == ["uniform", "heuristic-v1"]
     kinds = Counter(tuple(sorted(row)) for row in shard.columns.players.tolist())
     assert set(kinds) == {(0, 0), (0, 1)}
     assert 5 < kinds[0, 1] < 25

@@ -44,12 +44,12 @@ class Told(Commanded):
         self.whats |= {it.what for it in result.transitions}
         return result
 
-    def told(self, body: asked.Body) -> list[tuple[str, dict[str, object]]]:
+    def told(self, body: asked.CommandPayload) -> list[tuple[str, dict[str, object]]]:
         """The events of a command that is accepted: types and payloads, without what follows from the config key."""
         self.do(body)
         return [(event.type.value, short(event)) for event in self.events]
 
-    def names(self, body: asked.Body) -> list[str]:
+    def names(self, body: asked.CommandPayload) -> list[str]:
         """The types alone."""
         return [name for name, _ in self.told(body)]
 

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 from managers.log.local_consensus import LocalConsensus
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Assign, Body, Complete, Join, QueueGauntlet
+from managers.state.commands import Assign, CommandPayload, Complete, Join, QueueGauntlet
 from managers.state.jobs import Job, JobStatus
 from managers.state.proposer import Proposer
 from managers.state.tasks import GateOptions, GauntletOutcome, GauntletTask
@@ -93,7 +93,7 @@ Consensus = LocalConsensus[ClusterState, Result]
 
 
 async def umpire(
-    consensus: Consensus, world: Gated, blocks: tuple[int, ...] = STRONG, *, before: Iterable[Body] = ()
+    consensus: Consensus, world: Gated, blocks: tuple[int, ...] = STRONG, *, before: Iterable[CommandPayload] = ()
 ) -> None:
     """Play every gauntlet that is queued, for ever; `before` is proposed before the first is complete."""
     proposer = Proposer(consensus, "umpire", lambda: START)

@@ -19,13 +19,13 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn import checkpoint
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.nn.checkpoint_head import END, CheckpointHead, comment_of, describe
+from ringrift_core.nn.checkpoint_head import END, CheckpointMetadata, comment_of, describe
 from ringrift_core.nn.encoder_digest import ENCODERS
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from tests.unit.nn.positions import random_net, random_positions
 
 KEY = "hex8_2p"
-HEAD = CheckpointHead(
+HEAD = CheckpointMetadata(
     version=3,
     trained_at="2026-01-02T03:04:05+00:00",
     elo=1234.5,

@@ -17,7 +17,7 @@ from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.encoder import Encoder
 from ringrift_core.nn.encoder_digest import ENCODERS
 from ringrift_core.nn.net import Net
@@ -43,7 +43,10 @@ def test_onnx_runtime_gives_the_same_numbers(tmp_path: Path, game: str, count: i
 
 def test_a_larger_net_for_four_players_too_and_the_comparison_can_fail(tmp_path: Path):
     torch.manual_seed(1)
-    net, head = Net(ConfigKey.parse("hex8_4p"), "micro", version=2), CheckpointHead(version=3, trained_at="2026-01-01")
+    net, head = (
+        Net(ConfigKey.parse("hex8_4p"), "micro", version=2),
+        CheckpointMetadata(version=3, trained_at="2026-01-01"),
+    )
     for name in ("a.pth", "b.pth"):
         with torch.no_grad():
             for weight in net.parameters():

@@ -11,7 +11,7 @@ from ringrift_core.game.geometry import BOARD_TYPES, PLAYER_COUNTS
 from ringrift_core.nn import features
 from ringrift_core.nn.arch import ARCHS
 from ringrift_core.nn.checkpoint import save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import GLOBALS, PLANES, cost_of, weights_of
 from ringrift_core.players.names import expert_net
@@ -31,7 +31,7 @@ def test_the_weights_are_those_of_the_net(game):
 
 
 def saved_bytes(path: Path, game: str, size: str) -> int:
-    head = CheckpointHead(1, "2026-01-31T12:00:00+00:00", train={"notes": "x" * 50_000})
+    head = CheckpointMetadata(1, "2026-01-31T12:00:00+00:00", train={"notes": "x" * 50_000})
     save_checkpoint(path, Net(ConfigKey.parse(game), size, 1), head)
     found = path.stat().st_size
     path.unlink()

@@ -12,7 +12,7 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.state.commands import Body, Found, Join, Leave, SetVoters, TakeRole
+from managers.state.commands import CommandPayload, Found, Join, Leave, SetVoters, TakeRole
 from managers.state.members import LEADER
 from p2p.api.access import access_of
 from p2p.api.node_api import node_app
@@ -40,7 +40,7 @@ BEGINNING = (
 
 
 @asynccontextmanager
-async def node(folder: Path, *bodies: Body) -> AsyncIterator[Client]:
+async def node(folder: Path, *bodies: CommandPayload) -> AsyncIterator[Client]:
     """A node called here, over a state made by commands, answering on loopback."""
     settings = Settings(node=NodeSettings(data_dir=folder, node_id="here"))
     async with resting_node(settings) as found:
@@ -98,7 +98,7 @@ def test_a_member_asks_with_its_key_and_may_order_nothing(tmp_path: Path):
     ],
 )
 def test_everybody_else_is_refused(
-    tmp_path: Path, wrong: dict[str, Any], bodies: tuple[Body, ...], status: int, code: str
+    tmp_path: Path, wrong: dict[str, Any], bodies: tuple[CommandPayload, ...], status: int, code: str
 ):
     async def run() -> None:
         async with node(tmp_path, *bodies) as client:

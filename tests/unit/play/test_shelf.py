@@ -15,7 +15,7 @@ from ringrift_core.play.shelf import LIVE_S, Folders, MissingGameError, Shelf
 from ringrift_core.selfplay import merge
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_shard
-from tests.played_games import played_games, shard_head
+from tests.played_games import played_games, shard_metadata
 
 STEM = "0123456789abcdef"
 
@@ -66,7 +66,7 @@ def test_the_surprise_of_a_game_is_how_far_behind_its_winner_was(tmp_path: Path)
         findings = {at: {"values": [1 - it, it]} for at, it in enumerate(chances)}
         path = path_of(tmp_path / "games", "gauntlet", "hex8_2p", f"{number:016x}")
         write_game(path, form(games[0], kind="gauntlet", findings=findings, end=end))
-    write_shard(tmp_path / "shards" / "hex8_2p", games, shard_head())
+    write_shard(tmp_path / "shards" / "hex8_2p", games, shard_metadata())
 
     def surprises(**wanted: object) -> list[int | None]:
         return [it.surprise for it in sorted(shelf.page(GamesQuery(**wanted)).games, key=lambda it: it.id)]
@@ -94,7 +94,7 @@ def test_a_live_game_that_ends_while_it_is_read_is_listed_or_left_out(tmp_path: 
 
 
 def test_a_shard_that_is_deleted_while_somebody_opens_a_game_of_it_is_missing(tmp_path: Path, monkeypatch):
-    manifest = write_shard(tmp_path / "shards" / "hex8_2p", played_games("hex8_2p", 1), shard_head())
+    manifest = write_shard(tmp_path / "shards" / "hex8_2p", played_games("hex8_2p", 1), shard_metadata())
     read = shelf_module.read_shard
 
     def read_the_last_time(path: Path):
@@ -122,7 +122,7 @@ def test_the_live_game_of_a_killed_job_is_deleted(tmp_path: Path):
 
 def test_games_with_search_data_are_listed_in_place_of_shards_unless_all_games_of_a_net_are_asked_for(tmp_path: Path):
     games = played_games("hex8_2p", 20)
-    write_shard(tmp_path / "shards" / "hex8_2p", games, shard_head())
+    write_shard(tmp_path / "shards" / "hex8_2p", games, shard_metadata())
     shelf = shelf_in(tmp_path)
     assert len(shelf.page(GamesQuery()).games) == 8
     write_game(path_of(tmp_path / "games", "selfplay", "hex8_2p", STEM), form(games[0]))
@@ -189,7 +189,7 @@ def test_a_game_is_found_by_its_old_id_after_its_shard_was_merged(tmp_path: Path
     monkeypatch.setattr(merge, "PARTS_MAX", 3)
     monkeypatch.setattr(merge, "PARTS_LEAST", 2)
     games, folder = played_games("hex8_2p", 8), tmp_path / "shards" / "hex8_2p"
-    paths = [write_shard(folder, games[2 * it : 2 * it + 2], shard_head(seed=it)) for it in range(4)]
+    paths = [write_shard(folder, games[2 * it : 2 * it + 2], shard_metadata(seed=it)) for it in range(4)]
     shelf = shelf_in(tmp_path)
     ends = {
         f"{path.stem}.{number}": shelf.open(f"{path.stem}.{number}")[1].game.hash()

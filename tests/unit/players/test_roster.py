@@ -10,7 +10,7 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint import save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.players.roster import agent_of, player_of
@@ -49,7 +49,7 @@ def test_players_without_a_net_have_a_fixed_identity(text, name, sha256, sims):
 @pytest.mark.parametrize(("made_of", "expected"), [(123_456, 123_456), ("many", None), (-1, None), (True, None)])
 def test_the_identity_of_a_net_is_its_file(made_of, expected, tmp_path: Path):
     path = tmp_path / f"{'n' * 200}.pth"
-    head = CheckpointHead(version=7, trained_at="2026-01-31T00:00:00+00:00", data={"evaluations": made_of})
+    head = CheckpointMetadata(version=7, trained_at="2026-01-31T00:00:00+00:00", data={"evaluations": made_of})
     sha256 = save_checkpoint(path, Net(HEX, "nano", version=2), head)
     identity = agent_of(str(path), HEX).identity
     assert (identity.sha256, identity.sims, identity.version) == (sha256, 64, 7)

@@ -9,7 +9,7 @@ import torch
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint import save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.net import Net
 
 KEY = ConfigKey.parse("hex8_2p")
@@ -35,7 +35,7 @@ def saved_net(
 ) -> SavedNet:
     """The same weights under another label are another file, and so another net."""
     path = folder / f"{key}-{label}.pth"
-    head = CheckpointHead(
+    head = CheckpointMetadata(
         label,
         f"2026-01-01T00:00:{label:02}+00:00",
         elo=1500.5,

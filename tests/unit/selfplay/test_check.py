@@ -18,14 +18,14 @@ from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard import read_shard, write_shard
 from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S, leftovers
 from ringrift_core.storage import TEMPORARY
-from tests.played_games import edited_manifest, played_games, shard_head, tampered, with_content
+from tests.played_games import edited_manifest, played_games, shard_metadata, tampered, with_content
 
 FLIPS = 200
 
 
 @pytest.fixture(scope="module")
 def original(tmp_path_factory) -> Path:
-    return write_shard(tmp_path_factory.mktemp("shards"), played_games(count=4), shard_head())
+    return write_shard(tmp_path_factory.mktemp("shards"), played_games(count=4), shard_metadata())
 
 
 @pytest.fixture
@@ -238,9 +238,9 @@ def test_a_copy_under_another_name_is_a_duplicate(path):
 
 def test_the_same_games_in_another_shard_are_found(tmp_path):
     games = played_games(count=4)
-    write_shard(tmp_path, games, shard_head())
-    write_shard(tmp_path, [replace(game, seed=5) for game in games], shard_head())
-    some = write_shard(tmp_path, [*games[:2], *played_games(count=1, seed=9)], shard_head())
+    write_shard(tmp_path, games, shard_metadata())
+    write_shard(tmp_path, [replace(game, seed=5) for game in games], shard_metadata())
+    some = write_shard(tmp_path, [*games[:2], *played_games(count=1, seed=9)], shard_metadata())
     check = {verdict.path: verdict for verdict in check_folder(tmp_path, 0.0).verdicts}
     holders = [verdict for path, verdict in check.items() if path != some]
     known = check[some].known_games + sum(verdict.known_games for verdict in holders)

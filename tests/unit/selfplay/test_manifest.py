@@ -9,20 +9,20 @@ from ringrift_core.blob import BlobRef
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
 from ringrift_core.selfplay.manifest import Counts, Manifest
-from tests.played_games import shard_head
+from tests.played_games import shard_metadata
 
 PART = {"stem": "a" * 16, "games": 1, "samples": 2, "evaluations": 0}
 
 
 def manifest(**head) -> Manifest:
-    return Manifest(BlobRef.of(b"x"), shard_head(**head), Game.RULES_DIGEST, Counts(1, 2, 3, 4))
+    return Manifest(BlobRef.of(b"x"), shard_metadata(**head), Game.RULES_DIGEST, Counts(1, 2, 3, 4))
 
 
 def test_what_is_written_is_read_again():
     assert Manifest.parse(manifest().dump()) == manifest()
     assert manifest().stem == BlobRef.of(b"x").sha256[:16]
     elsewhere = datetime(2026, 1, 31, 14, tzinfo=timezone(timedelta(hours=2)))
-    assert Manifest.parse(manifest(created_at=elsewhere).dump()).head.created_at == datetime(
+    assert Manifest.parse(manifest(created_at=elsewhere).dump()).header.created_at == datetime(
         2026, 1, 31, 12, tzinfo=UTC
     )
 

@@ -52,12 +52,12 @@ def test_a_merged_shard_has_the_games_of_its_parts(tmp_path: Path):
     parts, merged = [read_shard(it) for it in paths[:3]], read_shard(path)
     assert merged.game_ids() == [game for it in parts for game in it.game_ids()]
     assert [it.stem for it in merged.manifest.parts] == [it.stem for it in paths[:3]]
-    assert merged.manifest.head.created_at == NOON + timedelta(hours=2)
+    assert merged.manifest.header.created_at == NOON + timedelta(hours=2)
     rows = [it.samples() for it in parts]
     assert np.array_equal(merged.samples().win, np.concatenate([it.win for it in rows]))
-    table = merged.manifest.head.players
+    table = merged.manifest.header.players
     names = [table[number].name for number in merged.columns.players[:, 0]]
-    assert names == [it.manifest.head.players[number].name for it in parts for number in it.columns.players[:, 0]]
+    assert names == [it.manifest.header.players[number].name for it in parts for number in it.columns.players[:, 0]]
     assert merge_folder(tmp_path, NOON + timedelta(days=1)) == [], "parts are merged once"
 
 
@@ -89,7 +89,9 @@ def test_only_shards_that_were_played_alike_are_merged():
     found = list(groups(made))
     assert len(found) == len(kinds)
     assert all(len(group) == PARTS_MAX for group in found)
-    assert all(len({(it.head.host, str(it.head.search), it.searched_by_net) for it in group}) == 1 for group in found)
+    assert all(
+        len({(it.header.host, str(it.header.search), it.searched_by_net) for it in group}) == 1 for group in found
+    )
 
 
 def test_the_newest_group_may_still_grow():

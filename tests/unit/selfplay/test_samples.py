@@ -10,7 +10,7 @@ from ringrift_core.game import Game, GameBatch
 from ringrift_core.selfplay.columns import quantised, restored
 from ringrift_core.selfplay.played_game import FULL, PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_shard
-from tests.played_games import played_games, shard_head
+from tests.played_games import played_games, shard_metadata
 
 
 def slow_rows(key: str, game: PlayedGame) -> list[dict[str, Any]]:
@@ -75,7 +75,7 @@ def final_part(game: Game, agents: list[int]) -> dict[str, Any]:
 )
 def test_rows_equal_a_slow_computation(tmp_path, key, games, seed):
     played = played_games(key, games, seed)
-    samples = read_shard(write_shard(tmp_path, played, shard_head(key))).samples()
+    samples = read_shard(write_shard(tmp_path, played, shard_metadata(key))).samples()
     expected = [(i, row) for i, game in enumerate(played) for row in slow_rows(key, game)]
     assert len(samples) == len(expected)
     for at, (number, row) in enumerate(expected):
@@ -99,7 +99,7 @@ def test_the_games_of_the_comparison_hold_swaps_and_stalemates():
 
 
 def test_types_and_shapes(tmp_path):
-    samples = read_shard(write_shard(tmp_path, played_games("hex8_3p", 2), shard_head("hex8_3p"))).samples()
+    samples = read_shard(write_shard(tmp_path, played_games("hex8_3p", 2), shard_metadata("hex8_3p"))).samples()
     rows = len(samples)
     found = {name: (array.dtype.name, array.shape) for name, array in arrays(samples).items()}
     assert found == {
@@ -125,7 +125,7 @@ def arrays(samples) -> dict[str, np.ndarray]:
 
 
 def test_batches_are_the_same_rows_in_parts(tmp_path):
-    shard = read_shard(write_shard(tmp_path, played_games(count=5), shard_head()))
+    shard = read_shard(write_shard(tmp_path, played_games(count=5), shard_metadata()))
     whole, parts = shard.samples(), list(shard.batches(2))
     assert len(parts) == 3
     for name, array in arrays(whole).items():

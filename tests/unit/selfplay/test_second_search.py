@@ -17,7 +17,7 @@ from ringrift_core.players.names import EXPERT_V1, HEURISTIC_V1_DIGEST, expert_n
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import SearchSettings
 from ringrift_core.selfplay import second_search
-from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
+from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.search_settings import NET_VALUE_WEIGHT, net_search_settings
 from ringrift_core.selfplay.second_search import LAST_SAMPLES, compare
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
@@ -27,7 +27,7 @@ from ringrift_core.selfplay.suspicion import Comparison, Suspicion
 KEY = ConfigKey.parse("hex8_2p")
 GAMES = 50
 SETTINGS = SelfplaySettings()
-HEAD = ShardHead(
+HEAD = ShardHeader(
     config_key=KEY,
     swap=True,
     players=(ShardPlayer("heuristic-v1", HEURISTIC_V1_DIGEST),),
@@ -75,7 +75,7 @@ def test_who_plays_at_random_is_found_although_the_searches_are_honest(tmp_path)
 def test_wins_that_a_player_has_looked_for_are_looked_for_again(tmp_path):
     settings = replace(SETTINGS, find_wins=True)
     shard = played(tmp_path, HeuristicEvaluator(), settings=settings, games=2 * GAMES)
-    undeclared = Shard(replace(shard.manifest, head=HEAD), shard.columns)
+    undeclared = Shard(replace(shard.manifest, header=HEAD), shard.columns)
     assert shares(found(shard))[0] < Suspicion().share < shares(found(undeclared))[0]
     assert Suspicion().accuses(found(played(tmp_path, UniformEvaluator(), settings=settings, games=4 * GAMES)))
 
@@ -84,7 +84,7 @@ def test_search_version_2_is_audited_with_that_version(tmp_path):
     settings = replace(SETTINGS, search=net_search_settings(2, SETTINGS.sims))
     shard = played(tmp_path, HeuristicEvaluator(), settings=settings, games=2 * GAMES)
     assert not Suspicion().accuses(found(shard))
-    assert Suspicion().accuses(found(Shard(replace(shard.manifest, head=HEAD), shard.columns)))
+    assert Suspicion().accuses(found(Shard(replace(shard.manifest, header=HEAD), shard.columns)))
     assert Suspicion().accuses(found(played(tmp_path, UniformEvaluator(), settings=settings, games=2 * GAMES)))
 
 
@@ -115,8 +115,8 @@ def test_rounding_does_not_count_against_a_player_whose_search_amplifies_it(tmp_
     net = load_checkpoint(expert_net(KEY, EXPERT_V1), KEY).net
     settings = SelfplaySettings(8, 0, 0.3, search=SearchSettings(4, value_weight=NET_VALUE_WEIGHT))
     shard = played(tmp_path, evaluator_in("int8", net), settings=settings)
-    head = replace(shard.manifest.head, players=(ShardPlayer("expert", "ab" * 32),))
-    shard = Shard(replace(shard.manifest, head=head), shard.columns)
+    head = replace(shard.manifest.header, players=(ShardPlayer("expert", "ab" * 32),))
+    shard = Shard(replace(shard.manifest, header=head), shard.columns)
 
     def farther_share() -> float:
         nearer, farther = compare(shard, 0, GAMES, NetEvaluator(net), np.random.default_rng(1)).targets
@@ -146,6 +146,6 @@ def test_who_begins_to_cheat_late_is_found_as_soon():
 
 @pytest.mark.parametrize("search", [{}, {"sims": 10**12, "search": {}}, {"sims": 16, "search": {"considered": 0}}])
 def test_settings_that_no_search_has_are_refused(honest, search):
-    shard = Shard(replace(honest.manifest, head=replace(HEAD, search=search)), honest.columns)
+    shard = Shard(replace(honest.manifest, header=replace(HEAD, search=search)), honest.columns)
     with pytest.raises(StorageError, match="search of this shard cannot be repeated"):
         found(shard)

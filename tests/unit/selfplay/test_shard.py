@@ -15,15 +15,15 @@ from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard import read_shard, write_shard
 from ringrift_core.selfplay.shard_folder import shards_in
 from tests.full_disk import full_disk_at
-from tests.played_games import played_games, random_target, shard_head
+from tests.played_games import played_games, random_target, shard_metadata
 
 
 @pytest.mark.parametrize("key", ["hex8_2p", "square8_3p", "hex8_4p"])
 def test_what_is_written_is_read_again(tmp_path, key):
-    games, head = played_games(key, 5), shard_head(key)
+    games, head = played_games(key, 5), shard_metadata(key)
     path = write_shard(tmp_path, games, head)
     shard = read_shard(path)
-    assert shard.manifest.head == head
+    assert shard.manifest.header == head
     columns = shard.columns
     np.testing.assert_array_equal(columns.choices, np.concatenate([game.choices for game in games]))
     np.testing.assert_array_equal(columns.flags, np.concatenate([game.flags for game in games]))
@@ -41,14 +41,14 @@ def test_what_is_written_is_read_again(tmp_path, key):
 
 
 def test_equal_content_gives_equal_bytes_and_one_name(tmp_path):
-    first = write_shard(tmp_path / "a", played_games(count=3), shard_head())
-    second = write_shard(tmp_path / "b", played_games(count=3), shard_head())
+    first = write_shard(tmp_path / "a", played_games(count=3), shard_metadata())
+    second = write_shard(tmp_path / "b", played_games(count=3), shard_metadata())
     assert first.name == second.name
     assert first.read_bytes() == second.read_bytes()
     assert first.with_suffix(".json").read_bytes() == second.with_suffix(".json").read_bytes()
-    assert write_shard(tmp_path / "a", played_games(count=3), shard_head(host="there")) == first
+    assert write_shard(tmp_path / "a", played_games(count=3), shard_metadata(host="there")) == first
     assert check_folder(tmp_path / "a", 0.0).verdicts[0].fault is None
-    assert write_shard(tmp_path / "a", played_games(count=3, seed=2), shard_head()) != first
+    assert write_shard(tmp_path / "a", played_games(count=3, seed=2), shard_metadata()) != first
 
 
 def test_a_game_without_full_rows_has_no_samples(tmp_path):
@@ -60,9 +60,9 @@ def test_a_game_without_full_rows_has_no_samples(tmp_path):
         root_values=np.zeros((0, 2), np.float32),
         surprise=np.zeros(0, np.float32),
     )
-    samples = read_shard(write_shard(tmp_path, [bare], shard_head())).samples()
+    samples = read_shard(write_shard(tmp_path, [bare], shard_metadata())).samples()
     assert len(samples) == len(samples.policy) == len(samples.win) == 0
-    mixed = read_shard(write_shard(tmp_path, [bare, game, bare], shard_head())).samples()
+    mixed = read_shard(write_shard(tmp_path, [bare, game, bare], shard_metadata())).samples()
     assert set(mixed.row_of[:, 0].tolist()) == {1}
 
 
@@ -106,20 +106,20 @@ def with_choice(game, choice):
 )
 def test_a_game_that_is_not_one_is_not_written(tmp_path, spoil, message):
     with pytest.raises(InvariantError, match=message):
-        write_shard(tmp_path, [spoil(played_games(count=1)[0])], shard_head())
+        write_shard(tmp_path, [spoil(played_games(count=1)[0])], shard_metadata())
     assert list(tmp_path.iterdir()) == []
 
 
 def test_an_empty_shard_and_a_head_that_cannot_be_read_back_are_refused(tmp_path):
     with pytest.raises(InvariantError, match="at least one game"):
-        write_shard(tmp_path, [], shard_head())
-    naive = shard_head().created_at.replace(tzinfo=None)
+        write_shard(tmp_path, [], shard_metadata())
+    naive = shard_metadata().created_at.replace(tzinfo=None)
     with pytest.raises(InvariantError, match="time zone"):
-        write_shard(tmp_path, played_games(count=1), shard_head(created_at=naive))
+        write_shard(tmp_path, played_games(count=1), shard_metadata(created_at=naive))
     with pytest.raises(InvariantError, match="not a JSON object"):
-        write_shard(tmp_path, played_games(count=1), shard_head(search={"x": float("nan")}))
+        write_shard(tmp_path, played_games(count=1), shard_metadata(search={"x": float("nan")}))
     with pytest.raises(InvariantError, match="host: must be a printable string"):
-        write_shard(tmp_path, played_games(count=1), shard_head(host="a\nb"))
+        write_shard(tmp_path, played_games(count=1), shard_metadata(host="a\nb"))
     assert list(tmp_path.iterdir()) == []
 
 
@@ -138,7 +138,7 @@ def test_the_arrays_get_their_name_before_the_manifest(tmp_path, monkeypatch):
 
     monkeypatch.setattr(Path, "replace", noted_rename)
     monkeypatch.setattr(os, "fsync", noted_sync)
-    write_shard(tmp_path, played_games(count=1), shard_head())
+    write_shard(tmp_path, played_games(count=1), shard_metadata())
     assert renamed == [".npz", ".json"]
     assert synced == [0, 1, 1, 2]  # the file, its name, the manifest, its name
 
@@ -148,7 +148,7 @@ def test_a_full_disk_leaves_nothing_that_counts(tmp_path, monkeypatch, step):
     """The failure is planted at each fsync and each rename in turn."""
     full_disk_at(monkeypatch, step)
     with pytest.raises(StorageError, match="the disk is full: free some space"):
-        write_shard(tmp_path, played_games(count=1), shard_head())
+        write_shard(tmp_path, played_games(count=1), shard_metadata())
     monkeypatch.undo()
     assert not [path for path in tmp_path.iterdir() if path.name.startswith(".tmp-")]
     complete = step == 5  # only the last flush of the folder failed
@@ -159,7 +159,7 @@ def test_a_full_disk_leaves_nothing_that_counts(tmp_path, monkeypatch, step):
 def test_a_file_in_place_of_the_folder_is_said(tmp_path):
     (tmp_path / "data").write_text("")
     with pytest.raises(StorageError, match="the path is a file, not a folder"):
-        write_shard(tmp_path / "data", played_games(count=1), shard_head())
+        write_shard(tmp_path / "data", played_games(count=1), shard_metadata())
 
 
 def test_a_blob_reference_covers_every_chunk():

@@ -60,7 +60,7 @@ def test_a_kill_after_any_step_neither_loses_nor_repeats_a_game(tmp_path, monkey
 def test_games_that_a_killed_job_left_long_ago_still_match_that_job(tmp_path):
     fill(tmp_path / "spool", [0])
     (packed,) = pack_spool(tmp_path / "spool", tmp_path / "out", NOON.timestamp() + 3600)
-    assert (read_manifest(packed).head.created_at - NOON).total_seconds() < JOB_LAG_S
+    assert (read_manifest(packed).header.created_at - NOON).total_seconds() < JOB_LAG_S
 
 
 def test_a_damaged_file_holds_up_no_other(tmp_path):

@@ -19,7 +19,7 @@ from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay import unfinished_files
 from ringrift_core.selfplay.check import check_folder
-from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
+from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.unfinished import take_unfinished, write_unfinished
@@ -28,7 +28,7 @@ from ringrift_core.selfplay.unfinished_files import store_unfinished, unfinished
 KEY = ConfigKey.parse("hex8_2p")
 NOW_S = time.time()
 NET, OTHER = "1" * 64, "2" * 64
-HEAD = ShardHead(
+HEAD = ShardHeader(
     config_key=KEY,
     swap=True,
     players=(ShardPlayer("net", NET), ShardPlayer("heuristic-v1", HEURISTIC_V1_DIGEST)),

@@ -6,7 +6,7 @@ from zipfile import ZIP_DEFLATED, ZipFile
 import pytest
 
 from ringrift_core.errors import StorageError
-from ringrift_core.training.run_copy import FILES, HEAD, RunCopy, pack_run, read_run_copy, unpack_run
+from ringrift_core.training.run_copy import FILES, HEADER_FILE, RunCopy, pack_run, read_run_copy, unpack_run
 from ringrift_core.training.run_folder import note_saved, saved_step
 
 COPY = RunCopy(job="training-1", game="hex8_2p", step=40)
@@ -43,8 +43,8 @@ def test_a_run_without_a_saved_state_is_not_copied(run: Path):
 
 @pytest.mark.parametrize("planted", ["more", "less", "twice", "outside", "packed", "head", "cut", "empty"])
 def test_what_is_no_copy_is_refused_before_anything_is_written(run: Path, tmp_path: Path, planted: str):
-    files = {HEAD: COPY.model_dump_json(), **dict.fromkeys(FILES, "something")}
-    changed = {"more": {"candidate.pth": ""}, "outside": {"../lock": ""}, "head": {HEAD: "{}"}}.get(planted, {})
+    files = {HEADER_FILE: COPY.model_dump_json(), **dict.fromkeys(FILES, "something")}
+    changed = {"more": {"candidate.pth": ""}, "outside": {"../lock": ""}, "head": {HEADER_FILE: "{}"}}.get(planted, {})
     path = tmp_path / "copy"
     with ZipFile(path, "w", ZIP_DEFLATED if planted == "packed" else 0) as archive:
         for name, content in {**files, **changed}.items():

@@ -129,7 +129,7 @@ def folder_of(folder: Path, count: int, hours: float = 1.0) -> Path:
     for number in range(count):
         made = manifest(number, samples=ROWS)
         path = put(folder, made)
-        os.utime(path, (0, (made.head.created_at + timedelta(hours=hours * (number % 3))).timestamp()))
+        os.utime(path, (0, (made.header.created_at + timedelta(hours=hours * (number % 3))).timestamp()))
     return folder
 
 

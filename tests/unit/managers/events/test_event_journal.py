@@ -19,12 +19,12 @@ from managers.events.event_journal import (
 from managers.events.events import make_event
 from managers.state.apply import apply
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Body, Command, Enqueue, HaltAll, Join, ResumeAll
+from managers.state.commands import Command, CommandPayload, Enqueue, HaltAll, Join, ResumeAll
 from managers.state.tasks import SelfplayTask
 from ringrift_core.errors import RulesError
 from tests.commanded import GAME, NODE
 
-BODIES: tuple[Body, ...] = (
+BODIES: tuple[CommandPayload, ...] = (
     Join(node=NODE, session=1, cores=2),
     Enqueue(task=SelfplayTask(game=GAME, model="heuristic", sims=16), priority=50),
     HaltAll(by="admin", reason="a test"),

@@ -15,7 +15,18 @@ from managers.runtime.gpu_probe import Gpu
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Assign, Body, Cancel, Command, Enqueue, Fail, HaltAll, Release, ResumeAll, decode
+from managers.state.commands import (
+    Assign,
+    Cancel,
+    Command,
+    CommandPayload,
+    Enqueue,
+    Fail,
+    HaltAll,
+    Release,
+    ResumeAll,
+    decode,
+)
 from managers.state.jobs import Job
 from managers.state.machine import StateMachine
 from managers.state.ports import (
@@ -48,8 +59,8 @@ class State:
     """A consensus over a cluster that was made elsewhere; it refuses to write what it is told to refuse."""
 
     cluster: Commanded
-    refuses: Callable[[Body], bool] = lambda _: False
-    bodies: list[Body] = field(default_factory=list)  # that were asked for
+    refuses: Callable[[CommandPayload], bool] = lambda _: False
+    bodies: list[CommandPayload] = field(default_factory=list)  # that were asked for
     slow_s: float = 0.0  # that a write takes
 
     @property

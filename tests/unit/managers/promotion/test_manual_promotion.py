@@ -17,7 +17,7 @@ from managers.promotion.manual_promotion import REQUESTS_MAX, ManualPromotion
 from managers.promotion.promotion_result import PromotionResult, gate_plan, manual_gate_options
 from managers.promotion.promotion_ticket import Progress, Request, Ticket, number_of, tickets_in
 from managers.runtime.live_settings import LiveSettings
-from managers.state.commands import AddNet, Body, Cancel, HaltAll, Promote, QueueGauntlet, RollBack
+from managers.state.commands import AddNet, Cancel, CommandPayload, HaltAll, Promote, QueueGauntlet, RollBack
 from managers.state.learners import Learner
 from managers.state.machine import StateMachine
 from managers.state.ports import BusyError
@@ -97,7 +97,7 @@ class Desk:
     def learner(self) -> Learner:
         return self.consensus.state.learner(GAME)
 
-    async def do(self, *bodies: Body) -> None:
+    async def do(self, *bodies: CommandPayload) -> None:
         for body in bodies:
             answer = await self.proposer.propose(body)
             assert answer.accepted, answer.reason
@@ -116,7 +116,7 @@ def asked(
     ask: Callable[[Desk], Awaitable[object]],
     *,
     blocks: tuple[int, ...] | None = STRONG,
-    before: tuple[Body, ...] = (),
+    before: tuple[CommandPayload, ...] = (),
     champions: tuple[str, ...] = (),
     **promotion: object,
 ) -> tuple[Desk, Any]:

@@ -26,7 +26,7 @@ def cluster() -> Commanded:
 
 
 def test_every_kind_of_command_has_a_reducer():
-    union, _ = get_args(asked.Body)
+    union, _ = get_args(asked.CommandPayload)
     assert set(get_args(union)) == set(reducer._REDUCERS)
 
 

@@ -333,7 +333,7 @@ def test_what_is_damaged_is_sound_before():
         assert encode(decode(content)) == content
 
 
-def _command(body: asked.Body) -> bytes:
+def _command(body: asked.CommandPayload) -> bytes:
     return encode(Command(client="a", sequence=1, at=5.0, body=body))
 
 
@@ -380,7 +380,7 @@ def test_logs_and_dumps_from_before_keys_and_cluster_ids_are_read_and_go_on():
     assert result.accepted
     assert state == MACHINE.load(OLD_STATE)
     assert (state.cluster_id, state.members["n1"].public_key) == ("", "")
-    bodies: tuple[asked.Body, ...] = (
+    bodies: tuple[asked.CommandPayload, ...] = (
         asked.Found(cluster_id="a" * 32),
         asked.Join(node="n1", session=2, cores=2, public_key="A" * 43),
     )

@@ -12,7 +12,7 @@ import pytest
 from managers.log.local_consensus import LocalConsensus
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Body, Command, HaltAll, Join, Leave, encode
+from managers.state.commands import Command, CommandPayload, HaltAll, Join, Leave, encode
 from managers.state.machine import StateMachine
 from p2p.api.cluster_watch_api import cluster_watch_handlers
 from p2p.consensus.following import FollowingConsensus, FollowTiming
@@ -43,7 +43,7 @@ async def voter(
             yield consensus, calls
 
 
-def command(body: Body, sequence: int, at: float = WALL) -> bytes:
+def command(body: CommandPayload, sequence: int, at: float = WALL) -> bytes:
     return encode(Command(client="w/1/X", sequence=sequence, at=at, body=body))
 
 

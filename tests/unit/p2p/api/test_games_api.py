@@ -11,7 +11,7 @@ import pytest
 from ringrift_core.game import Game
 from ringrift_core.selfplay.shard import write_shard
 from tests.games_node import GamesClient, Json, games_node
-from tests.played_games import played_games, shard_head
+from tests.played_games import played_games, shard_metadata
 
 AGAINST_HEURISTIC = [{"who": "person"}, {"who": "heuristic"}]
 
@@ -184,7 +184,7 @@ async def is_filtered(node: GamesClient, rows: list[Json]) -> None:
 def test_the_games_of_a_shard_are_listed_replayed_and_played_on(tmp_path: Path):
     async def run() -> None:
         played = played_games("hex8_2p", 12)
-        path = await asyncio.to_thread(write_shard, tmp_path / "data" / "shards" / "hex8_2p", played, shard_head())
+        path = await asyncio.to_thread(write_shard, tmp_path / "data" / "shards" / "hex8_2p", played, shard_metadata())
         async with games_node(tmp_path) as node:
             first = await node.request("GET", "/games?model=abababab&limit=5")
             rest = await node.request("GET", f"/games?model=abababab&cursor={first['next']}")

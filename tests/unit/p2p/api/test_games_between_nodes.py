@@ -19,7 +19,7 @@ from ringrift_core.play.__main__ import RequestHandler
 from ringrift_core.players.names import BUILT_IN_PLAYERS, HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay.shard import write_shard
 from tests.mesh_nodes import Mesh
-from tests.played_games import played_games, shard_head
+from tests.played_games import played_games, shard_metadata
 from tests.unit.jobs.test_gauntlet_job import quick, run_of
 
 HERE, THERE, GONE = "here", "there", "gone"
@@ -87,7 +87,7 @@ async def two_nodes(folder: Path, stems: Mapping[str, tuple[str, ...]]) -> Async
 
 def test_the_games_of_an_older_node_that_ignores_a_filter_are_filtered_here(tmp_path: Path, monkeypatch):
     played = played_games("hex8_2p", 3)
-    write_shard(tmp_path / THERE / "shards" / "hex8_2p", played, shard_head())
+    write_shard(tmp_path / THERE / "shards" / "hex8_2p", played, shard_metadata())
     monkeypatch.setattr("ringrift_core.play.shelf.matches_query", lambda *_: True)
     longest = max(it.ending.plies for it in played)
 
@@ -100,7 +100,7 @@ def test_the_games_of_an_older_node_that_ignores_a_filter_are_filtered_here(tmp_
 
 def test_a_game_is_listed_and_shown_by_a_node_that_does_not_have_it(tmp_path: Path):
     played = played_games("hex8_2p", 3)
-    stem = write_shard(tmp_path / THERE / "shards" / "hex8_2p", played, shard_head()).stem
+    stem = write_shard(tmp_path / THERE / "shards" / "hex8_2p", played, shard_metadata()).stem
 
     async def run() -> None:
         async with two_nodes(tmp_path, {stem: (GONE, THERE)}) as (session, address):

@@ -14,8 +14,8 @@ from managers.cluster.size import SMALL_MAX
 from managers.log.local_consensus import LocalConsensus
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import (
-    Body,
     Command,
+    CommandPayload,
     Finalize,
     Found,
     HaltAll,
@@ -85,7 +85,7 @@ class Voters:
         assert len(answer) <= bytes_max
         return answer
 
-    async def do(self, body: Body, client: str = "a") -> Result:
+    async def do(self, body: CommandPayload, client: str = "a") -> Result:
         self.sequence += 1
         command = Command(client=client, sequence=self.sequence, at=1000.0, body=body)
         result = await self.consensus.propose(encode(command), SOON_S)
@@ -128,7 +128,7 @@ def joining(number: int) -> Join:
     return Join(node=f"n{number}", session=1, cores=1, raft_address=f"n{number}:8771")
 
 
-def command(body: Body, sequence: int = 1) -> bytes:
+def command(body: CommandPayload, sequence: int = 1) -> bytes:
     return encode(Command(client="w/1/X", sequence=sequence, at=1000.0, body=body))
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from p2p.consensus import core, library_messages
 from p2p.consensus.base import Base
-from p2p.consensus.codec import BODY_BYTES_MAX, NO_OP
+from p2p.consensus.codec import NO_OP, PAYLOAD_BYTES_MAX
 from p2p.consensus.effects import Applied, RaftRole, SnapshotInstalled, SnapshotRequested
 from p2p.consensus.raft import JOURNAL_BYTES_MAX, Raft, RaftLimits
 from p2p.consensus.store import RaftStore
@@ -357,9 +357,9 @@ def test_without_a_leader_a_proposal_is_refused_with_the_reason():
 def test_bodies_have_a_size_and_the_queue_has_a_bound():
     hand = Hand("a")
     with pytest.raises(RulesError):
-        hand.raft.propose(1, bytes(BODY_BYTES_MAX + 1))
+        hand.raft.propose(1, bytes(PAYLOAD_BYTES_MAX + 1))
     for number in range(12):
-        hand.raft.propose(number, bytes(BODY_BYTES_MAX))
+        hand.raft.propose(number, bytes(PAYLOAD_BYTES_MAX))
     hand.tick()
     assert [it.number for it in hand.refused] == [7, 8, 9, 10, 11]
     assert len(hand.applied) == 7
@@ -372,7 +372,7 @@ def test_a_log_that_is_never_trimmed_takes_no_more():
     hand = Hand("a")
     for number in range(8):
         for _ in range(7):
-            hand.raft.propose(number, bytes(BODY_BYTES_MAX))
+            hand.raft.propose(number, bytes(PAYLOAD_BYTES_MAX))
         hand.tick()
     assert hand.store.size_bytes < JOURNAL_BYTES_MAX + (9 << 20)
     assert {it.number for it in hand.refused} == {6, 7}

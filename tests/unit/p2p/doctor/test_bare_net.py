@@ -17,14 +17,14 @@ from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.tuning import random_positions
 from ringrift_core.selfplay.shard import write_shard
-from tests.played_games import played_games, shard_head
+from tests.played_games import played_games, shard_metadata
 
 GAME, CPU = "hex8_2p", torch.device("cpu")
 
 
 @pytest.fixture
 def spec(tmp_path: Path) -> NetSpec:
-    write_shard(tmp_path / "shards", played_games(GAME, 16, 1), shard_head(GAME, created_at=datetime.now(UTC)))
+    write_shard(tmp_path / "shards", played_games(GAME, 16, 1), shard_metadata(GAME, created_at=datetime.now(UTC)))
     made = NetSpec(game=GAME, size="nano", net=tmp_path / "net.pth", shards=tmp_path / "shards", batch=16)
     make_net(made)
     return made

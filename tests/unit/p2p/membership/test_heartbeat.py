@@ -17,7 +17,7 @@ from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.state.bounds import OUT_OF_BOUNDS
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Body, Command, Found, Join, TakeRole, encode
+from managers.state.commands import Command, CommandPayload, Found, Join, TakeRole, encode
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from managers.state.settings import ClusterSettings
@@ -66,7 +66,7 @@ class Cluster:
     def hear(self, leader: str, word: LeaderSummary | None, _at: float) -> None:
         self.heard.append((leader, word))
 
-    async def do(self, *bodies: Body) -> None:
+    async def do(self, *bodies: CommandPayload) -> None:
         for body in bodies:
             self.sequence += 1
             command = Command(client="a", sequence=self.sequence, at=1000.0, body=body)

@@ -11,7 +11,7 @@ import pytest
 from managers.deciders.voter_policy import choose
 from managers.files.ref import Ref
 from managers.state.cluster_state import Result
-from managers.state.commands import Body, Complete, CountData, SetVoters, TakeRole
+from managers.state.commands import CommandPayload, Complete, CountData, SetVoters, TakeRole
 from managers.state.learners import DataCount
 from managers.state.members import LEADER
 from p2p.membership.member_orders import MemberAdmin, MemberResponse
@@ -46,7 +46,7 @@ class Leader:
     def state(self):
         return self.cluster.state
 
-    async def write(self, body: Body) -> Result:
+    async def write(self, body: CommandPayload) -> Result:
         return self.cluster.submit(body)
 
     async def only_at(self, node: str) -> tuple[Ref, ...] | None:

@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 from managers.log.log_files import DiskFiles, InUseError
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
-from managers.state.commands import Body, Command, Found, HaltAll, ResumeAll, SetVoters, TakeRole, encode
+from managers.state.commands import Command, CommandPayload, Found, HaltAll, ResumeAll, SetVoters, TakeRole, encode
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from p2p.cli.node import app
@@ -47,11 +47,11 @@ def led() -> Commanded:
     return cluster
 
 
-def body(cluster: Commanded, number: int, wish: Body) -> bytes:
+def body(cluster: Commanded, number: int, wish: CommandPayload) -> bytes:
     return bytes(TAG_BYTES) + encode(cluster.command(wish, "late", number))
 
 
-def voter(root: Path, *wishes: Body, agreed: int = 0) -> NodeFolder:
+def voter(root: Path, *wishes: CommandPayload, agreed: int = 0) -> NodeFolder:
     """The folder of voter b, whose log has a base and some commands; so many of them known to be agreed on."""
     folder, cluster = NodeFolder(root), led()
     folder.node_state.parent.mkdir()

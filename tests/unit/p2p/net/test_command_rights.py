@@ -4,10 +4,10 @@ import pytest
 
 from managers.state.commands import (
     Assign,
-    Body,
     Cancel,
     ChangeSettings,
     Command,
+    CommandPayload,
     Complete,
     CountData,
     Drain,
@@ -41,7 +41,12 @@ def joined() -> Commanded:
 
 
 def refused(
-    body: Body, cluster: Commanded | None = None, *, client: str = "w/1/X", at: float = NOW, epoch: int | None = None
+    body: CommandPayload,
+    cluster: Commanded | None = None,
+    *,
+    client: str = "w/1/X",
+    at: float = NOW,
+    epoch: int | None = None,
 ) -> str:
     command = Command(client=client, sequence=1, at=at, epoch=epoch, body=body)
     state = (cluster or joined()).state
@@ -67,7 +72,7 @@ def working() -> tuple[Commanded, str, str]:
         (YieldRole(role=LEADER, node="w", session=1), YieldRole(role=LEADER, node="o", session=1)),
     ],
 )
-def test_a_node_speaks_about_itself_alone(own: Body, others: Body):
+def test_a_node_speaks_about_itself_alone(own: CommandPayload, others: CommandPayload):
     assert refused(own) == ""
     assert refused(others) == "not_allowed"
 
@@ -75,7 +80,7 @@ def test_a_node_speaks_about_itself_alone(own: Body, others: Body):
 def test_a_node_speaks_about_the_jobs_that_it_was_given():
     cluster, mine, other = working()
 
-    def bodies(job: str) -> list[Body]:
+    def bodies(job: str) -> list[CommandPayload]:
         return [
             Start(job=job, fence=1),
             Complete(job=job, fence=1, outcome=selfplay_outcome()),
@@ -99,7 +104,7 @@ def test_a_node_speaks_about_the_jobs_that_it_was_given():
         Cancel(job="j", reason="r"),
     ],
 )
-def test_what_is_decided_for_all_is_not_for_a_worker(body: Body):
+def test_what_is_decided_for_all_is_not_for_a_worker(body: CommandPayload):
     assert refused(body) == "not_allowed"
     assert type(body) not in RIGHTS or isinstance(body, TakeRole | Drain)
 

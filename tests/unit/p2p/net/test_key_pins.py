@@ -10,7 +10,7 @@ import pytest
 from config.node_section import NodeSettings
 from p2p.api.access import access_of
 from p2p.membership.bootstrap import Contact
-from p2p.membership.invitation import HEAD, accept, invite
+from p2p.membership.invitation import JOIN_TOKEN_PREFIX, accept, invite
 from p2p.net import key_pins
 from p2p.net.key_pins import KeyPin, serve_node_key
 from p2p.net.node_calls import Unreachable
@@ -83,6 +83,11 @@ def test_a_token_with_pins_turns_tls_on_and_trusts_no_ca(tmp_path: Path):
 
 def test_a_token_without_pins_has_the_released_form(tmp_path: Path):
     token = create_token(tls=False)
-    assert json.loads(decode_base64url(token.removeprefix(HEAD))).keys() == {"cluster_id", "node", "key", "contacts"}
+    assert json.loads(decode_base64url(token.removeprefix(JOIN_TOKEN_PREFIX))).keys() == {
+        "cluster_id",
+        "node",
+        "key",
+        "contacts",
+    }
     accept(tmp_path, token)
     assert access_of(NodeSettings(data_dir=tmp_path), {}).tls is None

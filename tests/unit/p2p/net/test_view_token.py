@@ -8,7 +8,7 @@ from p2p.api.routes import ROUTES
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.principals import Principal
-from p2p.net.view_token import HEAD, make_view_token, may_view
+from p2p.net.view_token import VIEW_TOKEN_PREFIX, make_view_token, may_view
 from tests.commanded import Commanded
 from tests.guarded_node import bearer, guarded_node, tokens
 
@@ -23,17 +23,17 @@ def test_the_state_knows_a_token_without_its_secret():
     cluster.do(record)
     assert may_view(cluster.state, token, cluster.now + 59)
     assert not may_view(cluster.state, token, cluster.now + 61)
-    name = token.removeprefix(HEAD).partition(".")[0]
+    name = token.removeprefix(VIEW_TOKEN_PREFIX).partition(".")[0]
     for wrong in (
         other,
         "",
-        HEAD,
+        VIEW_TOKEN_PREFIX,
         token[:-1],
         f"{token}a",
-        f"{HEAD}{name}.",
-        f"{HEAD}{name}.\ud800",
+        f"{VIEW_TOKEN_PREFIX}{name}.",
+        f"{VIEW_TOKEN_PREFIX}{name}.\ud800",
         record.digest,
-        f"{HEAD}\ud800",
+        f"{VIEW_TOKEN_PREFIX}\ud800",
     ):
         assert not may_view(cluster.state, wrong, cluster.now), wrong
     assert token not in cluster.state.model_dump_json()
