@@ -104,7 +104,7 @@ class NormalGsprt(PlainGsprt):
 
 
 @dataclass(frozen=True, slots=True)
-class Looks:
+class LookSchedule:
     """After which blocks a test is evaluated."""
 
     first_blocks: int = 1
@@ -151,7 +151,7 @@ def chances_of(model: str, share: float, players: int) -> Floats:
     }[model]
 
 
-def play(sprt: Test, chances: Floats, trials: int, looks: Looks, rng: np.random.Generator) -> Trials:
+def play(sprt: Test, chances: Floats, trials: int, looks: LookSchedule, rng: np.random.Generator) -> Trials:
     """Draw blocks until each test ends or reaches its cap."""
     low, high = sprt.bounds
     ends = np.cumsum(chances)[:-1] / chances.sum()
@@ -202,10 +202,10 @@ def row_report(row: MatchupRule, players: int, model: str, trials: int, rng: np.
     sprt = Sprt(row.h0, row.h1)
     report: Report = {"opponent": row.opponent, "players": players, "model": model, "h0": row.h0, "h1": row.h1}
     blocks_cap = row.cap // players
-    gauntlet = Looks(-(-GAMES_MIN // players), LOOK_BLOCKS, blocks_cap)
+    gauntlet = LookSchedule(-(-GAMES_MIN // players), LOOK_BLOCKS, blocks_cap)
     for name, share, wald in zip(("h0", "h1"), (row.h0, row.h1), wald_games(sprt), strict=True):
         chances = chances_of(model, share, players)
-        free = play(sprt, chances, trials, Looks(), rng)
+        free = play(sprt, chances, trials, LookSchedule(), rng)
         capped = play(sprt, chances, trials, gauntlet, rng)
         in_time = np.where(free.blocks <= blocks_cap, free.verdicts, 0)
         games = float(free.blocks.mean()) * players
@@ -234,7 +234,7 @@ def small_alpha(row: MatchupRule, players: int, model: str, rng: np.random.Gener
     """
     alpha = alpha_of(REIGN)
     null, drawn = (chances_of(model, share, players) for share in (row.h0, row.h1))
-    trials = play(Sprt(row.h0, row.h1, alpha), drawn, SMALL_TRIALS, Looks(), rng)
+    trials = play(Sprt(row.h0, row.h1, alpha), drawn, SMALL_TRIALS, LookSchedule(), rng)
     possible = null > 0  # `drawn` is positive at the same places
     logs = np.zeros(players + 1)
     logs[possible] = np.log(null[possible] / drawn[possible])
@@ -253,9 +253,9 @@ def small_alpha(row: MatchupRule, players: int, model: str, rng: np.random.Gener
 def reign(players: int, model: str, chances: Floats, trials: int, rng: np.random.Generator) -> Report:
     """Test equal candidates one after the other against one champion; measure how often any is promoted."""
     row = matchup_rules(players)[OpponentRole.CHAMPION]
-    gauntlet = Looks(-(-GAMES_MIN // players), LOOK_BLOCKS, row.cap // players)
+    gauntlet = LookSchedule(-(-GAMES_MIN // players), LOOK_BLOCKS, row.cap // players)
     report: Report = {"players": players, "model": model, "candidates": REIGN}
-    for name, looks in (("uncapped", Looks()), ("gauntlet", gauntlet)):
+    for name, looks in (("uncapped", LookSchedule()), ("gauntlet", gauntlet)):
         promoted, games = np.zeros(trials, np.bool_), 0.0
         for candidate in range(1, REIGN + 1):
             tests = play(Sprt(row.h0, row.h1, alpha_of(candidate)), chances, trials, looks, rng)
@@ -270,7 +270,7 @@ def plain(test: type[PlainGsprt], row: MatchupRule, players: int, rng: np.random
     report: Report = {"test": test.__name__, "opponent": row.opponent, "players": players}
     chances = chances_of("independent", row.h0, players)
     for name, first in (("from_first_block", 1), ("from_games_min", -(-GAMES_MIN // players))):
-        trials = play(test(row.h0, row.h1), chances, PLAIN_TRIALS, Looks(first), rng)
+        trials = play(test(row.h0, row.h1), chances, PLAIN_TRIALS, LookSchedule(first), rng)
         games = round(float(trials.blocks.mean()) * players, 1)
         report[name] = rate(trials.verdicts > 0) | {"games": games}
     return report
@@ -280,7 +280,7 @@ def anchor_losses(players: int, elo: int, trials: int) -> Report:
     """How often a gauntlet stops a candidate that is weaker than an anchor; games are independent."""
     row = matchup_rules(players)[OpponentRole.ANCHOR]
     chances = chances_of("independent", share_at(share_of_elo(elo), players), players)
-    looks = Looks(-(-GAMES_MIN // players), LOOK_BLOCKS, row.cap // players)
+    looks = LookSchedule(-(-GAMES_MIN // players), LOOK_BLOCKS, row.cap // players)
     tests = play(Sprt(row.h0, row.h1), chances, trials, looks, np.random.default_rng(SEED))
     return {"players": players, "elo": elo, "stopped": rate(tests.verdicts < 0)}
 

@@ -23,7 +23,7 @@ import torch
 from benchmarks.audited_players import PRECISIONS, RandomMoves, evaluator_in, perturbed
 from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Book
-from ringrift_core.evaluation.second_look import look_again
+from ringrift_core.evaluation.second_look import recompute_decisions
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.evidence import by_net
 from ringrift_core.jobs.selfplay import settings_of
@@ -59,7 +59,7 @@ def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, search: i
         print(f"{len(played)} games in {name}: {process_time() - began:.1f} s")
         for who in ("the same nets", "each other") if name == "int8" else ("the same nets",):
             began, by = process_time(), examiners if who == "the same nets" else examiners[::-1]
-            result = look_again(book, played, dict(enumerate(by)), rng)
+            result = recompute_decisions(book, played, dict(enumerate(by)), rng)
             print(f"  by {who}: {result.odd} of {result.decisions} decisions are odd; {process_time() - began:.1f} s")
 
 

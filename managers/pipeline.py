@@ -87,7 +87,7 @@ QUEUED_BY = {  # without the service, jobs of the kind stay in the queue
 
 logger = logging.getLogger(__name__)
 Decide = Callable[[ClusterState, float], Decision]
-Look = Callable[[], Awaitable[None]]
+Tick = Callable[[], Awaitable[None]]
 
 
 class SharedFiles(Protocol):
@@ -136,7 +136,7 @@ class Pipeline:
         settings, consensus, clock = node.live_settings, node.consensus, node.clock
         self.node, self.files, self.duty = node, files, duty
         self.consensus, self.router, self.journal = consensus, node.router, node.router.journal  # documented names
-        self.start_hooks: list[Look] = []  # awaited before any service runs, if this node leads from the start
+        self.start_hooks: list[Tick] = []  # awaited before any service runs, if this node leads from the start
         self._wakes: set[asyncio.Event] = set()
         self._was_member = False
         self._write_problem = ""  # why the latest decision could not be written
@@ -300,13 +300,13 @@ class Pipeline:
         return (Distillation(self._own_training, role, self.node.clock).service,)
 
     def _service(
-        self, name: str, look: Look, *, critical: bool = False, wake: bool = True, interval_s: float = PASS_S
+        self, name: str, tick: Tick, *, critical: bool = False, wake: bool = True, interval_s: float = PASS_S
     ) -> Service:
-        """A service that calls `look` at fixed intervals and, with `wake`, on every state change."""
-        run = partial(self._every, look, wake=wake, interval_s=interval_s)
+        """A service that calls `tick` at fixed intervals and, with `wake`, on every state change."""
+        run = partial(self._every, tick, wake=wake, interval_s=interval_s)
         return Service(name=name, run=run, critical=critical, progress_s=10 * PASS_S)
 
-    async def _every(self, action: Look, beat: Beat, *, wake: bool = True, interval_s: float = PASS_S) -> None:
+    async def _every(self, action: Tick, beat: Beat, *, wake: bool = True, interval_s: float = PASS_S) -> None:
         event = asyncio.Event()
         if wake:
             self._wakes.add(event)

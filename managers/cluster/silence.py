@@ -41,7 +41,7 @@ class Silence:
     def __init__(self, standstill_s: float = STANDSTILL_S) -> None:
         self._standstill_s = standstill_s
         self._heard_at: dict[tuple[str, int], float] = {}
-        self._looked_at: float | None = None
+        self._polled_at: float | None = None
         self._excused_s = 0.0
 
     def heard(self, node: str, session: int, at: float) -> None:
@@ -54,8 +54,8 @@ class Silence:
         A new member counts as heard. Time in which this node was stalled, or may itself have been cut off, does not
         count as silence of the others. The `ignored` members cannot work, so their gossip does not count as contact.
         """
-        passed_s = 0.0 if self._looked_at is None else at - self._looked_at
-        self._looked_at = at
+        passed_s = 0.0 if self._polled_at is None else at - self._polled_at
+        self._polled_at = at
         is_own_fault = passed_s > self._standstill_s or (gossip.is_cut_off and len(state.members) > PAIR)
         excused_s = passed_s if is_own_fault else 0.0
         self._excused_s += excused_s
@@ -67,7 +67,7 @@ class Silence:
 
     def known_until(self, at: float) -> float:
         """`at`, or the time of the last update if this node has been stalled since and has yet to excuse that."""
-        return self._looked_at if self._looked_at is not None and at - self._looked_at > self._standstill_s else at
+        return self._polled_at if self._polled_at is not None and at - self._polled_at > self._standstill_s else at
 
     def listening_time(self, at: float) -> float:
         """A time without the periods in which this node was stalled or cut off; for deadlines of other nodes."""

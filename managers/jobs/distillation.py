@@ -24,7 +24,7 @@ from ringrift_core.nn.net_size import cost_of
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import copy_whole
 
-LOOK_S = 60.0
+POLL_S = 60.0
 TRAINING_MAX_S = 86_400.0
 DAY_S = 86_400.0
 FAILED_S = 3600.0  # before another try
@@ -47,14 +47,14 @@ class Distillation:
 
     @property
     def service(self) -> Service:
-        """The service that looks every LOOK_S whether a champion has no small net."""
-        return Service(name="DISTILLATION", run=self._run, progress_s=2 * LOOK_S, stop_timeout_s=self._jobs.stop_s + 5)
+        """The service that looks every POLL_S whether a champion has no small net."""
+        return Service(name="DISTILLATION", run=self._run, progress_s=2 * POLL_S, stop_timeout_s=self._jobs.stop_s + 5)
 
     async def _run(self, beat: Beat) -> None:
         async def run_pass() -> None:
             await self.train_due(beat)
 
-        await every(LOOK_S, run_pass, timeout_s=TRAINING_MAX_S, beat=beat)
+        await every(POLL_S, run_pass, timeout_s=TRAINING_MAX_S, beat=beat)
 
     async def train_due(self, beat: Beat) -> None:
         """Train the small nets that are due, one after the other, if this node may."""

@@ -178,7 +178,7 @@ class LocalLauncher:
 
         The record is written first, so that the next session finds the process whenever this node is killed.
         """
-        self._memory_kills.look()
+        self._memory_kills.poll()
         mark = secrets.token_hex(16)
         environment = job_environment(self._environment, request, mark)
         make_folder(request.folder)
@@ -254,7 +254,7 @@ class LocalLauncher:
             return {}
 
     def _sample(self, pids: list[int]) -> dict[int, Load]:
-        self._memory_kills.look()
+        self._memory_kills.poll()
         return sample(pids)
 
     def _enforce_limits(self, child: LocalChild) -> None:

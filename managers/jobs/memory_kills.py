@@ -23,7 +23,7 @@ class MemoryKills:
         self._known: int | None = None
         self._rose_at = -math.inf
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Notice whether the count has risen since the last look."""
         count = self._count()
         if self._known is not None and count > self._known:
@@ -32,5 +32,5 @@ class MemoryKills:
 
     def is_recent(self) -> bool:
         """Whether the kernel has ended a process for lack of memory within RECENT_S."""
-        self.look()
+        self.poll()
         return self._monotonic() - self._rose_at < RECENT_S

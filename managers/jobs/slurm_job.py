@@ -26,7 +26,7 @@ from ringrift_core.jobs.parent import end_with_parent
 
 NOT_INSTALLED = "Slurm is not installed here ({program} is not on the PATH); install it, or set execution_backend=local"
 CALL_S = 30.0  # a controller that is down keeps a call waiting for ten seconds
-LOOK_S = 0.5  # between two looks at the output
+POLL_S = 0.5  # between two looks at the output
 QUERY_S = 30.0  # between two questions to the controller about a job
 END_QUERY_S = 2.0  # the same once it is cancelled
 LAG_S = 150.0  # for the files of a job whose script has ended: NFS clients cache for up to 60 s, on both machines
@@ -136,7 +136,7 @@ def follow(job: SlurmJob, stops: list[int]) -> int:
     """Pass on the output of a job until it has ended; returns its exit code. Cancels it once `stops` is not empty."""
     queried_at, ended_at, is_cancelled, beats, state = -QUERY_S, None, False, 0, "PENDING"
     while (code := job.files.pass_on()) is None:
-        sleep(LOOK_S)
+        sleep(POLL_S)
         now = monotonic()
         wants_end = bool(stops) and not is_cancelled
         if wants_end or now - queried_at > (END_QUERY_S if is_cancelled else QUERY_S):
@@ -170,7 +170,7 @@ def end_of(job: SlurmJob) -> str:
         with suppress(SlurmError):
             if (state := job.state) in ENDED:
                 return state
-        sleep(LOOK_S)
+        sleep(POLL_S)
     return ""
 
 

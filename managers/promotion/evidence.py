@@ -39,10 +39,10 @@ from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntl
 from ringrift_core.evaluation.sprt import SprtOutcome
 from ringrift_core.jobs.spec import EvidenceSpec, GauntletSpec
 
-LOOK_S = 1.0
+POLL_S = 1.0
 MISSING_S = 600.0  # for the files to come from other nodes; then the gauntlet counts as refuted
 CHECK_S = 1800.0  # for a check; most take seconds
-LOOKS_S = 4 * CHECK_S  # for all that wait
+POLL_TIMEOUT_S = 4 * CHECK_S  # for all that wait
 AGAIN_S = 60.0  # before a check that could not be made is tried again
 KNOWN_MAX = 1000  # gauntlets whose findings are remembered
 BLOCKS_MAX = 1 << 30  # beyond the last block of any row
@@ -122,7 +122,7 @@ class Evidence:
         return self._found.get(stem)
 
     async def _run(self, beat: Beat) -> None:
-        async def look() -> None:
+        async def poll() -> None:
             for key in tuple(self._wanted):
                 (stem, job), began = self._wanted[key], self._clock()
                 if not self._is_settled(stem, job) and self._budget.level(began) > 0:
@@ -134,7 +134,7 @@ class Evidence:
             self._requested_at = {stem: at for stem, at in self._requested_at.items() if stem in waiting}
             await self._list_unrated()
 
-        await every(LOOK_S, look, timeout_s=LOOKS_S, beat=beat)
+        await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
     def _is_settled(self, stem: str, job: Job) -> bool:
         """Whether a gauntlet has been checked, or was played against a former champion and so decides nothing."""

@@ -19,7 +19,7 @@ from managers.state.ports import BusyError, StateSource
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 
-LOOK_S = 10.0
+POLL_S = 10.0
 
 logger = logging.getLogger(__name__)
 
@@ -45,13 +45,13 @@ class FirstNets:
 
     @property
     def service(self) -> Service:
-        """The service that looks every LOOK_S whether a configuration can begin with a net."""
-        return Service(name="FIRST_NETS", run=self._run, progress_s=READ_S + 2 * LOOK_S)
+        """The service that looks every POLL_S whether a configuration can begin with a net."""
+        return Service(name="FIRST_NETS", run=self._run, progress_s=READ_S + 2 * POLL_S)
 
     async def _run(self, beat: Beat) -> None:
-        await every(LOOK_S, self.look, timeout_s=2 * READ_S, beat=beat)
+        await every(POLL_S, self.submit_initial_nets, timeout_s=2 * READ_S, beat=beat)
 
-    async def look(self) -> None:
+    async def submit_initial_nets(self) -> None:
         """Submit a net for each configuration that has had none, if a related one has a champion."""
         settings = self._settings.current
         if settings.selfplay.bootstrap == "none" or len(settings.games) == 1:

@@ -33,7 +33,7 @@ from ringrift_core.registry.admission import AdmittedNet
 REQUESTS_MAX = 8  # that are not done
 REFUSED_MAX = 100  # that are remembered
 ACCEPT_S = 2.0  # for a request to reach the state before its ticket is returned; reading a net may take longer
-LOOK_S = 1.0  # between two looks at a ticket while the state does not change
+POLL_S = 1.0  # between two looks at a ticket while the state does not change
 NOT_INSTALLED = "the net is now champion, but its file is not installed yet: check the status of the node"
 SKIPPED = "promotion.skip_gauntlet (RINGRIFT_SKIP_GAUNTLET) is set"
 
@@ -89,7 +89,7 @@ class ManualPromotion:
         """Submit a request and wait for its result; RingriftError if there is none."""
         ticket = await self.submit(request)
         while ticket.progress is not Progress.DONE:
-            await self._consensus.changed(self._consensus.version, LOOK_S)
+            await self._consensus.changed(self._consensus.version, POLL_S)
             ticket = self.ticket(ticket.number) or await self.submit(request)
         if ticket.result is None:
             raise RingriftError(ticket.error)

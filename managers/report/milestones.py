@@ -17,7 +17,7 @@ from managers.state.learners import Learner, NetStatus
 from managers.state.tasks import is_dry_run
 
 DURATIONS_MAX = 5  # latest jobs of a kind that its duration is taken from
-LOOKED_MAX = 2_000  # latest ended jobs that are searched for them
+SCANNED_JOBS_MAX = 2_000  # latest ended jobs that are searched for them
 VERDICTS_MAX = 20  # latest candidates from which the chance of the next one is taken
 VERDICTS_LEAST = 5
 GOOD = frozenset({NetStatus.PASSED, NetStatus.PROMOTED, NetStatus.ROLLED_BACK})  # of candidates that have passed
@@ -80,7 +80,7 @@ class Outlook:
             return self._measured_s[game, kind]
         found = self._measured_s[game, kind] = []
         for number, job in enumerate(reversed(self.state.jobs.finished.values())):
-            if number >= LOOKED_MAX or len(found) >= DURATIONS_MAX:
+            if number >= SCANNED_JOBS_MAX or len(found) >= DURATIONS_MAX:
                 break
             if (job.game, job.kind, job.status) == (game, kind, JobStatus.SUCCEEDED) and job.started_at is not None:
                 found.append((job.ended_at or job.started_at) - job.started_at)

@@ -65,8 +65,8 @@ class Supervisor:
         await self._group.__aenter__()
         self._closer = self._group.create_task(self._close(), name="closer of the supervisor")
         if watched := [unit.service.progress_s for unit in self._units.values() if unit.service.progress_s]:
-            looks = every(min(watched), self._check_stalls, timeout_s=min(watched))
-            self._watch = self._group.create_task(looks, name="watch over progress")
+            checks = every(min(watched), self._check_stalls, timeout_s=min(watched))
+            self._watch = self._group.create_task(checks, name="watch over progress")
         for layer in self._layers:
             for name in layer:
                 self._launch(self._units[name])

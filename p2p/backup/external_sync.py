@@ -26,7 +26,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, stat_if_exists
 
 COMMAND = (sys.executable, "-P", "-m", "p2p.backup")
-LOOK_S = 30.0  # between two checks for the drive
+POLL_S = 30.0  # between two checks for the drive
 BEAT_S = 10.0  # while files are copied, or the drive is slow to respond
 SILENT_BEATS_MAX = 180  # without progress, before the child is killed; counted, because the machine may sleep
 COPY_MAX_S = 7 * 86_400.0  # the first backup of a large node to a slow drive
@@ -74,7 +74,7 @@ class ExternalSync:
     @property
     def service(self) -> Service:
         """The service that checks for the drive."""
-        return Service(name="EXTERNAL_SYNC", run=self._run, progress_s=10 * LOOK_S)
+        return Service(name="EXTERNAL_SYNC", run=self._run, progress_s=10 * POLL_S)
 
     def list_conditions(self, node: str) -> Iterator[Condition]:
         """A notice while the drive is disconnected; the duty warns if that lasts."""
@@ -100,11 +100,11 @@ class ExternalSync:
                 self._record_result(1, [str(error)])
 
     async def _run(self, beat: Beat) -> None:
-        await every(LOOK_S, lambda: self.poll(beat), timeout_s=COPY_MAX_S, beat=beat)
+        await every(POLL_S, lambda: self.poll(beat), timeout_s=COPY_MAX_S, beat=beat)
 
     def _compute_deadline_s(self) -> float:
         grace_s = min(self._interval_s, HOUR_S) * (MISSED_MAX - 1 if self._disconnected and self._is_drive_known else 1)
-        return self._interval_s + grace_s + 2 * LOOK_S
+        return self._interval_s + grace_s + 2 * POLL_S
 
     async def _is_due(self, beat: Beat) -> bool:
         # A dead network share blocks for good. Restarting this service would only leak threads; the duty reports it.

@@ -21,7 +21,7 @@ ForOption = Annotated[
     str, typer.Option("--for", metavar="TIME", help="How long the token can be used, such as 90m or 24h; at most 365d.")
 ]
 UsesOption = Annotated[int, typer.Option(min=1, max=100, help="Number of tokens; each is good for one machine.")]
-LookOption = Annotated[
+ViewOnlyOption = Annotated[
     bool, typer.Option("--look", help="Create a view-only token, which opens the dashboard of every node.")
 ]
 NewFolderOption = Annotated[Path, typer.Option("--data-dir", help="New data folder, or that of a stopped guest.")]
@@ -31,7 +31,7 @@ NewFolderOption = Annotated[Path, typer.Option("--data-dir", help="New data fold
 def create(
     for_time: ForOption = "24h",
     uses: UsesOption = 1,
-    look: LookOption = False,
+    look: ViewOnlyOption = False,
     url: UrlOption = None,
     data_dir: FolderOption = None,
     as_json: AsGivenOption = False,

@@ -21,7 +21,7 @@ from ringrift_core.errors import InvalidArgumentError, MissingProgramError
 TRANSFERS_MAX = 4  # at once
 PER_HOST_MAX = 2
 EXPIRY_S = 3600.0  # then a transfer has lost its place, whatever it does
-LOOK_S = 0.1  # between two looks for a free place
+POLL_S = 0.1  # between two looks for a free place
 KIB_PER_MBIT = 1e6 / 8 / 1024
 TAIL_CHARS = 500  # of what rsync says about an error
 
@@ -96,7 +96,7 @@ class BandwidthManager:
         self._waiting[number] = host, priority
         try:
             while not self._is_next(number):  # noqa: ASYNC110 - an event would belong to one event loop
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(POLL_S)
             expires_at = self._monotonic() + EXPIRY_S
             held = Allocation(number, host, priority, expires_at, self._compute_share_mbit(priority))
             self._held[number] = held
@@ -178,7 +178,7 @@ class BandwidthCoordinatedRsync:
         )  # fmt: skip
         output = asyncio.ensure_future(process.communicate())
         try:
-            while not (await asyncio.wait({output}, timeout=LOOK_S))[0]:
+            while not (await asyncio.wait({output}, timeout=POLL_S))[0]:
                 if self._manager.limit_mbit(allocation) < mbit:
                     return None
         finally:

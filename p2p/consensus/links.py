@@ -347,11 +347,11 @@ class Links:
 
     async def _check_links(self) -> None:
         """Close silent connections, and send empty frames where this side has been silent."""
-        looked = self.now()
+        checked_s = self.now()
         while True:
             await asyncio.sleep(CHECK_S)
             now = self.now()
-            stalled, looked = now - looked > STALL_S, now
+            stalled, checked_s = now - checked_s > STALL_S, now
             for link in list(self._live.values()):
                 if stalled:  # this process was stopped, so the silence says nothing about the peer
                     link.received_s = now

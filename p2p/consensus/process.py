@@ -223,7 +223,7 @@ class VoterRunner:
         """Send `RaftAlive` every ALIVE_S, until cancelled."""
         while True:
             await asyncio.sleep(ALIVE_S)
-            self.look_for_control()
+            self.check_control_alive()
             self._send_alive()
 
     async def adapt_timing(self) -> None:
@@ -237,7 +237,7 @@ class VoterRunner:
                 logger.info("round trips to voters take up to %.0f ms: using %s timeouts", 1e3 * round_trip_s, name)
             await asyncio.sleep(ADAPT_S)
 
-    def look_for_control(self) -> None:
+    def check_control_alive(self) -> None:
         """Count a beat without an answer of the control process; after too many another voter should lead.
 
         Beats are counted, not seconds: while the whole machine is stalled, no answer is due.

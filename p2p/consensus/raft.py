@@ -351,13 +351,13 @@ class Raft:
             return
         self._heartbeats.record_response(peer)
         if message.term == core.term and not message.success:
-            self._look_for_outdated(peer, message.next_index)
+            self._detect_divergence(peer, message.next_index)
         if message.term > core.term:
             core.reach_term(message.term)
         elif message.term == core.term and (message.next_index <= following or not message.success):
             self._deliver(peer, replace(message, next_index=min(message.next_index, following)))
 
-    def _look_for_outdated(self, peer: str, next_index: int) -> None:
+    def _detect_divergence(self, peer: str, next_index: int) -> None:
         """Report a follower that asks for entries which it had confirmed, or for everything."""
         has_forgotten = next_index <= self._core.confirmed(peer)
         if has_forgotten:

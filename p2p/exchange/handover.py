@@ -22,9 +22,9 @@ from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.replicas import LivingNodes, nodes_of, wanted_here
 from ringrift_core.errors import StorageError
 
-LOOK_S = 5.0
+POLL_S = 5.0
 STEP_S = 900.0  # for one pass, its fetches included
-FETCHED_PER_LOOK = 16  # then the newest manifests count
+FETCHES_PER_PASS = 16  # then the newest manifests count
 FAILED_MAX = 10_000  # digests that are remembered
 
 logger = logging.getLogger(__name__)
@@ -37,7 +37,7 @@ class Handover:
         self._guests = guests
         self._files, self._node = files, files.node
         self._failed: dict[str, None] = {}  # files that could not be fetched; they are tried again after all others
-        self.service = periodic("HANDOVER", LOOK_S, self.copy_endangered, timeout_s=STEP_S)
+        self.service = periodic("HANDOVER", POLL_S, self.copy_endangered, timeout_s=STEP_S)
 
     async def copy_endangered(self) -> int:
         """Fetch what this node should copy, by the manifests that SHARD_SYNC has read; return how many files came."""
@@ -46,7 +46,7 @@ class Handover:
         if alive.audited:
             wanted += await self._guests.find_results(alive)
         wanted.sort(key=lambda it: it[0].sha256 in self._failed)
-        return sum([await self._bring(ref, holders) for ref, holders in wanted[:FETCHED_PER_LOOK]])
+        return sum([await self._bring(ref, holders) for ref, holders in wanted[:FETCHES_PER_PASS]])
 
     async def _find_endangered(self, alive: LivingNodes) -> list[tuple[Ref, list[str]]]:
         leaving = (alive.draining | alive.spot) - {alive.me}

@@ -115,7 +115,7 @@ class ModelKeeper:
         for net in () if others else nets:
             self._note_failure(net)
         self._complete = None if missing else state
-        self._paused = {file: looks - 1 for file, looks in self._paused.items() if file in missing and looks > 1}
+        self._paused = {file: passes - 1 for file, passes in self._paused.items() if file in missing and passes > 1}
         self._problems = {file: problem for file, problem in self._problems.items() if file in missing}
         self._here = frozenset(champions_of(state).values()) - {file.name for file in missing}
         fetched, deadline = 0, monotonic() + TURN_S

@@ -19,8 +19,8 @@ from managers.runtime.every import periodic
 from p2p.exchange.node_files import NodeFiles
 from ringrift_core.training.window_size import replay_window_size
 
-LOOK_S = 60.0
-LOOK_TIMEOUT_S = 600.0
+POLL_S = 60.0
+POLL_TIMEOUT_S = 600.0
 GB = 1_000_000_000
 SPARE_GB = 3.0  # more than `node.disk_floor_gb`, below which the node would stop working
 FREED_GB = 2.0  # beyond that, so that not every look deletes a few files
@@ -42,7 +42,7 @@ class Retention:
     def __init__(self, files: NodeFiles) -> None:
         self._files, self._node = files, files.node
         self._duty = self._node.duties.register(GAME_RETENTION, DEADLINE_S)
-        self.service = periodic("SHARD_RETENTION", LOOK_S, self.delete_old, timeout_s=LOOK_TIMEOUT_S)
+        self.service = periodic("SHARD_RETENTION", POLL_S, self.delete_old, timeout_s=POLL_TIMEOUT_S)
 
     async def delete_old(self) -> None:
         """Delete old games if the disk has too little space."""

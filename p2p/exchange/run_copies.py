@@ -22,7 +22,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.storage import discard_unfinished
 from ringrift_core.training.run_copy import copied_bytes, read_run_copy
 
-LOOK_S = 5.0
+POLL_S = 5.0
 STEP_S = 3600.0  # for all runs that wait
 OFFER_S = 1200.0  # for one copy to be downloaded
 OFFERS_MAX = 3  # nodes, until one takes a copy
@@ -89,13 +89,13 @@ class RunCopies:
         await asyncio.to_thread(self.store.keep_only, name, ref.sha256)
 
     async def _run(self, beat: Beat) -> None:
-        async def look() -> None:
+        async def poll() -> None:
             self._trainings()
             await asyncio.to_thread(self.store.discard_ended, self._node.state)
             await self.offer()
 
         await asyncio.to_thread(discard_unfinished, self._node.folder.run_copies)
-        await every(LOOK_S, look, timeout_s=STEP_S, wake=self._wake, min_interval_s=1.0, beat=beat)
+        await every(POLL_S, poll, timeout_s=STEP_S, wake=self._wake, min_interval_s=1.0, beat=beat)
 
     def _trainings(self) -> dict[str, Job]:
         """Return the trainings that have not ended, and note who has them."""

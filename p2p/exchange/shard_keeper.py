@@ -67,7 +67,7 @@ class ShardKeeper:
             REPLICATION, max(PASS_MAX_S, DEADLINE_PASSES * interval_s), is_blocked=self._node.is_cut_off
         )
         self.service = periodic(
-            "SHARD_SYNC", interval_s, self._look, timeout_s=PASS_MAX_S, wake=wake, min_interval_s=0.2
+            "SHARD_SYNC", interval_s, self._run_pass, timeout_s=PASS_MAX_S, wake=wake, min_interval_s=0.2
         )
 
     async def fetch_missing(self) -> int:
@@ -188,7 +188,7 @@ class ShardKeeper:
         fetch, drop = affordable(held, others, quota)
         return [*fetch, *affordable([*held, *others], offered, quota)[0]], drop
 
-    async def _look(self) -> None:
+    async def _run_pass(self) -> None:
         await self.fetch_missing()
         if self.passes.started < SOON_PASSES and not self._table.announced and self._files.alive().ring is None:
             asyncio.get_running_loop().call_later(SOON_S, self.passes.wake.set)

@@ -31,7 +31,7 @@ from ringrift_core.selfplay.merge_limits import is_due
 from ringrift_core.selfplay.reading import ShardReadRequest
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay")
-LOOK_S = 300.0
+POLL_S = 300.0
 AGE_S = 1800.0  # of shards that are merged; by then other nodes have copied them
 NEW_PART = 20  # with many shards a merge, which reads all their manifests, waits until a 20th of them can be merged
 MERGE_S = 3600.0  # for all shards of a configuration
@@ -56,8 +56,8 @@ class ShardMerger:
         self._reader = reader
         self._replaced_at: dict[str, float] = {}  # when this node has first seen that a shard is in a merged one
         self._left: dict[str, int] = {}  # old shards that the last merge could not use, by configuration
-        self._duty = self._node.duties.register(MERGING, MERGE_S + 2 * LOOK_S)
-        self.service = periodic("SHARD_MERGER", LOOK_S, self.merge_old, timeout_s=2 * MERGE_S)
+        self._duty = self._node.duties.register(MERGING, MERGE_S + 2 * POLL_S)
+        self.service = periodic("SHARD_MERGER", POLL_S, self.merge_old, timeout_s=2 * MERGE_S)
 
     async def merge_old(self) -> None:
         """Merge old shards where there are enough of them, and delete those that merged ones have replaced."""

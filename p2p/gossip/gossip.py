@@ -96,7 +96,7 @@ class Gossip:
         self._comparison = Comparison(self._links)
         self._rng = rng
         self._table.after(profile.probe_interval_s * rng.random(), self._round)
-        self._table.after(profile.reconnect_interval_s * rng.random(), self._look_back)
+        self._table.after(profile.reconnect_interval_s * rng.random(), self._reap_and_reconnect)
 
     @property
     def due_at(self) -> float:
@@ -358,9 +358,9 @@ class Gossip:
                 for node in self._view.suspicions:
                     self._links.spread(node, with_record=False)
 
-    def _look_back(self) -> None:
+    def _reap_and_reconnect(self) -> None:
         """Once per reconnect interval: forget long-gone members, and try to reach one of the others."""
-        self._table.after(self.profile.reconnect_interval_s, self._look_back)
+        self._table.after(self.profile.reconnect_interval_s, self._reap_and_reconnect)
         now, gone = self._table.driver_now, [it for it in self._view.members.values() if not it.present]
         for member in gone:
             node = member.record.node

@@ -33,7 +33,7 @@ KERNELS = "KERNELS"
 KERNELS_MODULE = "ringrift_core.kernel_cache"
 KERNELS_GRACE_S = 1.0  # the compiler can be killed without loss
 KILL_S = 10.0  # for killed processes to disappear
-LOOK_TIMEOUT_S = 2 * TIMEOUT_S
+POLL_TIMEOUT_S = 2 * TIMEOUT_S
 NOT_REACHED = 1  # exit code
 WORDS = {  # values of `process` in the JSON output, which programs read
     State.WAITING: "starting",
@@ -176,7 +176,7 @@ class LocalCluster:
             if child.pid is not None:
                 await poller.poll()
 
-        await every(POLL_S, poll, timeout_s=LOOK_TIMEOUT_S, beat=beat)
+        await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
     async def _draw(self, beat: Beat) -> None:
         async def draw() -> None:

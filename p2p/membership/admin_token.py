@@ -17,8 +17,8 @@ from p2p.membership.voter_view import VoterView
 from p2p.net.cluster_tokens import ClusterTokens
 from ringrift_core.errors import StorageError
 
-LOOK_S = 2.0
-LOOK_TIMEOUT_S = 60.0
+POLL_S = 2.0
+POLL_TIMEOUT_S = 60.0
 
 logger = logging.getLogger(__name__)
 
@@ -49,10 +49,10 @@ class AdminToken:
     @property
     def service(self) -> Service:
         """The service that does it."""
-        return Service(name="ADMIN_TOKEN", run=self._run, progress_s=2 * LOOK_TIMEOUT_S)
+        return Service(name="ADMIN_TOKEN", run=self._run, progress_s=2 * POLL_TIMEOUT_S)
 
     async def _run(self, beat: Beat) -> None:
-        await every(LOOK_S, self.check, timeout_s=LOOK_TIMEOUT_S, beat=beat)
+        await every(POLL_S, self.check, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
     async def check(self) -> None:
         """Write what has changed."""

@@ -61,7 +61,7 @@ ROUTE = "/cluster/gossip"
 MESSAGE_BYTES_MAX = FRAME_BYTES_MAX + TAG_BYTES
 DOMAIN = b"ringrift-gossip/1\0"  # signed too, so that no signature made for another purpose is valid here
 DIAL_S = 4.0  # to open a connection
-LOOK_S = 2.0  # between two looks at what this node says of itself, and at members that it misses
+POLL_S = 2.0  # between two looks at what this node says of itself, and at members that it misses
 AGAIN_S = 30.0  # before a missing member is tried again
 SOCKETS_PER_MEMBER_MAX = 3
 FAREWELL_S = 0.3  # for the last frames of a node that ends
@@ -141,7 +141,7 @@ class GossipService:
             self._core = self._begin(describe())
         try:
             self._step(Tick())
-            await every(LOOK_S, lambda: self._look(describe()), timeout_s=10 * LOOK_S, beat=beat)
+            await every(POLL_S, lambda: self._refresh_membership(describe()), timeout_s=10 * POLL_S, beat=beat)
         finally:
             await self._end()
 
@@ -166,7 +166,7 @@ class GossipService:
         if self._tasks:
             await asyncio.wait(self._tasks)
 
-    async def _look(self, description: Description) -> None:
+    async def _refresh_membership(self, description: Description) -> None:
         """Tell the others what is new here, leave those that were removed, and connect to a member that is missing."""
         self._step(Described(description))
         for peer in [it for it in self._sockets if self._keys.known(it) is None]:

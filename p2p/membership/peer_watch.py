@@ -18,9 +18,9 @@ from p2p.membership.bootstrap import Card
 from p2p.membership.peer_calls import PeerError
 from p2p.net.unreached import TLS_FAULTS
 
-LOOK_S = 20.0
-SETTLED_LOOKS = 15  # a peer that is in this cluster is asked only once in this many checks
-LOOK_TIMEOUT_S = 60.0
+POLL_S = 20.0
+SETTLED_POLLS = 15  # a peer that is in this cluster is asked only once in this many checks
+POLL_TIMEOUT_S = 60.0
 TOGETHER_MAX = 16  # peers that are asked at once
 REMEDY = "remove that node from the peers, or correct its settings (ringrift-p2p doctor)"
 
@@ -51,7 +51,7 @@ class PeerWatch:
         async def run_pass() -> None:
             await self.check_peers(client)
 
-        await every(LOOK_S, run_pass, timeout_s=LOOK_TIMEOUT_S, beat=beat)
+        await every(POLL_S, run_pass, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
     async def check_peers(self, client: NodeInfoClient) -> None:
         """Ask peers for their cluster; one that does not respond causes no warning."""
@@ -65,7 +65,7 @@ class PeerWatch:
                 try:
                     card = await client.who(address)
                     if card.cluster_id is not None and card.cluster_id == self._source.state.cluster_id:
-                        self._spared[address] = SETTLED_LOOKS - 1
+                        self._spared[address] = SETTLED_POLLS - 1
                     return self._against(address, card)
                 except PeerError as error:
                     return str(error) if error.code in TLS_FAULTS else ""

@@ -73,7 +73,7 @@ class StateCheck:
         """The digests of this node."""
         return StateDigests(node=self._node, digests=self._digests)
 
-    async def look(self) -> None:
+    async def compare_with_voters(self) -> None:
         """Compare this node's state with that of a voter, if that is due; where they differ, with those of all."""
         now, voters = self._monotonic(), self._consensus.state.voters
         others = [it for it in voters if it != self._node]

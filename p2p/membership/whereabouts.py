@@ -21,9 +21,9 @@ from p2p.membership.reach import NAMED_MAX, DialBackRequest, Reached, reached_by
 from p2p.net.node_calls import CallError
 from p2p.net.relays import Relays
 
-LOOK_S = 5.0  # between two looks while anything is in doubt
-SURE_LOOKS = 12  # that are left out after one that found nothing wrong
-LOOK_TIMEOUT_S = 60.0
+POLL_S = 5.0  # between two looks while anything is in doubt
+HEALTHY_SKIPS = 12  # that are left out after one that found nothing wrong
+POLL_TIMEOUT_S = 60.0
 CERTAIN = 2  # looks in a row that must find the same fault
 QUERIED_MAX = 3  # members at once; one while nothing is in doubt
 REQUEST_S = 5.0
@@ -35,7 +35,7 @@ logger = logging.getLogger(__name__)
 
 
 class Whereabouts:
-    """Checks the addresses of one node; call `check` every LOOK_S."""
+    """Checks the addresses of one node; call `check` every POLL_S."""
 
     def __init__(
         self,
@@ -79,10 +79,10 @@ class Whereabouts:
         reached = await reached_by(self._request_dial_back(member, request) for member in self._some(others))
         self._is_sure = bool(set(reached or ()) & set(own.addresses))
         if reached is None:  # they begin, or are of a version that cannot try: they are asked less and less often
-            self._silence = self._pause = min(SURE_LOOKS, self._silence + 1)
+            self._silence = self._pause = min(HEALTHY_SKIPS, self._silence + 1)
             return
         if self._is_sure:
-            self._faults, self._silence, self._pause, self.conditions = 0, 0, SURE_LOOKS, ()
+            self._faults, self._silence, self._pause, self.conditions = 0, 0, HEALTHY_SKIPS, ()
             return
         self._faults += 1
         if self._faults >= CERTAIN:
@@ -95,7 +95,7 @@ class Whereabouts:
             if condition not in self.conditions:
                 logger.warning("%s", condition.summary)
             self.conditions = (condition,)
-            self._pause = SURE_LOOKS if is_relayed else 0
+            self._pause = HEALTHY_SKIPS if is_relayed else 0
             return
         known = ", ".join(recorded) or "none"
         logger.warning(

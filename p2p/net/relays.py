@@ -27,7 +27,7 @@ PARKED_EACH = 2  # connections; a new one takes two round trips
 TRIED_MAX = 8  # relays, in their order: some may be switched off or of an older version
 BUSY_S = 5.0  # before a relay is asked again that is full or did not answer
 OLD_S = 60.0  # before one of an older version is asked again
-LOOK_S = 2.0  # between two looks for a relay
+POLL_S = 2.0  # between two looks for a relay
 REQUEST_S = 5.0
 RANK_CHECK_S = 15.0  # between two checks that callers still try the relay of a parked connection
 UPGRADE = {"Connection": "Upgrade", "Upgrade": "tcp"}
@@ -108,7 +108,7 @@ class Relays:
 
     async def _close_removed(self) -> None:
         while True:
-            await wait_for_beat(LOOK_S)
+            await wait_for_beat(POLL_S)
             self.relay.keep({*self._source.state.members, *self._source.state.invitations})
 
     async def _keep_parked(self, find: FindRelays, is_needed: Callable[[], bool]) -> None:
@@ -116,7 +116,7 @@ class Relays:
         while True:
             relay = self._free_relay(find) if is_needed() else None
             if relay is None or self.serve is None or not await self._park(find, relay, self.serve):
-                await wait_for_beat(LOOK_S)
+                await wait_for_beat(POLL_S)
 
     def _free_relay(self, find: FindRelays) -> str | None:
         relays = self._candidates(find, self._node, Lane.CONTROL)

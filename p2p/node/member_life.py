@@ -29,11 +29,11 @@ from p2p.net.key_pins import KeyPin
 from p2p.node.cluster_link import ClusterLink, wall
 from ringrift_core.errors import RingriftError, StorageError
 
-LOOK_S = 2.0  # between two checks whether this node is still a member
-LOOK_TIMEOUT_S = 60.0
+POLL_S = 2.0  # between two checks whether this node is still a member
+POLL_TIMEOUT_S = 60.0
 STORE_S = 60.0  # between two writes of how long members have been silent
 FREE_S = 5.0  # for the jobs of this machine to end in a pause
-FREE_LOOK_S = 0.05
+FREE_POLL_S = 0.05
 HANDOVER_S = 25.0  # for other nodes to copy the files of a machine that is taken away
 STORED_MAX = 500  # nodes whose silence is stored; a fact has 64 KiB at most
 SILENCES = "silences"  # facts of the StateManager: seconds by node
@@ -72,7 +72,7 @@ class MemberLife:
     @property
     def service(self) -> Service:
         """The service that watches who is a member."""
-        return Service(name="MEMBERS", run=self._run, progress_s=2 * LOOK_TIMEOUT_S)
+        return Service(name="MEMBERS", run=self._run, progress_s=2 * POLL_TIMEOUT_S)
 
     # ---- this node ----
 
@@ -141,7 +141,7 @@ class MemberLife:
                 with_files and exchange.others() and await exchange.handover.only_at(self.node)
             ):
                 return
-            await asyncio.sleep(FREE_LOOK_S)
+            await asyncio.sleep(FREE_POLL_S)
 
     # ---- the service ----
 
@@ -152,7 +152,7 @@ class MemberLife:
         former = last_addresses(facts)
         await self._kept.save_state({ADDRESSES_FACT: [*self._local.own_record.addresses]})
 
-        async def look() -> None:
+        async def poll() -> None:
             nonlocal stored_at
             state, at = self._local.state, time.monotonic()
             await self._watch_own(await self._watch.check(state, self._local.consensus.write_problem))
@@ -164,7 +164,7 @@ class MemberLife:
                 former.clear()  # a twin that has started together with this node would answer there by now
                 await self._kept.save_state({SILENCES: dict(islice(silence.silent_s.items(), STORED_MAX)) or None})
 
-        await every(LOOK_S, look, timeout_s=LOOK_TIMEOUT_S, beat=beat)
+        await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
     async def _watch_own(self, how: MembershipStatus) -> None:
         if how is MembershipStatus.FORGOTTEN:

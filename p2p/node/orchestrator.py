@@ -59,7 +59,7 @@ from p2p.membership.state_dangers import state_dangers
 from p2p.membership.twin import last_addresses, refuse_twin
 from p2p.membership.upgrade import ClusterUpgrade
 from p2p.membership.voter_view import VoterView
-from p2p.membership.whereabouts import LOOK_S, LOOK_TIMEOUT_S, Whereabouts
+from p2p.membership.whereabouts import POLL_S, POLL_TIMEOUT_S, Whereabouts
 from p2p.net.key_pins import KeyPin
 from p2p.net.node_key import node_key
 from p2p.net.pin_file import load_pins, save_pins
@@ -268,7 +268,7 @@ class Node:
             Service(name="VOTERS", run=self._vote, progress_s=2 * VOTING_TIMEOUT_S),
             Service(name="CONTACTS", run=self._keep_contacts, progress_s=10 * CONTACTS_S),
             Service(name="HEARTBEAT", run=self._heartbeat.run),
-            Service(name="ADDRESSES", run=self._check_addresses, progress_s=2 * LOOK_TIMEOUT_S),
+            Service(name="ADDRESSES", run=self._check_addresses, progress_s=2 * POLL_TIMEOUT_S),
             Service(name="RELAYS", run=lambda _: self.link.relays.run(self.whereabouts.needs_relays)),
             *([gossip] if self.local.settings.node.swim_enabled else []),
             Service(name="EVENT_SPREAD", run=self.event_spread.run),
@@ -288,19 +288,19 @@ class Node:
             yield from self._paths.conditions(self.local.name)
 
     async def _vote(self, beat: Beat) -> None:
-        async def look() -> None:
+        async def poll() -> None:
             local = self.local
             self.voters.update()
             self._voter_checks.update_may_lead()
             local.status.dangers = tuple(state_dangers(local.state, local.name, self.voters.copies, self._peers))
             await self._voter_sync.reconcile()
 
-        await every(VOTING_S, look, timeout_s=VOTING_TIMEOUT_S, beat=beat)
+        await every(VOTING_S, poll, timeout_s=VOTING_TIMEOUT_S, beat=beat)
 
     async def _keep_contacts(self, beat: Beat) -> None:
         """Store for the next start the schema, and whom to contact: the voters, or the leader if there are none."""
 
-        async def look() -> None:
+        async def poll() -> None:
             found = tuple(it for it in contacts_in(self.local.state) if it.node != self.local.name)
             if found and found != self._kept_contacts:
                 if self.link.basics.pins is not None:
@@ -311,16 +311,16 @@ class Node:
                 await self.link.basics.kept.save_state({SCHEMA_FACT: schema})
                 self._stored_schema = schema
 
-        await every(CONTACTS_S, look, timeout_s=VOTING_TIMEOUT_S, beat=beat)
+        await every(CONTACTS_S, poll, timeout_s=VOTING_TIMEOUT_S, beat=beat)
 
     async def _check_addresses(self, beat: Beat) -> None:
-        async def look() -> None:
+        async def poll() -> None:
             await self.link.finder.find(self.voters.missing)
             await self.whereabouts.check()
             await self._voter_checks.check()
-            await self.state_check.look()
+            await self.state_check.compare_with_voters()
 
-        await every(LOOK_S, look, timeout_s=LOOK_TIMEOUT_S, beat=beat)
+        await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
 
 def _build_settings_sync(local: LocalNode, link: ClusterLink, duty: frozenset[str]) -> SettingsSync:

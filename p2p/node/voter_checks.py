@@ -23,7 +23,7 @@ from p2p.net.unreached import EXPIRED, TLS_FAULTS
 
 SILENCE_S = 20.0  # without a heartbeat, however short the lease: a busy node may take this long
 CLOCK = "clock_off"  # code of a refusal
-LOOKS_PER_TURN = 3  # of which one asks a voter that seems well
+POLLS_PER_TURN = 3  # of which one asks a voter that seems well
 FAR_S = 1e9  # stands for the clocks of voters that refuse calls because of it, as if they agreed with each other
 SET_CLOCK = "its clock is wrong: correct it (timedatectl set-ntp true)"
 
@@ -49,7 +49,7 @@ class VoterChecks:
         self._monotonic = monotonic
         self._leads_since: float | None = None
         self._is_outvoted = False  # most nodes have another time than this leader
-        self._looks = 0
+        self._polls = 0
 
     def update_may_lead(self) -> None:
         """Decide whether this node should lead, and let Raft know; publish what Raft has found out about voters.
@@ -131,8 +131,8 @@ class VoterChecks:
         well = {node for node, it in observed.items() if it.is_heard and it.health == "ok"}
         doubtful = [it for it in voters if it not in well or it not in connected or it in troubles]
         rest = [it for it in voters if it not in doubtful]
-        self._looks += 1
-        turn, is_due = divmod(self._looks, LOOKS_PER_TURN)
+        self._polls += 1
+        turn, is_due = divmod(self._polls, POLLS_PER_TURN)
         return doubtful if is_due or not rest else [*doubtful, rest[turn % len(rest)]]
 
 

@@ -16,8 +16,8 @@ from managers.runtime.service import Beat, Service
 from p2p.rental.order import LOST_MINUTES
 from p2p.rental.own_machine import end, provider_of
 
-LOOK_S = 30.0
-LOOK_TIMEOUT_S = 300.0  # for a last copy of the files, and two calls to the provider
+POLL_S = 30.0
+POLL_TIMEOUT_S = 300.0  # for a last copy of the files, and two calls to the provider
 
 logger = logging.getLogger(__name__)
 
@@ -27,13 +27,13 @@ class Loneliness:
 
     def __init__(self) -> None:
         self.seconds = 0.0
-        self._looked_at: float | None = None
+        self._polled_at: float | None = None
 
     def update(self, now: float, *, hears: bool) -> None:
-        """Call it every LOOK_S; `now`: monotonic seconds."""
-        passed_s = 0.0 if self._looked_at is None else now - self._looked_at
-        self._looked_at = now
-        self.seconds = 0.0 if hears else self.seconds + min(passed_s, 2 * LOOK_S)
+        """Call it every POLL_S; `now`: monotonic seconds."""
+        passed_s = 0.0 if self._polled_at is None else now - self._polled_at
+        self._polled_at = now
+        self.seconds = 0.0 if hears else self.seconds + min(passed_s, 2 * POLL_S)
 
 
 class LostCluster:
@@ -61,7 +61,7 @@ class LostCluster:
 
     async def run(self, beat: Beat) -> None:
         """Run until cancelled."""
-        await every(LOOK_S, self.check, timeout_s=LOOK_TIMEOUT_S, beat=beat)
+        await every(POLL_S, self.check, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
     async def check(self) -> None:
         """Shut down the machine if it is time; after a failure the next check tries again."""
@@ -88,4 +88,4 @@ def lost_cluster_services(
     if not (environment.get(LOST_MINUTES) and provider_of(environment)):
         return ()
     guard = LostCluster(environment, node, hand_over)
-    return (Service(name="LOST_CLUSTER", run=guard.run, progress_s=LOOK_TIMEOUT_S),)
+    return (Service(name="LOST_CLUSTER", run=guard.run, progress_s=POLL_TIMEOUT_S),)

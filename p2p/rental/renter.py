@@ -34,7 +34,7 @@ from managers.state.line import one_line
 from p2p.rental.worker_pool import for_each
 from ringrift_core.errors import RingriftError, StorageError
 
-LOOK_S = 30.0  # between two looks at all machines
+POLL_S = 30.0  # between two looks at all machines
 SWEEP_S = 300.0  # between two lists while nothing is rented or wanted
 REFUSALS_MAX = 10  # in a row, after which a check gives up
 BATCH = 20  # orders, after which the offers and the demand are read again
@@ -72,7 +72,7 @@ class RentingCluster(Protocol):
 
 def poll_interval_s(settings: RentalSettings) -> float:
     """The time between two calls of `Renter.manage_machines`."""
-    return min(LOOK_S, settings.proof_seconds / 2)
+    return min(POLL_S, settings.proof_seconds / 2)
 
 
 async def fetch_choices(provider: Provider, request: MachineRequest) -> list[Choice]:

@@ -112,16 +112,16 @@ class Renting:
     @property
     def services(self) -> tuple[Service, ...]:
         """The services under their public names; none without keys."""
-        look_s = poll_interval_s(self._settings)
+        poll_s = poll_interval_s(self._settings)
         services = (
-            Service(name="RENTER", run=self._every(min(ROLE_S, look_s), self._run_renter), progress_s=STEP_S),
+            Service(name="RENTER", run=self._every(min(ROLE_S, poll_s), self._run_renter), progress_s=STEP_S),
             Service(
                 name="AUTO_SCALING",
                 run=self._every(self._settings.check_seconds, self._check),
                 progress_s=STEP_S + self._settings.check_seconds,
             ),
-            Service(name="IDLE_SHUTDOWN", run=self._every(look_s, self._look), progress_s=STEP_S),
-            Service(name="RENTAL_DRAIN", run=self._every(look_s, self._drain), progress_s=STEP_S),
+            Service(name="IDLE_SHUTDOWN", run=self._every(poll_s, self._manage_machines), progress_s=STEP_S),
+            Service(name="RENTAL_DRAIN", run=self._every(poll_s, self._drain), progress_s=STEP_S),
             Service(name="RENTAL_TRAFFIC", run=self._every(READING_S, self._poll_traffic), progress_s=STEP_S),
         )
         return services if self._keys else ()
@@ -145,7 +145,7 @@ class Renting:
         if self.renter is not None:
             await self.renter.check()
 
-    async def _look(self) -> None:
+    async def _manage_machines(self) -> None:
         if (renter := self.renter) is not None:
             with self._duty.attempt():
                 charged_at = renter.ledger.charged_at

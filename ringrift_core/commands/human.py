@@ -23,7 +23,7 @@ from ringrift_core.typed_text import keyword
 
 UNDO = "undo"
 RESIGN = "resign"
-SEAT_STYLES = {seat: f"bold {look.fill}" for seat, look in SEAT_COLOURS.items()}
+SEAT_STYLES = {seat: f"bold {style.fill}" for seat, style in SEAT_COLOURS.items()}
 LISTED = 40  # legal plies in one list
 MENU_MAX = 12  # legal plies that are listed without being asked for
 HELP = """\

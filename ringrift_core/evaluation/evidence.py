@@ -17,7 +17,7 @@ from ringrift_core.evaluation.check import TOLERANCE, check_gauntlet
 from ringrift_core.evaluation.gauntlet import PURPOSE, GameGauntlet, GauntletSettings
 from ringrift_core.evaluation.gauntlet_result import FOLDER, MatchupResult, read_gauntlet
 from ringrift_core.evaluation.openings import Book
-from ringrift_core.evaluation.second_look import Examiner, look_again
+from ringrift_core.evaluation.second_look import Examiner, recompute_decisions
 from ringrift_core.evaluation.series import is_chunk
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.stored_match import StoredMatch, block_counts
@@ -137,7 +137,9 @@ def check_players(
         chosen = [games[i] for i in rng.permutation(len(games))[:count]]
         if not chosen:
             continue
-        found = look_again(book, chosen, examiners(match), rng, limit_s * weights[number] / sum(weights.values()))
+        found = recompute_decisions(
+            book, chosen, examiners(match), rng, limit_s * weights[number] / sum(weights.values())
+        )
         if found.odd > ODD_FEW + ODD_SHARE * found.decisions:
             raise StorageError(
                 f"suspicious result: {found.odd} of {found.decisions} checked decisions in games against "

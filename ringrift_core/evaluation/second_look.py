@@ -39,20 +39,20 @@ Examiner = Callable[[GameBatch, IntArray], Odd]  # of positions, and the decisio
 
 
 @dataclass(frozen=True, slots=True)
-class SecondLook:
+class DecisionAudit:
     """How many decisions were examined, and how many of them are odd."""
 
     decisions: int
     odd: int
 
 
-def look_again(
+def recompute_decisions(
     book: Book,
     games: Sequence[MatchGame | StoredGame],
     examiners: Mapping[int, Examiner],
     rng: np.random.Generator,
     seconds_max: float = math.inf,
-) -> SecondLook:
+) -> DecisionAudit:
     """Examine the decisions of some players, by their number, in valid games that begin with openings of a book.
 
     They are taken in random order, and those that would need more than `seconds_max` are left out.
@@ -71,7 +71,7 @@ def look_again(
                 odd += int(examine(GameBatch(board, variant, states[some]), made[some]).sum())
         done, spent_s = done + len(batch), max(monotonic() - began, 1e-9)
         count = math.ceil(min(SLOTS_MAX, 2 * done, done * (seconds_max - spent_s) / spent_s))
-    return SecondLook(decisions, odd)
+    return DecisionAudit(decisions, odd)
 
 
 def decisions_of(book: Book, games: Sequence[MatchGame | StoredGame]) -> tuple[Int16Array, IntArray, IntArray]:

@@ -11,7 +11,7 @@ from ringrift_core.game.state import codes, per_seat, rings_at
 
 
 @dataclass(frozen=True, slots=True)
-class SeatLook:
+class SeatStyle:
     """How a seat is distinguished from the others, in pictures and in the terminal."""
 
     fill: str
@@ -23,10 +23,10 @@ class SeatLook:
 # Colour-blind people can tell these fills apart: any two are at least 18 apart in OKLab (x 100), also in protan, deutan
 # and tritan sight. Shapes and hatches say the same without colour.
 SEAT_COLOURS = {
-    1: SeatLook("#c9381a", "#6d1a08", "M0 -9L9 0L0 9L-9 0z", 45),
-    2: SeatLook("#4d69b3", "#223768", "M-7.5 0a7.5 7.5 0 1 0 15 0a7.5 7.5 0 1 0 -15 0z", 135),
-    3: SeatLook("#f1cb35", "#735a00", "M0 -9L9 6.5L-9 6.5z", 0),
-    4: SeatLook("#70b4aa", "#1f544c", "M-7 -7L7 -7L7 7L-7 7z", 90),
+    1: SeatStyle("#c9381a", "#6d1a08", "M0 -9L9 0L0 9L-9 0z", 45),
+    2: SeatStyle("#4d69b3", "#223768", "M-7.5 0a7.5 7.5 0 1 0 15 0a7.5 7.5 0 1 0 -15 0z", 135),
+    3: SeatStyle("#f1cb35", "#735a00", "M0 -9L9 6.5L-9 6.5z", 0),
+    4: SeatStyle("#70b4aa", "#1f544c", "M-7 -7L7 -7L7 7L-7 7z", 90),
 }
 PAPER, INK, FAINT, CELL_FILL, CELL_EDGE = "#faf7f2", "#2b2a28", "#8d867c", "#efe8dc", "#cfc4b2"
 ACCENT = "#6b4fa0"  # last ply and targets
@@ -99,10 +99,10 @@ def svg_board(game: GameView, *, targets: bool) -> str:
 def _definitions() -> str:
     hatches = "".join(
         f"<pattern id='t{seat}' width='7' height='7' patternUnits='userSpaceOnUse' "
-        f"patternTransform='rotate({look.hatch})'><rect width='7' height='7' fill='{CELL_FILL}'/>"
-        f"<rect width='7' height='7' fill='{look.fill}' opacity='.26'/>"
-        f"<rect width='2' height='7' fill='{look.fill}' opacity='.62'/></pattern>"
-        for seat, look in SEAT_COLOURS.items()
+        f"patternTransform='rotate({style.hatch})'><rect width='7' height='7' fill='{CELL_FILL}'/>"
+        f"<rect width='7' height='7' fill='{style.fill}' opacity='.26'/>"
+        f"<rect width='2' height='7' fill='{style.fill}' opacity='.62'/></pattern>"
+        for seat, style in SEAT_COLOURS.items()
     )
     arrow = (
         "<marker id='head' viewBox='0 0 10 10' refX='7' refY='5' markerWidth='4.2' markerHeight='4.2' "
@@ -234,10 +234,10 @@ def _marker(view: CellPlacement, cell: int, seat: int) -> str:
 
 def _sign(seat: int, x: float, y: float, radius: float) -> str:
     """The sign of a seat."""
-    look, scale = SEAT_COLOURS[seat], radius / 9
+    style, scale = SEAT_COLOURS[seat], radius / 9
     return (
-        f"<path d='{look.marker}' transform='translate({x:.1f} {y:.1f}) scale({scale:.3f})' fill='{look.fill}' "
-        f"stroke='{look.edge}' stroke-width='{1.2 / scale:.2f}' stroke-linejoin='round'/>"
+        f"<path d='{style.marker}' transform='translate({x:.1f} {y:.1f}) scale({scale:.3f})' fill='{style.fill}' "
+        f"stroke='{style.edge}' stroke-width='{1.2 / scale:.2f}' stroke-linejoin='round'/>"
     )
 
 
@@ -250,9 +250,9 @@ def _stack(view: CellPlacement, cell: int, rings: str) -> str:
     base = y + lift * (len(rings) - 1) / 2
     parts = ["<g>"]
     for i, owner in enumerate(rings):
-        look = SEAT_COLOURS[int(owner)]
+        style = SEAT_COLOURS[int(owner)]
         cy = base - lift * i
-        for colour, stroke in ((look.edge, thick + 1.8), (look.fill, thick)):
+        for colour, stroke in ((style.edge, thick + 1.8), (style.fill, thick)):
             parts.append(
                 f"<ellipse cx='{x:.1f}' cy='{cy:.1f}' rx='{rx:.1f}' ry='{ry:.1f}' fill='none' "
                 f"stroke='{colour}' stroke-width='{stroke:.1f}'/>"

@@ -33,7 +33,7 @@ from ringrift_core.storage import make_folder, read_bounded, write_whole
 VALID_S = 600.0  # a choice that no second measurement has confirmed
 VALID_S_MAX = 30 * 86_400.0
 WAIT_S = 60.0  # longest wait for another process that measures the same device
-LOOK_S = 0.1  # between two looks during that wait
+POLL_S = 0.1  # between two looks during that wait
 FORMAT = "ringrift.tuning/1"
 FILE_BYTES_MAX = 1 << 16
 
@@ -91,7 +91,7 @@ def cached_choice(
                 return meanwhile
             if ours or monotonic() - started > WAIT_S:
                 break
-            sleep(LOOK_S)
+            sleep(POLL_S)
         if meanwhile is not None:
             _write(path, key, (known or StoredChoice(meanwhile)).followed_by(meanwhile, clock()))
         choice = measure()

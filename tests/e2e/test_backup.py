@@ -65,7 +65,7 @@ def test_a_new_cluster_goes_on_with_what_the_old_one_had(old: Path, tmp_path: Pa
 
     old_state = json.loads((backup / "state.json").read_text())
     os.utime(backup / "backup.json", (0, 0))  # so that the next automatic backup is due
-    monkeypatch.setattr(external_sync, "LOOK_S", 3.0)
+    monkeypatch.setattr(external_sync, "POLL_S", 3.0)
 
     async def run() -> None:
         node = NodeSettings(node_id="other", data_dir=new, disable_local_tasks=True, disk_floor_gb=0)

@@ -308,7 +308,7 @@ async def rental(harness):
     provider = renting._providers["vast"] = Provider(renting.ledger.name_of("guest.1000000a"))
     harness.break_method("rental", provider, "destroy", ProviderError)
     await renting.obey(BudgetRequest(end_all=True))
-    await harness.check("rental", work=renting._look)
+    await harness.check("rental", work=renting._manage_machines)
 
 
 LEARNING_ROWS = (selfplay, counting, training, evaluation, promotion, distribution, following)

@@ -22,7 +22,7 @@ from managers.rental.view_builder import Observations, build_cluster_view
 from managers.state.commands import CommandPayload, Drain, Invite, Leave
 from managers.state.members import Origin
 from p2p.exchange.net_retention import ENDED_RUNS_BYTES
-from p2p.rental.renter import LOOK_S, Renter
+from p2p.rental.renter import POLL_S, Renter
 from tests.clouds.account import Account
 from tests.clouds.market import HOUR, Market, Rented, State
 from tests.sim.loop import Client, Loop
@@ -196,8 +196,8 @@ class Fleet:
         self.renter = renter = Renter(settings, {account.name: account}, self, order, keep, now, ledger)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._repeat(settings.check_seconds, renter.check))
-            tasks.create_task(self._repeat(LOOK_S, renter.manage_machines))
-            tasks.create_task(self._repeat(LOOK_S, renter.drain))
+            tasks.create_task(self._repeat(POLL_S, renter.manage_machines))
+            tasks.create_task(self._repeat(POLL_S, renter.drain))
             tasks.create_task(self._repeat(COPIED_S, self._copy))
 
     async def release_all(self) -> None:

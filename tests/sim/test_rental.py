@@ -43,7 +43,7 @@ async def repeat(it: Renter, choice, order) -> str:
 
 def take_for_empty(ledger, provider, why):
     """A list that cannot be read counts as one without machines."""
-    now = ledger.charged_at + renter.LOOK_S
+    now = ledger.charged_at + renter.POLL_S
     return life_cycle.listed(ledger, provider, [], now, 0.0)
 
 

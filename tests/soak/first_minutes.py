@@ -63,7 +63,7 @@ class Run:
 
 
 @dataclass(frozen=True)
-class Look:
+class NodeSample:
     """What one node showed at one moment."""
 
     at_s: float
@@ -105,7 +105,7 @@ class Watcher:
         self._began = time.monotonic()
         self._first_text = ""
         self._requests: list[tuple[float, int]] = []  # seconds, and how many the page had made
-        self.looks: list[list[Look]] = []  # of all nodes, whenever all answered
+        self.looks: list[list[NodeSample]] = []  # of all nodes, whenever all answered
 
     @property
     def now_s(self) -> float:
@@ -176,13 +176,13 @@ class Watcher:
             self._run.requests_per_s = max(self._run.requests_per_s, round((count - before) / (self.now_s - at_s), 2))
 
 
-def look_of(at_s: float, game: dict) -> Look:
+def look_of(at_s: float, game: dict) -> NodeSample:
     verdict = next((it for it in game["milestones"] if it["what"] == "verdict"), {})
     times = tuple(verdict.get(name) for name in ("in_s_low", "in_s", "in_s_high"))
-    return Look(at_s, game["step"]["number"], game["step"]["share"], times, game["step"]["text"])
+    return NodeSample(at_s, game["step"]["number"], game["step"]["share"], times, game["step"]["text"])
 
 
-def forecasts_of(looks: list[list[Look]], champion_s: float) -> dict[str, object]:
+def forecasts_of(looks: list[list[NodeSample]], champion_s: float) -> dict[str, object]:
     """Whether the nodes agreed, their bars only rose, and the first forecasts of the first candidate held."""
     first = next((looks[:end] for end in range(1, len(looks)) if looks[end][0].step < looks[end - 1][0].step), looks)
     ended_s = champion_s if first is looks else first[-1][0].at_s

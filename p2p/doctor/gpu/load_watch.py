@@ -9,7 +9,7 @@ from statistics import fmean
 from managers.runtime.gpu_probe import Gpu, Gpus
 from p2p.doctor.gpu.measured import Heat
 
-LOOK_S = 0.25  # between two samples; a driver averages over at least 0.17 s
+SAMPLE_S = 0.25  # between two samples; a driver averages over at least 0.17 s
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,18 +23,18 @@ class Sample:
 class LoadWatch:
     """Looks at the GPUs until it is cancelled."""
 
-    def __init__(self, look: Callable[[], Gpus]) -> None:
-        """`look` may block."""
-        self._look = look
+    def __init__(self, probe: Callable[[], Gpus]) -> None:
+        """`probe` may block."""
+        self._probe = probe
         self._samples: list[Sample] = []
 
     async def run(self) -> None:
         """Sample until cancelled."""
         while True:
-            found = await asyncio.to_thread(self._look)
+            found = await asyncio.to_thread(self._probe)
             now = time.monotonic()
             self._samples += [Sample(now, gpu) for gpu in found.devices]
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(SAMPLE_S)
 
     def latest(self, gpu: Gpu) -> Gpu:
         """A GPU as it was last sampled."""

@@ -40,7 +40,7 @@ GAMES = 400  # of the heuristic, to learn from
 PASSES, SAMPLES = 1000.0, 1 << 40  # enough that training never finishes on its own
 AUTO_BATCH = 512  # what the loop chooses where one GPU plays and learns
 END_S = 1.0  # until the driver has forgotten processes that ended
-LOOKS, LOOK_S = 8, 0.25  # at the GPUs before anything runs there
+IDLE_PROBES, IDLE_PROBE_S = 8, 0.25  # at the GPUs before anything runs there
 
 Found = dict[str, dict[str, Fact | None]]  # by UUID of the GPU, then by field of MeasuredGpu
 
@@ -98,8 +98,8 @@ class Trial:
         working = [gpu for gpu in before[0].devices if not gpu.trouble]
         if not working:
             return self._measured((), why_none(before[0], self._probe.visible))
-        for _ in range(LOOKS):
-            await asyncio.sleep(LOOK_S)
+        for _ in range(IDLE_PROBES):
+            await asyncio.sleep(IDLE_PROBE_S)
             before.append(await asyncio.to_thread(self._probe.look))
         found: Found | RingriftError
         async with self._launcher(self._plan.job_command) as jobs, self._launcher(self._plan.net_command) as nets:
@@ -312,15 +312,15 @@ def described(
     gpu: Gpu, before: Sequence[Gpus], after: Gpus, found: Mapping[str, Fact | None], load: LoadWatch
 ) -> MeasuredGpu:
     """A GPU with what was `found` there, and with those who used it before and after, when no job of ours ran."""
-    programs = {it.pid: it for looked in (after, *before) for it in looked.programs if it.uuid == gpu.uuid}
-    looks = [it for looked in before[1:] for it in looked.devices if it.uuid == gpu.uuid]
+    programs = {it.pid: it for probed in (after, *before) for it in probed.programs if it.uuid == gpu.uuid}
+    readings = [it for probed in before[1:] for it in probed.devices if it.uuid == gpu.uuid]
     return MeasuredGpu(
         index=gpu.index,
         name=gpu.name,
         uuid=gpu.uuid,
         memory_bytes=gpu.memory_bytes,
         memory_free_bytes=gpu.memory_free_bytes,
-        load_before=mean_load(looks),
+        load_before=mean_load(readings),
         programs=tuple(Program(pid=it.pid, name=it.name, memory_bytes=it.memory_bytes) for it in programs.values()),
         heat=load.heat(gpu.uuid),
     ).model_copy(update=dict(found))

@@ -17,7 +17,7 @@ def test_only_a_count_that_has_just_risen_shows_that_memory_ran_out():
     kills = kernel.kills()
     assert not kills.is_recent(), "those before the first look are of others"
     kernel.count += 1
-    kills.look()  # a sample may come between the signal and the end of the process
+    kills.poll()  # a sample may come between the signal and the end of the process
     kernel.now += RECENT_S / 2
     assert kills.is_recent()
     kernel.now += RECENT_S

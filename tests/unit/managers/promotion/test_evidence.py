@@ -88,7 +88,7 @@ class Desk:
 
 @pytest.fixture(autouse=True)
 def quick_looks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(evidence, "LOOK_S", 0.01)
+    monkeypatch.setattr(evidence, "POLL_S", 0.01)
 
 
 def test_what_ones_own_machines_have_played_is_believed_without_a_process(tmp_path: Path):

@@ -53,8 +53,8 @@ def looked(cluster: Commanded, folder: NodeFolder, *games: str, leads: bool = Tr
     nets = FirstNets(LiveSettings(settings_of(*games, **sections)), intake, desk, cluster, SimpleNamespace(leads=leads))
 
     async def twice() -> None:
-        await nets.look()
-        await nets.look()
+        await nets.submit_initial_nets()
+        await nets.submit_initial_nets()
 
     asyncio.run(twice())
     return desk.asked

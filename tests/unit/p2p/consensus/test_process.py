@@ -213,11 +213,11 @@ def test_a_voter_whose_control_process_does_not_answer_should_not_lead():
     it.raft.may_lead = True
     for _ in range(2):
         for _ in range(process.UNANSWERED_MAX):
-            it.shell.look_for_control()
+            it.shell.check_control_alive()
         assert it.raft.may_lead
         it.shell.take(ControlAlive(may_lead=True))
     for _ in range(process.UNANSWERED_MAX + 1):
-        it.shell.look_for_control()
+        it.shell.check_control_alive()
     assert not it.raft.may_lead
     it.shell.take(ControlAlive(may_lead=True))
     assert it.raft.may_lead

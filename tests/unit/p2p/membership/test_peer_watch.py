@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 from managers.state.cluster_state import ClusterState
 from p2p.membership.bootstrap import Card
-from p2p.membership.peer_watch import SETTLED_LOOKS, PeerWatch
+from p2p.membership.peer_watch import SETTLED_POLLS, PeerWatch
 
 OWN, OTHER = "a" * 32, "b" * 32
 
@@ -25,11 +25,11 @@ class Peers:
 def test_a_peer_of_this_cluster_is_asked_again_after_a_while_and_any_other_at_each_look():
     peers = Peers(here=OWN, there=OTHER, new=None)
     watch = PeerWatch("me", tuple(peers.clusters), SimpleNamespace(state=ClusterState(cluster_id=OWN)))
-    for _ in range(SETTLED_LOOKS):
+    for _ in range(SETTLED_POLLS):
         asyncio.run(watch.check_peers(peers))
         (remark,) = (condition.summary for condition in watch.conditions)
         assert "the peer there (there) is in the cluster bbb" in remark
-    assert [peers.asked.count(it) for it in peers.clusters] == [1, SETTLED_LOOKS, SETTLED_LOOKS]
+    assert [peers.asked.count(it) for it in peers.clusters] == [1, SETTLED_POLLS, SETTLED_POLLS]
     peers.clusters["here"] = OTHER
     asyncio.run(watch.check_peers(peers))
     assert len(watch.conditions) == 2

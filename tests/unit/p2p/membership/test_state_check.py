@@ -55,7 +55,7 @@ class Node:
 
     def look(self) -> int:
         self.now += PERIOD_S
-        asyncio.run(self.check.look())
+        asyncio.run(self.check.compare_with_voters())
         return self.engine.renewals
 
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from config.node_section import NodeSettings
 from managers.state.commands import Join
 from p2p.membership.reach import DialBackRequest, Reached
-from p2p.membership.whereabouts import CERTAIN, SURE_LOOKS, Whereabouts
+from p2p.membership.whereabouts import CERTAIN, HEALTHY_SKIPS, Whereabouts
 from p2p.net.node_calls import CallRefused, Unreachable
 from tests.commanded import Commanded
 from tests.mesh_nodes import key_of
@@ -60,7 +60,7 @@ class Others:
 def test_a_node_that_is_reached_where_its_record_says_goes_on_and_asks_seldom():
     others = Others("b")
     others.reach["b"] = (OLD, NEW)
-    others.look(SURE_LOOKS + 2)
+    others.look(HEALTHY_SKIPS + 2)
     assert (others.asked, others.kept, others.watch.moved.is_set()) == (["b", "b"], [], False)
 
 

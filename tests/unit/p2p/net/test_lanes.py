@@ -115,7 +115,7 @@ def test_a_relay_that_is_full_of_file_streams_still_relays_control_traffic():
 
 def test_files_of_a_guest_without_an_address_bypass_the_owner(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(relays, "RANK_CHECK_S", 0.05)
-    monkeypatch.setattr(relays, "LOOK_S", 0.05)
+    monkeypatch.setattr(relays, "POLL_S", 0.05)
 
     async def run() -> None:
         net = Net()

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from managers.cluster.observation import Observation
-from p2p.rental.lost_cluster import LOOK_S, LostCluster, lost_cluster_services
+from p2p.rental.lost_cluster import POLL_S, LostCluster, lost_cluster_services
 from tests.commanded import Commanded
 
 VAST = {"CONTAINER_ID": "7", "CONTAINER_API_KEY": "key", "RENTAL_LOST_MINUTES": "30"}
@@ -42,8 +42,8 @@ class Machine:
     def live(self, minutes: float, *heard: str) -> list[str]:
         """What it has done after so many minutes in which it hears these nodes."""
         self.heard = {*heard}
-        for _ in range(int(60 * minutes / LOOK_S)):
-            self.now += LOOK_S
+        for _ in range(int(60 * minutes / POLL_S)):
+            self.now += POLL_S
             asyncio.run(self.guard.check())
         return self.done
 

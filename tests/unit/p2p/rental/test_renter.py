@@ -15,7 +15,7 @@ from managers.rental.traffic import EXPECTED_GB_PER_HOUR, GB, INSTALL_GB, READIN
 from managers.runtime.every import every
 from p2p.net.node_calls import CallError
 from p2p.rental.forecast import build_forecast
-from p2p.rental.renter import LOOK_S, Renter, fetch_choices
+from p2p.rental.renter import POLL_S, Renter, fetch_choices
 from p2p.rental.renting import STEP_S
 from p2p.rental.traffic_poller import TrafficPoller
 from p2p.rental.without_node import NoCluster
@@ -69,14 +69,14 @@ class Fleet(NoCluster):
 
     async def _transfer(self) -> None:
         self._running = {node_of(machine.order.name): machine for machine in self.market.computing()}
-        size = self.gb_per_hour * GB * LOOK_S / HOUR
+        size = self.gb_per_hour * GB * POLL_S / HOUR
         for machine in self._running.values():
             self.market.transfer(machine.machine_id, size if machine.received_bytes else INSTALL_GB * GB, size)
 
     @asynccontextmanager
     async def running(self):
         renter = self.renter
-        services = [(LOOK_S, action) for action in (self._transfer, renter.manage_machines, renter.drain)]
+        services = [(POLL_S, action) for action in (self._transfer, renter.manage_machines, renter.drain)]
         services += [(self.settings.check_seconds, renter.check), (READING_S, lambda: self._poller.poll(renter.ledger))]
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(every(*service, timeout_s=STEP_S)) for service in services]
