@@ -42,7 +42,7 @@ from managers.jobs.gpu_use import gpu_use_of
 from managers.jobs.own_selfplay import OwnSelfplay
 from managers.jobs.own_training import OwnTraining
 from managers.local_node import LocalNode
-from managers.promotion.evidence import Evidence
+from managers.promotion.evidence import GauntletVerifier
 from managers.promotion.first_nets import FirstNets
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.manual_rollback import ManualRollback
@@ -152,8 +152,8 @@ class Pipeline:
         self._own_training = OwnTraining(node.jobs, files.inputs, node, node.machine)
 
         # deciders
-        doubts = node.membership.reliance.doubts
-        self.evidence = Evidence(node.folder, node.launcher, node, doubts, withdrawn=files.withdrawn_since)
+        doubts = node.membership.reliability.quarantine
+        self.evidence = GauntletVerifier(node.folder, node.launcher, node, doubts, withdrawn=files.withdrawn_since)
         self.promotions = PromotionController(settings, self.evidence.result, self.evidence.objection)
 
         # nets that people promote or roll back
@@ -235,7 +235,7 @@ class Pipeline:
         for condition in self.node.status.champion_files:
             if condition.needs_attention:
                 yield condition.model_copy(update={"node": self.node.name})
-        yield from self.node.membership.reliance.conditions
+        yield from self.node.membership.reliability.conditions
         yield from self.files.conditions
         yield from self.node.live_settings.conditions
         yield from lost_net_conditions(self.node.state, self.lost)
@@ -341,12 +341,12 @@ class Pipeline:
     def has_usable_gpu(self) -> bool:
         """Whether any node can train on a GPU, as far as this one knows."""
         node = self.node
-        quarantined = filter(node.state.is_guest, node.membership.reliance.doubted)
+        quarantined = filter(node.state.is_guest, node.membership.reliability.quarantined)
         return has_usable_gpu(node.state, node.settings, {*node.unfit, *quarantined}, node.machines)
 
     def _build_deciders(self, settings: Settings) -> DeciderSet:
-        reliance = self.node.membership.reliance
-        return DeciderSet(settings, self.evidence.is_refuted, self.files.withdrawn_since, lambda: reliance.doubted)
+        reliance = self.node.membership.reliability
+        return DeciderSet(settings, self.evidence.is_refuted, self.files.withdrawn_since, lambda: reliance.quarantined)
 
     def _decide_with(self, select: Callable[[DeciderSet], Decide]) -> Decide:
         def decide(state: ClusterState, now: float) -> Decision:
@@ -431,7 +431,7 @@ class Pipeline:
         self.node.membership.update(self.node.state, time.monotonic())
         decision = self.node.membership.expired(self.node.state, time.monotonic(), self.files.accused)
         if self.node.leads:
-            self.node.membership.reliance.note_lost(self.node.state, self.lost, self.node.silent)
+            self.node.membership.reliability.note_lost(self.node.state, self.lost, self.node.silent)
         await self._carry_out("JOB_REAPER", self.node.leader_proposer("JOB_REAPER"), decision)
         if self._is_due("job folders", CLEAN_S):
             await asyncio.to_thread(self.node.jobs.cleanup_completed_jobs, self.node.state)

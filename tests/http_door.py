@@ -70,7 +70,7 @@ class FakeDoor:
         self.work: Mapping[str, JobActivity] = {}
         self.silent: Mapping[str, str] = {}
         self.unfit: Mapping[str, str] = {}
-        self.membership = SimpleNamespace(reliance=SimpleNamespace(doubted={}))
+        self.membership = SimpleNamespace(reliability=SimpleNamespace(quarantined={}))
         self.machines: Mapping[str, NodeCapacity] = {}
         self.seen = NOTHING
         self.uptime_s = 12.5

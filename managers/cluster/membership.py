@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from managers.cluster.leader_summary import LeaderSummary, summary_of
 from managers.cluster.observation import champions_digest
-from managers.cluster.reliance import Reliance
+from managers.cluster.reliance import MemberReliability
 from managers.cluster.schema_support import TOO_OLD, SchemaSupport
 from managers.cluster.sightings import NodeReport, Seen, Sightings
 from managers.cluster.silence import GossipReports, Silence
@@ -45,7 +45,7 @@ class Membership:
         self.sightings = Sightings()  # the latest heartbeat of every other node, received while this one leads
         self.schemas = SchemaSupport()
         self.troubles: Mapping[str, str] = {}  # nodes that do not work, as this one has found out, and what to do
-        self.reliance = Reliance(settings)
+        self.reliability = MemberReliability(settings)
         self._stalled = StalledJobs(settings)
         self._silence = Silence()
         self._summary = LeaderSummary()  # the latest of another leader
@@ -116,9 +116,9 @@ class Membership:
             return Decision()
         progress, listened = self.job_progress(state), self._silence.listening_time(at)
         reporting = {node for node, heartbeat in self.sightings.latest.items() if at - heartbeat.at <= self._lease_s}
-        late = self.reliance.take_back(state, progress, listened)
+        late = self.reliability.take_back(state, progress, listened)
         late += self._stalled.decide(state, progress, reporting, listened)
-        false = self.reliance.stop(state, {**self.sightings.accused(state), **(accused or {})})
+        false = self.reliability.stop(state, {**self.sightings.accused(state), **(accused or {})})
         return expired_leases(state, self.silent_s(state, at)) + late + false
 
     # ---- who gets jobs ----
@@ -192,7 +192,7 @@ class Membership:
         """The nodes that get no jobs, by what this one knows as the leader."""
         listened = self._silence.listening_time(at)
         outdated = {node: TOO_OLD for node in self.schemas.outdated(state, at) if node in state.members}
-        unreliable = {**self.reliance.unfit(listened), **self._stalled.unfit(listened)}
+        unreliable = {**self.reliability.unfit(listened), **self._stalled.unfit(listened)}
         return {**unreliable, **self.sightings.unfit(state), **outdated}
 
     def _unfit_reasons(self, state: ClusterState) -> dict[str, str]:

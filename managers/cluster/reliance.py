@@ -1,4 +1,4 @@
-"""Reliance: members that the leader cannot currently rely on, based on its own observations.
+"""MemberReliability: members that the leader cannot currently rely on, based on its own observations.
 
 Such nodes do not start jobs (unstarted.py), submit results that fail verification (managers/promotion/evidence.py),
 have trained nets that no node can fetch, or send games that do not match their net.
@@ -9,7 +9,7 @@ from time import monotonic
 
 from managers.cluster.unstarted import UnstartedJobs
 from managers.deciders.decision import Decision
-from managers.deciders.doubts import Doubts
+from managers.deciders.doubts import Quarantine
 from managers.deciders.trust import maker_of
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
@@ -18,11 +18,11 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Drain
 
 
-class Reliance:
+class MemberReliability:
     """What a node knows of them while it leads; times are monotonic seconds."""
 
     def __init__(self, settings: LiveSettings, clock: Callable[[], float] = monotonic) -> None:
-        self.doubts = Doubts()
+        self.quarantine = Quarantine()
         self.not_rented = frozenset[str]()  # guests that the state presumes to be rented, but the ledger lacks
         self._unstarted = UnstartedJobs(settings)
         self._clock = clock
@@ -30,17 +30,17 @@ class Reliance:
         self._stopped = set[str]()  # accused members, each stopped once, because a person may let it continue
 
     @property
-    def doubted(self) -> Mapping[str, str]:
+    def quarantined(self) -> Mapping[str, str]:
         """Members that may neither train nor judge for now, and why."""
         barred = dict.fromkeys(self.not_rented, "it is not among the machines that the cluster rents")
-        return barred | {node: it.why for node, it in self.doubts.present(self._clock()).items()}
+        return barred | {node: it.why for node, it in self.quarantine.present(self._clock()).items()}
 
     @property
     def conditions(self) -> Iterator[Condition]:
         """The members whose results failed verification."""
-        for node, doubt in self.doubts.present(self._clock()).items():
+        for node, entry in self.quarantine.present(self._clock()).items():
             removing = f"remove it if you do not trust its owner (ringrift-p2p nodes remove {node})"
-            remedy = f"{doubt.why}. The node will not get training or gauntlet jobs for now; {removing}"
+            remedy = f"{entry.why}. The node will not get training or gauntlet jobs for now; {removing}"
             yield Condition(
                 type=ConditionType.RESULTS_REJECTED,
                 severity=Severity.CRITICAL,
@@ -62,7 +62,7 @@ class Reliance:
         found = [node for node in accused if node in state.members and node not in self._stopped]
         self._stopped = set(accused)
         for node in found:
-            self.doubts.note(node, f"its games failed verification: {accused[node]}", self._clock())
+            self.quarantine.note(node, f"its games failed verification: {accused[node]}", self._clock())
         return Decision(tuple(Drain(node=node) for node in found if not state.members[node].draining))
 
     def note_lost(self, state: ClusterState, lost: Mapping[str, str], silent: Collection[str]) -> None:
@@ -70,7 +70,7 @@ class Reliance:
         for game, sha256 in lost.items() - self._lost.items():
             maker = maker_of(state, game, sha256)
             if maker in state.members and maker not in silent:
-                self.doubts.note(
+                self.quarantine.note(
                     maker, f"the net {sha256[:16]}, which it reported having trained, is not on any node", self._clock()
                 )
         self._lost = lost

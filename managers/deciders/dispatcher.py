@@ -57,12 +57,12 @@ class Dispatcher:
     """Decides which node gets which job."""
 
     def __init__(
-        self, settings: Settings, scheduler: SelfplayScheduler, doubted: Callable[[], Mapping[str, str]] = dict
+        self, settings: Settings, scheduler: SelfplayScheduler, quarantined: Callable[[], Mapping[str, str]] = dict
     ) -> None:
-        """`doubted` gives members that may neither train nor judge for now, and why."""
+        """`quarantined` gives members that may neither train nor judge for now, and why."""
         self._settings = settings
         self._scheduler = scheduler
-        self._doubted = doubted
+        self._quarantined = quarantined
 
     def decide(
         self,
@@ -117,7 +117,7 @@ class Dispatcher:
     def _places(
         self, state: ClusterState, now: float, unfit: Mapping[str, str], machines: Mapping[str, NodeCapacity]
     ) -> "RoomTable":
-        selector = NodeSelector(state, unfit, Trust.of(self._settings, self._doubted()))
+        selector = NodeSelector(state, unfit, Trust.of(self._settings, self._quarantined()))
         assigned = self._scheduler.assignment(state, now, unfit) if len(self._settings.active_games) > 1 else {}
         return RoomTable(state, selector, self._rooms(state, selector, machines), self._settings, assigned)
 

@@ -1,4 +1,4 @@
-"""Doubts: members whose results failed verification. The leader remembers them for a while.
+"""Quarantine: members whose results failed verification. The leader remembers them for a while.
 
 In the meantime they get no training or testing jobs (trust.py), and `/advice` names them. A new leader starts without
 this list and rebuilds it through the same checks.
@@ -10,14 +10,14 @@ from dataclasses import dataclass
 
 from ringrift_core.backoff import backoff_s
 
-DOUBTED_S = 6 * 3600.0  # after the latest fault; each further one in this time doubles it
-DOUBTED_MAX_S = 32 * DOUBTED_S
+QUARANTINE_S = 6 * 3600.0  # after the latest fault; each further one in this time doubles it
+QUARANTINE_MAX_S = 32 * QUARANTINE_S
 
 logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Doubt:
+class QuarantineEntry:
     """What a member has done, how often, and until when it is remembered."""
 
     why: str
@@ -25,19 +25,22 @@ class Doubt:
     until: float
 
 
-class Doubts:
+class Quarantine:
     """Doubted members by name; times are monotonic seconds."""
 
     def __init__(self) -> None:
-        self._known: dict[str, Doubt] = {}
+        self._known: dict[str, QuarantineEntry] = {}
 
     def note(self, node: str, why: str, now: float) -> None:
         """Remember a fault of a member."""
         known = self.present(now).get(node)
         count = 1 if known is None else known.count + 1
-        self._known = {**self._known, node: Doubt(why, count, now + backoff_s(DOUBTED_S, count - 1, DOUBTED_MAX_S))}
+        self._known = {
+            **self._known,
+            node: QuarantineEntry(why, count, now + backoff_s(QUARANTINE_S, count - 1, QUARANTINE_MAX_S)),
+        }
         logger.error("%s is not trusted with training and gauntlets for now: %s", node, why)
 
-    def present(self, now: float) -> Mapping[str, Doubt]:
+    def present(self, now: float) -> Mapping[str, QuarantineEntry]:
         """The members that are doubted now."""
         return {node: it for node, it in self._known.items() if it.until > now}

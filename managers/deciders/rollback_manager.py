@@ -78,8 +78,8 @@ class RollbackManager:
         decision = self.should_rollback(learner, now)
         if decision is None or decision.action is Action.KEEP:
             return Decision()
-        if doubt := self._doubt(state, learner, now):
-            return Decision(waits=(waiting(game, "rollback", f"{decision.reason}; {doubt}", is_stuck=True),))
+        if unconfirmed := self._unconfirmed_reason(state, learner, now):
+            return Decision(waits=(waiting(game, "rollback", f"{decision.reason}; {unconfirmed}", is_stuck=True),))
         if not self._settings.rollback.enabled or learner.held:
             why = learner.held or "rollback.enabled is false"
             return Decision(waits=(waiting(learner.game, "rollback", f"{decision.reason}; {why}"),))
@@ -90,7 +90,7 @@ class RollbackManager:
         found = {name: None if value is None else float(value) for name, value in asdict(decision.statistics).items()}
         return Decision((payload.model_copy(update={"metrics": found}),))
 
-    def _doubt(self, state: ClusterState, learner: Learner, now: float) -> str:
+    def _unconfirmed_reason(self, state: ClusterState, learner: Learner, now: float) -> str:
         """Why the games that call for a rollback cannot be relied on yet; "" if they can."""
         trust = Trust.of(self._settings)
         if all(trust.refusal(origin, "canary") for origin in state.guest_origins(learner.game)):

@@ -1,4 +1,4 @@
-"""Evidence: verifies, on the leader, what guest machines have reported about nets.
+"""GauntletVerifier: verifies, on the leader, what guest machines have reported about nets.
 
 A net trained by a guest must be on this node before it becomes champion, which means that it has been read in full
 (net_intake.py). A gauntlet that guests have played, in whole or in part, is checked with its matches by a child
@@ -17,7 +17,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from time import monotonic
 
-from managers.deciders.doubts import Doubts
+from managers.deciders.doubts import Quarantine
 from managers.deciders.gauntlet_parts import chunk_of, parts_of
 from managers.deciders.promotion_controller import Objection
 from managers.deciders.trust import is_vouched
@@ -37,7 +37,7 @@ from managers.state.tasks import GauntletOutcome, GauntletTask
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet
 from ringrift_core.evaluation.sprt import SprtOutcome
-from ringrift_core.jobs.spec import EvidenceSpec, GauntletSpec
+from ringrift_core.jobs.spec import GauntletSpec, VerificationSpec
 
 POLL_S = 1.0
 MISSING_S = 600.0  # for the files to come from other nodes; then the gauntlet counts as refuted
@@ -52,7 +52,7 @@ Blocks = tuple[int, int, int]  # index of a row, its first block, and the one af
 logger = logging.getLogger(__name__)
 
 
-class Evidence:
+class GauntletVerifier:
     """What this node has found out about gauntlets that others have played; `service` finds it out."""
 
     def __init__(
@@ -60,14 +60,14 @@ class Evidence:
         folder: NodeFolder,
         launcher: Launcher,
         source: StateSource,
-        doubts: Doubts,
+        quarantine: Quarantine,
         clock: Callable[[], float] = monotonic,
         withdrawn: Withdrawn = dict,
     ) -> None:
         self._folder = folder
         self._launcher = launcher
         self._source = source
-        self._doubts = doubts
+        self._quarantine = quarantine
         self._clock = clock
         self._withdrawn = withdrawn
         self._listed: tuple[object, ...] = ()  # what the lists of unrated matches were last made from
@@ -201,7 +201,7 @@ class Evidence:
             return
         for node in guilty:
             if node is not None:
-                self._doubts.note(node, f"the gauntlet {job.id} failed verification: {fault}", self._clock())
+                self._quarantine.note(node, f"the gauntlet {job.id} failed verification: {fault}", self._clock())
 
     def _is_complete(self, stem: str, job: Job) -> bool:
         """Whether a result and its matches are here; works on the disk."""
@@ -218,7 +218,9 @@ class Evidence:
         assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
         verdict = SprtOutcome(job.outcome.verdict)
         search_s = search_limit_s(len(self._source.state.learners))
-        spec = EvidenceSpec(gauntlet=gauntlet, result=stem, verdict=verdict, blocks=tuple(blocks), search_s=search_s)
+        spec = VerificationSpec(
+            gauntlet=gauntlet, result=stem, verdict=verdict, blocks=tuple(blocks), search_s=search_s
+        )
         name = f"{OWN}evidence-{stem}"
         folder = self._folder.job(name)
         child = await self._launcher.start(

@@ -9,7 +9,7 @@ from managers.state.bounds import excess_of
 from managers.state.cluster_state import ClusterState
 
 
-def untrue_records(state: ClusterState) -> Mapping[str, str]:
+def find_implausible_records(state: ClusterState) -> Mapping[str, str]:
     """By member: the first field of its record or its counts of games that is beyond its bound, and the bound."""
     records = [(member.node, member) for member in state.members.values()]
     counts = [(node, count) for learner in state.learners.values() for node, count in learner.data.items()]
@@ -17,7 +17,7 @@ def untrue_records(state: ClusterState) -> Mapping[str, str]:
     return {node: excess for node, excess in found if excess}
 
 
-def untrue_outcomes(state: ClusterState) -> Mapping[str, str]:
+def find_implausible_outcomes(state: ClusterState) -> Mapping[str, str]:
     """The same for the outcomes of the jobs that members had; looks at thousands."""
     ended = [it for it in state.jobs.finished.values() if it.outcome is not None and it.node in state.members]
     found = ((it.node or "", it.id, excess_of(it.outcome)) for it in ended if it.outcome is not None)

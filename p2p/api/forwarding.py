@@ -13,7 +13,7 @@ its local users must then present the cluster's token too.
 
 Names that only this node knows (files, versions) are translated before a request is sent. A request is forwarded only
 once. This node stops waiting for the response when it learns that another node is the leader, or that no node can write
-to the replicated state. After DOUBT_S it asks other voters for news about that.
+to the replicated state. After SUSPECT_LEADER_S it asks other voters for news about that.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ from p2p.net.tls import is_loopback
 FORWARDED_BY = "X-RingRift-Forwarded"  # header with the node that has forwarded the request
 RESPONSE_S = 60.0  # for the leader's answer
 CONNECT_S = 4.0
-DOUBT_S = 0.5  # without an answer, until the leader may have vanished
+SUSPECT_LEADER_S = 0.5  # without an answer, until the leader may have vanished
 RESPONSE_BYTES_MAX = 4 << 20
 TOGETHER_MAX = 64  # requests that are forwarded at the same time
 ADVICE = "set RINGRIFT_ADMIN_TOKEN to the cluster's admin token (over HTTP: Authorization: Bearer TOKEN)"
@@ -157,7 +157,9 @@ class Forwarder:
         return {} if token is None else {"Authorization": f"Bearer {token.reveal()}"}
 
     async def _call_leader(self, call: "_ForwardedRequest", leader: Member, address: str) -> HttpResponse:
-        doubting = asyncio.get_running_loop().call_later(DOUBT_S, self._voters.doubt, leader.node)
+        doubting = asyncio.get_running_loop().call_later(
+            SUSPECT_LEADER_S, self._voters.on_leader_unresponsive, leader.node
+        )
         try:
             return await wait_while_possible(
                 self._send_request(call, address), lambda: self._why_useless(leader), RESPONSE_S

@@ -108,7 +108,7 @@ def place(source: NodeFacade, job: Job) -> str:
 
 def _detail(source: NodeFacade, job: Job) -> Callable[[], JobResponse]:
     """A function for a thread that makes the answer from what is known now."""
-    local, doubted = source.local, source.local.membership.reliance.doubted
+    local, doubted = source.local, source.local.membership.reliability.quarantined
     around = Surroundings(source.state, source.clock(), local.unfit, local.machines, source.settings, doubted)
     work, entries = source.work.get(job.id), source.journal.latest(KEPT_MAX)
     return lambda: JobResponse(**dict(job_detail(job, work, around, entries)))

@@ -78,7 +78,7 @@ def _build_selfplay(node: NodeFacade, game: str, games: int) -> Enqueue:
 
 def _rank_nodes(node: NodeFacade, command: Enqueue) -> tuple[Ranked, ...]:
     job = Job(id="requested", task=command.task, priority=0, cores=command.cores, attempts_max=1, queued_at=0)
-    trust = Trust.of(node.settings, node.local.membership.reliance.doubted)
+    trust = Trust.of(node.settings, node.local.membership.reliability.quarantined)
     pinned = Counter(
         other.pinned_node for other in node.state.jobs.active.values() if other.pinned_node and other.kind == "selfplay"
     )

@@ -3,7 +3,7 @@
 Such a voter has forgotten entries that it had confirmed, but still votes. Nothing in its folder shows that, so every
 voter doubts its own log at startup. The doubt ends when a leader's message matches its log. Without a leader the voter
 votes only for a node whose log is as long as that of every voter: one of them has what it may have forgotten. If some
-cannot be asked for DOUBT_S, it continues without them, but only in terms in which it cannot have voted before. So the
+cannot be asked for VOTE_HOLD_S, it continues without them, but only in terms in which it cannot have voted before. So the
 entries of two leaders always differ in their terms, and a voter that returns with other entries is recognised. Pure.
 """
 
@@ -11,18 +11,18 @@ from collections.abc import Callable, Collection
 
 from p2p.consensus.pre_vote import LogEnd
 
-DOUBT_S = 10.0  # for the other voters to start too, after a power cut for example
+VOTE_HOLD_S = 10.0  # for the other voters to start too, after a power cut for example
 TERMS = 10_000  # that are left out then: more than there are elections while a copy is of any use
 
 
-class Doubt:
+class StartupVoteHold:
     """The doubt of one voter in its own log."""
 
     def __init__(self, node: str, term: int, now: Callable[[], float]) -> None:
         """`term` is the one that the voter remembers."""
         self._node = node
         self._now = now
-        self._until: float | None = now() + DOUBT_S
+        self._until: float | None = now() + VOTE_HOLD_S
         self._ends: dict[str, LogEnd] = {}  # of the logs of other voters, as they have told since this one started
         self._later_term = term + TERMS
 

@@ -14,7 +14,7 @@ from pysyncobj.config import FAIL_REASON
 from p2p.consensus import substitutes
 from p2p.consensus.codec import bodies_of, pack
 from p2p.consensus.core import Core, LibraryCallbacks
-from p2p.consensus.doubt import Doubt
+from p2p.consensus.doubt import StartupVoteHold
 from p2p.consensus.effects import (
     Applied,
     Effect,
@@ -112,9 +112,9 @@ class Raft:
         self._offers = 0  # transfers of the leadership, each to another voter
         self._offer_due = now  # of the next one, while this node should not lead
         self._renews = False  # the next leader's base is to replace the log and the state here
-        self._doubt = Doubt(node, self._core.term, substitutes.now)
+        self._vote_hold = StartupVoteHold(node, self._core.term, substitutes.now)
         if store.is_new:
-            self._doubt.end()
+            self._vote_hold.end()
         if store.base is not None:
             self._note_base(takes_back=store.must_not_vote)
 
@@ -128,7 +128,7 @@ class Raft:
         """Register a connection to a peer; an old one does not know the messages of an idle group."""
         self._heartbeats.connected(peer, is_old=is_old)
         self._core.link(peer)
-        if self._doubt.lasts and not self._store.must_not_vote:  # the peer has probably just started too
+        if self._vote_hold.lasts and not self._store.must_not_vote:  # the peer has probably just started too
             end = self._core.end
             self._send(peer, PreVote(0, end.index, end.term))  # of no round: it only says where the log ends
 
@@ -275,7 +275,7 @@ class Raft:
         self._deliver(peer, message)
         if self._agrees and isinstance(message, AppendEntries):
             # A leader sends its whole log, so every acknowledged entry is here now.
-            self._doubt.end()
+            self._vote_hold.end()
             if self._store.must_not_vote:
                 self._store.set_must_not_vote(must_not_vote=False)
         if core.leader == peer and message.term == core.term:
@@ -323,7 +323,7 @@ class Raft:
             case ForwardResponse():
                 return True
             case RequestVote(term, index, last_term):
-                return self._may_elect(peer, LogEnd(last_term, index)) and term > self._doubt.term_after(0)
+                return self._may_elect(peer, LogEnd(last_term, index)) and term > self._vote_hold.term_after(0)
             case ForwardedCommand(number):
                 self._forwarded += len(message.command)
                 if self._store.size_bytes > JOURNAL_BYTES_MAX or self._forwarded > FORWARDED_BYTES_MAX:
@@ -371,19 +371,19 @@ class Raft:
             return
         core = self._core
         if self._may_elect(peer, LogEnd(request.last_term, request.last_index)):
-            leads, term = core.role is RaftRole.LEADER, self._doubt.term_after(core.term)
+            leads, term = core.role is RaftRole.LEADER, self._vote_hold.term_after(core.term)
             self._send(peer, self._election.handle_request(request, core.end, term, leads=leads, now=substitutes.now()))
 
     def _may_elect(self, peer: str, end: LogEnd) -> bool:
         """Return whether this voter is sure enough of its own log to vote for a voter whose log ends there."""
-        self._doubt.note_end(peer, end)
-        return self._doubt.allows(end, self._core.voters)
+        self._vote_hold.note_end(peer, end)
+        return self._vote_hold.allows(end, self._core.voters)
 
     def _elect(self) -> None:
         """Start a pre-vote after too long without a leader; campaign once a majority would vote for this node."""
         core, now = self._core, substitutes.now()
         if core.role is RaftRole.LEADER:
-            self._doubt.end()
+            self._vote_hold.end()
         if core.role is RaftRole.LEADER or self._store.must_not_vote or self._node not in core.voters:
             core.cancel_transfer()
             self._leadership_offered = False
@@ -404,8 +404,8 @@ class Raft:
                 if voter != self._node:
                     self._send(voter, request)
         term = self._election.won(core.voters)
-        if term is not None and self._doubt.allows(core.end, core.voters):
-            core.reach_term(self._doubt.term_after(term))
+        if term is not None and self._vote_hold.allows(core.end, core.voters):
+            core.reach_term(self._vote_hold.term_after(term))
             core.campaign()
 
     def _hand_over(self, now: float) -> None:

@@ -68,7 +68,7 @@ def kernels_found() -> dict[str, object]:
 def folder(root: Path, *, held: bool) -> FolderFacts:
     """Examine a data folder without changing it; `held`: a process uses it, so its log is not read."""
     from managers.runtime.node_folder import NodeFolder  # noqa: PLC0415 - takes seconds to load
-    from managers.state.untrue import untrue_outcomes, untrue_records  # noqa: PLC0415
+    from managers.state.untrue import find_implausible_outcomes, find_implausible_records  # noqa: PLC0415
     from ringrift_core.errors import StorageError  # noqa: PLC0415
 
     paths = NodeFolder(root)
@@ -78,8 +78,8 @@ def folder(root: Path, *, held: bool) -> FolderFacts:
         try:
             state, records, damaged = state_found(paths)
             champions = {game: it.champion for game, it in state.learners.items() if it.champion is not None}
-            untrue = {**untrue_outcomes(state), **untrue_records(state)}
-            facts = facts.model_copy(update={"records": records, "damaged": damaged, "untrue": untrue})
+            out_of_bounds = {**find_implausible_outcomes(state), **find_implausible_records(state)}
+            facts = facts.model_copy(update={"records": records, "damaged": damaged, "untrue": out_of_bounds})
             facts = facts.model_copy(update={"schema_version": state.schema_version if state.seq else None})
         except (StorageError, OSError) as error:
             facts = facts.model_copy(update={"log_trouble": str(error)})

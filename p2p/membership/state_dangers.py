@@ -8,7 +8,7 @@ from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import COUNTED_MAX
 from managers.state.members import MEMBERS_MAX, remedy_for
-from managers.state.untrue import untrue_records
+from managers.state.untrue import find_implausible_records
 
 NEAR = 0.9  # share of a limit at which a warning is shown
 
@@ -42,7 +42,7 @@ def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Seque
         remedy = "open its port to the other nodes, or start a reachable node, which will take over after a minute"
         yield Condition(type=ConditionType.LEADER_UNREACHABLE, message=text, remedy=remedy)
     yield from near_limits(state)
-    for it, why in untrue_records(state).items():
+    for it, why in find_implausible_records(state).items():
         if members[it].is_real:  # else it is unfit
             text = f"{it} has reported implausible data, {why}"
             yield Condition(type=ConditionType.IMPLAUSIBLE_DATA, message=text, remedy=remedy_for(it), node=it)

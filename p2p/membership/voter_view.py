@@ -73,7 +73,7 @@ class VoterView:
         has_own_trouble = isinstance(engine, RaftConsensus) and engine.voter_status is None  # others may still work
         return "" if has_own_trouble else self._seat.write_problem
 
-    def doubt(self, leader: str) -> None:
+    def on_leader_unresponsive(self, leader: str) -> None:
         """The leader is not responding: ask another voter who the leader is now, if there is another."""
         if isinstance(self._seat.engine, FollowingConsensus) and len(self._seat.state.voters) > 1:
             self._seat.engine.leave_voter(leader)

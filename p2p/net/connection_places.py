@@ -38,7 +38,7 @@ class Place:
     busy: bool = False  # a request is being answered
     known: bool = False  # the latest request came from a caller with more than view-only access
     stands: Callable[[], bool] = always  # whether the credential of the latest request is still valid
-    doubted: bool = False  # it was not valid at the latest check
+    was_invalid: bool = False  # it was not valid at the latest check
     member: tuple[str, Lane] | None = None  # whose place it is; None: a shared one
 
 
@@ -119,9 +119,9 @@ class ConnectionPlaces:
         found = []
         for place in chain.from_iterable(self._places.values()):
             is_valid = place.stands()
-            if place.doubted and not is_valid:
+            if place.was_invalid and not is_valid:
                 found.append(place)
-            place.doubted = not is_valid
+            place.was_invalid = not is_valid
         return found
 
     def _add(self, place: Place) -> None:

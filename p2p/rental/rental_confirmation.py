@@ -37,7 +37,7 @@ async def confirm_rentals(node: LocalNode, ledger: Ledger, providers: Collection
 
 
 def _bar_guests(node: LocalNode, guests: frozenset[str]) -> None:
-    trust, reliance = Trust.of(node.settings), node.membership.reliance
+    trust, reliance = Trust.of(node.settings), node.membership.reliability
     if trust.trained_by is trust.judged_by is Origin.INVITED:
         guests = frozenset()
     for guest in sorted(guests - reliance.not_rented - node.silent.keys()):

@@ -58,7 +58,7 @@ class WantedGauntlet:
         return found + [(OpponentRole.ANCHOR, net) for net in self.anchors]
 
 
-def check_evidence(wanted: WantedGauntlet, folder: Path, stem: str) -> tuple[StoredMatch, ...]:
+def verify_gauntlet(wanted: WantedGauntlet, folder: Path, stem: str) -> tuple[StoredMatch, ...]:
     """Check that the result `stem` in a folder shows the submitted verdict; return its matches, row by row.
 
     StorageError says what is wrong.

@@ -23,13 +23,13 @@ from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import (
     AnySpec,
     CanarySpec,
-    EvidenceSpec,
     GauntletSpec,
     GroupSpec,
     PartSpec,
     SelfplaySpec,
     TrainingSpec,
     TrialSpec,
+    VerificationSpec,
     read_spec,
 )
 from ringrift_core.jobs.torchrun import is_rank, processes_for, run_ranks
@@ -107,10 +107,10 @@ def run(spec: AnySpec, stop: JobControl) -> None:
         from ringrift_core.jobs.part import run_part  # noqa: PLC0415
 
         run_part(spec, stop.emit, MatchThrottle(stop))
-    elif isinstance(spec, EvidenceSpec):
-        from ringrift_core.jobs.evidence import run_evidence  # noqa: PLC0415
+    elif isinstance(spec, VerificationSpec):
+        from ringrift_core.jobs.evidence import run_verification  # noqa: PLC0415
 
-        run_evidence(spec, stop.emit, stop)
+        run_verification(spec, stop.emit, stop)
     elif isinstance(spec, CanarySpec):
         from ringrift_core.jobs.canary import run_canary  # noqa: PLC0415
 

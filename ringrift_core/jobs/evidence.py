@@ -8,7 +8,7 @@ import numpy as np
 import torch
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.evidence import WantedGauntlet, check_evidence, check_players
+from ringrift_core.evaluation.evidence import WantedGauntlet, check_players, verify_gauntlet
 from ringrift_core.evaluation.openings import Book
 from ringrift_core.evaluation.second_look import Examiner, Odd, by_both, by_score, by_search
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch
@@ -17,7 +17,7 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.gauntlet import settings_of
 from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
-from ringrift_core.jobs.spec import EvidenceSpec
+from ringrift_core.jobs.spec import VerificationSpec
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
@@ -31,7 +31,7 @@ NOISY_SEARCHES = 4  # of a decision that is odd in both fp32 and int8
 NOISE = 0.035  # on their logits, about the error of bf16; more would also excuse the decisions of a similar net
 
 
-def run_evidence(spec: EvidenceSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
+def run_verification(spec: VerificationSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
     """Check the result; emits a done report with what is wrong, or "" if the gauntlet passes."""
     request = spec.gauntlet
     key = ConfigKey.parse(request.game)
@@ -44,7 +44,7 @@ def run_evidence(spec: EvidenceSpec, emit: Emit, stopped: Callable[[], bool]) ->
     nets = {path.stem: path for path in named if path is not None and path.exists()}
     examined, fault = 0, ""
     try:
-        matches = check_evidence(wanted, request.out, spec.result)
+        matches = verify_gauntlet(wanted, request.out, spec.result)
         examiners = Examiners(key, nets, request.sims, request.search, stop_check(stopped))
         book = Book.of(key, wanted.settings.book)
         examined = check_players(book, matches, spec.blocks, examiners.of, np.random.default_rng(), spec.search_s)

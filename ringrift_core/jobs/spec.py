@@ -220,7 +220,7 @@ class PartSpec(Spec):
     out: Path  # folder for the games
 
 
-class EvidenceSpec(Spec):
+class VerificationSpec(Spec):
     """Check a gauntlet that machines of others have played, as a whole or in part."""
 
     kind: Literal["evidence"] = "evidence"
@@ -266,13 +266,13 @@ def kind_of(value: object) -> str:
     return str(value.get("kind", "selfplay") if isinstance(value, dict) else getattr(value, "kind", ""))
 
 
-AnySpec = SelfplaySpec | TrainingSpec | GauntletSpec | PartSpec | EvidenceSpec | CanarySpec | TrialSpec
+AnySpec = SelfplaySpec | TrainingSpec | GauntletSpec | PartSpec | VerificationSpec | CanarySpec | TrialSpec
 Job = Annotated[
     Annotated[SelfplaySpec, Tag("selfplay")]
     | Annotated[TrainingSpec, Tag("training")]
     | Annotated[GauntletSpec, Tag("gauntlet")]
     | Annotated[PartSpec, Tag("part")]
-    | Annotated[EvidenceSpec, Tag("evidence")]
+    | Annotated[VerificationSpec, Tag("evidence")]
     | Annotated[CanarySpec, Tag("canary")]
     | Annotated[TrialSpec, Tag("trial")],
     Discriminator(kind_of),

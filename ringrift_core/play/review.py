@@ -25,7 +25,7 @@ SUSPECTS_MAX = 12
 LOSS_MIN = 0.15  # of the chance to win
 MISTAKES_MAX = 6
 PLAYOUT_LEVEL = "intermediate"
-DOUBTED_MAX = 4  # plies that are played out, for each of the two reasons to doubt one
+PLAYOUT_PLIES_MAX = 4  # plies that are played out, for each of the two reasons to doubt one
 SIMS_PER_PLAYOUT = 4  # 48 games after a ply, and three times as many new ones if it looks like a mistake
 PLAYOUT_LOSS_MIN = 0.25  # four standard errors of the second round
 FIRST_SHARE = 0.25  # of the work, in the search of every position
@@ -69,8 +69,8 @@ def review_of(
     mistakes = _searched_mistakes([it.played for it in suspects], thinker, LONGER * sims, note)
     if is_small:
         marked = {it.ply for it in mistakes}
-        doubted = _doubted([it for it in steps if it.played.number not in marked])
-        mistakes += _played_out_mistakes(doubted, thinker, max(1, sims // SIMS_PER_PLAYOUT), note)
+        unsure = _select_for_playouts([it for it in steps if it.played.number not in marked])
+        mistakes += _played_out_mistakes(unsure, thinker, max(1, sims // SIMS_PER_PLAYOUT), note)
     worst = sorted(mistakes, key=lambda it: it.chance - it.better_chance)[:MISTAKES_MAX]
     curve: list[tuple[float, ...]] = []
     for number, by_agent in zip([*(it.number for it in choices), len(plies)], values, strict=True):
@@ -130,27 +130,27 @@ def _searched_mistakes(suspects: Sequence[Played], thinker: Thinker, sims: int, 
     return mistakes
 
 
-def _doubted(steps: Sequence[Step]) -> list[Step]:
+def _select_for_playouts(steps: Sequence[Step]) -> list[Step]:
     """The plies that the net likes least, and those that cost the most in odds, which still move near 0 and 100 %."""
     differing = [it for it in steps if it.best[0].text != it.played.text]
     unlikely = sorted(differing, key=lambda it: it.liking)
-    costly = sorted(unlikely[DOUBTED_MAX:], key=lambda it: _log_odds(it.next_chance) - _log_odds(it.chance))
-    return unlikely[:DOUBTED_MAX] + costly[:DOUBTED_MAX]
+    costly = sorted(unlikely[PLAYOUT_PLIES_MAX:], key=lambda it: _log_odds(it.next_chance) - _log_odds(it.chance))
+    return unlikely[:PLAYOUT_PLIES_MAX] + costly[:PLAYOUT_PLIES_MAX]
 
 
 def _log_odds(chance: float) -> float:
     return log((chance + 0.005) / (1.005 - chance))  # finite in games that are decided
 
 
-def _played_out_mistakes(doubted: Sequence[Step], thinker: Thinker, games: int, note: Progress) -> list[Mistake]:
+def _played_out_mistakes(unsure: Sequence[Step], thinker: Thinker, games: int, note: Progress) -> list[Mistake]:
     def shares(step: Step, count: int) -> list[float]:
         start, texts = step.played.before, (step.played.text, step.best[0].text)
         agent = Snapshot.of(start).agent
         return [thinker.share_won(after(start, [text]), agent, PLAYOUT_LEVEL, count) for text in texts]
 
     mistakes = []
-    for number, step in enumerate(doubted):
-        note(SEARCH_SHARE + (1 - SEARCH_SHARE) * number / len(doubted))
+    for number, step in enumerate(unsure):
+        note(SEARCH_SHARE + (1 - SEARCH_SHARE) * number / len(unsure))
         worse, better = shares(step, games)
         if better - worse < LOSS_MIN:
             continue

@@ -176,10 +176,10 @@ class RollbackPolicy:
             return RollbackDecision(Action.KEEP, None, why, None, RollbackStatistics())
         now_h = (now - observations.installed_at).total_seconds() / HOUR_S
         limits = self.thresholds
-        strength = _Evidence.of(
+        strength = _DegradationTest.of(
             strength_scores(observations, ALPHA_BASELINES), now_h, limits, STRENGTH, limits.claimed_share
         )
-        errors = _Evidence.of(job_scores(observations), now_h, limits, ERRORS, limits.claimed_success)
+        errors = _DegradationTest.of(job_scores(observations), now_h, limits, ERRORS, limits.claimed_success)
         found = _statistics(strength, errors)
         if errors.rejecting:
             trigger, bound = Trigger.AUTO_ERROR, found.error_bound
@@ -215,7 +215,7 @@ class RollbackPolicy:
 
 
 @dataclass(frozen=True, slots=True)
-class _Evidence:
+class _DegradationTest:
     """Observations up to `now_h`, the tests that run over them, and the claim that these test."""
 
     scores: Scores
@@ -231,14 +231,14 @@ class _Evidence:
         thresholds: RollbackThresholds,
         budget: Budget,
         claim: Callable[[FloatArray], FloatArray],
-    ) -> "_Evidence":
+    ) -> "_DegradationTest":
         seen = scores.between(0.0, now_h)
         spans = tuple(
             span
             for span in spans_at(now_h, thresholds.elo_drop_window_hours, budget)
             if seen.between(span.start_h, now_h).games.sum() >= thresholds.min_games_for_evaluation
         )
-        return _Evidence(seen, now_h, thresholds.elo_drop_window_hours, claim, spans)
+        return _DegradationTest(seen, now_h, thresholds.elo_drop_window_hours, claim, spans)
 
     @property
     def rejecting(self) -> str:
@@ -262,7 +262,7 @@ class _Evidence:
         return self.scores.between(span.start_h, self.now_h)
 
 
-def _statistics(strength: _Evidence, errors: _Evidence) -> RollbackStatistics:
+def _statistics(strength: _DegradationTest, errors: _DegradationTest) -> RollbackStatistics:
     blocks, jobs = strength.scores, errors.scores
     any_blocks, any_jobs = len(blocks.scores) > 0, len(jobs.scores) > 0
     return RollbackStatistics(

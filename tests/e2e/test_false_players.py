@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from config.schema import Settings
-from managers.cluster.reliance import Reliance
+from managers.cluster.reliance import MemberReliability
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Drain
 from managers.state.tasks import SelfplayTask
@@ -37,9 +37,9 @@ def test_a_guest_that_plays_at_random_is_accused_and_gets_no_more_jobs(tmp_path,
         assert world[LIAR].shards().isdisjoint(world["n1"].shards() | world["n2"].shards()), "what it made is deleted"
         assert [it for it in caplog.messages if LIAR in it and "all other shards" in it]
 
-        reliance = Reliance(LiveSettings(Settings()))
+        reliance = MemberReliability(LiveSettings(Settings()))
         assert reliance.stop(world.mesh.state, accused).bodies == (Drain(node=LIAR),)
-        assert LIAR in reliance.doubted
+        assert LIAR in reliance.quarantined
         assert not reliance.stop(world.mesh.state, accused).bodies, "a person may let it go on"
 
     run(tmp_path, test, ("n1", "n2", HONEST, LIAR))

@@ -18,7 +18,7 @@ from functools import partial
 import numpy as np
 
 from config.schema import Settings
-from managers.cluster.reliance import Reliance
+from managers.cluster.reliance import MemberReliability
 from managers.cluster.silence import NoGossip, Silence
 from managers.cluster.size import is_large
 from managers.deciders.child_jobs import decide_rivals
@@ -331,8 +331,8 @@ class Control:
         scheduler = SelfplayScheduler(settings)
         populator = QueuePopulator(settings, scheduler)
         self._silence = Silence(standstill_s=2 * LOOK_S)
-        self._dispatcher = Dispatcher(settings, scheduler, lambda: self._reliance.doubted)
-        self._reliance = Reliance(LiveSettings(settings), lambda: sim.t)
+        self._dispatcher = Dispatcher(settings, scheduler, lambda: self._reliance.quarantined)
+        self._reliance = MemberReliability(LiveSettings(settings), lambda: sim.t)
         self.silent: dict[str, str] = {}
         self._rollback = RollbackManager(settings, lambda: sim.verification.withdrawn)
         self._deciders: dict[str, Decide] = {

@@ -176,7 +176,7 @@ class Voter:
     @property
     def is_sure(self) -> bool:
         """Whether it runs and has everything that it ever confirmed."""
-        return self.raft is not None and not (self.raft._doubt.lasts or self.raft._store.must_not_vote)
+        return self.raft is not None and not (self.raft._vote_hold.lasts or self.raft._store.must_not_vote)
 
     @property
     def leads(self) -> bool:

@@ -4,7 +4,7 @@ from copy import deepcopy
 
 import pytest
 
-from p2p.consensus.doubt import DOUBT_S, Doubt
+from p2p.consensus.doubt import VOTE_HOLD_S, StartupVoteHold
 from tests.sim.raft_cluster import Ledger, World, grown
 from tests.sim.raft_runs import transfer
 from tests.sim.test_raft import write
@@ -53,13 +53,13 @@ def test_an_old_copy_elects_nobody_without_what_it_has_forgotten():
     for seed in range(SEEDS):
         world = forgetful(seed)
         start(world, "n2", "n3")
-        world.run(DOUBT_S / 2)
+        world.run(VOTE_HOLD_S / 2)
         start(world, "n1")
         world.finish()
 
 
 def test_an_old_copy_that_votes_at_once_is_found(monkeypatch):
-    monkeypatch.setattr(Doubt, "allows", lambda *_: True)
+    monkeypatch.setattr(StartupVoteHold, "allows", lambda *_: True)
     with pytest.raises(AssertionError):
         test_an_old_copy_elects_nobody_without_what_it_has_forgotten()
 
@@ -69,7 +69,7 @@ def test_a_leaders_dump_of_fewer_commands_replaces_the_state_too():
     world.ledger = Silent()
     start(world, "n2", "n3")
     for _ in range(15):  # each leader adds an entry without a command, until there is a dump
-        assert world.run(DOUBT_S + 5, lambda: world.leader() is not None)
+        assert world.run(VOTE_HOLD_S + 5, lambda: world.leader() is not None)
         transfer(world, world.voters["n2"])
         world.run(1)
     store = world.voters["n2"].store
@@ -109,7 +109,7 @@ def test_old_copies_of_all_voters_are_the_cluster_as_it_was_and_need_not_wait():
             voter.disk = copies[name]
         start(world, *world.voters)
         one = world.voters["n1"]
-        assert world.run(DOUBT_S / 2, lambda world=world, one=one, kept=kept: same(world) and one.state == kept)
+        assert world.run(VOTE_HOLD_S / 2, lambda world=world, one=one, kept=kept: same(world) and one.state == kept)
 
 
 def test_what_the_others_continued_without_is_replaced_where_it_comes_back():
@@ -118,7 +118,7 @@ def test_what_the_others_continued_without_is_replaced_where_it_comes_back():
         lost = world.ledger.history[-3:]
         world.ledger = Silent()
         start(world, "n2", "n3")
-        assert world.run(DOUBT_S + 5, lambda world=world: world.leader() is not None), "they wait for ever"
+        assert world.run(VOTE_HOLD_S + 5, lambda world=world: world.leader() is not None), "they wait for ever"
         write(world, "n3", seed)
         start(world, "n1")
         assert world.run(5, lambda world=world: same(world)), world.view()

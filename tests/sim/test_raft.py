@@ -9,7 +9,7 @@ import pytest
 
 from managers.log.durable_log import DurableLog
 from p2p.consensus.core import Core
-from p2p.consensus.doubt import DOUBT_S
+from p2p.consensus.doubt import VOTE_HOLD_S
 from p2p.consensus.effects import Effect, RaftRole
 from p2p.consensus.pre_vote import PreElection
 from p2p.consensus.raft import LAST_RESORT_S, Raft
@@ -165,7 +165,7 @@ def test_a_leader_that_should_not_lead_hands_over_and_is_elected_only_as_a_last_
 
 def test_a_voter_without_its_disk_votes_only_when_it_has_everything_again():
     world = emptied()
-    assert not world.run(DOUBT_S + 6, lambda: world.voters["n2"].leads or world.voters["n3"].leads)
+    assert not world.run(VOTE_HOLD_S + 6, lambda: world.voters["n2"].leads or world.voters["n3"].leads)
     world.finish()
     world.kill(world.voters["n1"])
     assert world.run(4, lambda: world.leader() is not None)
@@ -209,7 +209,7 @@ def test_an_election_without_asking_before_is_found(monkeypatch):
 def test_an_emptied_voter_that_votes_at_once_is_found(monkeypatch):
     monkeypatch.setattr(RaftStore, "must_not_vote", property(lambda store: False))
     world = emptied()
-    assert world.run(DOUBT_S + 6, lambda: world.voters["n2"].leads)
+    assert world.run(VOTE_HOLD_S + 6, lambda: world.voters["n2"].leads)
     with pytest.raises(AssertionError, match="different bodies"):
         write(world, "n2", 3)
 

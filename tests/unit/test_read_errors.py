@@ -24,7 +24,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.unrated import read_unrated
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.contest import is_net
-from ringrift_core.jobs.evidence import run_evidence
+from ringrift_core.jobs.evidence import run_verification
 from ringrift_core.jobs.latest_ratings import latest_ratings
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.registry.history import read_history
@@ -173,7 +173,7 @@ def test_a_gauntlet_that_cannot_be_read_is_not_refuted(folder):
     )
     spec = SimpleNamespace(gauntlet=asked, result="0" * 16, verdict=None)
     with unreadable(folder.gauntlet(GAME, spec.result)), pytest.raises(UnreadableError):
-        run_evidence(spec, pytest.fail, lambda: False)
+        run_verification(spec, pytest.fail, lambda: False)
 
 
 def test_ratings_that_cannot_be_read_are_logged(tmp_path, caplog):

@@ -17,7 +17,7 @@ from managers.state.schema import require_schema
 from managers.state.tasks import is_dry_run
 from p2p.api.answers import QueuedJobResponse
 from p2p.api.distribution_api import file_of
-from p2p.api.forwarding import DOUBT_S, FORWARDED_BY
+from p2p.api.forwarding import FORWARDED_BY, SUSPECT_LEADER_S
 from p2p.api.models_api import list_models, one_model
 from p2p.api.nets.operations import POLL_S, Operations
 from p2p.api.nets.records import AddNetRequest, DryRunRequest, LabelRequest, NetTransfer
@@ -31,7 +31,7 @@ from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 
-ADD_WAIT_S = DOUBT_S / 4  # a follower that waits longer suspects that its leader is gone
+ADD_WAIT_S = SUSPECT_LEADER_S / 4  # a follower that waits longer suspects that its leader is gone
 DOWNLOAD_WAIT_S = 45.0  # for a net to arrive from another node; proxies give up after 60 s
 
 

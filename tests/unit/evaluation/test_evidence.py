@@ -10,7 +10,7 @@ import pytest
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation import gauntlet as gauntlets
 from ringrift_core.evaluation import second_look
-from ringrift_core.evaluation.evidence import WantedGauntlet, check_evidence, check_players
+from ringrift_core.evaluation.evidence import WantedGauntlet, check_players, verify_gauntlet
 from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, opponents_of
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet, write_gauntlet
 from ringrift_core.evaluation.openings import Book
@@ -49,7 +49,7 @@ def stem(folder: Path) -> str:
 
 
 def test_a_gauntlet_as_it_was_asked_for_holds_up(folder: Path, stem: str):
-    matches = check_evidence(WANTED, folder, stem)
+    matches = verify_gauntlet(WANTED, folder, stem)
     assert [match.agents[1].sha256[0] for match in matches[2:]] == ["1", "2"]
 
 
@@ -68,18 +68,18 @@ def test_a_gauntlet_as_it_was_asked_for_holds_up(folder: Path, stem: str):
 )
 def test_the_result_of_another_gauntlet_does_not(folder: Path, stem: str, wanted: WantedGauntlet, fault: str):
     with pytest.raises(StorageError, match=fault):
-        check_evidence(wanted, folder, stem)
+        verify_gauntlet(wanted, folder, stem)
 
 
 def test_the_verdict_must_be_the_one_that_was_handed_in(folder: Path, stem: str, tmp_path: Path):
     weaker = played(tmp_path, candidate=weak("a"))
-    check_evidence(replace(WANTED, verdict=SprtOutcome.UNDECIDED), tmp_path, weaker)
+    verify_gauntlet(replace(WANTED, verdict=SprtOutcome.UNDECIDED), tmp_path, weaker)
     for wanted, where, what in (
         (WANTED, tmp_path, weaker),
         (replace(WANTED, verdict=SprtOutcome.UNDECIDED), folder, stem),
     ):
         with pytest.raises(StorageError, match="was reported"):
-            check_evidence(wanted, where, what)
+            verify_gauntlet(wanted, where, what)
 
 
 def test_games_from_chosen_openings_do_not_count(tmp_path: Path):
@@ -92,7 +92,7 @@ def test_games_from_chosen_openings_do_not_count(tmp_path: Path):
     ]
     lie = write_gauntlet(tmp_path, result.model_copy(update={"rows": tuple(rows), "seed": 7}))
     with pytest.raises(StorageError, match="not the requested ones"):
-        check_evidence(WANTED, tmp_path, lie.stem)
+        verify_gauntlet(WANTED, tmp_path, lie.stem)
 
 
 def test_a_row_that_went_on_after_its_test_had_decided_does_not_count(tmp_path: Path, monkeypatch):
@@ -102,7 +102,7 @@ def test_a_row_that_went_on_after_its_test_had_decided_does_not_count(tmp_path: 
     result, _ = read_all(tmp_path, stem)
     lie = write_gauntlet(tmp_path, result.model_copy(update={"games_min": 8}))
     with pytest.raises(StorageError, match="the test should have ended after"):
-        check_evidence(WANTED, tmp_path, lie.stem)
+        verify_gauntlet(WANTED, tmp_path, lie.stem)
 
 
 def read_all(folder: Path, stem: str) -> tuple[GauntletResult, list[StoredMatch]]:
@@ -163,4 +163,4 @@ def test_a_result_of_another_search_is_refused(folder: Path, stem: str, search: 
     candidate = result.candidate.model_copy(update={"sims": 64, **search})
     path = write_gauntlet(folder, result.model_copy(update={"candidate": candidate}))
     with pytest.raises(StorageError, match="requested search, version 2"):
-        check_evidence(WANTED, folder, path.stem)
+        verify_gauntlet(WANTED, folder, path.stem)

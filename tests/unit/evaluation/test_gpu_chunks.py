@@ -9,7 +9,7 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation import gauntlet as gauntlets
-from ringrift_core.evaluation.evidence import check_evidence
+from ringrift_core.evaluation.evidence import verify_gauntlet
 from ringrift_core.evaluation.gauntlet import CHUNK_GAMES, joined
 from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.openings import Book
@@ -63,7 +63,7 @@ def test_a_row_ends_at_the_chunk_that_decides_even_if_more_were_played(tmp_path:
 
     monkeypatch.setattr(Series, "play", noted)
     stem = played(tmp_path, candidate=with_net(strong(), CountingEvaluator("cuda")))
-    check_evidence(WANTED, tmp_path, stem)
+    verify_gauntlet(WANTED, tmp_path, stem)
     result, _ = read_all(tmp_path, stem)
     assert any(row.games < end for row, end in zip(result.rows, ends.values(), strict=True))
 

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from managers.deciders.doubts import Doubts
+from managers.deciders.doubts import Quarantine
 from managers.deciders.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.promotion_controller import PromotionController
 from managers.promotion import evidence
-from managers.promotion.evidence import AGAIN_S, MISSING_S, Evidence
+from managers.promotion.evidence import AGAIN_S, MISSING_S, GauntletVerifier
 from managers.promotion.unrated_matches import list_unrated
 from managers.promotion.verification_budget import BURST_S, DUTY
 from managers.runtime.live_settings import LiveSettings
@@ -37,7 +37,7 @@ class Desk:
 
     def __init__(self, root: Path, judge: str = "a", helper: str = "", blocks: tuple[int, ...] = STRONG) -> None:
         self.cluster = cluster = Splitting("b", GUEST)
-        self.folder, self.launcher, self.doubts = NodeFolder(root), FakeLauncher(), Doubts()
+        self.folder, self.launcher, self.quarantine = NodeFolder(root), FakeLauncher(), Quarantine()
         job = cluster.gauntlet()
         if judge != "a":
             cluster.do(Release(job=job.id, fence=cluster.fence, reason="test"))
@@ -51,8 +51,8 @@ class Desk:
         self.outcome: GauntletOutcome = told(result, self.path.stem)
         cluster.do(Complete(job=job.id, fence=cluster.fence, outcome=self.outcome))
         self.withdrawn: dict[str, float] = {}
-        self.evidence = Evidence(
-            self.folder, self.launcher, cluster, self.doubts, lambda: cluster.now, lambda: self.withdrawn
+        self.evidence = GauntletVerifier(
+            self.folder, self.launcher, cluster, self.quarantine, lambda: cluster.now, lambda: self.withdrawn
         )
         self.controller = PromotionController(
             LiveSettings(settings_of()), self.evidence.result, self.evidence.objection
@@ -113,7 +113,7 @@ def test_what_others_have_played_promotes_only_after_a_check(tmp_path: Path, jud
         child.say({"event": "done", "fault": "", "decisions": 100})
         child.end()
         await until(lambda: desk.decided == "promote")
-        assert not desk.doubts.present(desk.cluster.now)
+        assert not desk.quarantine.present(desk.cluster.now)
 
     desk.run(story)
 
@@ -134,7 +134,7 @@ def test_who_lies_is_named_and_the_net_is_judged_again(tmp_path: Path, judge: st
             desk.launcher.children[number].say({"event": "done", "fault": fault})
             desk.launcher.children[number].end()
         await until(lambda: FAULT in desk.decided)
-        assert list(desk.doubts.present(desk.cluster.now)) == [GUEST]
+        assert list(desk.quarantine.present(desk.cluster.now)) == [GUEST]
         (body,) = again.decide(desk.cluster.state, desk.cluster.now).bodies
         assert isinstance(body, QueueGauntlet)
         assert body.candidate == A
@@ -155,7 +155,7 @@ def test_a_net_that_others_let_fail_falsely_is_judged_again(tmp_path: Path):
             desk.launcher.children[number].say({"event": "done", "fault": FAULT})
             desk.launcher.children[number].end()
         await until(lambda: bool(again.decide(desk.cluster.state, desk.cluster.now).bodies))
-        assert list(desk.doubts.present(desk.cluster.now)) == [GUEST]
+        assert list(desk.quarantine.present(desk.cluster.now)) == [GUEST]
 
     desk.run(story)
 
@@ -172,7 +172,7 @@ def test_a_check_that_cannot_be_made_is_tried_again_and_blames_nobody(tmp_path: 
         assert "verifying the gauntlet games" in desk.decided
         desk.cluster.later(AGAIN_S)
         await until(lambda: bool(desk.launcher.children))
-        assert not desk.doubts.present(desk.cluster.now)
+        assert not desk.quarantine.present(desk.cluster.now)
 
     desk.run(story)
 
@@ -231,7 +231,7 @@ def test_a_net_that_downloads_slowly_is_awaited_and_blames_nobody(tmp_path: Path
         desk.cluster.later(MISSING_S + 1)
         await asyncio.sleep(0.1)
         assert "verifying" in desk.decided
-        assert not desk.doubts.present(desk.cluster.now)
+        assert not desk.quarantine.present(desk.cluster.now)
 
     desk.run(story)
 

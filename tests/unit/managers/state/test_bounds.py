@@ -10,7 +10,7 @@ from managers.state.bounds import BOUNDS, COUNT_MAX, excess_of
 from managers.state.commands import Command, CountData, Join
 from managers.state.learners import DataCount, Learner
 from managers.state.tasks import GauntletOutcome
-from managers.state.untrue import untrue_outcomes, untrue_records
+from managers.state.untrue import find_implausible_outcomes, find_implausible_records
 from p2p.membership.heartbeat import HeartbeatResponse
 from p2p.net.command_rights import RIGHTS
 from tests.commanded import GAME, Commanded, digest, gauntlet_outcome, training_outcome
@@ -93,8 +93,11 @@ def test_the_member_and_the_field_are_named_for_what_an_older_voter_let_in():
         cluster.join(node)
     cluster.do(Join(node="u", session=1, cores=COUNT_MAX))
     cluster.do(CountData(game=GAME, node="w", count=DataCount(games=COUNT_MAX)))
-    assert untrue_records(cluster.state) == {"u": "cores is beyond 4,096", "w": "games is beyond 100,000,000,000"}
-    assert untrue_outcomes(cluster.state) == {}
+    assert find_implausible_records(cluster.state) == {
+        "u": "cores is beyond 4,096",
+        "w": "games is beyond 100,000,000,000",
+    }
+    assert find_implausible_outcomes(cluster.state) == {}
 
 
 def test_numbers_beyond_a_count_are_read_as_the_largest():

@@ -57,7 +57,7 @@ class Node:
     def consensus(self) -> SimpleNamespace:
         return SimpleNamespace(write_problem=self.trouble)
 
-    def doubt(self, leader: str) -> None:
+    def on_leader_unresponsive(self, leader: str) -> None:
         self.doubted.append(leader)
 
     async def handle(self, request: web.Request) -> web.Response:
@@ -273,7 +273,7 @@ def test_nobody_is_sent_to_a_leader_that_cannot_be_there():
 @pytest.mark.parametrize("why", ["missing: b, c", "n is now the leader"])
 def test_a_leader_that_answers_nothing_is_given_up_when_it_is_known_to_lead_no_more(why: str, monkeypatch):
     monkeypatch.setattr(patience, "PATIENCE_S", 0.05)
-    monkeypatch.setattr(forwarding, "DOUBT_S", 0.01)
+    monkeypatch.setattr(forwarding, "SUSPECT_LEADER_S", 0.01)
 
     async def run() -> None:
         async with pair(tokens()) as (first, second, client):

@@ -1,13 +1,13 @@
 """Whether a voter that has just started may help to elect somebody."""
 
-from p2p.consensus.doubt import DOUBT_S, TERMS, Doubt
+from p2p.consensus.doubt import TERMS, VOTE_HOLD_S, StartupVoteHold
 from p2p.consensus.pre_vote import LogEnd
 
 VOTERS = ("a", "b", "c")
 SHORT, LONG = LogEnd(1, 5), LogEnd(1, 9)
 
 
-class Voter(Doubt):
+class Voter(StartupVoteHold):
     """The voter `a`, which remembers term 3."""
 
     def __init__(self) -> None:
@@ -33,7 +33,7 @@ def test_a_leaders_message_that_fits_ends_the_doubt():
 def test_without_the_others_it_goes_on_in_a_term_that_it_cannot_know():
     it = Voter()
     assert not it.allows(SHORT, VOTERS)
-    it.now += DOUBT_S
+    it.now += VOTE_HOLD_S
     assert it.allows(SHORT, VOTERS)
     assert (it.term_after(3), it.term_after(2 * TERMS)) == (3 + TERMS, 2 * TERMS)
 

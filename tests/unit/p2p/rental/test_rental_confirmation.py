@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 from config.schema import Settings
-from managers.cluster.reliance import Reliance
+from managers.cluster.reliance import MemberReliability
 from managers.rental.ledger import Ledger, Phase, Rental
 from managers.runtime.live_settings import LiveSettings
 from managers.state.members import RENTER
@@ -14,20 +14,20 @@ from tests.unit.managers.state.test_identity import FINALIZE, INVITED_BY_0_2, RE
 
 
 def test_a_guest_that_is_not_in_the_ledger_is_barred_and_after_finalization_invited():
-    cluster, reliance = start_cluster(1), Reliance(LiveSettings(Settings()))
+    cluster, reliance = start_cluster(1), MemberReliability(LiveSettings(Settings()))
     cluster.join(RENTED, session=SESSION)
     cluster.join(INVITED_BY_0_2, session=SESSION)
     rental = Rental(name="rr-1000000a", provider="vast", offered=0.1, phase=Phase.STARTING, since=0, planned_at=0)
     ledger = Ledger(cluster="c" * 8, node="owner", grant=cluster.state.roles[RENTER].seq).having(rental)
 
     def confirm(name="owner", **changes):
-        node = StandIn(cluster, name, settings=Settings(), membership=SimpleNamespace(reliance=reliance))
+        node = StandIn(cluster, name, settings=Settings(), membership=SimpleNamespace(reliability=reliance))
         asyncio.run(confirm_rentals(node, ledger.model_copy(update=changes), ["vast"]))
         return set(filter(cluster.state.is_rented, cluster.state.members))
 
     confirm()
-    assert list(reliance.doubted) == [INVITED_BY_0_2]
+    assert list(reliance.quarantined) == [INVITED_BY_0_2]
     cluster.do(FINALIZE)
     assert confirm("another") == confirm(grant=0) == confirm(trusted_from=cluster.now) == {RENTED, INVITED_BY_0_2}
     assert confirm() == confirm(rentals={}) == {RENTED}
-    assert not reliance.doubted
+    assert not reliance.quarantined
