@@ -315,19 +315,19 @@ def secret_of(name: str, environment: Mapping[str, str]) -> str | None:
     return without_decoration(environment.get(name, "")) or None
 
 
-def environment_remarks(environment: Mapping[str, str]) -> list[str]:
+def environment_warnings(environment: Mapping[str, str]) -> list[str]:
     """Warnings about variables that are set but ignored, and about names that look misspelt."""
-    remarks = []
+    warnings = []
     if environment.get("RINGRIFT_UNIFIED_LOOP_LEGACY"):
-        remarks.append("RINGRIFT_UNIFIED_LOOP_LEGACY is ignored: it is no longer needed")
+        warnings.append("RINGRIFT_UNIFIED_LOOP_LEGACY is ignored: it is no longer needed")
     if environment.get("USE_P2P_ORCHESTRATOR"):
-        remarks.append("USE_P2P_ORCHESTRATOR is ignored: a node coordinates with its peers whenever node.peers is set")
+        warnings.append("USE_P2P_ORCHESTRATOR is ignored: a node coordinates with its peers whenever node.peers is set")
     for name in sorted(environment):
         if name.startswith("RINGRIFT_") and name not in VARIABLES and not _is_service_link(name, environment):
             near = get_close_matches(name, VARIABLES, 1, SIMILAR)
             if near:
-                remarks.append(f"{for_message(name)} is ignored; did you mean {near[0]}?")
-    return remarks
+                warnings.append(f"{for_message(name)} is ignored; did you mean {near[0]}?")
+    return warnings
 
 
 def cache_dir() -> Path:

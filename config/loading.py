@@ -19,7 +19,7 @@ from config.catalog import Setting, catalog, sections, unknown, value_at, yaml_t
 from config.environment import (
     ConfigError,
     collect_error,
-    environment_remarks,
+    environment_warnings,
     for_message,
     overridden,
     process_environment,
@@ -91,14 +91,14 @@ def load(
     raise_errors(errors)
     sources = {path: entries[path].source if path in entries else DEFAULT for path in catalog()}
     reported = {*machine.migration.mapped, *machine.migration.ignored}  # systemd also puts these into the environment
-    remarks = (
+    warnings = (
         *migration.warnings,
         *machine.migration.warnings,
-        *machine.remarks_beside(variables),
-        *environment_remarks({name: text for name, text in variables.items() if name not in reported}),
+        *machine.env_only_warnings(variables),
+        *environment_warnings({name: text for name, text in variables.items() if name not in reported}),
         *([FIND_WINS_IGNORED] if settings.selfplay.find_wins else []),
     )
-    return Loaded(settings, MappingProxyType(sources), remarks)
+    return Loaded(settings, MappingProxyType(sources), warnings)
 
 
 def read_entries(file: Path) -> tuple[dict[str, Entry], Migration]:

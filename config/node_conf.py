@@ -59,7 +59,7 @@ class NodeConf:
     settings: Mapping[str, Entry]  # settings that they override, by dotted path
     migration: Migration = field(default_factory=Migration)
 
-    def remarks_beside(self, environment: Mapping[str, str]) -> list[str]:
+    def env_only_warnings(self, environment: Mapping[str, str]) -> list[str]:
         """Warnings about variables that have no effect in this file, because they are read from the environment only.
 
         Those with the same value in the environment are left out.

@@ -262,21 +262,21 @@ def remove_old_folders(parent: Path) -> None:
 
 def compile_entries(names: Sequence[str]) -> bool:
     """Load the named entries from the cache or compile them, printing a line for each; True when the disk keeps all."""
-    troubles = set()
+    problems = set()
     for name in names:
         started = time.perf_counter()
         entry = jit.ENTRIES[name]
         entry.compiled.compile(entry.arguments)
-        trouble = entry.files.trouble if entry.files is not None else "no writable folder"
-        if not trouble:
+        problem = entry.files.error if entry.files is not None else "no writable folder"
+        if not problem:
             mark_ready(name)
         kept = bool(entry.compiled.stats.cache_hits)
         say(f"{name} {KEPT if kept else f'in {time.perf_counter() - started:.1f} s'}")
-        troubles.add(trouble)
-    for trouble in troubles - {""}:
-        text = f"kernels: not cached, so every process has to recompile them: {trouble}"
+        problems.add(problem)
+    for problem in problems - {""}:
+        text = f"kernels: not cached, so every process has to recompile them: {problem}"
         print(text, file=sys.stderr, flush=True)  # noqa: T201 - standard output has a line for each entry
-    return troubles <= {""}
+    return problems <= {""}
 
 
 def say(line: str) -> None:

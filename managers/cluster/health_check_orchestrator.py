@@ -155,12 +155,12 @@ def own_checks(own: OwnCondition) -> tuple[HealthCheck, ...]:
     services, found = check_of("services", own.health), own.resources
     if found is None:
         return services, HealthCheck(name="machine", status="unknown", reason="not checked yet")
-    troubles = {"machine": found.unfit, "gpus": gpu_trouble(found)}
+    problems = {"machine": found.unfit, "gpus": describe_gpu_problems(found)}
     words: Mapping[bool, HealthWord] = {True: "degraded", False: "healthy"}
-    return services, *(HealthCheck(name=it, status=words[bool(why)], reason=why) for it, why in troubles.items())
+    return services, *(HealthCheck(name=it, status=words[bool(why)], reason=why) for it, why in problems.items())
 
 
-def gpu_trouble(found: Resources) -> str:
+def describe_gpu_problems(found: Resources) -> str:
     """What is wrong with the GPUs."""
     broken = (f"GPU {gpu.index}: {gpu.trouble}" for gpu in found.gpus.devices if gpu.trouble)
     return "; ".join(filter(None, (found.gpus.trouble, *broken)))

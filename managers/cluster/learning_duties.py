@@ -132,7 +132,7 @@ class LearningDuties:
         unevaluated = {payload.game for payload in feedback.decide(state, now).bodies if payload.kind == "judge"}
         for game in self._games:
             self._update_selfplay(snapshot, game, is_playing=game in playing, is_busy=_is_any_running(jobs))
-            self._update_jobs(snapshot, game, "training", jobs, is_due=training.obstacle(state, game, now) is None)
+            self._update_jobs(snapshot, game, "training", jobs, is_due=training.wait_reason(state, game, now) is None)
             self._update_jobs(snapshot, game, "gauntlet", jobs, is_due=game in unevaluated)
             self._update_promotion(snapshot, game)
         for wait in snapshot.dispatch_waits:

@@ -12,10 +12,10 @@ from managers.state.record import Count, Name, StateRecord
 
 GPUS_MAX = 16  # of a node
 GPU_JOBS_MAX = 64  # that share one
-LACKS_MAX = 16
+CONDITIONS_MAX = 16
 UNREACHED_MAX = 64  # nodes that a node names because it cannot call them
 FOR_S_MAX = 1e9
-LACK_TYPES = {  # type and reason of a condition, by its kind in a heartbeat
+CONDITION_TYPES = {  # type and reason of a condition, by its kind in a heartbeat
     "heat": (ConditionType.OVERHEATING, ""),
     "quota": (ConditionType.CPU_THROTTLED, ""),
     "disk": (ConditionType.DISK_FILLING, ""),
@@ -23,7 +23,7 @@ LACK_TYPES = {  # type and reason of a condition, by its kind in a heartbeat
     "network": (ConditionType.NETWORK_DEGRADED, ""),
     "gpu": (ConditionType.GPU_DEGRADED, ""),
 }
-LACK_KINDS = {identity: kind for kind, identity in LACK_TYPES.items()}
+CONDITION_KINDS = {identity: kind for kind, identity in CONDITION_TYPES.items()}
 
 
 class Versions(StateRecord):
@@ -72,7 +72,7 @@ class NodeGpus(StateRecord):
 class MachineCondition(StateRecord):
     """A condition of a machine as heartbeats of all releases encode it."""
 
-    kind: Annotated[str, Field(max_length=40)]  # a key of LACK_TYPES, or one that only newer nodes know
+    kind: Annotated[str, Field(max_length=40)]  # a key of CONDITION_TYPES, or one that only newer nodes know
     text: Line
     value: float | None = None  # degrees Celsius, a share of the time, or free bytes
     for_s: Annotated[float, Field(ge=0, le=FOR_S_MAX)] = 0.0  # how long it has lasted
@@ -80,13 +80,15 @@ class MachineCondition(StateRecord):
     @classmethod
     def encode(cls, condition: Condition, now: float) -> "MachineCondition":
         """The row for one of `LocalMachine.conditions`."""
-        kind = LACK_KINDS.get((condition.type, condition.reason), "disk")  # a full disk shares its kind with a forecast
+        kind = CONDITION_KINDS.get(
+            (condition.type, condition.reason), "disk"
+        )  # a full disk shares its kind with a forecast
         for_s = min(max(0.0, now - (condition.since or now)), FOR_S_MAX)
         return cls(kind=kind, text=condition.summary.removeprefix(f"{kind}: "), value=condition.value, for_s=for_s)
 
     def decode(self, now: float) -> Condition:
         """The condition, with its remedy as part of the message."""
-        kind, reason = LACK_TYPES.get(self.kind, (ConditionType.UNKNOWN, ""))
+        kind, reason = CONDITION_TYPES.get(self.kind, (ConditionType.UNKNOWN, ""))
         return Condition(type=kind, reason=reason, message=self.text, value=self.value, since=max(0, now - self.for_s))
 
 
@@ -96,7 +98,7 @@ class MachineReport(StateRecord):
     processor: Line = ""  # its model
     cores: Count = 0  # all of the machine, whatever the node may use
     boot_id: Annotated[str, Field(max_length=64)] = ""  # the same for all nodes on one machine; "": not known
-    lacks: Annotated[tuple[MachineCondition, ...], Field(max_length=LACKS_MAX)] = ()
+    lacks: Annotated[tuple[MachineCondition, ...], Field(max_length=CONDITIONS_MAX)] = ()
     unreached: Annotated[dict[Name, Line], Field(max_length=UNREACHED_MAX)] = Field(
         default_factory=dict
     )  # nodes that it could not call several times in a row, and why

@@ -44,7 +44,7 @@ class Membership:
         self.gossip = gossip
         self.sightings = Sightings()  # the latest heartbeat of every other node, received while this one leads
         self.schemas = SchemaSupport()
-        self.troubles: Mapping[str, str] = {}  # nodes that do not work, as this one has found out, and what to do
+        self.problems: Mapping[str, str] = {}  # nodes that do not work, as this one has found out, and what to do
         self.reliability = MemberReliability(settings)
         self._stalled = StalledJobs(settings)
         self._silence = Silence()
@@ -197,12 +197,12 @@ class Membership:
 
     def _unfit_reasons(self, state: ClusterState) -> dict[str, str]:
         conditions = self.sightings.unschedulable(state)
-        return {node: condition.reason for node, condition in conditions.items() if node not in self.troubles}
+        return {node: condition.reason for node, condition in conditions.items() if node not in self.problems}
 
     def _with_own(self, others: Mapping[str, str]) -> dict[str, str]:
         """The nodes that get no jobs, and why; this node is among them while it is paused."""
         paused = self._jobs.pause
-        return {**others, **self.troubles, **({self._own.node: paused} if paused else {})}
+        return {**others, **self.problems, **({self._own.node: paused} if paused else {})}
 
     # ---- this node's jobs ----
 

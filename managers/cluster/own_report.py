@@ -8,9 +8,9 @@ from dataclasses import asdict
 from itertools import islice
 
 from managers.cluster.machine_records import (
+    CONDITIONS_MAX,
     GPU_JOBS_MAX,
     GPUS_MAX,
-    LACKS_MAX,
     UNREACHED_MAX,
     GpuReport,
     MachineCondition,
@@ -53,7 +53,7 @@ def report_of(
             for name, it in islice(jobs.running.items(), JOBS_MAX)
         ),
         champions=dict(champions),
-        gpus=NodeGpus(devices=gpus, astray=one_line(jobs.device_trouble)),
+        gpus=NodeGpus(devices=gpus, astray=one_line(jobs.device_mismatch)),
         machine=_machine(machine, breaker),
         unfit_reason=machine.unfit_reason,
     )
@@ -94,5 +94,5 @@ def _machine(machine: LocalMachine, breaker: CircuitBreaker) -> MachineReport:
     unreached, found = {it.target: it.reason for it in islice(failing, UNREACHED_MAX)}, machine.resources
     if found is None:
         return MachineReport(unreached=unreached)
-    lacks = tuple(MachineCondition.encode(condition, wall_time()) for condition in machine.conditions)
-    return MachineReport(**asdict(found.hardware), lacks=lacks[:LACKS_MAX], unreached=unreached)
+    conditions = tuple(MachineCondition.encode(condition, wall_time()) for condition in machine.conditions)
+    return MachineReport(**asdict(found.hardware), lacks=conditions[:CONDITIONS_MAX], unreached=unreached)

@@ -55,7 +55,7 @@ class UnifiedSignalComputer:
         learner = state.learner(game)
         total = learner.total
         least, since = self._training.games_wanted(learner)
-        wait = self._training.obstacle(state, game, now)
+        wait = self._training.wait_reason(state, game, now)
         rating = rating_of(learner, learner.champion)
         current = learner.nets.get(learner.current or "")
         samples = 0 if current is None else samples_here(current.samples_total, total.rows, self._passes)

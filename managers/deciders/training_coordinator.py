@@ -58,7 +58,7 @@ class TrainingCoordinator:
         decision, has_gpu = Decision(), has_gpu and bool(gpu_trainers(state, self._settings))
         available = exclude_silent(state, silent)
         for game in sorted(self._settings.active_games, key=lambda game: state.learner(game).trained_at or 0.0):
-            if (wait := self.obstacle(available, game, now, len(decision.bodies))) is None:
+            if (wait := self.wait_reason(available, game, now, len(decision.bodies))) is None:
                 decision += Decision((self.dispatch_training_job(available, game, has_gpu=has_gpu),))
             else:
                 decision += Decision(waits=(wait,))
@@ -208,7 +208,7 @@ class TrainingCoordinator:
             return str(error)
         return None
 
-    def obstacle(self, state: ClusterState, game: str, now: float, others: int = 0) -> Condition | None:
+    def wait_reason(self, state: ClusterState, game: str, now: float, others: int = 0) -> Condition | None:
         """Why no training can be queued now; None when one can. `others` are runs that are about to be queued."""
         if game in self._settings.paused_games:
             return waiting(game, "training", f"{game} is paused")

@@ -36,7 +36,7 @@ OUTCOMES = frozenset(
         Type.CONDITION_CLEARED,
     }
 )
-TROUBLES = frozenset(
+PROBLEM_TYPES = frozenset(
     {
         *(Type.WORK_FAILED, Type.WORK_LOST, Type.TRAINING_FAILED, Type.MODEL_ROLLED_BACK, Type.REGRESSION_DETECTED),
         *(Type.CANONICAL_DAMAGED, Type.DISK_SPACE_LOW, Type.MEMORY_PRESSURE, Type.STATE_REPLACED),
@@ -60,7 +60,7 @@ def weight_of(event: Event) -> Weight:
         return "outcome"
     if event.type in OUTCOMES or (isinstance(event, EvaluationCompleted) and event.passed):
         return "outcome"  # of a gauntlet that was lost MODEL_PROMOTION_FAILED is the outcome
-    if event.type in TROUBLES or (isinstance(event, DaemonStatusChanged) and _is_down(event)):
+    if event.type in PROBLEM_TYPES or (isinstance(event, DaemonStatusChanged) and _is_down(event)):
         return "trouble"
     return "step"
 

@@ -81,15 +81,15 @@ class GpuGrants:
     @property
     def usable(self) -> int:
         """How many GPUs every kind of job can use, training included."""
-        return sum(not ledger.training_obstacle(self._monotonic()) for ledger in self._probed())
+        return sum(not ledger.cannot_train_reason(self._monotonic()) for ledger in self._probed())
 
     @property
-    def obstacle(self) -> str:
+    def unavailable_reason(self) -> str:
         """Why a job has found no GPU here, and what to do."""
         if self.usable:
             return "no GPU is available: other jobs are using them, or have recently failed on them"
         now = self._monotonic()
-        reasons = (f"GPU {ledger.gpu.index} {ledger.training_obstacle(now)}" for ledger in self._probed())
+        reasons = (f"GPU {ledger.gpu.index} {ledger.cannot_train_reason(now)}" for ledger in self._probed())
         return next(reasons, "the driver lists no GPU: run `ringrift-p2p doctor`")
 
     @property
@@ -169,7 +169,7 @@ class GpuGrants:
     def check_report(self, job: str, report: Report) -> None:
         """Check a job's report: logs a device that was not granted, and rests one on which the job has failed."""
         grant, event, device = self._grants.get(job), report.get("event"), device_in(report)
-        if warning := device_trouble("" if grant is None else names_of(grant.gpus), device):
+        if warning := describe_device_mismatch("" if grant is None else names_of(grant.gpus), device):
             logger.warning("job %s: %s", job, warning)
         if grant is None:
             return
@@ -231,7 +231,7 @@ def device_in(report: Report) -> str:
     return one_line(str(report.get("device")), DEVICE_MAX) if report.get("event") == "device" else ""
 
 
-def device_trouble(granted: str, device: str) -> str:
+def describe_device_mismatch(granted: str, device: str) -> str:
     """Why a job computes elsewhere than on the device that it was granted, and what to do; "" when it does not.
 
     `granted` has the UUID of that device, or several, "" if there is none. `device` is the one that the job reports, ""

@@ -71,7 +71,7 @@ class GpuLedger:
         """Whether the latest probe may include processes of this node."""
         return bool(self.grants) or now - self.released_at < PROBE_S
 
-    def training_obstacle(self, now: float) -> str:
+    def cannot_train_reason(self, now: float) -> str:
         """Why no run can use this GPU even if the node's other jobs leave it, and what to do; "" if one can."""
         if self.gpu.trouble:
             return f"cannot be used ({self.gpu.trouble}): check dmesg and restart the machine"
@@ -90,7 +90,7 @@ class GpuLedger:
 
     def admits(self, kind: str, slots: int, now: float) -> bool:
         """Whether a process may start here; for all but selfplay, if need be after selfplay has made room."""
-        if self.training_obstacle(now) if kind == "training" else not self.is_working(now):
+        if self.cannot_train_reason(now) if kind == "training" else not self.is_working(now):
             return False
         if kind == "selfplay":
             reserve = self.reserve_bytes if self.grants else 0  # a small GPU still plays between runs

@@ -21,7 +21,7 @@ from pydantic import ValidationError
 from config.schema import Settings
 from managers.deciders.gpu_slots import uses_gpu
 from managers.deciders.selfplay_teams import is_open_ended
-from managers.jobs.gpu_grants import CPU, POLL_S, GpuGrants, device_in, device_trouble, name_of, names_of
+from managers.jobs.gpu_grants import CPU, POLL_S, GpuGrants, describe_device_mismatch, device_in, name_of, names_of
 from managers.jobs.job_meter import JobMeter
 from managers.jobs.job_outcome import build_completion
 from managers.jobs.job_progress import JobGauge
@@ -105,9 +105,9 @@ class ActiveJob:
         return self.gpus[0] if self.gpus else None
 
     @property
-    def device_trouble(self) -> str:
+    def device_mismatch(self) -> str:
         """Why the job computes elsewhere than on the granted device, and what to do; "" when it does not."""
-        return device_trouble(self.gpu_name, self.device)
+        return describe_device_mismatch(self.gpu_name, self.device)
 
 
 @dataclass(frozen=True, slots=True)
@@ -250,9 +250,9 @@ class JobManager:
         return min(stop_s, PAUSED_STOP_S) if self.is_owner_waiting else stop_s
 
     @property
-    def device_trouble(self) -> str:
+    def device_mismatch(self) -> str:
         """Which job computes elsewhere than on the device that it was granted, and what to do; "" when none does."""
-        found = (f"job {name}: {why}" for name, it in self._running.items() if (why := it.device_trouble))
+        found = (f"job {name}: {why}" for name, it in self._running.items() if (why := it.device_mismatch))
         return next(found, "")
 
     def usage(self) -> dict[str, Usage]:
@@ -345,11 +345,11 @@ class JobManager:
                     await self._proposer_of("release").propose_once(payload)
 
     async def _wait_for_jobs(
-        self, tasks: set[asyncio.Task[None]], trouble: Callable[[], str]
+        self, tasks: set[asyncio.Task[None]], write_error: Callable[[], str]
     ) -> set[asyncio.Task[None]]:
         """Wait for jobs to end; returns the tasks of those whose process survives, or whose end cannot be written."""
         waited_s, most_s = 0.0, self.host.settings.jobs.stop_seconds + PROPOSE_S
-        while tasks and waited_s < (min(END_S, most_s) if trouble() else most_s):
+        while tasks and waited_s < (min(END_S, most_s) if write_error() else most_s):
             _, tasks = await asyncio.wait(tasks, timeout=1.0)
             waited_s += 1.0
         return tasks
@@ -427,7 +427,7 @@ class JobManager:
                 raise LaunchError("no GPU is available")
             if self.host.settings.uses_slurm or not self.gpus.must_wait(job.task):
                 if self.gpus.devices():
-                    logger.warning("job %s is starting on CPU cores because %s", job.id, self.gpus.obstacle)
+                    logger.warning("job %s is starting on CPU cores because %s", job.id, self.gpus.unavailable_reason)
                 return
             if waited_s >= GPU_RETRY_S:
                 self._requeue_for_gpu(running)
@@ -436,7 +436,7 @@ class JobManager:
             waited_s += POLL_S
 
     def _requeue_for_gpu(self, running: ActiveJob) -> None:
-        running.stopping = one_line(f"it needs a GPU, but on {self._identity.node} {self.gpus.obstacle}")
+        running.stopping = one_line(f"it needs a GPU, but on {self._identity.node} {self.gpus.unavailable_reason}")
         logger.warning("job %s was returned to the queue: %s", running.job.id, running.stopping)
 
     async def _start(self, running: ActiveJob) -> Child:

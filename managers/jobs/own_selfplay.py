@@ -68,13 +68,13 @@ class OwnSelfplay:
         """The running processes, by the name of their job."""
         return self._playing
 
-    async def update(self, state: ClusterState, trouble: str, group: asyncio.TaskGroup) -> None:
-        """Start or stop processes as needed; `trouble` is why the state cannot be written, "" when it can."""
+    async def update(self, state: ClusterState, write_error: str, group: asyncio.TaskGroup) -> None:
+        """Start or stop processes as needed; `write_error` is why the state cannot be written, "" when it can."""
         if not self._swept:
             await asyncio.to_thread(self._sweep)
             self._swept = True
         now = self._monotonic()
-        self._since_s = None if not trouble else now if self._since_s is None else self._since_s
+        self._since_s = None if not write_error else now if self._since_s is None else self._since_s
         silent_s = 0.0 if self._since_s is None else now - self._since_s
         self._jobs.selfplay_pause = TOO_LONG if silent_s >= LONGEST_S else ""
         if not PATIENCE_S <= silent_s < LONGEST_S or state.halt is not None or self._machine.unfit:
@@ -83,7 +83,9 @@ class OwnSelfplay:
             await self._begin(await asyncio.to_thread(self._with_next_net, task, state), group)
         self.waits = tuple(
             waiting(
-                it.job.game, "selfplay", f"playing independently ({progress_text('selfplay', it.report)}): {trouble}"
+                it.job.game,
+                "selfplay",
+                f"playing independently ({progress_text('selfplay', it.report)}): {write_error}",
             )
             for it in self._playing.values()
         )

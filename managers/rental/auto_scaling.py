@@ -57,8 +57,8 @@ class AutoScaling:
             why = "all machines are being shut down"
         elif not plan.machines:
             why = "no machines are wanted"
-        elif cluster.obstacle:
-            why = cluster.obstacle
+        elif cluster.join_problem:
+            why = cluster.join_problem
         elif 0 < plan.budget_dollars <= ledger.exhausted_budget:
             why = "the budget is used up, except for its reserve; raise it to continue"
         elif not cluster.work:
@@ -96,7 +96,7 @@ class AutoScaling:
         selected, totals, reason = list["Choice"](), _Totals(ledger), ""
         for choice in ranked(ledger, choices):
             for _ in range(min(count - len(selected), count if choice.offer.is_pool else 1)):
-                if why := _offer_obstacle(ledger, choice, now) or self._plan_obstacle(ledger.plan, totals, choice):
+                if why := _offer_rejection(ledger, choice, now) or self._plan_violation(ledger.plan, totals, choice):
                     reason = reason or why
                     break
                 selected.append(choice)
@@ -109,11 +109,11 @@ class AutoScaling:
         draining = (it for it in ledger.rentals.values() if it.phase is Phase.DRAINING and it.may_return)
         return list(draining) if cluster.work and money_lasts_s(ledger) > self._least_s(len(ledger.rentals)) else []
 
-    def obstacle(self, ledger: Ledger, request: MachineRequest, offer: MachineOffer, now: float) -> str:
+    def rejection_reason(self, ledger: Ledger, request: MachineRequest, offer: MachineOffer, now: float) -> str:
         """Why an offer is not taken; "" if it may be."""
         return self.best(ledger, [Choice(request, offer)], now)[1]
 
-    def _plan_obstacle(self, plan: RentalPlan, totals: "_Totals", choice: "Choice") -> str:
+    def _plan_violation(self, plan: RentalPlan, totals: "_Totals", choice: "Choice") -> str:
         request, meter = choice.request, TrafficMeter.start(choice.offer.traffic_price, 0.0)
         rate, same = totals.rate + choice.offer.dollars_per_hour, totals.machines[request.text]
         if exceeds(rate, plan.max_dollars_per_hour):
@@ -195,7 +195,7 @@ def ranked(ledger: Ledger, choices: Iterable[Choice]) -> list[Choice]:
     return [choice for _, choice in sorted(scored, key=lambda pair: -pair[0])]
 
 
-def _offer_obstacle(ledger: Ledger, choice: Choice, now: float) -> str:
+def _offer_rejection(ledger: Ledger, choice: Choice, now: float) -> str:
     offer, account = choice.offer, ledger.account(choice.offer.provider)
     bad = ledger.bad_hosts.get(host_key(offer.provider, offer.host))
     if now - account.listed_at > LISTED_S + 2 * ledger.listing_s:

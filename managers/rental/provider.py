@@ -89,7 +89,7 @@ class Machine:
     spot: bool = False
     host: str = ""
     addresses: Mapping[int, str] = field(default_factory=dict)  # HOST:PORT from outside, by inner port
-    remark: str = ""  # the provider's own words about its state
+    status_message: str = ""  # the provider's own words about its state
     traffic_price: TrafficPrice = FREE
 
 

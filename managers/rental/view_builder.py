@@ -30,9 +30,9 @@ class Observations:
 
 
 def build_cluster_view(
-    state: ClusterState, settings: Settings, observed: Observations, obstacle: str = ""
+    state: ClusterState, settings: Settings, observed: Observations, join_problem: str = ""
 ) -> ClusterView:
-    """The view for renting decisions, in time linear in members and jobs; `obstacle`: why no machine could join."""
+    """The view for renting decisions, in time linear in members and jobs; `join_problem`: why no machine could join."""
     jobs, limit = state.jobs.by_node(), find_demand_limit(state, settings, observed.efficiency)
     nodes = {
         node: RentedNode(
@@ -50,7 +50,7 @@ def build_cluster_view(
         nodes=nodes,
         work="selfplay" if limit is None or limit.machines else "",
         elo=sum((learned_elo(learner) or FIRST_ELO) - FIRST_ELO for learner in state.learners.values()),
-        obstacle=obstacle,
+        join_problem=join_problem,
         useful=None if limit is None else limit.machines,
         limit_reason="" if limit is None else limit.reason,
         count_delay_s=count_delay_s(state),

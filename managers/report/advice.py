@@ -75,7 +75,7 @@ FIXED_COSTS = {ConditionType.HALTED: "all work", ConditionType.QUORUM_LOST: "all
 def advice(status: Status, machines: Sequence[NodeRow] = ()) -> Advice:
     """The headline and the advice for a status; slow machines are named where the rows of `/nodes` are given."""
     status = status.model_copy(update={"conditions": tuple(list_conditions(status))})
-    rows = troubles_of(status, machines)
+    rows = build_advice_rows(status, machines)
     hints = (
         hint.summary for hint in status.conditions if hint.type is ConditionType.UPGRADE_PENDING and not hint.forwarded
     )
@@ -85,7 +85,7 @@ def advice(status: Status, machines: Sequence[NodeRow] = ()) -> Advice:
     )
 
 
-def troubles_of(status: Status, machines: Sequence[NodeRow] = ()) -> tuple[AdviceRow, ...]:
+def build_advice_rows(status: Status, machines: Sequence[NodeRow] = ()) -> tuple[AdviceRow, ...]:
     """The rows for everything that is wrong, the most costly first."""
     groups = defaultdict[str, list[Condition]](list)
     for condition in _visible([*list_conditions(status), *slow_machines(machines)]):

@@ -15,10 +15,10 @@ from managers.runtime.condition_type import ConditionType
 Rule = Callable[[Status, Sequence[AdviceRow]], Headline | None]
 
 
-def headline_of(status: Status, troubles: Sequence[AdviceRow]) -> Headline:
-    """The headline of a status; `troubles` are its advice, the most costly first."""
+def headline_of(status: Status, problems: Sequence[AdviceRow]) -> Headline:
+    """The headline of a status; `problems` are its advice, the most costly first."""
     status = status.model_copy(update={"games": active_games(status) or status.games})
-    found = (rule(status, troubles) for rule in RULES.values())
+    found = (rule(status, problems) for rule in RULES.values())
     return next(it for it in found if it is not None)
 
 
@@ -36,7 +36,7 @@ def new_champion(game: str, champion: ChampionStatus) -> str:
 # ---- the rules ----
 
 
-def _trouble(kind: str) -> Rule:
+def _make_problem_rule(kind: str) -> Rule:
     """The rule for a trouble that is the headline wherever it is in the advice."""
 
     def rule(_status: Status, troubles: Sequence[AdviceRow]) -> Headline | None:
@@ -46,7 +46,7 @@ def _trouble(kind: str) -> Rule:
     return rule
 
 
-def _paused(status: Status, _troubles: Sequence[AdviceRow]) -> Headline | None:
+def _paused(status: Status, _problems: Sequence[AdviceRow]) -> Headline | None:
     if active_games(status):
         return None
     text = f"Training is paused for {listed([game.game for game in status.games])}."
@@ -54,7 +54,7 @@ def _paused(status: Status, _troubles: Sequence[AdviceRow]) -> Headline | None:
     return Headline(id="paused", level="quiet", text=text, second=second)
 
 
-def _taken_back(status: Status, _troubles: Sequence[AdviceRow]) -> Headline | None:
+def _taken_back(status: Status, _problems: Sequence[AdviceRow]) -> Headline | None:
     if (rollback := _find_latest(status, ConditionType.CHAMPION_ROLLED_BACK)) is None:
         return None
     return Headline(id=f"rollback {rollback.game}", level="bad", text=rollback.message, second=rollback.detail)
@@ -86,7 +86,7 @@ def _standstill(status: Status, troubles: Sequence[AdviceRow]) -> Headline | Non
     return Headline(id="standstill", level="bad", text=standstill.message, second=_cause(status, troubles))
 
 
-def _stronger(status: Status, _troubles: Sequence[AdviceRow]) -> Headline | None:
+def _stronger(status: Status, _problems: Sequence[AdviceRow]) -> Headline | None:
     """Which games improved recently, if several are trained."""
     new = [game for game, champion in _champions(status) if _is_new(champion, status.at)]
     if len(status.games) < 2 or not new:
@@ -101,7 +101,7 @@ def _stronger(status: Status, _troubles: Sequence[AdviceRow]) -> Headline | None
     return Headline(id="stronger", level="news", text=text, second=" ".join(f"{part}." for part in parts))
 
 
-def _training(status: Status, _troubles: Sequence[AdviceRow]) -> Headline | None:
+def _training(status: Status, _problems: Sequence[AdviceRow]) -> Headline | None:
     """The latest champion: of the only game, or of several of which none improved recently."""
     champions = _champions(status)
     if not champions:
@@ -119,7 +119,7 @@ def _training(status: Status, _troubles: Sequence[AdviceRow]) -> Headline | None
     return Headline(id="training", level=level, text=text, second=f"Latest champion: {game} {latest}.")
 
 
-def _beginning(status: Status, _troubles: Sequence[AdviceRow]) -> Headline:
+def _beginning(status: Status, _problems: Sequence[AdviceRow]) -> Headline:
     """What happens before there is a champion, in the configuration that is nearest to one."""
     found = max(status.games, key=lambda it: (0, 0.0) if it.step is None else (it.step.number, it.step.share or 0.0))
     now = "" if found.step is None else f" {ended(found.step.text)}"
@@ -139,11 +139,11 @@ def _first_champion(game: GameStatus) -> str:
 
 RULES: Mapping[str, Rule] = MappingProxyType(
     {  # by the first word of the headline's id
-        "majority": _trouble("majority"),
-        "failing": _trouble("failing"),
-        "halted": _trouble("halted"),
+        "majority": _make_problem_rule("majority"),
+        "failing": _make_problem_rule("failing"),
+        "halted": _make_problem_rule("halted"),
         "rollback": _taken_back,
-        "regression": _trouble("regression"),
+        "regression": _make_problem_rule("regression"),
         "paused": _paused,
         "stopped": _stopped,
         "standstill": _standstill,
@@ -171,10 +171,10 @@ def _is_new(champion: ChampionStatus, now: float) -> bool:
     return champion.kind != "rollback" and now - champion.since < RECENT_S
 
 
-def _cause(status: Status, troubles: Sequence[AdviceRow]) -> str:
+def _cause(status: Status, problems: Sequence[AdviceRow]) -> str:
     """The likeliest cause of a standstill: the most costly trouble, else the verdict on the latest candidate."""
-    if troubles:
-        return f"{troubles[0].text} {troubles[0].why}".strip()
+    if problems:
+        return f"{problems[0].text} {problems[0].why}".strip()
     latest = max((it for it in status.games if it.candidates), key=_latest_candidate_time, default=None)
     if latest is None or not latest.candidates[0].reason:
         return "No cause was found."

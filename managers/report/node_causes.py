@@ -145,9 +145,9 @@ class CauseFinder:
     def _reported(self, row: NodeRow) -> Iterator[Condition]:
         """What the machine itself has noticed."""
         machine = self._place.seen.machines.get(row.node_id)
-        for lack in () if machine is None else machine.lacks:
-            if lack.kind in CAUSE_KINDS.values():
-                yield lack.decode(self._place.now)
+        for condition in () if machine is None else machine.lacks:
+            if condition.kind in CAUSE_KINDS.values():
+                yield condition.decode(self._place.now)
 
     def _connection(self, row: NodeRow) -> Iterator[Condition]:
         if callers := self._callers.get(row.node_id):

@@ -121,10 +121,10 @@ class StatusBoard:
         return self._health(self._node.services.values())
 
     def _health(self, services: Iterable[ServiceStatus]) -> Health:
-        trouble = self._pipeline.consensus.write_problem
+        problem = self._pipeline.consensus.write_problem
         own = filter(degrades, self._component_conditions())
         warnings = (condition.summary for condition in select_conditions(own, HEALTH_CONDITIONS_MAX))
-        return health_of(services, trouble, warnings, halted=self.state.halt is not None, nodes=self._ailing)
+        return health_of(services, problem, warnings, halted=self.state.halt is not None, nodes=self._ailing)
 
     def health_conditions(self) -> tuple[Condition, ...]:
         """The most important conditions of this node and, on the leader, of the other members."""

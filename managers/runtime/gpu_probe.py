@@ -125,7 +125,7 @@ class GpuProbe:
         self._with_programs = programs
         self._ready = False
         self._retry_at = self._files_at = monotonic()  # of the next look at a failed driver, and at its files
-        self._hindrance = ""  # why jobs cannot compute although the driver answers
+        self._cuda_problem = ""  # why jobs cannot compute although the driver answers
         self._reader: threading.Thread | None = None
         self._found = Gpus()
 
@@ -149,9 +149,9 @@ class GpuProbe:
         try:
             devices = self._devices()
             if self._monotonic() >= self._files_at:
-                self._hindrance, self._files_at = why_cuda_fails(self._root), self._monotonic() + RETRY_S
+                self._cuda_problem, self._files_at = why_cuda_fails(self._root), self._monotonic() + RETRY_S
             programs = self._programs(devices) if self._with_programs else ()
-            self._found = Gpus(devices, self._hindrance if devices else "", programs)
+            self._found = Gpus(devices, self._cuda_problem if devices else "", programs)
         except FAILURES as error:
             self._reset()
             self._found = Gpus(trouble=self._why(error))
@@ -184,7 +184,7 @@ class GpuProbe:
                 handle = self._nvml.nvmlDeviceGetHandleByIndex(card)
                 handles = self._slices(handle) or [handle]
             except FAILURES as error:
-                found.append(Gpu(len(found), trouble=trouble_of(error)))
+                found.append(Gpu(len(found), trouble=describe_nvml_error(error)))
                 continue
             for each in handles:
                 found.append(self._device(len(found), each))
@@ -208,7 +208,7 @@ class GpuProbe:
             reasons = value_or_none(lambda: self._nvml.nvmlDeviceGetCurrentClocksEventReasons(handle))
             mode = self._compute_mode(handle)
         except FAILURES as error:
-            return replace(gpu, trouble=trouble_of(error))
+            return replace(gpu, trouble=describe_nvml_error(error))
         return replace(
             gpu,
             exclusive=mode == pynvml.NVML_COMPUTEMODE_EXCLUSIVE_PROCESS,
@@ -269,7 +269,7 @@ def own_probe() -> GpuProbe:
     return GpuProbe(time.monotonic, visible=visible_gpus())
 
 
-def trouble_of(error: Exception) -> str:
+def describe_nvml_error(error: Exception) -> str:
     """Describe why a device cannot be used; raises the error again when it concerns the whole library."""
     if isinstance(error, pynvml.NVMLError) and error.value == pynvml.NVML_ERROR_UNINITIALIZED:
         raise error

@@ -30,20 +30,20 @@ class Health(StateRecord):
 
 def health_of(
     services: Iterable[ServiceStatus],
-    trouble: str,
+    write_problem: str,
     warnings: Iterable[str] = (),
     *,
     halted: bool,
     nodes: tuple[str, ...] = (),
 ) -> Health:
-    """Failing when a critical service is down or stalled, or when the state cannot be written (`trouble`).
+    """Failing when a critical service is down or stalled, or when the state cannot be written (`write_problem`).
 
     `nodes` says what is wrong with nodes of the cluster; this one may still be working.
     """
     down = [it for it in services if it.state not in WELL or it.stalled]
     reasons = [f"{it.name} {_how(it)}" for it in down if it.critical]
-    if trouble:
-        reasons.append(f"the cluster's state cannot be saved: {trouble}")
+    if write_problem:
+        reasons.append(f"the cluster's state cannot be saved: {write_problem}")
     return Health(
         status="failing" if reasons else "halted" if halted else "ok",
         reasons=tuple(reasons),

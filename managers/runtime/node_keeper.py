@@ -22,7 +22,7 @@ from ringrift_core.errors import StorageError
 KEEP_S = 10.0  # between two rounds
 KEEP_TIMEOUT_S = 120.0
 SAMPLE_S = 60.0
-LACKS_SAMPLES = 10  # samples between two looks at what is stored
+TREND_SAMPLES = 10  # samples between two looks at what is stored
 
 logger = logging.getLogger(__name__)
 
@@ -47,7 +47,7 @@ class NodeKeeper:
         self._epoch = 0
         self._sampled_at = float("-inf")
         self._saved_circuits: tuple[StoredCircuit, ...] = ()
-        self._trouble = ""
+        self._save_error = ""
 
     async def restore(self) -> None:
         """Load what was saved before the restart; StorageError when it cannot be read."""
@@ -60,11 +60,11 @@ class NodeKeeper:
 
     def conditions(self, node: str) -> Iterator[Condition]:
         """Whether the latest save of this `node` failed."""
-        if self._trouble:
+        if self._save_error:
             yield Condition(
                 type=ConditionType.LOCAL_STATE_FAILING,
                 message="its local state cannot be saved",
-                detail=self._trouble,
+                detail=self._save_error,
                 remedy="check the free space and the permissions of the data folder",
                 node=node,
             )
@@ -74,11 +74,11 @@ class NodeKeeper:
         try:
             await self._save()
         except (StorageError, BusyError) as error:
-            if not self._trouble:
+            if not self._save_error:
                 logger.error("this node's local state cannot be saved: %s", error)  # noqa: TRY400
-            self._trouble = str(error)
+            self._save_error = str(error)
         else:
-            self._trouble = ""
+            self._save_error = ""
 
     async def _save(self) -> None:
         now, leadership, found = self._clock(), self._source.state.roles.get(LEADER), self._machine.resources
@@ -88,7 +88,7 @@ class NodeKeeper:
         if found is not None and now - self._sampled_at >= SAMPLE_S:
             await self._state_manager.add_sample(ResourceSample.of(found, now))
             self._sampled_at = now
-            if self._sampled % LACKS_SAMPLES == 0:
+            if self._sampled % TREND_SAMPLES == 0:
                 samples, refusals = (
                     await self._state_manager.samples(now - LOOK_BACK_S),
                     await self._state_manager.refusals(),

@@ -117,10 +117,10 @@ class Forwarder:
             raise RequestError(f"{text}: {ADVICE}", 401, code=NO_CREDENTIAL)
 
     async def _forward(self, request: web.Request, translation: Translation) -> web.Response:
-        leader, trouble = self._voters.leader, self._local.consensus.write_problem
+        leader, problem = self._voters.leader, self._local.consensus.write_problem
         if leader is None or leader.node == self._node or not leader.addresses:
             raise RequestError(
-                f"the cluster has no known leader right now{_also(trouble)}; try again", 503, code="no_leader"
+                f"the cluster has no known leader right now{_also(problem)}; try again", 503, code="no_leader"
             )
         if FORWARDED_BY in request.headers:
             raise _not_leader(
@@ -128,9 +128,9 @@ class Forwarder:
             )
         shown = self._credential(request)
         address = leader.addresses[0] if shown else _address_here(request, leader)
-        if address is None and trouble:
+        if address is None and problem:
             raise RequestError(
-                f"the leader cannot be reached right now{_also(trouble)}; try again", 503, code="no_leader"
+                f"the leader cannot be reached right now{_also(problem)}; try again", 503, code="no_leader"
             )
         if address is None:
             raise _not_leader(leader, _no_token(self._node))
@@ -224,8 +224,8 @@ def _address_here(request: web.Request, leader: Member) -> str | None:
     return next(addresses, None)
 
 
-def _also(trouble: str) -> str:
-    return f": {trouble}" if trouble else ""
+def _also(problem: str) -> str:
+    return f": {problem}" if problem else ""
 
 
 def _no_token(node: str) -> str:

@@ -14,7 +14,7 @@ from prometheus_client.metrics_core import Metric
 
 from config.schema import BOARD_TYPES
 from managers.cluster.gpu_time import Waste
-from managers.report.advice import MEMBER_ROW, troubles_of
+from managers.report.advice import MEMBER_ROW, build_advice_rows
 from managers.report.condition_rows import CANONICAL
 from managers.report.diagnosis import has_majority, idle_machines
 from managers.report.status_records import GameStatus, Status
@@ -31,7 +31,7 @@ TRIGGERS = ("manual", "auto_elo", "auto_error")
 DIGEST_CHARS = 16  # of a net, in labels
 JOB_KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial")
 JOB_STAGES = {JobStatus.QUEUED: "waiting", JobStatus.LEASED: "assigned", JobStatus.RUNNING: "running"}
-TROUBLES = (  # how the ids of managers/report/advice.py begin
+PROBLEM_KINDS = (  # how the ids of managers/report/advice.py begin
     *("halted", "majority", "failing", "machines", "services", "danger", "gpus"),
     *("stuck", "regression", "no games", "waits", "missing", "canonical", "held", "doubted", "lost", "waste"),
     MEMBER_ROW,
@@ -153,8 +153,8 @@ class NodeCollector:
             "host",
             ((it.node, it.node in idle) for it in members),
         )
-        troubles = [it.id for it in troubles_of(status)]
-        counts = ((kind, sum(it.startswith(kind) for it in troubles)) for kind in TROUBLES)
+        problems = [it.id for it in build_advice_rows(status)]
+        counts = ((kind, sum(it.startswith(kind) for it in problems)) for kind in PROBLEM_KINDS)
         yield gauge("troubles", "Current problems, as listed by `/advice`.", "kind", counts)
         yield plain("schema_version", "Schema version of the replicated state.", status.schema_version)
         if not status.voters or status.node_id in status.voters:

@@ -64,8 +64,8 @@ def loop(
     loaded = settings_of(
         config, profile, assignments or [], overrides, games_of(game, board_type, num_players), node_conf
     )
-    for remark in loaded.remarks:
-        typer.echo(f"note: {remark}", err=True)
+    for warning in loaded.remarks:
+        typer.echo(f"note: {warning}", err=True)
     if halt or resume:
         print_halt_or_resume(loaded.settings, "halt" if halt else "resume", reason, as_json=as_json, url=url)
     elif status:

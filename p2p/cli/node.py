@@ -118,8 +118,8 @@ def ringrift_p2p(
     }
     overrides: dict[str, Plain] = {path: value for path, value in flags.items() if value is not None}
     loaded = settings_of(config, profile, assignments or [], overrides, games_of(game, None, None), node_conf)
-    for remark in loaded.remarks:
-        typer.echo(f"note: {remark}", err=True)
+    for warning in loaded.remarks:
+        typer.echo(f"note: {warning}", err=True)
     raise typer.Exit(run(loaded, NodeWish(must_listen=True), plain=True, as_json=as_json))
 
 

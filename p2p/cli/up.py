@@ -65,8 +65,8 @@ def up(
     refuse_tls(node)
     plans = plan_of(node, nodes, node.cores or usable_cores(), many_hosts=sys.platform == "linux", tls=tls)
     settings_of(config, profile, assignments or [], {**overrides, "node.peers": plans[0].peers}, games)
-    for remark in loaded.remarks:
-        typer.echo(f"note: {remark}", err=True)
+    for warning in loaded.remarks:
+        typer.echo(f"note: {warning}", err=True)
     shared = SharedOptions(profile, config, games, sets)
     with locked_for_cluster(node.data_dir.absolute()):
         refuse_taken(plans)

@@ -60,7 +60,7 @@ class ConsensusSwitch(Generic[S, R]):
         self._snapshot_listeners: list[SnapshotListener[S]] = []
         self._changes: asyncio.Queue[SwitchRequest[S, R] | None] = asyncio.Queue(1)
         self._tasks = asyncio.TaskGroup()
-        self.remark = ""  # set from outside: added to `write_problem` as an explanation; "" for none
+        self.problem_hint = ""  # set from outside: added to `write_problem` as an explanation; "" for none
 
     # ---- status ----
 
@@ -88,8 +88,8 @@ class ConsensusSwitch(Generic[S, R]):
     @property
     def write_problem(self) -> str:
         """Why the state cannot be written to; "" when it can, and during a change of engine that is not taking long."""
-        trouble = self._change_trouble() if self._serving is None else self._serving.write_problem
-        return f"{trouble}; {self.remark}" if trouble and self.remark else trouble
+        problem = self._describe_slow_switch() if self._serving is None else self._serving.write_problem
+        return f"{problem}; {self.problem_hint}" if problem and self.problem_hint else problem
 
     def on_applied(self, listener: Listener[S, R]) -> None:
         """Call `listener` after each body that is applied from now on; it must not raise."""
@@ -137,7 +137,7 @@ class ConsensusSwitch(Generic[S, R]):
         await self._changes.put(SwitchRequest(make, ready, done))
         await done
 
-    def _change_trouble(self) -> str:
+    def _describe_slow_switch(self) -> str:
         """Return why a change of engine counts as trouble; "" while it does not."""
         is_passing = (
             self._changing_since > -math.inf and asyncio.get_running_loop().time() - self._changing_since < PASSING_S

@@ -419,17 +419,17 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
 
     async def _keep_copy(self, path: Path) -> None:
         """Copy the state to the disk whenever it has changed and a copy is due; runs until cancelled."""
-        trouble, size = "", 0
+        problem, size = "", 0
         while True:
             version, state = self._version, self._state
             if version != self._copied:
                 try:
                     size = await asyncio.to_thread(self._write_copy, path, version, state)
-                    self._copied, trouble = version, ""
+                    self._copied, problem = version, ""
                 except StorageError as error:
-                    if not trouble:
+                    if not problem:
                         logger.warning("cannot save a copy of the state on this node: %s", error)
-                    trouble = str(error)
+                    problem = str(error)
             await asyncio.sleep(max(COPY_S, size / COPY_BYTES_PER_S))
 
     def _write_copy(self, path: Path, version: int, state: ClusterState) -> int:

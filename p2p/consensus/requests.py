@@ -48,7 +48,7 @@ class Requests(Generic[R]):
         """`send` sends a message, False when it cannot; `trouble` returns why nothing can be written, "" if unknown."""
         assert len(tag_prefix) == LIFE_BYTES
         self._send = send
-        self._trouble = trouble
+        self._get_problem = trouble
         self._tag_prefix = tag_prefix
         self._count = 0
         self._waiting: dict[bytes, _Proposal[R]] = {}  # by tag
@@ -75,7 +75,7 @@ class Requests(Generic[R]):
             async with asyncio.timeout(timeout_s):
                 return await self._pursue(proposal)
         except TimeoutError:
-            why = self._trouble() or proposal.reason or f"no answer in {timeout_s:g} s"
+            why = self._get_problem() or proposal.reason or f"no answer in {timeout_s:g} s"
             raise TimeoutError(f"{why}; {MAYBE}") from None
         finally:
             del self._waiting[tag]
@@ -85,13 +85,13 @@ class Requests(Generic[R]):
         """Request a change of the group; RulesError when it is refused, StorageError without an answer."""
         number = self._next()
         if not self._send(GroupChangeRequest(number, action, node)):
-            raise StorageError(self._trouble() or "the raft process is not accepting requests")
+            raise StorageError(self._get_problem() or "the raft process is not accepting requests")
         future = self._group_changes[number] = asyncio.get_running_loop().create_future()
         try:
             async with asyncio.timeout(CHANGE_S):
                 reason = await future
         except TimeoutError:
-            raise StorageError(self._trouble() or f"no answer in {CHANGE_S:g} s") from None
+            raise StorageError(self._get_problem() or f"no answer in {CHANGE_S:g} s") from None
         finally:
             del self._group_changes[number]
         if reason:

@@ -199,11 +199,11 @@ def check_gpu_use(facts: RunningFacts | None) -> list[Condition]:
     return [*found, *(warn("gpu use", text) for text in facts.gpu_conditions)]
 
 
-def check_slurm(trouble: str | None) -> list[Condition]:
+def check_slurm(problem: str | None) -> list[Condition]:
     """Whether jobs can be submitted to Slurm; no finding if they do not run through it."""
-    if trouble is None:
+    if problem is None:
         return []
-    return [fail("slurm", trouble) if trouble else ok("slurm", "its controller responds")]
+    return [fail("slurm", problem) if problem else ok("slurm", "its controller responds")]
 
 
 def version_of(text: str) -> tuple[int, int]:

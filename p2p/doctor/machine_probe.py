@@ -38,17 +38,17 @@ def disk_found(folder: Path, floor_gb: float, clock: Callable[[], float] = perf_
     """Examine the disk of a folder, or of its nearest existing parent; tests a small write if the folder exists."""
     standing = next(it for it in (folder, *folder.parents) if it.exists())
     usage, counted = shutil.disk_usage(standing), os.statvfs(standing)
-    trouble, sync_ms = "", None
+    problem, sync_ms = "", None
     if standing == folder:
         try:
             sync_ms = sync_time_ms(folder, clock)
         except OSError as error:
             advice = ADVICE.get(error.errno or 0, "check the disk")
-            trouble = f"{folder}: cannot be written ({error.strerror}); {advice}"
+            problem = f"{folder}: cannot be written ({error.strerror}); {advice}"
     elif not standing.is_dir():
-        trouble = f"{standing} is not a folder"
+        problem = f"{standing} is not a folder"
     elif not os.access(standing, os.W_OK | os.X_OK):
-        trouble = f"{folder}: cannot be created, because {standing} is not writable by this user"
+        problem = f"{folder}: cannot be created, because {standing} is not writable by this user"
     return DiskFacts(
         folder=str(folder),
         exists=standing == folder,
@@ -56,7 +56,7 @@ def disk_found(folder: Path, floor_gb: float, clock: Callable[[], float] = perf_
         floor_bytes=int(floor_gb * GB),
         inodes=counted.f_files,
         inodes_free=counted.f_favail,
-        write_trouble=trouble or why_no_secrets(standing),
+        write_trouble=problem or why_no_secrets(standing),
         sync_ms=sync_ms,
     )
 

@@ -59,8 +59,8 @@ def running_found(folder: Path) -> tuple[RunningFacts, float | None]:
     """Ask the node that runs in a folder for its health and status; also returns how far our clock is ahead of its."""
     record = read_record(folder)
     if record is None:
-        trouble = "it has not published its address; it is starting or stopping, or a command is using the folder"
-        return RunningFacts(trouble=trouble), None
+        problem = "it has not published its address; it is starting or stopping, or a command is using the folder"
+        return RunningFacts(trouble=problem), None
     facts = RunningFacts(pid=record.pid)
     try:
         health = _object(fetch(folder, "GET", "/health", timeout_s=RESPONSE_S))

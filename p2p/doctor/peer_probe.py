@@ -96,13 +96,13 @@ async def peer_found(http: HttpClient, address: str, now_s: Callable[[], float])
             words = "it closed the connection; it may expect https"
         return facts.model_copy(update={"connects": True, "trouble": words})
     health = _health(content)
-    trouble = (
+    problem = (
         ""
         if health
         else _message(content) or (f"/health returned status {response.status}, but not a valid RingRift response")
     )
     ahead = _ahead_s(date, middle)
-    return facts.model_copy(update={"connects": True, "health": health, "ahead_s": ahead, "trouble": trouble})
+    return facts.model_copy(update={"connects": True, "health": health, "ahead_s": ahead, "trouble": problem})
 
 
 async def cluster_found(http: HttpClient, address: str, token: str | None) -> str:

@@ -184,7 +184,7 @@ class ExchangeInputs:
 
     async def _fetch_shards(self, game: str, wanted: Iterable[str], places: Holders) -> list[str]:
         """Fetch shards by their digests; return what was wrong with those that do not come."""
-        gate, lacks = asyncio.Semaphore(AT_ONCE), list[str]()
+        gate, failures = asyncio.Semaphore(AT_ONCE), list[str]()
         by_holder = defaultdict[str, asyncio.Semaphore](lambda: asyncio.Semaphore(AT_ONCE_EACH))
 
         async def fetch(sha256: str) -> None:
@@ -197,7 +197,7 @@ class ExchangeInputs:
                     else:
                         await self._files.fetcher.fetch(sha256, "shard", game, holders, ref)
                 except FetchError as error:
-                    lacks.append(str(error))
+                    failures.append(str(error))
 
         try:
             async with asyncio.TaskGroup() as group:
@@ -205,4 +205,4 @@ class ExchangeInputs:
                     group.create_task(fetch(sha256))
         except* StorageError as errors:
             raise errors.exceptions[0] from None
-        return lacks
+        return failures

@@ -302,8 +302,8 @@ class JoinService:
                     self._joining = f"for a member to admit it: {error}"
                     self._show_wait()
                     continue
-                for remark in admitted.remarks:
-                    logger.warning("%s", remark)
+                for warning in admitted.remarks:
+                    logger.warning("%s", warning)
                 found = _contacts_of(admitted, contact)
                 await self._newcomer.admitted(found, admitted.session)
                 return replace(entry, contacts=found, session=admitted.session)

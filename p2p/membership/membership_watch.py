@@ -50,12 +50,12 @@ class MembershipWatch:
         """Record that the cluster knows this node now, so that its later absence from the state is a removal."""
         self._connected_at = self._wall()
 
-    async def check(self, state: ClusterState, trouble: str) -> MembershipStatus:
-        """Whether this node is still a member; `trouble` is why the state cannot be written, "" when it can."""
+    async def check(self, state: ClusterState, write_problem: str) -> MembershipStatus:
+        """Whether this node is still a member; `write_problem` is why the state cannot be written, "" when it can."""
         is_member = state.find_node(self._node) is not None
-        if is_member and (not trouble or self._connected_at is None):
+        if is_member and (not write_problem or self._connected_at is None):
             self.record_contact()
-        if self._connected_at is None or (is_member and not (trouble and await self._is_unknown(state))):
+        if self._connected_at is None or (is_member and not (write_problem and await self._is_unknown(state))):
             return MembershipStatus.MEMBER
         away_s = self._wall() - self._connected_at
         return MembershipStatus.FORGOTTEN if 0 < self._forget_after_s() <= away_s else MembershipStatus.REMOVED

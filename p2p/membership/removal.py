@@ -44,13 +44,13 @@ class Removal:
         self._lonely_since: float | None = None
         self._next = 0.0
         self._turn = 0
-        self.remark = ""
+        self.message = ""
 
     async def check(self, state: ClusterState, *, lonely: bool) -> bool:
         """Whether the other voters have replaced this node; `lonely` is whether it has no leader now."""
         now = self._monotonic()
         if not lonely:
-            self._lonely_since, self.remark = None, ""
+            self._lonely_since, self.message = None, ""
             return False
         if self._lonely_since is None:
             self._lonely_since = now
@@ -63,10 +63,10 @@ class Removal:
         reports = [it for it in found.values() if isinstance(it, VoterReport)]
         without = [it for it in reports if gone_on(own, it)]
         if reports or elsewhere_in(found):
-            self.remark = remark_of(found, without)
+            self.message = describe_demotion(found, without)
         if without:
             self._learned(contacts_of(without))
-            logger.warning("voters: %s", self.remark)
+            logger.warning("voters: %s", self.message)
         return bool(without)
 
     def _first(self, own: VoterReport, state: ClusterState) -> list[str]:
@@ -100,7 +100,7 @@ def contacts_of(reports: Iterable[VoterReport]) -> list[Contact]:
     return [*found.values()][:CONTACTS_MAX]
 
 
-def remark_of(found: Mapping[str, VoterReport | CallError], without: list[VoterReport]) -> str:
+def describe_demotion(found: Mapping[str, VoterReport | CallError], without: list[VoterReport]) -> str:
     """The finding as a message for the user; "" if there is none."""
     if without:
         latest = max(without, key=lambda it: it.version)

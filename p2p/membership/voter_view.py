@@ -70,8 +70,8 @@ class VoterView:
     def why_nobody_can_write(self) -> str:
         """Why no node can write to the replicated state, as far as this one knows; "" if one may."""
         engine = self._seat.engine
-        has_own_trouble = isinstance(engine, RaftConsensus) and engine.voter_status is None  # others may still work
-        return "" if has_own_trouble else self._seat.write_problem
+        is_local_problem = isinstance(engine, RaftConsensus) and engine.voter_status is None  # others may still work
+        return "" if is_local_problem else self._seat.write_problem
 
     def on_leader_unresponsive(self, leader: str) -> None:
         """The leader is not responding: ask another voter who the leader is now, if there is another."""

@@ -59,8 +59,8 @@ def settings_of(
             config = DAEMON_CONFIG
             typer.echo(f"note: using the settings in {config}", err=True)
     loaded = load(config, overrides=overrides, node_conf=NODE_CONF)
-    for remark in loaded.remarks:
-        typer.echo(f"note: {remark}", err=True)
+    for warning in loaded.remarks:
+        typer.echo(f"note: {warning}", err=True)
     return loaded.settings
 
 
@@ -96,7 +96,7 @@ def provide_net(http: NodeHttp, path: Path, key: ConfigKey, *, any_game: bool) -
         client, game = NetClient(http, show_progress=line.show), None if any_game else str(key)
         if client.has_file(str(path), key):
             if path.is_file():
-                line.remark(f"note: using {path} on the node; `ringrift-p2p models upload` sends the local file")
+                line.print_warning(f"note: using {path} on the node; `ringrift-p2p models upload` sends the local file")
             return path, key
         if path.exists():
             sent = client.send(path, game)

@@ -59,7 +59,7 @@ class VoterChecks:
         leads, engine = self._local.leads, self._consensus.engine
         if leads != (self._leads_since is not None):
             self._leads_since = self._monotonic() if leads else None
-            self._others.troubles, self._is_outvoted = {}, False
+            self._others.problems, self._is_outvoted = {}, False
         outdated = self._outdated_nodes()
         for node in outdated.keys() - self._published:
             self._local.events.publish_replaced(node, outdated[node])
@@ -93,16 +93,16 @@ class VoterChecks:
 
     async def check(self) -> None:
         """Find out what is wrong with nodes: on the leader with all, else with this one."""
-        trouble = self._heartbeat.trouble
+        problem = self._heartbeat.trouble
         if self._local.leads:
-            self._others.troubles = await self._find_voter_problems()
+            self._others.problems = await self._find_voter_problems()
         else:
             found = (
-                {self._node: f"its heartbeats are not reaching the leader: {trouble}"}
-                if trouble
+                {self._node: f"its heartbeats are not reaching the leader: {problem}"}
+                if problem
                 else self._outdated_nodes()
             )
-            self._others.troubles = {node: text for node, text in found.items() if node == self._node}
+            self._others.problems = {node: text for node, text in found.items() if node == self._node}
 
     def _outdated_nodes(self) -> dict[str, str]:
         """Nodes that had to be brought up to date recently, and why."""
@@ -121,15 +121,17 @@ class VoterChecks:
         self._is_outvoted = is_outvoted(ahead_s.values())
         if self._is_outvoted:
             return {self._node: SET_CLOCK}
-        found = {node: trouble_of(response, connected=node in connected) for node, response in responses.items()}
+        found = {
+            node: describe_voter_problem(response, connected=node in connected) for node, response in responses.items()
+        }
         found |= {node: SET_CLOCK for node, it in ahead_s.items() if abs(it) > SKEW_S}
         return self._outdated_nodes() | {node: text for node, text in found.items() if text}
 
     def _doubtful(self, voters: Sequence[str], connected: Collection[str]) -> list[str]:
         """The voters to ask: those that may be in trouble, and now and then one of the others in turn."""
-        observed, troubles = self._others.gossip.observations(), self._others.troubles
+        observed, problems = self._others.gossip.observations(), self._others.problems
         well = {node for node, it in observed.items() if it.is_heard and it.health == "ok"}
-        doubtful = [it for it in voters if it not in well or it not in connected or it in troubles]
+        doubtful = [it for it in voters if it not in well or it not in connected or it in problems]
         rest = [it for it in voters if it not in doubtful]
         self._polls += 1
         turn, is_due = divmod(self._polls, POLLS_PER_TURN)
@@ -144,7 +146,7 @@ def is_outvoted(ahead_s: Collection[float]) -> bool:
     )
 
 
-def trouble_of(response: VoterReport | CallError, *, connected: bool) -> str:
+def describe_voter_problem(response: VoterReport | CallError, *, connected: bool) -> str:
     """What is wrong with a voter that was asked for its health; "" for nothing, or for one that is gone altogether."""
     if isinstance(response, VoterReport):
         return response.trouble

@@ -61,7 +61,7 @@ class VoterSync:
     async def _removed(self, status: VoterStatus | None, state: ClusterState) -> bool:
         """Whether the group removed this voter while it was disconnected."""
         removed = await self._removal.check(state, lonely=status is not None and status.leader is None)
-        self._consensus.remark = self._removal.remark
+        self._consensus.problem_hint = self._removal.message
         return removed
 
     def _update_peers(self, engine: RaftConsensus[ClusterState, Result], state: ClusterState) -> None:
@@ -120,7 +120,7 @@ class VoterSync:
             await asyncio.to_thread(remove_group, self._folder)
 
         await self._consensus.change(self._link.follower, ready)
-        self._consensus.remark = ""
+        self._consensus.problem_hint = ""
         logger.info("voters: this node is no longer a voter; it now gets the cluster state from the voters")
 
     async def _forget_log(self) -> None:

@@ -51,11 +51,11 @@ class OwnCluster:
 
     def view(self) -> ClusterView:
         """The nodes of rented machines, and whether there is work for more."""
-        return build_cluster_view(self._node.state, self._node.settings, self._observe(), self._obstacle())
+        return build_cluster_view(self._node.state, self._node.settings, self._observe(), self._find_join_problem())
 
     async def invite(self, for_s: float) -> tuple[str, str]:
         """The name of a new node, and the token with which it can join."""
-        if why := self._obstacle():
+        if why := self._find_join_problem():
             raise RingriftError(why)
         tls = self._node.settings.node.tls_cert is not None
         record, token = invite(self._node.state, self._contacts(), self._node.clock() + for_s, rented=True, tls=tls)
@@ -89,7 +89,7 @@ class OwnCluster:
     def _contacts(self) -> tuple[Contact, ...]:
         return tuple(it for it in contacts_in(self._node.state) if is_reached(it.address, self._apis))[:CONTACTS_MAX]
 
-    def _obstacle(self) -> str:
+    def _find_join_problem(self) -> str:
         """Why a new machine could not join; "" if nothing is known to prevent it."""
         if not self._contacts():
             known = ", ".join(it.address for it in contacts_in(self._node.state))

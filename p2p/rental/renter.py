@@ -138,7 +138,7 @@ class Renter:
         await for_each(self._scaling.returning(self.ledger, cluster), self._return, NODE_CALLS)
         count, self.waits = self._scaling.growth(self.ledger, cluster, now)
         self.useful, self._refusals = useful_machines(self.ledger, cluster), 0
-        self._error = cluster.obstacle if self.waits == cluster.obstacle else ""
+        self._error = cluster.join_problem if self.waits == cluster.join_problem else ""
         try:
             if count:
                 await self._read_lists(age_s=2 * self.ledger.listing_s)

@@ -282,7 +282,7 @@ def _machine(pod: _Pod, runtime: _Runtime | None) -> Machine:
         started_at=None if started_at is None else started_at.timestamp(),
         host=f"{pod.data_center or pod.cloud or ''} {pod.gpu or ''}".strip(),
         addresses={it.private: f"{it.ip}:{it.public}" for it in doors if it.ip and it.public and it.type == "tcp"},
-        remark=pod.status,
+        status_message=pod.status,
     )
 
 

@@ -310,7 +310,7 @@ def _machine(instance: _Instance) -> Machine:
         spot=bool(instance.is_bid),
         host="" if instance.machine_id is None else str(instance.machine_id),
         addresses={int(inner): f"{named}:{outer}" for inner, outer in doors.items() if host and inner.isdecimal()},
-        remark=one_line(instance.status_msg or instance.actual_status or ""),
+        status_message=one_line(instance.status_msg or instance.actual_status or ""),
         traffic_price=FREE
         if instance.inet_down_cost is None
         else instance.traffic_price,  # FREE keeps the offer's price

@@ -60,7 +60,7 @@ def gauntlet(arguments: GauntletArguments, *, as_json: bool) -> int:
                 lambda matchup: line.show(progress_line(arguments.candidate, matchup)),
             )
         except KeyboardInterrupt:
-            line.remark("stopped without a result; finished matches are saved")
+            line.print_warning("stopped without a result; finished matches are saved")
             return SIGNALLED + signal.SIGINT
     path = runner.save_result(result)
     print(result.model_dump_json() if as_json else f"{table(result)}\n{path}")

@@ -20,7 +20,7 @@ class ProgressLine:
         """Replace the text of the line."""
         self._live.update(Text(line))
 
-    def remark(self, text: str) -> None:
+    def print_warning(self, text: str) -> None:
         """Print a remark that stays on the screen."""
         self._live.console.print(Text(text, style="yellow"))
 

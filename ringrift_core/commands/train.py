@@ -52,7 +52,7 @@ def train(options: dict[str, Any], *, seed: int | None, processes: int, as_json:
             reports[report["event"]] = report
             if report["event"] == "window":
                 for refused in report["refused"]:
-                    line.remark(f"left out {refused['file']}: {refused['reason']}")
+                    line.print_warning(f"left out {refused['file']}: {refused['reason']}")
             line.show(progress_line(spec, reports))
 
         workers.run(show)

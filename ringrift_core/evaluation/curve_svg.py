@@ -37,7 +37,7 @@ STYLE = """<style>
 def svg_curve(curve: Curve) -> str:
     """The SVG document of a curve."""
     across = _across(curve)
-    notes = _remarks(curve)
+    notes = _footnotes(curve)
     height = ELO_PX[1] + 62 + LINE_PX * len(notes)
     heading = f"{curve.tally.key}: how the nets got stronger"
     parts = [
@@ -218,7 +218,7 @@ def _ticks_across(curve: Curve, across: Scale) -> list[str]:
     return [*parts, _text((LEFT_PX + RIGHT_PX) / 2, ELO_PX[1] + 38, name, "ink", anchor="middle")]
 
 
-def _remarks(curve: Curve) -> list[str]:
+def _footnotes(curve: Curve) -> list[str]:
     notes = []
     if any(not point.placed for point in curve.points):
         notes.append("hollow marker: this net's amount of selfplay was not recorded, so it is plotted by version")

@@ -37,7 +37,7 @@ class Study:
     key: str
     plies: Sequence[str]
     response: AnalysisResponse
-    trouble: str = ""  # why it has failed
+    error: str = ""  # why it has failed
 
     def note(self, progress: float) -> None:
         """Show how far the work is."""
@@ -69,9 +69,9 @@ class Studies:
         study = self._studies.get((kind, game_id))
         if study is None:
             raise MissingStudyError("this game has not been analysed")
-        if study.trouble:
+        if study.error:
             del self._studies[kind, game_id]
-            raise StorageError(study.trouble)
+            raise StorageError(study.error)
         return study.response
 
     def run(self) -> None:
@@ -85,4 +85,4 @@ class Studies:
         try:
             study.response = study.work(study.key, study.plies, self._thinker, study.note)
         except (RingriftError, MemoryError) as error:
-            study.trouble = f"the game cannot be analysed: {str(error) or 'not enough memory'}"
+            study.error = f"the game cannot be analysed: {str(error) or 'not enough memory'}"

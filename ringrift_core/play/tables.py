@@ -77,7 +77,7 @@ class Table:
     at: float  # of the latest request
     chosen: list[int] = field(default_factory=list)  # numbers of the plies that people have chosen
     changes: int = 0  # counts them
-    trouble: str = ""  # why a computer player cannot continue
+    error: str = ""  # why a computer player cannot continue
     saved: GameRow | None = None
     resigned: int | None = None  # the seat that gave up
 
@@ -231,7 +231,7 @@ class Tables:
         try:
             found = self._thinker.choose(position, player.who, player.info.sims, player.info.seconds)
         except (RingriftError, MemoryError) as error:
-            table.trouble = f"{player.info.name} cannot play: {str(error) or 'not enough memory'}"
+            table.error = f"{player.info.name} cannot play: {str(error) or 'not enough memory'}"
             return
         with self._lock:
             if table.changes == changes:
@@ -245,8 +245,8 @@ class Tables:
         table = self._tables.get(table_id)
         if table is None:
             raise MissingTableError("this game no longer exists; start a new one")
-        if table.trouble:
-            raise StorageError(table.trouble)
+        if table.error:
+            raise StorageError(table.error)
         table.at = self._wall()
         return table
 

@@ -5,7 +5,7 @@ import re
 from itertools import combinations
 from typing import Any
 
-from p2p.api.metrics import TROUBLES
+from p2p.api.metrics import PROBLEM_KINDS
 from tests.tidy import ROOT
 
 TEXT = (ROOT / "deploy" / "grafana" / "unified-ai-loop-dashboard.json").read_text()
@@ -47,4 +47,4 @@ def test_every_panel_says_what_it_shows_and_asks_one_cluster():
 
 def test_every_trouble_has_a_sentence():
     (panel,) = (it for it in PANELS if it["title"] == "Problems over time")
-    assert [it["matcher"]["options"] for it in panel["fieldConfig"]["overrides"]] == list(TROUBLES)
+    assert [it["matcher"]["options"] for it in panel["fieldConfig"]["overrides"]] == list(PROBLEM_KINDS)

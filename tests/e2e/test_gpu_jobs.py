@@ -89,7 +89,7 @@ def test_selfplay_computes_on_both_gpus_and_training_on_one(tmp_path: Path):
             assert training.device in {A, B}
             for it in pipeline.node.jobs.running.values():
                 assert it.device in {"", it.gpu_name or "cpu"}
-            assert pipeline.node.jobs.device_trouble == ""
+            assert pipeline.node.jobs.device_mismatch == ""
 
     asyncio.run(run())
 
@@ -108,7 +108,7 @@ def test_a_grant_that_is_dropped_on_the_way_is_found(tmp_path: Path, monkeypatch
     async def run() -> None:
         async with node_with_net(tmp_path, 2) as (pipeline, _):
             await until(lambda: len(computing(pipeline, "selfplay")) == 2)
-            found: dict[Any, str] = {it.gpu: it.device_trouble for it in computing(pipeline, "selfplay")}
+            found: dict[Any, str] = {it.gpu: it.device_mismatch for it in computing(pipeline, "selfplay")}
             assert found[0].startswith(
                 f"it was granted {A} but is running on CPU cores: install a CUDA build of PyTorch"
             )

@@ -136,10 +136,10 @@ class Trial:
         work = await self._run_jobs(jobs, able, sha256) if able else {}
         return {gpu.uuid: {"net": net, **work.get(gpu.uuid, {})} for gpu, net in zip(gpus, bare, strict=True)}
 
-    def _measured(self, gpus: tuple[MeasuredGpu, ...], trouble: str = "") -> Measured:
+    def _measured(self, gpus: tuple[MeasuredGpu, ...], problem: str = "") -> Measured:
         slots = self._settings.jobs.gpu_slots_per_device
         return Measured(
-            trouble=trouble,
+            trouble=problem,
             game=self._plan.game,
             size=self._plan.size,
             cores=self._cores,

@@ -8,7 +8,7 @@ from itertools import accumulate, pairwise
 from pathlib import Path
 from statistics import median_low
 
-from managers.jobs.gpu_grants import device_trouble, name_of
+from managers.jobs.gpu_grants import describe_device_mismatch, name_of
 from managers.runtime.gpu_probe import Gpu
 from p2p.doctor.gpu.job_watch import JobWatch
 from p2p.doctor.gpu.load_watch import LoadWatch
@@ -53,7 +53,7 @@ class Workload:
                 cores_busy=round(used_s / (until - since), 2),
                 machine_busy_share=machine_busy,
                 limit=self.jobs.selfplay_limit(gpu) if is_selfplay else None,
-                trouble=trouble_of(gpu, watches, self.start_s) if watches or is_selfplay else NO_ROOM,
+                trouble=describe_job_failure(gpu, watches, self.start_s) if watches or is_selfplay else NO_ROOM,
             )
         return work
 
@@ -86,13 +86,13 @@ def growth_per_net(free_bytes: Sequence[int | None], skipped: int = 0) -> int | 
     return median_low(drops) if len(drops) >= 2 else None
 
 
-def trouble_of(gpu: Gpu, watches: Iterable[JobWatch], start_s: float) -> str:
+def describe_job_failure(gpu: Gpu, watches: Iterable[JobWatch], start_s: float) -> str:
     """Why jobs did not compute on the GPU that they were granted; "" if all did."""
     for watch in watches:
         if watch.ending is not None:
             return f"a job ended: {watch.ending.error or watch.ending.cause.value}"
         if not watch.works:
             return f"a job did not start computing within {start_s:.0f} s"
-        if trouble := device_trouble(name_of(gpu), watch.device):
-            return f"a job ran on the wrong device: {trouble}"
+        if problem := describe_device_mismatch(name_of(gpu), watch.device):
+            return f"a job ran on the wrong device: {problem}"
     return ""

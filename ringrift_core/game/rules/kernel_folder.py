@@ -51,7 +51,7 @@ class Locator(UserProvidedCacheLocator):  # type: ignore[misc] # numba has no ty
 class EntryFiles(FunctionCache):  # type: ignore[misc]
     """The files of one entry. What cannot be read is compiled, what cannot be written is not kept."""
 
-    trouble = ""  # why the entry is not kept
+    error = ""  # why the entry is not kept
     loads_directly = False  # without numba's registries, which only compiling needs and which take 0.5 s to import
 
     def load_overload(self, sig: Any, target_context: Any) -> Any:  # noqa: ANN401
@@ -70,13 +70,13 @@ class EntryFiles(FunctionCache):  # type: ignore[misc]
         try:
             super().save_overload(sig, data)
         except UNREADABLE as error:
-            self.trouble = str(error)
+            self.error = str(error)
 
     def _replace_index(self) -> None:
         try:
             self.flush()
         except OSError as error:
-            self.trouble = str(error)
+            self.error = str(error)
 
 
 LOCATOR = f"{Locator.__module__}.{Locator.__name__}"

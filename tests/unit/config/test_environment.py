@@ -11,7 +11,7 @@ from config.environment import (
     VARIABLES,
     ConfigError,
     cache_dir,
-    environment_remarks,
+    environment_warnings,
     for_message,
     gauntlet_games,
     let_waiting_threads_sleep,
@@ -140,13 +140,13 @@ def test_a_node_has_the_same_names_by_variable_and_by_file(text):
 
 
 def test_what_does_nothing_is_remarked_and_foreign_names_are_not():
-    assert environment_remarks({"RINGRIFT_UNIFIED_LOOP_LEGACY": "1", "RINGRIFT_DEBUG": "1", "HOME": "/"}) == [
+    assert environment_warnings({"RINGRIFT_UNIFIED_LOOP_LEGACY": "1", "RINGRIFT_DEBUG": "1", "HOME": "/"}) == [
         "RINGRIFT_UNIFIED_LOOP_LEGACY is ignored: it is no longer needed"
     ]
-    assert environment_remarks({"RINGRIFT_PROMOTION_RANDOM_WINRATE": "0.9"}) == [
+    assert environment_warnings({"RINGRIFT_PROMOTION_RANDOM_WINRATE": "0.9"}) == [
         "'RINGRIFT_PROMOTION_RANDOM_WINRATE' is ignored; did you mean RINGRIFT_PROMOTION_RANDOM_WIN_RATE?"
     ]
-    assert environment_remarks({"RINGRIFT_TEST_SCALE": "25", "RINGRIFT_UNIFIED_LOOP_LEGACY": ""}) == []
+    assert environment_warnings({"RINGRIFT_TEST_SCALE": "25", "RINGRIFT_UNIFIED_LOOP_LEGACY": ""}) == []
 
 
 def test_the_rates_of_the_gate_can_be_moved(monkeypatch: pytest.MonkeyPatch):
@@ -201,8 +201,8 @@ def test_what_a_node_cannot_be_told_is_said(name, text, write):
 
 def test_variables_that_are_accepted_and_do_nothing():
     assert list(overridden({"RINGRIFT_EXTRACTED_LOOPS": "true", "USE_P2P_ORCHESTRATOR": "true"})) == []
-    assert environment_remarks({"RINGRIFT_EXTRACTED_LOOPS": "true"}) == []
-    assert environment_remarks({"USE_P2P_ORCHESTRATOR": "false"}) == [
+    assert environment_warnings({"RINGRIFT_EXTRACTED_LOOPS": "true"}) == []
+    assert environment_warnings({"USE_P2P_ORCHESTRATOR": "false"}) == [
         "USE_P2P_ORCHESTRATOR is ignored: a node coordinates with its peers whenever node.peers is set"
     ]
 
@@ -254,5 +254,5 @@ def test_variables_that_kubernetes_injects_for_a_service_are_ignored(service: st
     }
     environment = {f"{service}_{name}": value for name, value in links.items()} | {"RINGRIFT_P2P_HOST": "::"}
     assert list(overridden(environment)) == [("RINGRIFT_P2P_HOST", "node.host", "::")]
-    assert environment_remarks(environment) == []
+    assert environment_warnings(environment) == []
     assert value_of("RINGRIFT_P2P_PORT", environment | {"RINGRIFT_P2P_PORT": "9000"}) == 9000

@@ -87,7 +87,7 @@ def test_a_full_disk_costs_no_game(monkeypatch: pytest.MonkeyPatch):
     assert files is not None
     monkeypatch.setattr(files._cache_file, "_save_data", refuse)
     assert called(loop) == [10, 12, 14]
-    assert "No space left" in files.trouble
+    assert "No space left" in files.error
 
 
 def test_files_that_were_cut_off_are_replaced(monkeypatch: pytest.MonkeyPatch, tmp_path: Path):

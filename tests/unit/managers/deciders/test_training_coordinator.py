@@ -289,7 +289,7 @@ def test_a_run_that_the_rows_do_not_allow_cannot_be_ordered_either(cluster: Comm
 
 def test_the_time_of_the_state_is_no_obstacle(cluster: Commanded):
     cluster.counted(300)
-    assert coordinator().obstacle(cluster.state, GAME, START - 1000) is None
+    assert coordinator().wait_reason(cluster.state, GAME, START - 1000) is None
 
 
 def test_learning_goes_on_where_a_person_allows_each_row_only_once(cluster: Commanded):

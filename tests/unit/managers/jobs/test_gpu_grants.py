@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from managers.deciders.gpu_slots import devices_of
-from managers.jobs.gpu_grants import GIB, REST_S, GpuGrants, device_trouble
+from managers.jobs.gpu_grants import GIB, REST_S, GpuGrants, describe_device_mismatch
 from managers.runtime.gpu_probe import Gpu
 from tests.commanded import A, selfplay, training
 
@@ -102,6 +102,6 @@ def test_a_device_on_which_a_job_failed_rests_for_a_while():
     ],
 )
 def test_a_job_that_computes_elsewhere_is_found(granted, device, words):
-    found = device_trouble(granted, device)
+    found = describe_device_mismatch(granted, device)
     assert words in found
     assert bool(found) == bool(words)

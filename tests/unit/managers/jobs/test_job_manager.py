@@ -290,7 +290,7 @@ def test_a_net_that_does_not_compute_on_the_granted_gpu_is_found(
         running = node.manager.running[name]
         await until(lambda: running.device == device)
         assert running.gpu == 0
-        assert ("is running on CPU cores" in node.manager.device_trouble) == found
+        assert ("is running on CPU cores" in node.manager.device_mismatch) == found
         assert ("is running on CPU cores" in caplog.text) == found
         for it in node.launcher.children:
             it.end(EndCause.FAILED, "it broke")

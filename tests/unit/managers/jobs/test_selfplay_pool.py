@@ -147,7 +147,7 @@ def test_selfplay_leaves_an_exclusive_gpu_for_a_run_and_returns_with_a_new_seed(
         first, _, second = machine.started
         assert json.loads(first.order.spec)["seed"] != json.loads(second.order.spec)["seed"]
         assert machine.node.manager.running[name].progress["games"] == 20
-        assert not machine.node.manager.device_trouble
+        assert not machine.node.manager.device_mismatch
 
     simulate(scenario, exclusive=True)
 

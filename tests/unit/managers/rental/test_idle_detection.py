@@ -108,4 +108,4 @@ def test_a_machine_that_fails_verification_ends_at_once_and_its_host_is_avoided(
     assert it.phase(name) is Phase.ENDING
     it.later(10 * HOUR)
     it.list()
-    assert "were faulty" in AutoScaling(it.settings).obstacle(it.ledger, WISH, it.offer(), it.now)
+    assert "were faulty" in AutoScaling(it.settings).rejection_reason(it.ledger, WISH, it.offer(), it.now)

@@ -2,7 +2,7 @@
 
 from managers.deciders.signal_computer import CANDIDATES_STUCK
 from managers.files.shard_table import MissingShards
-from managers.report.advice import ADVICE_MAX, advice, troubles_of
+from managers.report.advice import ADVICE_MAX, advice, build_advice_rows
 from managers.report.advice_records import AdviceRow
 from managers.report.condition_rows import FindingRow, WaitRow, parse_findings
 from managers.report.diagnosis import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
@@ -19,7 +19,7 @@ VIEWS = {"overview", "machines", "jobs", "models", "games", "events"}  # of the 
 
 
 def only(found: Status) -> AdviceRow:
-    (line,) = troubles_of(found)
+    (line,) = build_advice_rows(found)
     return line
 
 
@@ -74,7 +74,9 @@ def test_a_finding_is_shown_in_the_words_of_whoever_has_found_it():
 
 def test_every_remedy_is_a_route_with_a_body_that_it_takes_or_a_view():
     halted = status(halt=Halt(by="admin", reason="x", at=NOW))
-    remedies = [it.remedy for found in (everything(), halted) for it in troubles_of(found) if it.remedy is not None]
+    remedies = [
+        it.remedy for found in (everything(), halted) for it in build_advice_rows(found) if it.remedy is not None
+    ]
     paths = set()
     for remedy in remedies:
         if remedy.path is None:
@@ -89,7 +91,7 @@ def test_every_remedy_is_a_route_with_a_body_that_it_takes_or_a_view():
 
 
 def test_the_most_costly_comes_first_and_each_has_an_id_of_its_own():
-    found = [it.id for it in troubles_of(everything())]
+    found = [it.id for it in build_advice_rows(everything())]
     assert found == [
         "majority", "no games", "gpus", "machines", "stuck", "waits training", "regression square8_2p",
         "missing hex8_2p b", "canonical hex8_2p gpu-1", "doubted guest.12345678", "lost hex8_2p", "danger copies",
@@ -113,7 +115,7 @@ def test_one_machine_is_named_with_its_reason():
 
 def test_what_an_owner_wants_is_no_trouble():
     peers = machine("b", unfit="paused for its owner until 18:00"), machine("c", alive=False, draining=True)
-    assert troubles_of(status(board(hours=1), peers=peers)) == ()
+    assert build_advice_rows(status(board(hours=1), peers=peers)) == ()
 
 
 def test_this_machine_counts_too_and_without_any_machine_all_stands_still():
@@ -143,7 +145,7 @@ def test_where_memory_is_missing_machines_without_jobs_are_named_too():
     why = "training-1 needs 8.00 GB of memory; b has the most for jobs, 4.00: start a node with more"
     waits = (WaitRow(game=GAME, what="training", why=why, is_trouble=True, lacks_memory=True),)
     peers = machine("b"), machine("trainer", unfit="disk: 0.1 GB free")
-    line = next(it for it in troubles_of(status(board(hours=1), waits=waits, peers=peers)) if it.game == GAME)
+    line = next(it for it in build_advice_rows(status(board(hours=1), waits=waits, peers=peers)) if it.game == GAME)
     assert line.why == f"{why}. Machines without jobs: trainer: disk: 0.1 GB free."
 
 
@@ -154,7 +156,7 @@ def test_candidates_that_do_not_pass_cost_the_selfplay_of_their_board():
         f"Five candidates in a row did not pass. {PLATEAU_REMEDY}",
     )
     assert (line.cost, line.game, line.level) == ("31 % of selfplay", GAME, "bad")
-    assert troubles_of(status(board(hours=1, stuck=4))) == (), "that is chance"
+    assert build_advice_rows(status(board(hours=1, stuck=4))) == (), "that is chance"
     both = only(status(board(hours=1, stuck=5), board("hex8_3p", 1, stuck=12)))
     assert both.text == "Two boards are not improving."
     assert (
@@ -192,7 +194,7 @@ def test_lost_games_are_counted_against_all():
 def test_a_trouble_keeps_its_id_while_its_words_change():
     def ids(text: str) -> list[str]:
         found = FindingRow(game=GAME, what="damaged", text=f"it will be reinstalled in {text}")
-        return [it.id for it in troubles_of(status(board(hours=1), findings=(found,)))]
+        return [it.id for it in build_advice_rows(status(board(hours=1), findings=(found,)))]
 
     assert ids("800 s") == ids("799 s") == [f"canonical {GAME} gpu-1"]
 

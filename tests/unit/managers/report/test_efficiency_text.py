@@ -3,7 +3,7 @@
 from rich.console import Console
 
 from managers.cluster.gpu_time import Waste
-from managers.report.advice import troubles_of
+from managers.report.advice import build_advice_rows
 from managers.report.efficiency_text import BOTTLENECKS
 from managers.state.line import LINE_MAX
 from p2p.api.metrics import metrics_text
@@ -23,7 +23,7 @@ def test_a_bottleneck_is_named_with_its_cost_and_remedy():
     fleet = Fleet().start_all()
     fleet.silent = set(fleet.nodes[:3])
     status = fleet.status_after(31)
-    (line,) = troubles_of(status)
+    (line,) = build_advice_rows(status)
     assert line.text == "25 % of the paid GPU time reached training in the last 30 minutes."
     assert line.why.startswith("75 % went to machines that were not responding. Check the leader's network")
     assert (line.id, line.cost) == ("waste", "1.5 of 2.0 GPU hours")
@@ -35,7 +35,7 @@ def test_a_bottleneck_is_named_with_its_cost_and_remedy():
 
 def test_a_normal_start_is_shown_without_advice():
     status = Fleet().status_after(5)
-    assert not troubles_of(status)
+    assert not build_advice_rows(status)
     assert "in the last 5 minutes. 100 % went to machines that were still starting." in render(status)
 
 

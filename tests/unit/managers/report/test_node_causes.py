@@ -7,7 +7,7 @@ from managers.cluster.node_output import NodeOutput
 from managers.cluster.sightings import TWIN, NodeReport, Seen
 from managers.cluster.versions import PRESENT
 from managers.deciders.decision import waiting
-from managers.report.advice import slow_machines, troubles_of
+from managers.report.advice import build_advice_rows, slow_machines
 from managers.report.cluster_rows import node_rows
 from managers.report.node_causes import Place, explained, gpu_names
 from managers.report.status_records import NodeRow
@@ -83,11 +83,11 @@ def test_slow_machines_are_named_with_what_they_cost():
     fleet.machines["a"] = lacking("heat", "91 °C for 2 hours: it slows itself down")
     fleet.machines["b"] = lacking("heat", "90 °C")
     fleet.rates |= {"a": 300.0}
-    (line,) = troubles_of(status(), [*fleet.rows().values()])
+    (line,) = build_advice_rows(status(), [*fleet.rows().values()])
     assert (line.cost, line.node) == ("500 games per hour", "a"), "b is hot, but as fast as others"
     assert (line.text, line.why) == ("a is slower than it should be.", "91 °C for 2 hours: it slows itself down.")
     fleet.rates |= {"b": 500.0}
-    (line,) = troubles_of(status(), [*fleet.rows().values()])
+    (line,) = build_advice_rows(status(), [*fleet.rows().values()])
     assert line.text == "Two machines are slower than they should be."
     assert line.why == "a: 91 °C for 2 hours: it slows itself down; b: 90 °C."
 

@@ -15,7 +15,7 @@ from managers.deciders.decision import waiting
 from managers.events.outcomes import OutcomeLine, outcomes_of
 from managers.jobs.job_progress import JobProgress
 from managers.promotion.model_installer import file_condition
-from managers.report.advice import troubles_of
+from managers.report.advice import build_advice_rows
 from managers.report.model_rows import model_rows
 from managers.report.status import JobActivity, Sight, status_of
 from managers.report.status_board import ailing_nodes
@@ -317,7 +317,7 @@ def test_a_gpu_names_its_jobs_and_its_troubles_are_findings_that_people_are_told
     seen = Seen({"b": NodeReport(session=1, versions=PRESENT, gpus=NodeGpus(astray="job x: it computes on CPU cores"))})
     status = status_of(sight(loop, known_nodes=seen))
     assert [(it.what, it.text) for it in status.findings] == [("gpu", "b: job x: it computes on CPU cores")]
-    assert [it.text for it in troubles_of(status)] == ["b: job x: it computes on CPU cores."]
+    assert [it.text for it in build_advice_rows(status)] == ["b: job x: it computes on CPU cores."]
 
 
 def test_gpus_are_told_as_they_are_up_to_a_bound():

@@ -10,7 +10,7 @@ from managers.runtime import state_manager
 from managers.runtime.circuit_breaker import CircuitBreaker, StoredCircuit
 from managers.runtime.condition import Condition
 from managers.runtime.history_conditions import disk_forecast, history_conditions
-from managers.runtime.node_keeper import LACKS_SAMPLES, SAMPLE_S, NodeKeeper
+from managers.runtime.node_keeper import SAMPLE_S, TREND_SAMPLES, NodeKeeper
 from managers.runtime.node_store import RefusalCount, ResourceSample
 from managers.runtime.resource_watch import Resources
 from managers.runtime.state_manager import StateManager
@@ -111,7 +111,7 @@ def test_the_samples_foresee_when_the_disk_is_full(tmp_path: Path, monkeypatch: 
     async def life() -> None:
         async with StateManager(tmp_path / "n", lambda: world.now) as kept:
             keeper = world.keeper(kept)
-            for minute in range(9 * LACKS_SAMPLES + 1):
+            for minute in range(9 * TREND_SAMPLES + 1):
                 world.resources = Resources(int(50e9 - minute * 1e8), 2, 3, 4, 5.0, int(2e9), 7)
                 await keeper.save_once()
                 world.now += SAMPLE_S

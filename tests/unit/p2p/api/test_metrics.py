@@ -4,14 +4,14 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.report.advice import troubles_of
+from managers.report.advice import build_advice_rows
 from managers.report.status import Sight, status_of
 from managers.report.status_records import Status
 from managers.runtime.duty import DutyStatus
 from managers.runtime.resource_watch import Resources
 from managers.runtime.service import ServiceStatus, State
 from managers.state.commands import Drain, Join, Promote
-from p2p.api.metrics import ENDS, GAMES, TRIGGERS, TROUBLES, metrics_text
+from p2p.api.metrics import ENDS, GAMES, PROBLEM_KINDS, TRIGGERS, metrics_text
 from p2p.api.request_metrics import RequestCounts
 from tests.commanded import GAME, NODE, Commanded, alone, digest, rollback
 from tests.prepared_status import board, machine, status
@@ -207,8 +207,8 @@ def test_machines_are_silent_or_without_jobs_unless_their_owners_want_it():
 
 def test_every_trouble_that_the_advice_knows_is_counted_by_its_kind():
     found = samples(everything(), alone())
-    counts = {kind: value(found, "troubles", kind=kind) for kind in TROUBLES}
-    assert sum(it or 0 for it in counts.values()) == len(troubles_of(everything()))
+    counts = {kind: value(found, "troubles", kind=kind) for kind in PROBLEM_KINDS}
+    assert sum(it or 0 for it in counts.values()) == len(build_advice_rows(everything()))
     assert (counts["majority"], counts["no games"], counts["halted"]) == (1, 1, 0)
 
 

@@ -33,7 +33,8 @@ def test_a_training_is_queued_before_it_is_due_and_only_once(tmp_path: Path):
                 count = DataCount(games=100, rows=500_000, newest_at=pipeline.node.clock())
                 await pipeline.node.proposer("TEST").propose(CountData(node="here", game="hex8_2p", count=count))
                 assert (
-                    pipeline.training.obstacle(pipeline.consensus.state, "hex8_2p", pipeline.node.clock()) is not None
+                    pipeline.training.wait_reason(pipeline.consensus.state, "hex8_2p", pipeline.node.clock())
+                    is not None
                 )
                 unknown = await client.post("/admin/train", json={**HEX8, "size": "tiny"})
                 assert (unknown.status, "micro" in await unknown.text()) == (400, True)

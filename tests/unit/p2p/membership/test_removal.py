@@ -110,7 +110,7 @@ def test_one_of_the_present_voters_says_it_and_where_they_are():
     removal = others.removal()
     looks(others, removal)
     assert looks(others, removal, later_s=LONELY_S)
-    assert "b reports that the voters are a, b, d" in removal.remark
+    assert "b reports that the voters are a, b, d" in removal.message
     assert where[0] in others.merged_with
 
 
@@ -134,11 +134,11 @@ def test_where_a_former_voter_is_of_another_cluster_a_person_is_told_what_to_do(
     removal = others.removal()
     looks(others, removal)
     assert not looks(others, removal, later_s=LONELY_S)
-    assert removal.remark.startswith("found another cluster at a:")
-    assert "voters leave" in removal.remark
+    assert removal.message.startswith("found another cluster at a:")
+    assert "voters leave" in removal.message
     others.codes.clear()
     assert not looks(others, removal, later_s=PAUSE_S)
-    assert "voters leave" in removal.remark, "nobody has said anything else"
+    assert "voters leave" in removal.message, "nobody has said anything else"
 
 
 def test_an_answer_in_the_name_of_another_node_is_none():

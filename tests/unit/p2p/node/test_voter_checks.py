@@ -31,7 +31,7 @@ class Node:
         self.engine = FakeRaft(connected)
         self.sightings = Sightings()
         observed = SimpleNamespace(observations=lambda: dict.fromkeys(self.gossiped, SimpleNamespace(is_heard=True)))
-        self.others = SimpleNamespace(sightings=self.sightings, troubles={}, gossip=observed)
+        self.others = SimpleNamespace(sightings=self.sightings, problems={}, gossip=observed)
         self.heartbeat = SimpleNamespace(answer=None, trouble="")
         consensus = SimpleNamespace(engine=self.engine, state=state_of("abc"))
         self.published: list[tuple[str, str]] = []
@@ -60,7 +60,7 @@ class Node:
 
     def looked(self) -> Mapping[str, str]:
         asyncio.run(self.checks.check())
-        return self.others.troubles
+        return self.others.problems
 
 
 class FakeRaft(RaftConsensus[Any, Any]):
@@ -137,7 +137,7 @@ def test_a_leader_whose_calls_most_voters_refuse_for_their_date_hands_over():
     assert node.looked() == {"a": SET_CLOCK}
     assert not node.judged("b", "c")
     assert not node.judged(leads=False)
-    assert node.others.troubles == {}
+    assert node.others.problems == {}
 
 
 def test_the_leader_tells_a_hung_voter_from_one_with_a_wrong_clock_and_from_one_that_is_gone():
@@ -156,7 +156,7 @@ def test_a_voter_that_came_back_with_an_old_copy_is_named_by_the_leader_and_by_i
             node.leads = leads
             node.checks.update_may_lead()
             await node.checks.check()
-            assert node.others.troubles.keys() == named
+            assert node.others.problems.keys() == named
 
     node = Node("")
     asyncio.run(live())

@@ -65,7 +65,7 @@ class FakeSeat:
 
     state: ClusterState
     engine: Any
-    remark: str = ""
+    problem_hint: str = ""
     changes: list[str] = field(default_factory=list)
 
     async def change(self, make: Callable[[int, ClusterState], Any], ready: Callable[[], Awaitable[None]]) -> None:
@@ -101,7 +101,7 @@ class Removed:
     """What other members are said to have said."""
 
     removed: bool
-    remark: str
+    message: str
 
     async def check(self, state: ClusterState, *, lonely: bool) -> bool:
         return self.removed and lonely and bool(state.voters)

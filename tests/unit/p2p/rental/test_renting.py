@@ -191,7 +191,7 @@ def test_nothing_is_rented_that_could_not_join(voter: str, own: str, settings: d
     cluster.do(SetVoters(voters=("v",)))
     node = StandIn(cluster, settings=Settings(**settings))
     view = OwnCluster(node, None, [RentalSettings().vast_url], Package(b"", "0" * 64)).view()
-    assert view.obstacle.partition(":")[0] == obstacle.partition(":")[0]
+    assert view.join_problem.partition(":")[0] == obstacle.partition(":")[0]
 
 
 def test_a_disk_that_the_provider_would_refuse_is_refused_here_and_an_old_plan_stays_readable():
