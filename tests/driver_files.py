@@ -11,11 +11,9 @@ OPEN = "NVRM version: NVIDIA UNIX Open Kernel Module for x86_64  580.65.06  Rele
 def driver(root: Path, cards: int, *, version: str = VERSION, devices: bool = True, restricted: bool = False) -> Path:
     """A loaded driver that knows some cards; `devices`: their device files exist; `restricted`: as in a service."""
     files = {"proc/driver/nvidia/version": version, "proc/self/status": f"NoNewPrivs:\t{int(restricted)}\n"}
-    for card in range(cards):
-        files[f"proc/driver/nvidia/gpus/0000:{card:02d}:00.0/information"] = (
-            f"Model: \t H100\nDevice Minor: \t {card}\n"
-        )
-        files |= {f"dev/nvidia{card}": ""} if devices else {}
+    for gpu in range(cards):
+        files[f"proc/driver/nvidia/gpus/0000:{gpu:02d}:00.0/information"] = f"Model: \t H100\nDevice Minor: \t {gpu}\n"
+        files |= {f"dev/nvidia{gpu}": ""} if devices else {}
     return write(root, files | (dict.fromkeys(("dev/nvidiactl", "dev/nvidia-uvm"), "") if devices else {}))
 
 

@@ -30,7 +30,7 @@ from managers.deciders.gpu_slots import gpu_slots
 from managers.deciders.job_memory import GB, job_bytes, needed_bytes
 from managers.deciders.net_growth import rival_beside
 from managers.deciders.node_selector import NodeSelector, Ranked
-from managers.deciders.room import NO_GPU, TOO_LITTLE_MEMORY, NodeCapacity, Room, gpus_of
+from managers.deciders.room import NO_GPU, TOO_LITTLE_MEMORY, FreeCapacity, NodeCapacity, gpus_of
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.selfplay_teams import is_open_ended, processes_of
 from managers.deciders.training_device import nodes_without_gpu
@@ -48,7 +48,7 @@ AGEING = 10
 PINNED_WAIT_S = 600.0  # for the node of a pinned job to restart or to finish other work
 FILLERS = frozenset({"selfplay", "part"})  # use spare cores only, so that they wait for some is normal and not reported
 NODES_MAX = 5  # nodes that a reason names
-ROOM = "has capacity; the job will start within a second"
+HAS_CAPACITY = "has capacity; the job will start within a second"
 NOBODY: Mapping[str, str] = MappingProxyType({})
 UNHEARD: Mapping[str, NodeCapacity] = MappingProxyType({})
 
@@ -116,31 +116,31 @@ class Dispatcher:
 
     def _places(
         self, state: ClusterState, now: float, unfit: Mapping[str, str], machines: Mapping[str, NodeCapacity]
-    ) -> "RoomTable":
+    ) -> "JobPlacer":
         selector = NodeSelector(state, unfit, Trust.of(self._settings, self._quarantined()))
         assigned = self._scheduler.assignment(state, now, unfit) if len(self._settings.active_games) > 1 else {}
-        return RoomTable(state, selector, self._rooms(state, selector, machines), self._settings, assigned)
+        return JobPlacer(state, selector, self._rooms(state, selector, machines), self._settings, assigned)
 
     def _rooms(
         self, state: ClusterState, selector: NodeSelector, machines: Mapping[str, NodeCapacity]
-    ) -> Mapping[str, Room]:
+    ) -> Mapping[str, FreeCapacity]:
         running, rooms = state.jobs.by_node(), {}
         for node, member in state.members.items():
             if not selector.why_unfit(member):
                 machine, cores = machines.get(node), self._scheduler.cores_of_selfplay(member)
                 slots = gpu_slots(member.cores, gpus_of(member, machine), self._settings)
-                rooms[node] = Room.of(member, running.get(node, ()), cores, slots, machine)
+                rooms[node] = FreeCapacity.of(member, running.get(node, ()), cores, slots, machine)
         return rooms
 
 
 @dataclass(slots=True)
-class RoomQueue:
+class SelfplayNodeQueue:
     """Rooms in the order in which selfplay jobs with equal needs fill them: first those that suit them, then all."""
 
-    steps: deque[tuple[Room, bool]]  # rooms, and whether they must suit the job
+    steps: deque[tuple[FreeCapacity, bool]]  # rooms, and whether they must suit the job
     full: set[str] = field(default_factory=set)  # nodes that leave no other room when they are barred
 
-    def next(self, job: Job, barred: str | None) -> Room | None:
+    def next(self, job: Job, barred: str | None) -> FreeCapacity | None:
         """The first room that a job fits into, except the `barred` node's; full rooms are dropped permanently."""
         while self.steps and not _open(*self.steps[0], job):
             self.steps.popleft()
@@ -148,14 +148,18 @@ class RoomQueue:
             return self.steps[0][0] if self.steps else None
         if barred in self.full:
             return None
-        rooms = (room for room, suited in self.steps if room.member.node != barred and _open(room, suited, job))
+        rooms = (
+            capacity
+            for capacity, suited in self.steps
+            if capacity.member.node != barred and _open(capacity, suited, job)
+        )
         found = next(rooms, None)
         if found is None:
             self.full.add(barred)
         return found
 
 
-class RoomTable:
+class JobPlacer:
     """The rooms of all nodes while one decision fills them.
 
     Rooms only get fuller: a job that fits nowhere now fits nowhere later, and a room that is full for one selfplay job
@@ -166,7 +170,7 @@ class RoomTable:
         self,
         state: ClusterState,
         selector: NodeSelector,
-        rooms: Mapping[str, Room],
+        rooms: Mapping[str, FreeCapacity],
         settings: Settings,
         assigned: Assignment,
     ) -> None:
@@ -176,11 +180,11 @@ class RoomTable:
         self._rooms = rooms
         self._assigned = assigned
         self._nowhere: set[tuple[str, int, int, tuple[str, ...]]] = set()  # kind, cores, bytes, barred nodes
-        self._ranked: dict[tuple[str, tuple[str, ...], bool], list[Room]] = {}  # for selfplay, by what it plays
-        self._ways: dict[tuple[str, tuple[str, ...], bool, int], RoomQueue] = {}  # the same, and by cores
+        self._ranked: dict[tuple[str, tuple[str, ...], bool], list[FreeCapacity]] = {}  # for selfplay, by what it plays
+        self._ways: dict[tuple[str, tuple[str, ...], bool, int], SelfplayNodeQueue] = {}  # the same, and by cores
         # by game and kind: the first job that found no room, and its obstacles
         self._waiting: dict[tuple[str, str], tuple[Job, Mapping[str, str]]] = {}
-        self._largest = sorted((room.memory_max_bytes, node) for node, room in rooms.items())[-2:]
+        self._largest = sorted((capacity.memory_max_bytes, node) for node, capacity in rooms.items())[-2:]
 
     def place(self, job: Job, now: float) -> list[CommandPayload]:
         """Commands that give a job to the best node with room for it.
@@ -192,13 +196,13 @@ class RoomTable:
             return self._place_pinned(job, job.pinned_node, now)
         exhausted = self._barred(job, now)
         if job.kind == "selfplay":
-            room = self._way(job).next(job, exhausted)
+            capacity = self._way(job).next(job, exhausted)
         elif job.kind == "trial":
-            room = self._place_trial(job, exhausted)
+            capacity = self._place_trial(job, exhausted)
         else:
-            room = self._place_child(job, now) if is_child(job.task) else self._best(job, exhausted, now)
-        if room is not None:
-            return room.assign(job)
+            capacity = self._place_child(job, now) if is_child(job.task) else self._best(job, exhausted, now)
+        if capacity is not None:
+            return capacity.assign(job)
         if (job.game, job.kind) not in self._waiting:
             self._waiting[job.game, job.kind] = job, {} if job.kind in FILLERS else self.obstacles(job, now)
         if job.kind not in {"selfplay", "part", "canary", "trial", *CHILD_KINDS} and now - job.queued_at > AGEING_S:
@@ -219,19 +223,19 @@ class RoomTable:
             most, node = self._largest[-1] if self._largest else (math.inf, "")
             needed = self._rooms[node].needs(job) if node else 0
             short = (
-                room
-                for room in self._rooms.values()
-                if room.free_cores > 0 and room.unschedulable_reason(job) is TOO_LITTLE_MEMORY
+                capacity
+                for capacity in self._rooms.values()
+                if capacity.free_cores > 0 and capacity.unschedulable_reason(job) is TOO_LITTLE_MEMORY
             )
             if most < needed:
                 why = (
                     f"{node} has the most memory for jobs ({most / GB:.2f} GB): free some there, or start a node "
                     "with more"
                 )
-            elif room := next(short, None):
-                left = f"{room.free_cores} free cores and {max(0.0, room.memory_bytes) / GB:.2f} GB left"
-                needed = room.needs(job)
-                why = f"{room.member.node} has {left}: close other programs there, or lower its node.cores"
+            elif capacity := next(short, None):
+                left = f"{capacity.free_cores} free cores and {max(0.0, capacity.memory_bytes) / GB:.2f} GB left"
+                needed = capacity.needs(job)
+                why = f"{capacity.member.node} has {left}: close other programs there, or lower its node.cores"
             else:
                 if obstacles:
                     yield waiting(game, kind, f"{job.id} {waits_for_node(obstacles)}")
@@ -244,7 +248,7 @@ class RoomTable:
         if job.pinned_node is not None:
             return {job.pinned_node: self._pinned_reason(job, job.pinned_node, now)}
         found = {node: self._selector.why_unfit(member) for node, member in self._state.members.items()}
-        found |= {node: room.why_not(job) for node, room in self._rooms.items()}
+        found |= {node: capacity.why_not(job) for node, capacity in self._rooms.items()}
         found |= dict.fromkeys(self._without_gpu(job, now), NO_GPU.message)
         found |= {node: why for node, why in self._selector.refusals(job).items() if node in self._rooms}
         if is_open_ended(job):
@@ -276,24 +280,30 @@ class RoomTable:
             return "it has left the cluster"
         if reason := self._selector.why_unfit(member) or self._selector.refusals(job).get(node):
             return reason
-        room = self._rooms[node]
-        return NO_GPU.message if nodes_without_gpu(job, {node: room}, now) else room.why_not(job)
+        capacity = self._rooms[node]
+        return NO_GPU.message if nodes_without_gpu(job, {node: capacity}, now) else capacity.why_not(job)
 
-    def _place_child(self, job: Job, now: float) -> Room | None:
+    def _place_child(self, job: Job, now: float) -> FreeCapacity | None:
         return next((self._rooms[node] for node, why in self.obstacles(job, now).items() if not why), None)
 
-    def _place_trial(self, job: Job, exhausted: str | None) -> Room | None:
+    def _place_trial(self, job: Job, exhausted: str | None) -> FreeCapacity | None:
         """The node on which a trial is least in the way; after each failure, the next one."""
         refused = {*self._selector.refusals(job), exhausted}
-        rooms = [room for node, room in self._rooms.items() if node not in refused and room.fits(job)]
-        rooms.sort(key=lambda room: (room.other_cores + room.trials) / member_slots(room.member, needs_gpu=False))
+        rooms = [capacity for node, capacity in self._rooms.items() if node not in refused and capacity.fits(job)]
+        rooms.sort(
+            key=lambda capacity: (
+                (capacity.other_cores + capacity.trials) / member_slots(capacity.member, needs_gpu=False)
+            )
+        )
         return rooms[job.attempts % len(rooms)] if rooms else None
 
     def _without_gpu(self, job: Job, now: float) -> tuple[str, ...]:
         if job.kind != "training":
             return ()
         refused = self._selector.refusals(job)
-        return nodes_without_gpu(job, {node: room for node, room in self._rooms.items() if node not in refused}, now)
+        return nodes_without_gpu(
+            job, {node: capacity for node, capacity in self._rooms.items() if node not in refused}, now
+        )
 
     def _barred(self, job: Job, now: float) -> str | None:
         """The node on which a job's last attempt ran out of memory, if another node has enough.
@@ -306,19 +316,21 @@ class RoomTable:
         sizes = self._largest
         if unsuited := self._without_gpu(job, now):
             excluded = {*unsuited, *self._selector.refusals(job)}
-            sizes = [(room.memory_max_bytes, name) for name, room in self._rooms.items() if name not in excluded]
+            sizes = [
+                (capacity.memory_max_bytes, name) for name, capacity in self._rooms.items() if name not in excluded
+            ]
         enough = (it for most, it in sizes if most >= job_bytes(job))
         return node if any(it != node for it in enough) else None
 
-    def _best(self, job: Job, exhausted: str | None, now: float) -> Room | None:
+    def _best(self, job: Job, exhausted: str | None, now: float) -> FreeCapacity | None:
         barred = tuple(node for node in (gauntlet_node(job, self._state), exhausted) if node is not None)
         barred += self._without_gpu(job, now)
         made = job.task.candidate if isinstance(job.task, GauntletTask) else ""  # its maker does not judge it
         size = (f"{job.kind} {made}", job.cores, needed_bytes(job.task), barred)
         if size in self._nowhere:
             return None
-        given = {node: room.assigned_cores for node, room in self._rooms.items()}
-        with_gpu = {node for node, room in self._rooms.items() if room.suits(job)}
+        given = {node: capacity.assigned_cores for node, capacity in self._rooms.items()}
+        with_gpu = {node for node, capacity in self._rooms.items() if capacity.suits(job)}
         for it in self._reorder(job, self._selector.rank_nodes(job, given, with_gpu), with_gpu):
             if not it.unfit and it.node not in barred and self._rooms[it.node].fits(job):
                 return self._rooms[it.node]
@@ -349,37 +361,37 @@ class RoomTable:
             return {}
         network, batch = TrustedNetwork(self._state, self._settings), job.task.batch
         return {
-            node: (network.ranks(room.member, batch, job.cores), max(1, local_devices(room.member, batch)))
-            for node, room in self._rooms.items()
+            node: (network.ranks(capacity.member, batch, job.cores), max(1, local_devices(capacity.member, batch)))
+            for node, capacity in self._rooms.items()
         }
 
     def _assigned_elsewhere(self, job: Job) -> set[str]:
         """The rented machines that play other configurations than a job's."""
         return {node for node, games in self._assigned.items() if job.game not in games}
 
-    def _way(self, job: Job) -> RoomQueue:
+    def _way(self, job: Job) -> SelfplayNodeQueue:
         """The rooms for selfplay jobs like this one, ranked once at the start of the decision."""
         work = (job.game, nets_of(job.task), is_open_ended(job))
         key = (*work, job.cores)
         if work not in self._ranked:
             foreign = self._assigned_elsewhere(job) if is_open_ended(job) else ()
-            free = [node for node, room in self._rooms.items() if room.free_cores > 0 and node not in foreign]
+            free = [node for node, capacity in self._rooms.items() if capacity.free_cores > 0 and node not in foreign]
             ranked = sorted(self._selector.rank_nodes(job, among=free), key=lambda it: it.node not in self._assigned)
             self._ranked[work] = [self._rooms[it.node] for it in ranked]
         if key not in self._ways:
-            self._ways[key] = RoomQueue(
-                deque((room, suited) for suited in (True, False) for room in self._ranked[work])
+            self._ways[key] = SelfplayNodeQueue(
+                deque((capacity, suited) for suited in (True, False) for capacity in self._ranked[work])
             )
         return self._ways[key]
 
 
-def _open(room: Room, suited: bool, job: Job) -> bool:  # noqa: FBT001 - an item of a RoomQueue
-    return room.fits(job) and (not suited or room.suits(job))
+def _open(capacity: FreeCapacity, suited: bool, job: Job) -> bool:  # noqa: FBT001 - an item of a SelfplayNodeQueue
+    return capacity.fits(job) and (not suited or capacity.suits(job))
 
 
 def waits_for_node(obstacles: Mapping[str, str]) -> str:
     """What a queued job is waiting for, as a message that lists the obstacles on each node."""
-    reasons = [f"{node}: {why or ROOM}" for node, why in islice(obstacles.items(), NODES_MAX)]
+    reasons = [f"{node}: {why or HAS_CAPACITY}" for node, why in islice(obstacles.items(), NODES_MAX)]
     return f"waiting for a node ({'; '.join(reasons) or 'none has joined'})"
 
 

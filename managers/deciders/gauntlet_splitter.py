@@ -77,11 +77,11 @@ class GauntletSplitter:
             and it.node not in unfit
             and not self._trust.refusal(it.origin, "part")
             and not _plays_other_games(it, job.game, running.get(it.node, ()))
-            and self._has_room(it, running.get(it.node, ()))
+            and self._has_spare_core(it, running.get(it.node, ()))
         )
         return min(self._settings.evaluation.split_max, sum(1 for _ in helpers))
 
-    def _has_room(self, member: Member, running: Iterable[Job]) -> bool:
+    def _has_spare_core(self, member: Member, running: Iterable[Job]) -> bool:
         """Whether a node has a core for a part beside its other jobs and the cores that are reserved for selfplay.
 
         Selfplay, trials and other parts do not count as jobs. A node without other jobs always has room.

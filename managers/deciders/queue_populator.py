@@ -79,8 +79,8 @@ class QueuePopulator:
             wanted, surplus = sorted(teams.elements(), reverse=True), _surplus(kept, -teams.total())
         for name in gone:
             turns = self._without(turns, state.jobs.active[name], now)
-        room = max(0, min(PASS_MAX, ACTIVE_MAX - len(state.jobs.active)))
-        return Decision((*ended, *surplus, *self._queued(state, turns, resting, wanted[:room])), waits)
+        capacity = max(0, min(PASS_MAX, ACTIVE_MAX - len(state.jobs.active)))
+        return Decision((*ended, *surplus, *self._queued(state, turns, resting, wanted[:capacity])), waits)
 
     def target_jobs(self, state: ClusterState) -> int:
         """How many cores should play selfplay: those that no other job has, at least those kept for selfplay."""
@@ -142,7 +142,7 @@ class QueuePopulator:
                 yield Cancel(
                     job=job.id, reason="stopped at the end of its time slice, to give another configuration a turn"
                 )
-            elif _finds_no_room(job, now):
+            elif _is_unplaceable_team(job, now):
                 yield Cancel(job=job.id, reason=f"no node has room for {job.cores} selfplay processes")
 
     def _cancel_inactive(self, job: Job) -> Cancel:
@@ -239,7 +239,7 @@ def _surplus(kept: Sequence[Job], surplus: int) -> Iterator[Cancel]:
             yield Cancel(job=job.id, reason="there are not enough cores for all jobs")
 
 
-def _finds_no_room(job: Job, now: float) -> bool:
+def _is_unplaceable_team(job: Job, now: float) -> bool:
     is_waiting_team = job.status is JobStatus.QUEUED and processes_of(job) > 1
     return is_waiting_team and now - max(job.queued_at, job.not_before) > TEAM_WAIT_S
 

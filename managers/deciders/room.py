@@ -1,4 +1,4 @@
-"""Room: the cores, GPU slots and memory that a node has left while the Dispatcher assigns jobs."""
+"""FreeCapacity: the cores, GPU slots and memory that a node has left while the Dispatcher assigns jobs."""
 
 import math
 from collections.abc import Collection, Iterable, Sequence
@@ -47,7 +47,7 @@ class NodeCapacity:
 
 
 @dataclass(slots=True)
-class Room:
+class FreeCapacity:
     """What a node has left for jobs.
 
     Selfplay gets free GPU slots only. Other jobs may also use the slots that selfplay has, and share the device with
@@ -72,7 +72,7 @@ class Room:
     @classmethod
     def of(
         cls, member: Member, running: Sequence[Job], kept_for_selfplay: int, slots: int, machine: NodeCapacity | None
-    ) -> "Room":
+    ) -> "FreeCapacity":
         """The room of a node that has the `running` jobs and GPUs with this many `slots`.
 
         The smallest selfplay job is the first to be cancelled, and of equal ones the youngest; those on a GPU are last.

@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping
 from config.schema import Settings
 from managers.deciders.decision import Decision, waiting
 from managers.deciders.gpu_slots import GPU_WAIT_S
-from managers.deciders.room import NodeCapacity, Room, gpus_of
+from managers.deciders.room import FreeCapacity, NodeCapacity, gpus_of
 from managers.deciders.training_machines import gpu_trainers
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel
@@ -24,7 +24,7 @@ def has_usable_gpu(
     return any(gpus_of(member, machines.get(member.node)) for member in fit)
 
 
-def nodes_without_gpu(job: Job, rooms: Mapping[str, Room], now: float) -> tuple[str, ...]:
+def nodes_without_gpu(job: Job, rooms: Mapping[str, FreeCapacity], now: float) -> tuple[str, ...]:
     """The nodes that must not get a run because it would compute on their cores; `rooms` are those trusted with it.
 
     A run that is not sized for any device cannot be replaced by a smaller one, so it waits for GPU_WAIT_S at most.
@@ -33,10 +33,10 @@ def nodes_without_gpu(job: Job, rooms: Mapping[str, Room], now: float) -> tuple[
         return ()
     if job.task.sized_for is None:
         was_requeued = job.fence > 0
-        expects_gpu = any(room.member.gpus if was_requeued else room.slots for room in rooms.values())
+        expects_gpu = any(capacity.member.gpus if was_requeued else capacity.slots for capacity in rooms.values())
         if not expects_gpu or now - job.queued_at >= GPU_WAIT_S:
             return ()
-    return tuple(node for node, room in rooms.items() if not room.suits(job))
+    return tuple(node for node, capacity in rooms.items() if not capacity.suits(job))
 
 
 def decide_without_gpu(state: ClusterState, settings: Settings, now: float, *, had_gpu: bool) -> Decision:

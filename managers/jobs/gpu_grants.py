@@ -26,10 +26,10 @@ from ringrift_core.capacity import usable_cores
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
 
 CPU = "cpu"  # the device that a job reports when its net computes on cores
-CARD = "GPU-"  # prefix of the UUID of a whole card; that of a slice begins with MIG-
+WHOLE_GPU_PREFIX = "GPU-"  # prefix of the UUID of a whole card; that of a slice begins with MIG-
 DEVICE_MAX = 100  # characters of a device's name
 POLL_S = 0.25  # between two checks by a process that waits for a GPU
-ROOM_S = 60.0  # for selfplay to make room
+PREEMPTION_S = 60.0  # for selfplay to make room
 
 logger = logging.getLogger(__name__)
 
@@ -134,7 +134,7 @@ class GpuGrants:
             is_short = ledger.free_bytes() < needed_bytes(kind)
             return ledger.is_training, is_short, len(ledger.grants), -(ledger.gpu.memory_free_bytes or 0)
 
-        if count > 1 and not all(name_of(ledger.gpu).startswith(CARD) for ledger in fitting):
+        if count > 1 and not all(name_of(ledger.gpu).startswith(WHOLE_GPU_PREFIX) for ledger in fitting):
             count = 1  # slices of a card cannot train together
         chosen = sorted(fitting, key=penalties)[:count]
         grant = GpuGrant(tuple(ledger.gpu for ledger in chosen), kind, preemptible, is_alone=job == self._crowded_out)
@@ -159,7 +159,7 @@ class GpuGrants:
         if isinstance(process, TrainingTask):
             for ledger in ledgers:
                 ledger.reserve(training_bytes(process, parent_size, len(gpus)))
-        if gpus and not await self._make_room(job, process.kind, ledgers):
+        if gpus and not await self._wait_for_preemption(job, process.kind, ledgers):
             self.give_back(job)
             gpus = ()
         if task.kind == "training" and not gpus:
@@ -193,20 +193,20 @@ class GpuGrants:
             if ledger.grants.pop(job, None) is not None:
                 ledger.released_at = self._monotonic()
 
-    async def _make_room(self, job: str, kind: str, ledgers: list[GpuLedger]) -> bool:
-        for _ in range(round(ROOM_S / POLL_S)):
+    async def _wait_for_preemption(self, job: str, kind: str, ledgers: list[GpuLedger]) -> bool:
+        for _ in range(round(PREEMPTION_S / POLL_S)):
             self._probed()
-            ready = [ledger.make_room(job, self._monotonic()) for ledger in ledgers]
+            ready = [ledger.preempt_selfplay(job, self._monotonic()) for ledger in ledgers]
             if all(ready):
                 break
             await asyncio.sleep(POLL_S)
-        has_room = True
+        fits = True
         for ledger in ledgers:
             is_short, is_alone = ledger.free_bytes(job) < needed_bytes(kind), len(ledger.grants) == 1
             if kind == "training":
                 ledger.is_cramped = is_short and is_alone
-            has_room &= not is_short and (is_alone or not ledger.gpu.exclusive)
-        return has_room
+            fits &= not is_short and (is_alone or not ledger.gpu.exclusive)
+        return fits
 
     def _probed(self) -> list[GpuLedger]:
         """The ledgers of the present GPUs, updated with the latest probe."""
@@ -247,4 +247,4 @@ def describe_device_mismatch(granted: str, device: str) -> str:
             "this machine's driver; `python -c 'import torch; torch.cuda.init()'` shows what is missing"
         )
     # CUDA may give a slice the UUID of its card
-    return f"it was granted {granted} but is running on {device}" if granted.startswith(CARD) else ""
+    return f"it was granted {granted} but is running on {device}" if granted.startswith(WHOLE_GPU_PREFIX) else ""

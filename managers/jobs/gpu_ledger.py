@@ -130,7 +130,7 @@ class GpuLedger:
         limit = int(RESERVE_SHARE_MAX * (self.gpu.memory_bytes or 0))
         self.reserve_bytes = max(TRAINING_BYTES_MIN, min(wanted_bytes, limit))
 
-    def make_room(self, process: str, now: float) -> bool:
+    def preempt_selfplay(self, process: str, now: float) -> bool:
         """Revoke the newest selfplay until a process has its memory; True once nothing is left to wait for."""
         playing = self.preemptible
         wanted_bytes = self.reserve_bytes if self.grants[process].kind == "training" else PROCESS_BYTES

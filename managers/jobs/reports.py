@@ -51,9 +51,9 @@ class LineCutter:
             yield self._line()
 
     def _add(self, part: bytes) -> None:
-        room = self._bytes_max - len(self._partial)
-        self._cut |= len(part) > room
-        self._partial += part[:room]
+        capacity = self._bytes_max - len(self._partial)
+        self._cut |= len(part) > capacity
+        self._partial += part[:capacity]
 
     def _line(self) -> Line:
         line = Line(bytes(self._partial).rstrip(b"\r"), whole=not self._cut)
@@ -129,15 +129,15 @@ class ReportQueue:
         self._unread_max = unread_max
         self._reports: deque[Report] = deque()
         self._changed = asyncio.Event()  # for the reader
-        self._room = asyncio.Event()  # for the writer
-        self._room.set()
+        self._not_full = asyncio.Event()  # for the writer
+        self._not_full.set()
         self._closed = False
         self._unlimited = False
 
     @property
     def full(self) -> bool:
         """True when a report that must be kept has to wait."""
-        return not self._room.is_set()
+        return not self._not_full.is_set()
 
     async def put(self, report: Report) -> None:
         """Add a report, waiting for room where it must be kept."""
@@ -146,7 +146,7 @@ class ReportQueue:
             if older is not None:
                 self._reports.remove(older)
         else:
-            await self._room.wait()
+            await self._not_full.wait()
         self._reports.append(report)
         self._update()
 
@@ -174,7 +174,7 @@ class ReportQueue:
     def _update(self) -> None:
         kept = sum(report["event"] not in LATEST for report in self._reports)
         if self._unlimited or kept < self._unread_max:
-            self._room.set()
+            self._not_full.set()
         else:
-            self._room.clear()
+            self._not_full.clear()
         self._changed.set()

@@ -152,15 +152,15 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
     def _take(self) -> list[PendingCommand[R]]:
         """Take the next proposals that fit into one write; those whose proposer has given up are dropped."""
         batch: list[PendingCommand[R]] = []
-        room = FRAME_BYTES_MAX
+        free_bytes = FRAME_BYTES_MAX
         while self._waiting and len(batch) < self._settings.batch_max:
             size = len(self._waiting[0].command) + LENGTH.size
-            if size > room:
+            if size > free_bytes:
                 break
             proposal = self._waiting.popleft()
             if not proposal.result.done():
                 batch.append(proposal)
-                room -= size
+                free_bytes -= size
         return batch
 
     async def _commit(self, batch: list[PendingCommand[R]]) -> None:

@@ -121,7 +121,7 @@ class CircuitBreaker:
             )
         now, record = self._clock(), self._records.get(target)
         if record is None:
-            self._make_room()
+            self._evict_if_full()
             record = self._records[target] = _Record(0, "", now)
         circuit = self._circuit(record, now)
         if circuit is Circuit.OPEN:
@@ -186,7 +186,7 @@ class CircuitBreaker:
         """Whether the test calls are so old that they no longer count."""
         return record.tried > 0 and now - record.tried_at >= self._reset_s
 
-    def _make_room(self) -> None:
+    def _evict_if_full(self) -> None:
         """Forget one target when there are too many: closed circuits before open ones, the earliest first."""
         if len(self._records) >= TARGETS_MAX:
             least = min(self._records, key=lambda it: (self._records[it].retry_at or 0.0, self._records[it].failed_at))

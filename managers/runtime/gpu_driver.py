@@ -39,7 +39,7 @@ def why_unusable(root: Path = SLASH) -> str:
         return missing_files(root, known) or (
             "the NVIDIA driver is running, but its libraries are not installed; reinstall the driver's package"
         )
-    idle = cards_without_driver(root)
+    idle = count_driverless_gpus(root)
     if not idle:
         return ""
     if _is_container(root):
@@ -88,7 +88,7 @@ def minors(root: Path = SLASH) -> tuple[int, ...]:
     return tuple(sorted(int(found[1]) for text in texts if (found := MINOR.search(text)) is not None))
 
 
-def cards_without_driver(root: Path = SLASH) -> int:
+def count_driverless_gpus(root: Path = SLASH) -> int:
     """How many NVIDIA GPUs the machine has, if no driver of NVIDIA is loaded; without those of virtual machines."""
     if (root / "proc/driver/nvidia/version").exists():
         return 0

@@ -179,9 +179,9 @@ class GpuProbe:
             self._nvml.nvmlInit()
             self._ready = True
         found: list[Gpu] = []
-        for card in range(min(self._nvml.nvmlDeviceGetCount(), GPUS_MAX)):
+        for gpu_index in range(min(self._nvml.nvmlDeviceGetCount(), GPUS_MAX)):
             try:
-                handle = self._nvml.nvmlDeviceGetHandleByIndex(card)
+                handle = self._nvml.nvmlDeviceGetHandleByIndex(gpu_index)
                 handles = self._slices(handle) or [handle]
             except FAILURES as error:
                 found.append(Gpu(len(found), trouble=describe_nvml_error(error)))
@@ -190,14 +190,14 @@ class GpuProbe:
                 found.append(self._device(len(found), each))
         return visible_ones(tuple(found[:GPUS_MAX]), self.visible)
 
-    def _slices(self, card: Any) -> list[Any]:  # noqa: ANN401 - the library's handles
+    def _slices(self, device: Any) -> list[Any]:  # noqa: ANN401 - the library's handles
         """Handles of the slices into which a card is split; none for a whole card, or when they are not reported."""
-        mode = value_or_none(lambda: self._nvml.nvmlDeviceGetMigMode(card))
+        mode = value_or_none(lambda: self._nvml.nvmlDeviceGetMigMode(device))
         if mode is None or not mode[0]:
             return []
-        count = value_or_none(lambda: self._nvml.nvmlDeviceGetMaxMigDeviceCount(card)) or 0
+        count = value_or_none(lambda: self._nvml.nvmlDeviceGetMaxMigDeviceCount(device)) or 0
         query = self._nvml.nvmlDeviceGetMigDeviceHandleByIndex
-        return [it for index in range(count) if (it := value_or_none(partial(query, card, index))) is not None]
+        return [it for index in range(count) if (it := value_or_none(partial(query, device, index))) is not None]
 
     def _device(self, index: int, handle: Any) -> Gpu:  # noqa: ANN401
         gpu = Gpu(index)
@@ -238,9 +238,9 @@ class GpuProbe:
     def _programs(self, devices: tuple[Gpu, ...]) -> tuple[GpuProgram, ...]:
         """The processes that compute on these devices, as far as the driver tells; slices are left out."""
         known, found = {gpu.uuid for gpu in devices}, []
-        for card in range(min(self._nvml.nvmlDeviceGetCount(), GPUS_MAX)):
+        for gpu_index in range(min(self._nvml.nvmlDeviceGetCount(), GPUS_MAX)):
             try:
-                handle = self._nvml.nvmlDeviceGetHandleByIndex(card)
+                handle = self._nvml.nvmlDeviceGetHandleByIndex(gpu_index)
                 uuid = self._nvml.nvmlDeviceGetUUID(handle)
                 running = self._nvml.nvmlDeviceGetComputeRunningProcesses(handle) if uuid in known else []
             except FAILURES:

@@ -16,7 +16,7 @@ from ringrift_core.storage import is_read_error, read_bounded, write_whole
 
 FORGET_S = 7 * 24 * 3600.0
 BYTES_MAX = 1 << 16
-CARD = "GPU-"  # slices (MIG-...) get new names whenever a card is divided
+GPU_UUID_PREFIX = "GPU-"  # slices (MIG-...) get new names whenever a card is divided
 
 logger = logging.getLogger(__name__)
 
@@ -64,7 +64,7 @@ class KnownGpus:
 
 def updated(known: Sequence[KnownGpu], devices: Sequence[Gpu], now: float) -> tuple[KnownGpu, ...]:
     """The known GPUs after a look that has found `devices`; pure."""
-    present = {it.uuid: KnownGpu(uuid=it.uuid, name=it.name) for it in devices if it.uuid.startswith(CARD)}
+    present = {it.uuid: KnownGpu(uuid=it.uuid, name=it.name) for it in devices if it.uuid.startswith(GPU_UUID_PREFIX)}
     gone = [
         it.model_copy(update={"missing_since": now if it.missing_since is None else it.missing_since})
         for it in known

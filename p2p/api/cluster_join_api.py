@@ -19,11 +19,11 @@ def cluster_join_handlers(admission: Admission) -> Handlers:
     """The handlers, by route."""
 
     async def who(_request: web.Request) -> web.Response:
-        return json_response(admission.card())
+        return json_response(admission.node_info())
 
     async def adopt(request: web.Request) -> web.Response:
         await body_of(request, Adoption)
-        return json_response(admission.card())
+        return json_response(admission.node_info())
 
     async def join(request: web.Request) -> web.Response:
         body = await body_of(request, JoinRequest)

@@ -24,7 +24,7 @@ def relay_handlers(relay: Relay) -> Handlers:
 
     async def park(request: web.Request) -> web.Response:
         _check(request)
-        relay.check_room()
+        relay.check_capacity()
         relay.park(request[SENDER], _taken_over(request))
         return web.Response(status=101)
 

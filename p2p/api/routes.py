@@ -42,7 +42,7 @@ from p2p.exchange.refs import ChunkList, ManifestPage, RunRef
 from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
 from p2p.exchange.spread_plans import ChainParentRequest, ChainParentResponse
 from p2p.membership.admission import Admitted, JoinRequest
-from p2p.membership.bootstrap import Adoption, Card
+from p2p.membership.bootstrap import Adoption, NodeInfo
 from p2p.membership.event_seal import SharedEvent
 from p2p.membership.heartbeat import HeartbeatResponse
 from p2p.membership.invitation import CreateTokensRequest, TokensResponse
@@ -424,9 +424,9 @@ ROUTES = (
     get("/admin/daemons", "the services running on this node", answers.DaemonsResponse, WATCHERS),
     post("/admin/daemons/{name}/{action}", "start, stop or restart a service", forms.EmptyBody, answers.DaemonResponse,
          forwarded=False),
-    get("/cluster/who", "the node's identity, and the cluster it belongs to or is waiting to join", Card, READERS),
+    get("/cluster/who", "the node's identity, and the cluster it belongs to or is waiting to join", NodeInfo, READERS),
     Route("POST", "/cluster/adopt", WATCHERS, "accept the id of a new cluster, if this node has accepted none yet",
-          Card, Adoption, queries=FROM),
+          NodeInfo, Adoption, queries=FROM),
     Route("POST", "/cluster/join", WATCHERS, "join the cluster, using a member record signed with the new node's key",
           Admitted, JoinRequest),
     Route("POST", "/cluster/reach", READERS, "test which addresses this node can reach the caller at",

@@ -53,13 +53,13 @@ class Recorder:
     """Answers by route, without a slash before them; `room_bytes` are left."""
 
     def __init__(
-        self, ask: Callable[[str], bytes], room_bytes: int, monotonic: Callable[[], float] = time.monotonic
+        self, ask: Callable[[str], bytes], free_bytes: int, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
         """`ask` returns the JSON of a GET request, or raises RingriftError."""
         self.responses: dict[str, bytes] = {}
         self.left_out = 0
         self.fetch = ask
-        self._room_bytes = room_bytes
+        self._free_bytes = free_bytes
         self._monotonic = monotonic
         self._end = monotonic() + RECORDING_S
 
@@ -81,10 +81,10 @@ class Recorder:
     def keep(self, route: str, content: bytes) -> bool:
         """Keep an answer if there is room."""
         size = len(page_part(route, content))
-        if size > self._room_bytes:
+        if size > self._free_bytes:
             self.left_out += 1
             return False
-        self._room_bytes -= size
+        self._free_bytes -= size
         self.responses[route] = content
         return True
 

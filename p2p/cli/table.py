@@ -63,13 +63,13 @@ def _text(cell: object) -> str:
     return NOTHING if cell is None else one_line(str(cell), CELL_CHARS_MAX)
 
 
-def _widths(columns: Sequence[Sequence[str]], room: int) -> list[int] | None:
+def _widths(columns: Sequence[Sequence[str]], width_max: int) -> list[int] | None:
     """Room for the longest word of each column, and the rest for longer cells; None if the words do not fit."""
     widths = [min(WORD_MAX, max(cell_len(word) for cell in it for word in cell.split())) for it in columns]
-    if sum(widths) > room:
+    if sum(widths) > width_max:
         return None
     wanted = [max(cell_len(line) for cell in it for line in cell.splitlines()) for it in columns]
     modest_first = sorted(range(len(columns)), key=lambda it: wanted[it] - widths[it])
     for served, column in enumerate(modest_first):
-        widths[column] = min(wanted[column], widths[column] + (room - sum(widths)) // (len(columns) - served))
+        widths[column] = min(wanted[column], widths[column] + (width_max - sum(widths)) // (len(columns) - served))
     return widths

@@ -12,7 +12,7 @@ from ringrift_core.errors import InvalidArgumentError
 WAITING_MAX = 4096  # proposals without an answer
 WAITING_BYTES_MAX = 8 << 20
 OVERHEAD_BYTES = 8  # allowance per body for its encoding
-ENTRY_ROOM_BYTES = ENTRY_BYTES_MAX - 64
+ENTRY_CAPACITY_BYTES = ENTRY_BYTES_MAX - 64
 REASONS: dict[int, tuple[str, bool]] = {  # why a proposal has failed, and whether it may be in the log nevertheless
     FAIL_REASON.QUEUE_FULL: ("too many commands are waiting at the leader; try again", False),
     FAIL_REASON.DISCARDED: ("the leader changed before the command was committed; try again", False),
@@ -61,14 +61,14 @@ class Proposals:
     def submit_to(self, submit: Callable[[bytes, OnOutcome], None]) -> None:
         """Pass the queued bodies to `submit` in as few commands as possible, each with a callback for its outcome."""
         group: list[Proposal] = []
-        room = ENTRY_ROOM_BYTES
+        free_bytes = ENTRY_CAPACITY_BYTES
         for proposal in self._new:
             size = len(proposal.payload) + OVERHEAD_BYTES
-            if size > room:
+            if size > free_bytes:
                 submit(bodies_command([it.payload for it in group]), self._outcome_callback(group))
-                group, room = [], ENTRY_ROOM_BYTES
+                group, free_bytes = [], ENTRY_CAPACITY_BYTES
             group.append(proposal)
-            room -= size
+            free_bytes -= size
         if group:
             submit(bodies_command([it.payload for it in group]), self._outcome_callback(group))
         self._new = []

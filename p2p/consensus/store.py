@@ -334,15 +334,15 @@ def _frames(content: bytes) -> Iterator[list[bytes]]:
     step = RECORD_BYTES_MAX - 1
     starts = range(0, len(content), step)
     group: list[bytes] = []
-    room = FRAME_BYTES_MAX
+    free_bytes = FRAME_BYTES_MAX
     for start in starts:
         bits = FIRST * (start == 0) | LAST * (start == starts[-1])
         record = bytes([bits]) + content[start : start + step]
-        if len(record) + LENGTH.size > room:
+        if len(record) + LENGTH.size > free_bytes:
             yield group
-            group, room = [], FRAME_BYTES_MAX
+            group, free_bytes = [], FRAME_BYTES_MAX
         group.append(record)
-        room -= len(record) + LENGTH.size
+        free_bytes -= len(record) + LENGTH.size
     yield group
 
 

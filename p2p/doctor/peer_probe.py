@@ -12,7 +12,7 @@ from pydantic import ValidationError
 from config.changes import Values, describe_differences, find_ignored
 from managers.state.line import one_line
 from p2p.doctor.facts import PeerFacts
-from p2p.membership.bootstrap import Card
+from p2p.membership.bootstrap import NodeInfo
 from p2p.net.http_client import HttpClient
 from p2p.net.node_errors import fault_in, why_no_connection
 from p2p.net.path_probe import PathProbe
@@ -110,12 +110,12 @@ async def cluster_found(http: HttpClient, address: str, token: str | None) -> st
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
     try:
         async with await http.send("GET", address, "/cluster/who", limits=LIMITS, headers=headers) as response:
-            card = Card.model_validate_json(await response.content.read(RESPONSE_BYTES_MAX))
+            info = NodeInfo.model_validate_json(await response.content.read(RESPONSE_BYTES_MAX))
     except TimeoutError:
         raise
     except (aiohttp.ClientError, OSError, ValidationError):
         return ""
-    return card.cluster_id or ("" if card.adopted is None else card.adopted.cluster_id)
+    return info.cluster_id or ("" if info.adopted is None else info.adopted.cluster_id)
 
 
 async def compare_settings(http: HttpClient, address: str, token: str | None, explicit: Values) -> str:

@@ -131,8 +131,8 @@ class Fetcher:
                 beside = await self._manifest(wanted, holders)
         problems: dict[str, str] = {}  # what was wrong, by holder
         async for content, group in self._groups(wanted, holders, problems):
-            room = self._folder.incoming_nets if kind == "net" else self._folder.incoming
-            file = PartialFile(room, sha256, content)
+            folder = self._folder.incoming_nets if kind == "net" else self._folder.incoming
+            file = PartialFile(folder, sha256, content)
             async with self.arriving.receive(file, lingers=kind == "net") as arriving:
                 if kind == "net" and self._plans is not None and wanted.strategy != "broadcast":
                     is_ephemeral = wanted.strategy == "ephemeral"

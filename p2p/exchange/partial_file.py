@@ -15,7 +15,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.storage import ADVICE, FLUSHED_BYTES, make_folder, move_whole, sync_file
 
 SUFFIX = ".part"
-ROOM_FACTOR = 2  # this many times the size must be free before a download begins
+FREE_SPACE_FACTOR = 2  # this many times the size must be free before a download begins
 
 
 class PartialFile:
@@ -32,7 +32,7 @@ class PartialFile:
         make_folder(self.path.parent)
         with _disk(self.path):
             known = self.path.stat().st_size if self.path.exists() else 0
-            self._make_room(known)
+            self._require_free_space(known)
             with self.path.open("ab") as file:
                 file.truncate(self.content.size_bytes)
             with self.path.open("rb") as file:
@@ -70,8 +70,8 @@ class PartialFile:
     def _right(self, index: int, chunk: bytes) -> bool:
         return index < len(self.content.chunks) and hashlib.sha256(chunk).hexdigest() == self.content.chunks[index]
 
-    def _make_room(self, known: int) -> None:
-        free, needed = shutil.disk_usage(self.path.parent).free, ROOM_FACTOR * self.content.size_bytes - known
+    def _require_free_space(self, known: int) -> None:
+        free, needed = shutil.disk_usage(self.path.parent).free, FREE_SPACE_FACTOR * self.content.size_bytes - known
         if free < needed:
             raise StorageError(
                 f"{self.path.parent}: {free >> 20} MiB free, but {needed >> 20} are needed for a file of "

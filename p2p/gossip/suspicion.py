@@ -18,8 +18,8 @@ class Suspicion:
 
     def accuse(self, accusers: Iterable[int]) -> bool:
         """Add members that share the suspicion, as many as can matter; return whether any was added."""
-        room = self._expected + 1 - len(self.accusers)
-        new = tuple(dict.fromkeys(it for it in accusers if it not in self.accusers))[: max(0, room)]
+        capacity = self._expected + 1 - len(self.accusers)
+        new = tuple(dict.fromkeys(it for it in accusers if it not in self.accusers))[: max(0, capacity)]
         self.accusers += new
         return bool(new)
 

@@ -20,7 +20,7 @@ from managers.state.commands import Join
 from managers.state.members import MEMBERS_MAX, Member
 from managers.state.record import Address, ClusterId, Count, PublicKey, StateRecord, Text
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.membership.bootstrap import LIFE_BYTES, Card, NodeName, admitting_nodes, contacts_in
+from p2p.membership.bootstrap import LIFE_BYTES, NodeInfo, NodeName, admitting_nodes, contacts_in
 from p2p.membership.budget import Rate, SiteBudget
 from p2p.net.envelope import NONCE_BYTES, TIMESTAMP
 from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify
@@ -53,7 +53,7 @@ class JoinRequest(StateRecord):
     signature: Annotated[str, Field(max_length=86)]
 
 
-class MemberCard(StateRecord):
+class MemberInfo(StateRecord):
     """A member's addresses and key, and whether it votes."""
 
     node: NodeName
@@ -71,7 +71,7 @@ class Admitted(StateRecord):
     version: Count
     session: Count
     voters: tuple[NodeName, ...]
-    members: Annotated[tuple[MemberCard, ...], Field(max_length=MEMBERS_LISTED_MAX)]  # voters first; no guests
+    members: Annotated[tuple[MemberInfo, ...], Field(max_length=MEMBERS_LISTED_MAX)]  # voters first; no guests
     wall: float
     remarks: tuple[Text, ...] = ()
 
@@ -116,10 +116,10 @@ class Admission:
         self._nonces: OrderedDict[str, float] = OrderedDict()
         self._budget = SiteBudget(SITE, ALL, monotonic())
 
-    def card(self) -> Card:
+    def node_info(self) -> NodeInfo:
         """This node's name and cluster id, and the members that admit nodes, with addresses."""
         name, state = self._node.name, self._node.state
-        return Card(node=name, life=self._life, cluster_id=state.cluster_id or None, contacts=contacts_in(state))
+        return NodeInfo(node=name, life=self._life, cluster_id=state.cluster_id or None, contacts=contacts_in(state))
 
     async def admit(self, request: JoinRequest, address: str, schema: int = SCHEMA_NEWEST) -> Admitted:
         """Check a request that came from `address` and add the node to the cluster; AdmissionRefused if that fails.
@@ -141,7 +141,7 @@ class Admission:
             version=self._node.consensus.version,
             session=record.session,
             voters=state.voters,
-            members=tuple(_cards(state)),
+            members=tuple(_list_member_infos(state)),
             wall=self._wall(),
             remarks=()
             if record.rules == RULES_DIGEST
@@ -227,14 +227,14 @@ def _protocol(record: Join) -> Refusal | None:
     return None
 
 
-def _cards(state: ClusterState) -> list[MemberCard]:
+def _list_member_infos(state: ClusterState) -> list[MemberInfo]:
     first = admitting_nodes(state)
     names = [*first, *(node for node in state.members if node not in first and not state.is_guest(node))][
         :MEMBERS_LISTED_MAX
     ]
     members: Mapping[str, Member] = state.members
     return [
-        MemberCard(
+        MemberInfo(
             node=node, addresses=members[node].addresses, public_key=members[node].public_key, voter=node in first
         )
         for node in names

@@ -50,7 +50,7 @@ class Adoption(StateRecord):
     proposer: NodeName
 
 
-class Card(StateRecord):
+class NodeInfo(StateRecord):
     """A node's name, the cluster that it is in or has adopted, and voters that can be asked to admit a node."""
 
     node: NodeName
@@ -90,7 +90,7 @@ class Heard:
     """A peer has answered an `QueryPeer` with its card."""
 
     address: str
-    card: Card
+    info: NodeInfo
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +103,7 @@ class Missed:
 
 @dataclass(frozen=True, slots=True)
 class ProposalReceived:
-    """A node that has adopted a cluster id proposes it to this one; the answer, `SendCard`, has the same `ticket`."""
+    """A node that has adopted a cluster id proposes it to this one; the answer, `SendNodeInfo`, has the same `ticket`."""
 
     adoption: Adoption
     ticket: int
@@ -146,11 +146,11 @@ class Keep:
 
 
 @dataclass(frozen=True, slots=True)
-class SendCard:
+class SendNodeInfo:
     """Send this node's card to the node that proposed an id with this ticket."""
 
     ticket: int
-    card: Card
+    info: NodeInfo
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,7 +165,7 @@ class Enter:
     entry: Entry
 
 
-Effect = QueryPeer | Keep | SendCard | Locate | Enter
+Effect = QueryPeer | Keep | SendNodeInfo | Locate | Enter
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,7 +202,7 @@ class _Peer:
 
     queried_s: float | None = None
     heard_s: float | None = None
-    card: Card | None = None
+    info: NodeInfo | None = None
     missed: str = ""
 
 
@@ -247,22 +247,22 @@ class Bootstrap:
     @property
     def answering(self) -> tuple[str, ...]:
         """Addresses at which other nodes have answered."""
-        return tuple(address for address, peer in self._peers.items() if peer.card is not None)
+        return tuple(address for address, peer in self._peers.items() if peer.info is not None)
 
     @property
-    def card(self) -> Card:
+    def node_info(self) -> NodeInfo:
         """This node's card; an adoption is on it only once it is on the disk."""
-        return Card(node=self.inputs.node, life=self.inputs.life, adopted=self.adopted)
+        return NodeInfo(node=self.inputs.node, life=self.inputs.life, adopted=self.adopted)
 
     def step(self, now: float, event: Event) -> list[Effect]:
         """Process an event; return the effects to carry out."""
         effects: list[Effect] = []
         match event:
-            case Heard(address, card) if (card.node, card.life) == (self.inputs.node, self.inputs.life):
+            case Heard(address, info) if (info.node, info.life) == (self.inputs.node, self.inputs.life):
                 self.own.add(address)
                 self._peers.pop(address, None)
-            case Heard(address, card) if (peer := self._peers.get(address)) is not None:
-                peer.card, peer.heard_s, peer.missed = card, now, ""
+            case Heard(address, info) if (peer := self._peers.get(address)) is not None:
+                peer.info, peer.heard_s, peer.missed = info, now, ""
             case Missed(address, why) if (peer := self._peers.get(address)) is not None:
                 peer.missed = why
             case ProposalReceived(adoption, ticket, address):
@@ -273,7 +273,7 @@ class Bootstrap:
                 self.reached = reached
             case Kept(adoption) if adoption == self._keeping:
                 self.adopted, self._keeping, self._adopters = adoption, None, set()
-                effects += [SendCard(ticket, self.card) for ticket in self._tickets]
+                effects += [SendNodeInfo(ticket, self.node_info) for ticket in self._tickets]
                 self._tickets = []
             case _:
                 pass
@@ -287,7 +287,7 @@ class Bootstrap:
             self._tickets.append(ticket)
             return []
         if self.adopted is not None or self.entered is not None or self.expect == 0:
-            return [SendCard(ticket, self.card)]
+            return [SendNodeInfo(ticket, self.node_info)]
         self._tickets.append(ticket)
         return self._keep(adoption)
 
@@ -298,14 +298,14 @@ class Bootstrap:
     # ---- what to do ----
 
     def _decide(self, now: float) -> list[Effect]:
-        cards = self._others(now)
-        clusters = {card.cluster_id for card in cards.values() if card.cluster_id is not None}
+        infos = self._others(now)
+        clusters = {info.cluster_id for info in infos.values() if info.cluster_id is not None}
         if clusters:
-            return self._join(clusters, cards, now) or self._query_due_peers(now, None)
+            return self._join(clusters, infos, now) or self._query_due_peers(now, None)
         if self.adopted is not None and self.adopted.proposer == self.inputs.node:
-            return self._found(self.adopted) or self._give_up(cards) or self._query_due_peers(now, self.adopted)
-        if self.adopted is not None and self._given_up(self.adopted, cards):
-            theirs = cards[self.adopted.proposer].adopted
+            return self._found(self.adopted) or self._give_up(infos) or self._query_due_peers(now, self.adopted)
+        if self.adopted is not None and self._given_up(self.adopted, infos):
+            theirs = infos[self.adopted.proposer].adopted
             return self._query_due_peers(now, None) if theirs is None else self._keep(theirs)
         if self.adopted is not None:
             self.waits_for = (
@@ -314,20 +314,20 @@ class Bootstrap:
             )
         elif self.expect == 0:
             self.waits_for = f"for its peers to form a cluster{self._unreached()}"
-        elif self._may_propose(cards, now):
-            return self._propose(cards) or self._query_due_peers(now, None)
+        elif self._may_propose(infos, now):
+            return self._propose(infos) or self._query_due_peers(now, None)
         return self._query_due_peers(now, self.adopted)
 
-    def _others(self, now: float) -> Mapping[str, Card]:
+    def _others(self, now: float) -> Mapping[str, NodeInfo]:
         """The latest cards of other nodes, by name."""
-        found: dict[str, tuple[float, Card]] = {}
+        found: dict[str, tuple[float, NodeInfo]] = {}
         for peer in self._peers.values():
-            if peer.card is None or peer.heard_s is None or now - peer.heard_s > self.timing.fresh_s:
+            if peer.info is None or peer.heard_s is None or now - peer.heard_s > self.timing.fresh_s:
                 continue
-            known = found.get(peer.card.node)
-            if peer.card.node != self.inputs.node and (known is None or known[0] < peer.heard_s):
-                found[peer.card.node] = peer.heard_s, peer.card
-        return {node: card for node, (_, card) in found.items()}
+            known = found.get(peer.info.node)
+            if peer.info.node != self.inputs.node and (known is None or known[0] < peer.heard_s):
+                found[peer.info.node] = peer.heard_s, peer.info
+        return {node: info for node, (_, info) in found.items()}
 
     @property
     def namesake(self) -> str | None:
@@ -336,31 +336,31 @@ class Bootstrap:
             (
                 address
                 for address, peer in self._peers.items()
-                if peer.card is not None and peer.card.node == self.inputs.node and peer.card.life != self.inputs.life
+                if peer.info is not None and peer.info.node == self.inputs.node and peer.info.life != self.inputs.life
             ),
             None,
         )
 
-    def _give_up(self, cards: Mapping[str, Card]) -> list[Effect]:
+    def _give_up(self, infos: Mapping[str, NodeInfo]) -> list[Effect]:
         """Adopt the id of the proposer with the smallest name and give up the own one, unless this node is first."""
-        theirs = [card.adopted for node, card in cards.items() if card.adopted and card.adopted.proposer == node]
+        theirs = [info.adopted for node, info in infos.items() if info.adopted and info.adopted.proposer == node]
         first = min(theirs, key=lambda it: it.proposer, default=None)
         return [] if first is None or first.proposer > self.inputs.node else self._keep(first)
 
-    def _given_up(self, adopted: Adoption, cards: Mapping[str, Card]) -> bool:
+    def _given_up(self, adopted: Adoption, infos: Mapping[str, NodeInfo]) -> bool:
         """Whether the cluster of an adopted id will never be founded.
 
         So it is when this node proposed it and has not founded it, or when its proposer has adopted another id.
         """
-        card = cards.get(adopted.proposer)
-        if adopted.proposer == self.inputs.node or card is None:
+        info = infos.get(adopted.proposer)
+        if adopted.proposer == self.inputs.node or info is None:
             return adopted.proposer == self.inputs.node
-        elsewhere = {card.cluster_id, card.adopted and card.adopted.cluster_id} - {None}
+        elsewhere = {info.cluster_id, info.adopted and info.adopted.cluster_id} - {None}
         return bool(elsewhere) and adopted.cluster_id not in elsewhere
 
-    def _join(self, clusters: set[str], cards: Mapping[str, Card], now: float) -> list[Effect]:
+    def _join(self, clusters: set[str], infos: Mapping[str, NodeInfo], now: float) -> list[Effect]:
         """Join the cluster of a peer, unless peers are in two, or this node's adopted id may still be founded."""
-        free = self.adopted is None or (self.adopted.cluster_id not in clusters and self._given_up(self.adopted, cards))
+        free = self.adopted is None or (self.adopted.cluster_id not in clusters and self._given_up(self.adopted, infos))
         wanted = sorted(clusters) if free or self.adopted is None else [self.adopted.cluster_id]
         if len(wanted) > 1 or wanted[0] not in clusters:
             found = ", ".join(sorted(clusters))
@@ -371,22 +371,22 @@ class Bootstrap:
             self.waits_for = "for its peers to respond"
             return []
         if free:
-            member = next(node for node, card in cards.items() if card.cluster_id == wanted[0])
+            member = next(node for node, info in infos.items() if info.cluster_id == wanted[0])
             return self._keep(Adoption(cluster_id=wanted[0], proposer=member))
         contacts: dict[str, Contact] = {}
         for address, peer in self._peers.items():
-            if peer.card is not None and peer.card.cluster_id == wanted[0] and peer.heard_s is not None:
-                if now - peer.heard_s <= self.timing.fresh_s and peer.card.node != self.inputs.node:
-                    contacts.setdefault(peer.card.node, Contact(node=peer.card.node, address=address))
-                for contact in peer.card.contacts:
+            if peer.info is not None and peer.info.cluster_id == wanted[0] and peer.heard_s is not None:
+                if now - peer.heard_s <= self.timing.fresh_s and peer.info.node != self.inputs.node:
+                    contacts.setdefault(peer.info.node, Contact(node=peer.info.node, address=address))
+                for contact in peer.info.contacts:
                     contacts.setdefault(contact.node, contact)
         return self._enter(Entry(EntryKind.FOLLOWER, wanted[0], tuple(contacts.values())[:CONTACTS_MAX]))
 
     def _found(self, adopted: Adoption) -> list[Effect]:
         """Found the cluster when enough nodes have adopted its id; those that are silent by now still count."""
-        cards = (peer.card for peer in self._peers.values() if peer.card is not None)
-        unreached = {it for it in self._adopters if (peer := self._peers.get(it)) is not None and peer.card is None}
-        adopters = {self.inputs.node} | unreached | {card.node for card in cards if card.adopted == adopted}
+        infos = (peer.info for peer in self._peers.values() if peer.info is not None)
+        unreached = {it for it in self._adopters if (peer := self._peers.get(it)) is not None and peer.info is None}
+        adopters = {self.inputs.node} | unreached | {info.node for info in infos if info.adopted == adopted}
         if 0 < self.expect <= len(adopters):
             return self._enter(Entry(EntryKind.FOUNDER, adopted.cluster_id))
         self.waits_for = (
@@ -395,9 +395,9 @@ class Bootstrap:
         )
         return []
 
-    def _may_propose(self, cards: Mapping[str, Card], now: float) -> bool:
+    def _may_propose(self, infos: Mapping[str, NodeInfo], now: float) -> bool:
         """Whether it is this node's turn to propose an id."""
-        blank = sorted({self.inputs.node} | {node for node, card in cards.items() if card.adopted is None})
+        blank = sorted({self.inputs.node} | {node for node, info in infos.items() if info.adopted is None})
         if len(blank) < self.expect or self._unasked:
             self._turn.since_s = None
             self.waits_for = (
@@ -408,21 +408,21 @@ class Bootstrap:
         if self._turn.since_s is None:
             self._turn.since_s = now
         rank = blank.index(self.inputs.node)
-        if any(card.adopted is not None for card in cards.values()):
+        if any(info.adopted is not None for info in infos.values()):
             rank += 1  # another node is already proposing
         self.waits_for = f"for {blank[0]} to propose a cluster"
         rank += any(peer.heard_s is None for peer in self._peers.values())  # it may be about to come
         turn_s = 0.0 if rank == 0 else (rank + self.inputs.chance / 2) * self.timing.turn_s
         return now - self._turn.since_s >= turn_s
 
-    def _propose(self, cards: Mapping[str, Card]) -> list[Effect]:
+    def _propose(self, infos: Mapping[str, NodeInfo]) -> list[Effect]:
         """Propose an id, on behalf of a peer if no other node reaches this one."""
         proposer = self.inputs.node
-        if cards and self.reached is None:
+        if infos and self.reached is None:
             located, self._locating = self._locating, True
             return [] if located else [Locate()]
-        if cards and not self.reached:
-            blank = [node for node, card in cards.items() if card.adopted is None]
+        if infos and not self.reached:
+            blank = [node for node, info in infos.items() if info.adopted is None]
             if not blank:
                 return []
             proposer = min(blank)
@@ -447,7 +447,7 @@ class Bootstrap:
             peer.queried_s = now
         proposer = None if adoption is None else adoption.proposer
         return [
-            QueryPeer(address, adoption if proposer in {self.inputs.node, peer.card and peer.card.node} else None)
+            QueryPeer(address, adoption if proposer in {self.inputs.node, peer.info and peer.info.node} else None)
             for address, peer in due
         ]
 

@@ -25,7 +25,6 @@ from p2p.membership.bootstrap import (
     CONTACTS_MAX,
     Adoption,
     Bootstrap,
-    Card,
     Contact,
     Enter,
     Entry,
@@ -37,9 +36,10 @@ from p2p.membership.bootstrap import (
     Locate,
     Located,
     Missed,
+    NodeInfo,
     ProposalReceived,
     QueryPeer,
-    SendCard,
+    SendNodeInfo,
     TimePassed,
 )
 from p2p.membership.peer_calls import PeerError
@@ -66,10 +66,10 @@ logger = logging.getLogger(__name__)
 class Peers(Protocol):
     """Calls by address (peer_calls.py)."""
 
-    async def who(self, address: str) -> Card:
+    async def who(self, address: str) -> NodeInfo:
         """Request a peer's card; PeerError if it does not respond."""
 
-    async def adopt(self, address: str, adoption: Adoption, own: str) -> Card:
+    async def adopt(self, address: str, adoption: Adoption, own: str) -> NodeInfo:
         """Propose a cluster id to a peer; `own` is the address by which lists of peers name this node."""
 
     async def join(self, address: str, request: JoinRequest) -> Admitted:
@@ -124,7 +124,7 @@ class JoinService:
         self._peers = peers
         self._newcomer = newcomer
         self._events: asyncio.Queue[Event] = asyncio.Queue(EVENTS_MAX)
-        self._tickets: dict[int, asyncio.Future[Card]] = {}
+        self._tickets: dict[int, asyncio.Future[NodeInfo]] = {}
         self._ticket = 0
         self._querying: set[str] = set()
         self._group = asyncio.TaskGroup()
@@ -159,7 +159,7 @@ class JoinService:
             )
 
         async def who(_request: web.Request) -> web.Response:
-            return json_response(self._core.card)
+            return json_response(self._core.node_info)
 
         async def adopt(request: web.Request) -> web.Response:
             return json_response(await self.proposed(await body_of(request, Adoption), request.query.get("from", "")))
@@ -172,7 +172,7 @@ class JoinService:
             "POST /cluster/adopt": adopt,
         }
 
-    async def proposed(self, adoption: Adoption, address: str = "") -> Card:
+    async def proposed(self, adoption: Adoption, address: str = "") -> NodeInfo:
         """Process a cluster id that another node proposes; return this node's card once its content is on the disk.
 
         `address` is that by which lists of peers name the other node; "" if it does not know.
@@ -181,7 +181,7 @@ class JoinService:
             raise BusyError("too many cluster id proposals are pending on this node; try again later")
         self._ticket += 1
         ticket = self._ticket
-        response: asyncio.Future[Card] = asyncio.get_running_loop().create_future()
+        response: asyncio.Future[NodeInfo] = asyncio.get_running_loop().create_future()
         self._tickets[ticket] = response
         try:
             self._events.put_nowait(ProposalReceived(adoption, ticket, address))
@@ -250,8 +250,8 @@ class JoinService:
                         self._spawn(self._query_peer(effect))
                     case Locate():
                         self._spawn(self._locate())
-                    case SendCard(ticket, card) if (response := self._tickets.get(ticket)) and not response.done():
-                        response.set_result(card)
+                    case SendNodeInfo(ticket, info) if (response := self._tickets.get(ticket)) and not response.done():
+                        response.set_result(info)
                     case Enter(entry):
                         entered.set_result(entry)
                     case _:
@@ -261,10 +261,10 @@ class JoinService:
     async def _query_peer(self, query: QueryPeer) -> None:
         try:
             if query.adoption is None:
-                card = await self._peers.who(query.address)
+                info = await self._peers.who(query.address)
             else:
-                card = await self._peers.adopt(query.address, query.adoption, self._core.inputs.address)
-            event: Event = Heard(query.address, card)
+                info = await self._peers.adopt(query.address, query.adoption, self._core.inputs.address)
+            event: Event = Heard(query.address, info)
         except PeerError as error:
             event = Missed(query.address, str(error))
         finally:
@@ -333,10 +333,10 @@ class JoinService:
         found = {contact.node: contact for contact in contacts}
         for contact in contacts:
             try:
-                card = await self._peers.who(contact.address)
+                info = await self._peers.who(contact.address)
             except PeerError:
                 continue
-            for named in card.contacts:
+            for named in info.contacts:
                 found.setdefault(named.node, named)
         return tuple(found.values())[:CONTACTS_MAX]
 
@@ -345,7 +345,7 @@ def _contacts_of(admitted: Admitted, contacted: Contact) -> tuple[Contact, ...]:
     """The contacts for later requests, voters first; that of the admitting member has the address that worked."""
     found = {contacted.node: contacted}
     # Earlier releases also list guests, which must not see the cluster token.
-    for member in (card for card in admitted.members if not is_listed_as_guest(card.node)):
+    for member in (info for info in admitted.members if not is_listed_as_guest(info.node)):
         for address in member.addresses[:1]:
             found.setdefault(member.node, Contact(node=member.node, address=address))
     votes = {member.node for member in admitted.members if member.voter}

@@ -13,7 +13,7 @@ from pydantic import BaseModel, ValidationError
 
 from managers.state.line import one_line
 from p2p.membership.admission import Admitted, JoinRequest
-from p2p.membership.bootstrap import Adoption, Card
+from p2p.membership.bootstrap import Adoption, NodeInfo
 from p2p.membership.reach import DialBackRequest, KeyProofRequest, Proof, Reached
 from p2p.net.credentials import CLUSTER_VARIABLE, Credentials
 from p2p.net.http_client import HttpClient
@@ -59,16 +59,16 @@ class PeerCalls:
     async def __aexit__(self, *_: object) -> None:
         await self._http.__aexit__()
 
-    async def who(self, address: str) -> Card:
+    async def who(self, address: str) -> NodeInfo:
         """Request a peer's card: its name and its cluster."""
-        return await self._request("GET", address, "/cluster/who", None, Card, RESPONSE_S)
+        return await self._request("GET", address, "/cluster/who", None, NodeInfo, RESPONSE_S)
 
-    async def adopt(self, address: str, adoption: Adoption, own: str) -> Card:
+    async def adopt(self, address: str, adoption: Adoption, own: str) -> NodeInfo:
         """Propose a cluster id to a peer; the card in its answer has the id that it has adopted.
 
         `own` is the address by which lists of peers name this node.
         """
-        return await self._request("POST", address, f"/cluster/adopt?from={quote(own)}", adoption, Card, RESPONSE_S)
+        return await self._request("POST", address, f"/cluster/adopt?from={quote(own)}", adoption, NodeInfo, RESPONSE_S)
 
     async def join(self, address: str, request: JoinRequest) -> Admitted:
         """Ask a member to admit this node."""

@@ -14,7 +14,7 @@ from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import every
 from managers.runtime.service import Beat
 from managers.state.ports import StateSource
-from p2p.membership.bootstrap import Card
+from p2p.membership.bootstrap import NodeInfo
 from p2p.membership.peer_calls import PeerError
 from p2p.net.unreached import TLS_FAULTS
 
@@ -30,7 +30,7 @@ logger = logging.getLogger(__name__)
 class NodeInfoClient(Protocol):
     """Calls by address (peer_calls.py)."""
 
-    async def who(self, address: str) -> Card:
+    async def who(self, address: str) -> NodeInfo:
         """Request a peer's card; PeerError if it does not respond."""
 
 
@@ -63,10 +63,10 @@ class PeerWatch:
                 return ""
             async with gate:
                 try:
-                    card = await client.who(address)
-                    if card.cluster_id is not None and card.cluster_id == self._source.state.cluster_id:
+                    info = await client.who(address)
+                    if info.cluster_id is not None and info.cluster_id == self._source.state.cluster_id:
                         self._spared[address] = SETTLED_POLLS - 1
-                    return self._against(address, card)
+                    return self._against(address, info)
                 except PeerError as error:
                     return str(error) if error.code in TLS_FAULTS else ""
 
@@ -83,13 +83,13 @@ class PeerWatch:
                 logger.error("%s", condition.summary)
         self.conditions = conditions
 
-    def _against(self, address: str, card: Card) -> str:
+    def _against(self, address: str, info: NodeInfo) -> str:
         """The warning about a peer that is in another cluster; "" if it is in this one, or in none yet."""
         own = self._source.state.cluster_id
-        theirs = card.cluster_id or (None if card.adopted is None else card.adopted.cluster_id)
-        if not own or theirs in {None, own} or card.node == self._node:
+        theirs = info.cluster_id or (None if info.adopted is None else info.adopted.cluster_id)
+        if not own or theirs in {None, own} or info.node == self._node:
             return ""
         return (
-            f"waiting for your decision: the peer {address} ({card.node}) is in the cluster {theirs}, but this "
+            f"waiting for your decision: the peer {address} ({info.node}) is in the cluster {theirs}, but this "
             f"node is in {own}; clusters are never merged"
         )

@@ -112,7 +112,7 @@ class Relay:
                 for connection in list(node.parked):
                     self._drop(node, connection)
 
-    def check_room(self) -> None:
+    def check_capacity(self) -> None:
         """BusyError if no more connections can be parked."""
         if self._streams is None or sum(len(it.parked) for it in self._nodes.values()) >= PARKED_MAX:
             raise BusyError("this relay cannot hold any more standby connections")

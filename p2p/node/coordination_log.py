@@ -66,7 +66,7 @@ def logging_to(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> Ite
     finally:
         root.removeHandler(handler)
         root.setLevel(before)
-        handler.make_room()
+        handler.drop_one_if_full()
         stopping = threading.Thread(target=listener.stop, daemon=True, name="end of the log")
         stopping.start()
         stopping.join(END_S)
@@ -155,7 +155,7 @@ class BoundedHandler(QueueHandler):
         else:
             self.lost = 0
 
-    def make_room(self) -> None:
+    def drop_one_if_full(self) -> None:
         """Drop one record if the queue is full (the disk may hang): the listener's stop signal needs a place."""
         if self._waiting.full():
             self._waiting.get_nowait()

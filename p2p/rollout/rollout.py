@@ -88,10 +88,10 @@ async def _on_each(
     machines: Sequence[RolloutTarget], act: Callable[[RolloutTarget], Awaitable[Done]]
 ) -> tuple[dict[str, Done], list[str]]:
     """The results by name, and what went wrong."""
-    results, faults, room = dict[str, Done](), list[str](), asyncio.Semaphore(LOGINS_MAX)
+    results, faults, slots = dict[str, Done](), list[str](), asyncio.Semaphore(LOGINS_MAX)
 
     async def one(machine: RolloutTarget) -> None:
-        async with room:
+        async with slots:
             try:
                 results[machine.name] = await act(machine)
             except RingriftError as error:

@@ -49,10 +49,10 @@ def scale_from_zero(values: Sequence[float], start: float, end: float) -> Scale:
     return Scale(0.0 if min(values) <= 0 else knee * 0.8, high * 1.2, start, end, knee)
 
 
-def scale_around(values: Sequence[float], start: float, end: float, room: float) -> Scale:
-    """A linear axis with `room` (a share of the range of values) below the least and above the greatest value."""
+def scale_around(values: Sequence[float], start: float, end: float, padding: float) -> Scale:
+    """A linear axis with `padding` (a share of the range of values) below the least and above the greatest value."""
     low, high = min(values), max(values)
-    spare = (high - low) * room or 1.0
+    spare = (high - low) * padding or 1.0
     return Scale(low - spare, high + spare, start, end)
 
 

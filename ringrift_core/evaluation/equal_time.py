@@ -144,7 +144,7 @@ def equal_sims(
     key: ConfigKey, one: NamedEvaluator, other: NamedEvaluator, seed: int, beat: Callable[[], None]
 ) -> tuple[int, int]:
     """Simulations that take both nets equally long: NET_SIMS for the slower one, as in a gauntlet."""
-    on_gpu = [net.evaluator for net in (one, other) if net.on_card and isinstance(net.evaluator, NetEvaluator)]
+    on_gpu = [net.evaluator for net in (one, other) if net.on_gpu and isinstance(net.evaluator, NetEvaluator)]
     costs = _gpu_costs(on_gpu, beat) if len(on_gpu) == 2 else _search_costs(key, (one, other), seed, beat)
     first, second = (round(NET_SIMS * min(max(costs) / cost, COST_RATIO_MAX)) for cost in costs)
     return first, second

@@ -77,7 +77,7 @@ class Series:
     @property
     def chunks_at_once(self) -> int:
         """How many consecutive chunks fill the batches of the device that runs the first agent's net."""
-        return GPU_CHUNKS if self.one.evaluator is not None and self.one.evaluator.on_card else 1
+        return GPU_CHUNKS if self.one.evaluator is not None and self.one.evaluator.on_gpu else 1
 
     def play(self, first: int, last: int) -> list[MatchGame]:
         """The games of the chunk with the blocks first .. last - 1; plays it unless it is stored."""

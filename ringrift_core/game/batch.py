@@ -26,7 +26,7 @@ Int8Array = npt.NDArray[np.int8]
 GameIndices = IntArray | Sequence[int] | None
 
 ONE_AT_A_TIME = Lock()
-FORCED_ROOM = 64  # forced decisions played per kernel call; longer runs take another call
+FORCED_PER_CALL = 64  # forced decisions played per kernel call; longer runs take another call
 GAMES_PER_THREAD = 64  # waking a thread for fewer games costs more than it saves, the more so on a busy machine
 CHUNKS_PER_THREAD = 4  # parallel tasks per thread, so that an uneven load still fills every core
 LEHMER_MODULUS = playout.LEHMER_MODULUS
@@ -245,7 +245,7 @@ class GameBatch:
     def advance(self, rows: GameIndices = None) -> Ragged:
         """Play forced decisions in each game up to its next real choice or end; return the ids played."""
         which = self._unique_indices(rows)
-        forced: Uint16Array = np.zeros((len(which), FORCED_ROOM), np.uint16)
+        forced: Uint16Array = np.zeros((len(which), FORCED_PER_CALL), np.uint16)
         played = np.zeros(len(which), np.int64)
         with kernel_threads(len(which)):
             drivers.advance_many(
@@ -257,7 +257,7 @@ class GameBatch:
                 jit.for_kernel(played),
             )
         ragged = self._gather(forced, np.arange(len(which)), played)
-        unfinished = np.flatnonzero(played == FORCED_ROOM)
+        unfinished = np.flatnonzero(played == FORCED_PER_CALL)
         if not len(unfinished):
             return ragged
         rest = self.advance(which[unfinished])

@@ -73,7 +73,7 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
                 selfplay.resume(take_unfinished(left, key, players, datetime.now(UTC).timestamp()))
         reported, pause = monotonic(), SelfplayPause()
         ticks = selfplay.play(numbers_of(spec))
-        for games in pause.between(ticks) if models[0].on_card else ticks:
+        for games in pause.between(ticks) if models[0].on_gpu else ticks:
             writer.add(games)
             if monotonic() - reported >= REPORT_EVERY_S:
                 reported = monotonic()
@@ -114,7 +114,7 @@ def seat_of(player: NamedEvaluator, spec: SelfplaySpec) -> SeatInfo:
 def games_in_play(spec: SelfplaySpec, player: NamedEvaluator, settings: SelfplaySettings, slots: int) -> GamesInPlay:
     """What decides how many games the job plays at the same time."""
     each = positions_per_game(ConfigKey.parse(spec.game), settings)
-    return GamesInPlay(slots, each, on_card=player.on_card, memory_bytes_max=spec.memory_bytes_max)
+    return GamesInPlay(slots, each, on_gpu=player.on_gpu, memory_bytes_max=spec.memory_bytes_max)
 
 
 def settings_of(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:

@@ -1,4 +1,4 @@
-"""CardNet: runs a net on a GPU.
+"""GpuNet: runs a net on a GPU.
 
 It is the only place that computes evaluations there. `NetEvaluator` looks the class up in this module at each use, so a
 test on a machine without a GPU can replace it: by a class with the same constructor, `__call__` and `computed_on`.
@@ -27,7 +27,7 @@ from ringrift_core.nn.net import Inputs, Net
 NetResult = tuple[npt.NDArray[np.float32], npt.NDArray[np.float32]]
 
 
-class CardNet:
+class GpuNet:
     """A copy of a net on a GPU; each batch takes one copy to the GPU and one wait."""
 
     def __init__(self, net: Net, device: torch.device, dtype: torch.dtype, *, compiled: bool = False) -> None:

@@ -15,7 +15,7 @@ ALIGNED_BYTES = 64  # each tensor of a block begins at a multiple of it
 
 def pack(arrays: Mapping[str, npt.NDArray[Any]], *, pinned: bool) -> Tensor:
     """Copy all arrays into one block of bytes, so that a single transfer moves them."""
-    block = torch.empty(sum(room(it) for it in arrays.values()), dtype=torch.uint8, pin_memory=pinned)
+    block = torch.empty(sum(aligned_size_bytes(it) for it in arrays.values()), dtype=torch.uint8, pin_memory=pinned)
     for name, view in unpack(block, arrays).items():
         view.copy_(torch.from_numpy(arrays[name]))
     return block
@@ -27,11 +27,11 @@ def unpack(block: Tensor, arrays: Mapping[str, npt.NDArray[Any]]) -> dict[str, T
     for name, array in arrays.items():
         part = block[first : first + array.nbytes]
         found[name] = part.view(torch.from_numpy(array).dtype).view(array.shape)
-        first += room(array)
+        first += aligned_size_bytes(array)
     return found
 
 
-def room(array: npt.NDArray[Any]) -> int:
+def aligned_size_bytes(array: npt.NDArray[Any]) -> int:
     """Bytes that an array takes in a block."""
     return -(-array.nbytes // ALIGNED_BYTES) * ALIGNED_BYTES
 

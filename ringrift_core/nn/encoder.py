@@ -16,7 +16,7 @@ from ringrift_core.nn.kernels import encode
 from ringrift_core.nn.tactics.kernels.observe import SCRATCH_ROWS, observe_tactics
 from ringrift_core.search.evaluator import Positions
 
-MEMBERS_ROOM = 4096  # initial room for the cells of lines and regions; it grows when needed
+MEMBERS_CAPACITY = 4096  # initial room for the cells of lines and regions; it grows when needed
 
 
 class Encoder:
@@ -28,7 +28,7 @@ class Encoder:
         self._board = board
         self._g = jit.for_kernel(board.flat)
         self._w = np.zeros((1, scratch_words(board)), np.int16)
-        self._room = MEMBERS_ROOM
+        self._capacity = MEMBERS_CAPACITY
         self._tactics_scratch = [
             np.zeros((rows, board.cell_count + 1), np.int64) for rows in (len(board.directions), SCRATCH_ROWS)
         ]
@@ -56,7 +56,7 @@ class Encoder:
 
     def _members(self, positions: Positions) -> tuple[npt.NDArray[np.int32], npt.NDArray[np.int32]]:
         while True:
-            of, cells = np.empty(self._room, np.int32), np.empty(self._room, np.int32)
+            of, cells = np.empty(self._capacity, np.int32), np.empty(self._capacity, np.int32)
             arrays = (
                 positions.states,
                 positions.rows,
@@ -67,6 +67,6 @@ class Encoder:
                 cells,
             )
             count = encode.list_members(self._g, *(jit.for_kernel(array) for array in arrays))
-            if count <= self._room:
+            if count <= self._capacity:
                 return of[:count], cells[:count]
-            self._room = 2 * count
+            self._capacity = 2 * count

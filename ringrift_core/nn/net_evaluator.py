@@ -63,7 +63,7 @@ class NetEvaluator:
     tuned_dtype: torch.dtype | None = None  # the fastest type, if measured; `dtype` differs if the net needs that
     computed_on: str = field(init=False, default="")  # device of the first evaluation: "cpu" or the UUID of a GPU
     _encoder: Encoder = field(init=False)
-    _card_net: "card_net.CardNet | None" = field(init=False, default=None)
+    _gpu_backend: "card_net.CardNet | None" = field(init=False, default=None)
     _cpu_net: CpuNet | None = field(init=False, default=None)
 
     def __post_init__(self) -> None:
@@ -80,9 +80,9 @@ class NetEvaluator:
 
     def _gpu_net(self) -> "card_net.CardNet":
         """The copy of the net on the GPU, created if there is none."""
-        if self._card_net is None:
-            self._card_net = card_net.CardNet(self.net, self.device, self.dtype, compiled=self.compiled)
-        return self._card_net
+        if self._gpu_backend is None:
+            self._gpu_backend = card_net.GpuNet(self.net, self.device, self.dtype, compiled=self.compiled)
+        return self._gpu_backend
 
     @property
     def precision(self) -> str:
@@ -92,7 +92,7 @@ class NetEvaluator:
     @property
     def compile_failed(self) -> bool:
         """Whether the net runs uncompiled despite `compiled`."""
-        return getattr(self._card_net, "compile_failed", False)
+        return getattr(self._gpu_backend, "compile_failed", False)
 
     @property
     def float_type(self) -> torch.dtype:
@@ -116,7 +116,7 @@ class NetEvaluator:
 
     def compile(self) -> None:
         """Use a compiled net from now on; the next call of `evaluate` compiles it."""
-        self.compiled, self._card_net = True, None
+        self.compiled, self._gpu_backend = True, None
 
     def load_weights(self, net: Net, dtype: torch.dtype) -> None:
         """Continue with another net; InvalidArgumentError unless it has the same game, size and version.
@@ -133,16 +133,16 @@ class NetEvaluator:
         self.net, self.dtype = net, dtype
         if self.device.type == CPU:
             self._build_backend()
-        elif self._card_net is not None and hasattr(self._card_net, "load_weights"):
-            self._card_net.load_weights(net)
+        elif self._gpu_backend is not None and hasattr(self._gpu_backend, "load_weights"):
+            self._gpu_backend.load_weights(net)
         else:
-            self._card_net = None
+            self._gpu_backend = None
 
     def release_memory(self) -> None:
         """Return the net's GPU memory to the driver; a later evaluation makes a new, uncompiled copy there."""
         if self.device.type == CPU:
             return
-        self._card_net = None
+        self._gpu_backend = None
         if self.compiled:
             self.compiled = False
             gc.collect()  # a compiled trunk is part of reference cycles

@@ -172,10 +172,10 @@ def wall() -> float:
     return datetime.now(UTC).timestamp()
 
 
-def serve(room: RequestHandler, requests: BinaryIO, responses: BinaryIO) -> None:
+def serve(handler: RequestHandler, requests: BinaryIO, responses: BinaryIO) -> None:
     """Answer requests until the input ends."""
     for line in requests:
-        status, content = room.handle(json.loads(line))
+        status, content = handler.handle(json.loads(line))
         responses.write(b"%d %d\n%s" % (status, len(content), content))
         responses.flush()
 
@@ -194,13 +194,13 @@ def main() -> None:
     responses = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # so that nothing else gets between the answers
     threading.excepthook = end_process
-    room = RequestHandler(json.loads(sys.argv[1]))
+    handler = RequestHandler(json.loads(sys.argv[1]))
     if can_cache() and not is_compiled(KernelSet.ALL):
-        room.missing = {part for part in KernelSet if not is_compiled(part)}
-        threading.Thread(target=room.compile, daemon=True).start()
-    threading.Thread(target=room.tables.run, daemon=True).start()
-    threading.Thread(target=room.studies.run, daemon=True).start()
-    serve(room, sys.stdin.buffer, responses)
+        handler.missing = {part for part in KernelSet if not is_compiled(part)}
+        threading.Thread(target=handler.compile, daemon=True).start()
+    threading.Thread(target=handler.tables.run, daemon=True).start()
+    threading.Thread(target=handler.studies.run, daemon=True).start()
+    serve(handler, sys.stdin.buffer, responses)
     os._exit(0)  # without waiting for a search
 
 

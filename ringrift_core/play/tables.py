@@ -140,7 +140,7 @@ class Tables:
         seats = tape.game.agent_of_seat  # a swap may be among the plies
         agents = [agents[seats.index(agent)] for agent in sorted(seats)]
         with self._lock:
-            self._make_room()
+            self._evict_idle_if_full()
             table = Table(new_id(), tape, agents, hints_by, self._wall())
             self._tables[table.id] = table
             return self._changed(table, 0)
@@ -258,7 +258,7 @@ class Tables:
             raise ConflictError(f"it is {table.to_move.info.name}'s turn")
         return table
 
-    def _make_room(self) -> None:
+    def _evict_idle_if_full(self) -> None:
         """Drop the longest-idle game if there are too many; BusyError if all are active."""
         if len(self._tables) < TABLES_MAX:
             return

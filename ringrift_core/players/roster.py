@@ -76,7 +76,7 @@ class NamedEvaluator:
         return getattr(self.evaluator, "computed_on", "")
 
     @property
-    def on_card(self) -> bool:
+    def on_gpu(self) -> bool:
         """Whether a GPU runs its net."""
         return runs_on_gpu(self.evaluator)
 

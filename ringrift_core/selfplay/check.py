@@ -104,21 +104,21 @@ def _manifest(path: Path) -> Manifest | None:
 def quarantine(path: Path, reason: str) -> Path:
     """Move a shard to `quarantine/` in its folder, with a file that gives the reason; returns its new path."""
     arrays = path.with_suffix(ARRAYS)
-    room = arrays.parent / QUARANTINE
-    make_folder(room)
-    target = room / arrays.name
+    folder = arrays.parent / QUARANTINE
+    make_folder(folder)
+    target = folder / arrays.name
     count = 1
     while any(target.with_suffix(ending).exists() for ending in (ARRAYS, MANIFEST)):
         count += 1
-        target = room / f"{arrays.stem}-{count}{ARRAYS}"
+        target = folder / f"{arrays.stem}-{count}{ARRAYS}"
     try:
         for ending in (MANIFEST, ARRAYS):  # manifest first: without it the arrays no longer count as a shard
             if arrays.with_suffix(ending).exists():
                 arrays.with_suffix(ending).rename(target.with_suffix(ending))
     except OSError as error:
-        raise StorageError(f"{arrays}: cannot be moved to {room}: {error.strerror}") from error
+        raise StorageError(f"{arrays}: cannot be moved to {folder}: {error.strerror}") from error
     note = {"form": "ringrift.quarantine/1", "shard": arrays.name, "reason": reason}
     write_whole(target.with_suffix(".reason.json"), (json.dumps(note, indent=1) + "\n").encode())
-    sync_folder(room)
+    sync_folder(folder)
     sync_folder(arrays.parent)
     return target

@@ -32,17 +32,17 @@ class GamesInPlay:
         slots: int,
         positions_per_game: float,
         *,
-        on_card: bool,
+        on_gpu: bool,
         memory_bytes_max: int | None = None,
         used_bytes: Callable[[], int] = lambda: int(psutil.Process().memory_info().rss),
     ) -> None:
         """`memory_bytes_max` is for the whole process, of which `used_bytes` tells what it uses now."""
-        self.count = min(slots, LEAST) if on_card else slots
+        self.count = min(slots, LEAST) if on_gpu else slots
         self._slots = slots
         self._positions_per_game = positions_per_game
         self._memory_bytes_max = memory_bytes_max
         self._used_bytes = used_bytes
-        self._on_gpu = on_card
+        self._on_gpu = on_gpu
         self._baseline_bytes, self._baseline_games = used_bytes(), 0
         self._most = self.count  # games so far, which the used memory is for
         self._evaluated, self._since = 0, 0.0

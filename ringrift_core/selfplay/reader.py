@@ -73,7 +73,7 @@ def searched_again(request: ShardReadRequest) -> Comparison:
         return Comparison()
     first, last = _choose_games(samples, number * LAST_SAMPLES, rng)
     compared, deadline = Comparison(), monotonic() + request.limit_s
-    batch = last - first if named.on_card else 1  # a GPU takes about as long for all games as for one
+    batch = last - first if named.on_gpu else 1  # a GPU takes about as long for all games as for one
     while first < last:
         began, batch = monotonic(), min(batch, BATCH_GAMES_MAX)
         compared += compare(shard, first, min(last, first + batch), named.evaluator, rng)

@@ -200,9 +200,9 @@ def _stems(folder: Path) -> Iterator[str]:
             yield stem
 
 
-def _quarantined(room: Path) -> Iterator[str]:
+def _quarantined(folder: Path) -> Iterator[str]:
     """The names of the shards in a quarantine, whose files may have a number or `.reason` after the name."""
-    for name in _names(room) if room.is_dir() else []:
+    for name in _names(folder) if folder.is_dir() else []:
         if STEM.fullmatch(name[:STEM_DIGITS]):
             yield name[:STEM_DIGITS]
 

@@ -77,12 +77,12 @@ class StepTimer:
         """Measure the speed of steps with `rows` rows."""
         torch.set_num_threads(threads)
         trainer = Trainer(deepcopy(self.net), SETTINGS, self.device, bf16=precision == "bf16", fp16=precision == "fp16")
-        on_card = self.device.type != CPU
-        first, sample = self.sample(rows if on_card else 1), self.sample(rows)
+        on_gpu = self.device.type != CPU
+        first, sample = self.sample(rows if on_gpu else 1), self.sample(rows)
 
         def step(inputs: Inputs, targets: Targets) -> None:
             trainer.step(inputs, targets)
-            if on_card:
+            if on_gpu:
                 cards.wait_for(self.device)
 
         step(*first)  # loading kernels takes seconds, in which others can still use the device

@@ -25,7 +25,7 @@ TABLE = Path(__file__).with_name("net_costs.csv")
 
 
 @dataclass(frozen=True)
-class Card:
+class GpuSpec:
     """The data sheet of a GPU."""
 
     flops: float  # dense 16-bit, per second
@@ -47,12 +47,12 @@ class NetCost:
 
 
 CARDS = {
-    "Tesla T4": Card(65e12, 0.32e12, 15 << 30, (7, 5)),
-    "NVIDIA GeForce RTX 3070": Card(40.6e12, 0.448e12, 8 << 30, (8, 6)),
-    "NVIDIA GeForce RTX 4090": Card(165e12, 1.01e12, 24 << 30, (8, 9)),
-    "NVIDIA A100-SXM4-80GB": Card(312e12, 2.0e12, 80 << 30, (8, 0)),
-    "NVIDIA H100 PCIe": Card(756e12, 2.0e12, 80 << 30, (9, 0)),
-    "NVIDIA H100 80GB HBM3": Card(989e12, 3.35e12, 80 << 30, (9, 0)),
+    "Tesla T4": GpuSpec(65e12, 0.32e12, 15 << 30, (7, 5)),
+    "NVIDIA GeForce RTX 3070": GpuSpec(40.6e12, 0.448e12, 8 << 30, (8, 6)),
+    "NVIDIA GeForce RTX 4090": GpuSpec(165e12, 1.01e12, 24 << 30, (8, 9)),
+    "NVIDIA A100-SXM4-80GB": GpuSpec(312e12, 2.0e12, 80 << 30, (8, 0)),
+    "NVIDIA H100 PCIe": GpuSpec(756e12, 2.0e12, 80 << 30, (9, 0)),
+    "NVIDIA H100 80GB HBM3": GpuSpec(989e12, 3.35e12, 80 << 30, (9, 0)),
 }
 NETS = {
     (board, size): NetCost(*map(int, numbers))

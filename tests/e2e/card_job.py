@@ -27,16 +27,16 @@ UUIDS = ("aaaaaaaa-0000-0000-0000-000000000000", "bbbbbbbb-0000-0000-0000-000000
 TYPE = "card"
 
 
-class CardTensor(torch.Tensor):
+class FakeGpuTensor(torch.Tensor):
     """A tensor on the first card that this process sees."""
 
     __torch_function__ = torch._C._disabled_torch_function_impl  # type: ignore[assignment]
     content: torch.Tensor
 
     @staticmethod
-    def __new__(cls, content: torch.Tensor) -> "CardTensor":
+    def __new__(cls, content: torch.Tensor) -> "FakeGpuTensor":
         """A tensor of the same form."""
-        made: CardTensor = torch.Tensor._make_wrapper_subclass(
+        made: FakeGpuTensor = torch.Tensor._make_wrapper_subclass(
             cls,
             content.size(),
             strides=content.stride(),
@@ -57,7 +57,7 @@ class CardTensor(torch.Tensor):
         return self.content.tolist()
 
 
-class Cards(TorchDispatchMode):
+class FakeGpuMode(TorchDispatchMode):
     """Sends what is made on a card or copied there to `compute`, too."""
 
     def __torch_dispatch__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
@@ -67,20 +67,20 @@ class Cards(TorchDispatchMode):
 def compute(func: Any, args: Any, kwargs: Any) -> Any:
     """One operation: on the card where its tensors lie, or where it is to put its result."""
     tensors = [it for it in tree_leaves((args, kwargs)) if isinstance(it, torch.Tensor)]
-    cards = {id(it.content): it for it in tensors if isinstance(it, CardTensor)}
+    cards = {id(it.content): it for it in tensors if isinstance(it, FakeGpuTensor)}
     on_card = bool(cards)
     if kwargs.get("device") is not None:
         on_card = torch.device(kwargs["device"]).type == TYPE
         kwargs = {**kwargs, "device": torch.device("cpu")}
-    elif cards and "copy" not in str(func) and any(it.ndim and not isinstance(it, CardTensor) for it in tensors):
+    elif cards and "copy" not in str(func) and any(it.ndim and not isinstance(it, FakeGpuTensor) for it in tensors):
         raise RuntimeError(f"{func}: expected all tensors to be on the same device")
-    found = func(*tree_map_only(CardTensor, content_of, args), **tree_map_only(CardTensor, content_of, kwargs))
+    found = func(*tree_map_only(FakeGpuTensor, content_of, args), **tree_map_only(FakeGpuTensor, content_of, kwargs))
     if not on_card:
         return found
-    return tree_map_only(torch.Tensor, lambda it: cards[id(it)] if id(it) in cards else CardTensor(it), found)
+    return tree_map_only(torch.Tensor, lambda it: cards[id(it)] if id(it) in cards else FakeGpuTensor(it), found)
 
 
-def content_of(tensor: CardTensor) -> torch.Tensor:
+def content_of(tensor: FakeGpuTensor) -> torch.Tensor:
     """What lies on the CPU."""
     return tensor.content
 
@@ -116,7 +116,7 @@ def plug_in() -> None:
     setattr(torch, "inference_mode", torch.no_grad)  # noqa: B010 - which tensors of such a class do not know
     setattr(tuning, "CUDA_BATCHES", (16,))  # noqa: B010 - it is no faster than a CPU
     setattr(tuning, "choose_device", choose_device)  # noqa: B010
-    Cards().__enter__()
+    FakeGpuMode().__enter__()
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ from p2p.doctor.gpu import bare_net
 from ringrift_core.jobs import selfplay, training
 from ringrift_core.jobs.__main__ import main
 from ringrift_core.nn import tuning
-from ringrift_core.nn.card_net import CardNet
+from ringrift_core.nn.card_net import GpuNet
 from ringrift_core.nn.fastest import RunSettings
 from ringrift_core.selfplay import games_in_play
 from tests.cards import fake_torch
@@ -23,7 +23,7 @@ from tests.cards.card_job import plug_in
 PLANTED = os.environ.get("RINGRIFT_PLANTED", "").split()
 
 
-def leak_stream(net: CardNet, _weights: object) -> None:
+def leak_stream(net: GpuNet, _weights: object) -> None:
     net._stream = torch.cuda.Stream()
 
 
@@ -40,7 +40,7 @@ if __name__ == "__main__":
         batch = 1024 if program == "net" else 128
         setattr(tuning, "tuned", lambda _net, _device: RunSettings("fp32", batch, 0.0))  # noqa: B010
     if "leak" in PLANTED:
-        CardNet.load_weights = leak_stream
+        GpuNet.load_weights = leak_stream
     if program == "job" and os.environ["CUDA_VISIBLE_DEVICES"]:
         assert GPU_LEASES in os.environ, "selfplay must yield to training, as on a node"
     sys.exit(bare_net.main() if program == "net" else main())

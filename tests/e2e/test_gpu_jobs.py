@@ -26,7 +26,7 @@ from ringrift_core.selfplay.shard import write_shard
 from tests.e2e.loop_process import GAME, tiny
 from tests.e2e.test_loop_faults import World, node
 from tests.played_games import played_games, shard_metadata
-from tests.unit.managers.fake_nvml import FakeCard, FakeNvml
+from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 from tests.unit.registry.nets import saved_net
 from tests.waiting import until
 
@@ -58,7 +58,7 @@ async def node_with_net(tmp_path: Path, cores: int) -> AsyncIterator[tuple[Pipel
 @pytest.fixture(autouse=True)
 def two_gpus(monkeypatch: pytest.MonkeyPatch) -> None:
     """The driver knows two."""
-    nvml = FakeNvml(FakeCard(uuid=A), FakeCard(uuid=B))
+    nvml = FakeNvml(FakeGpu(uuid=A), FakeGpu(uuid=B))
     defaults = GpuProbe.__init__.__kwdefaults__ or {}
     monkeypatch.setitem(defaults, "nvml", nvml)
     monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)

@@ -133,7 +133,7 @@ def positions_per_s(evaluator: NetEvaluator, positions: Positions, precision: st
     Several threads call it, so that the GPU computes for one while another prepares its batch.
     """
     arrays = evaluator.encode(positions)
-    nets = [card_net.CardNet(evaluator.net, evaluator.device, GPU_PRECISIONS[precision]) for _ in range(CALLERS)]
+    nets = [card_net.GpuNet(evaluator.net, evaluator.device, GPU_PRECISIONS[precision]) for _ in range(CALLERS)]
     with ThreadPoolExecutor(CALLERS) as callers:
         speeds = callers.map(lambda net: per_s(lambda: net(arrays), len(positions), lambda: None), nets)
         return round(sum(speeds), 1)

@@ -16,7 +16,7 @@ from p2p.doctor.gpu.measured import Work
 from p2p.doctor.gpu.node_jobs import NodeJobs
 from ringrift_core.capacity import CpuMeter
 
-NO_ROOM = "no run could start: the GPU has too little free memory"
+NO_GPU_MEMORY = "no run could start: the GPU has too little free memory"
 
 
 @dataclass(slots=True)
@@ -53,7 +53,7 @@ class Workload:
                 cores_busy=round(used_s / (until - since), 2),
                 machine_busy_share=machine_busy,
                 limit=self.jobs.selfplay_limit(gpu) if is_selfplay else None,
-                trouble=describe_job_failure(gpu, watches, self.start_s) if watches or is_selfplay else NO_ROOM,
+                trouble=describe_job_failure(gpu, watches, self.start_s) if watches or is_selfplay else NO_GPU_MEMORY,
             )
         return work
 

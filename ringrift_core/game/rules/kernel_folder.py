@@ -29,7 +29,7 @@ from numba.core.runtime import rtsys
 from config.environment import cache_dir, spare_cache_dir
 
 COMPLETE = "complete"  # the file that says that every entry is compiled
-ROOM_BYTES = 32 << 20  # that must be free; all entries together take 5 MB
+FREE_BYTES_MIN = 32 << 20  # that must be free; all entries together take 5 MB
 RULES = Path(__file__).parent
 UNREADABLE = (OSError, EOFError, ValueError, LookupError, AttributeError, ImportError, UnpicklingError)
 
@@ -121,8 +121,8 @@ def folder_name(folder: Path) -> Path:
         str(numba_config.BOUNDSCHECK),
     )
     key = hashlib.sha256("\n".join(parts).encode()).hexdigest()[:16]
-    room = folder.parent.name if folder.name == "kernels" else folder.name
-    return Path("kernels", room, key)
+    package = folder.parent.name if folder.name == "kernels" else folder.name
+    return Path("kernels", package, key)
 
 
 @cache
@@ -148,6 +148,6 @@ def is_usable(path: Path) -> bool:
         if (path / COMPLETE).exists():
             return os.access(path, os.R_OK | os.X_OK)
         path.mkdir(parents=True, exist_ok=True)
-        return os.access(path, os.W_OK | os.X_OK) and shutil.disk_usage(path).free >= ROOM_BYTES
+        return os.access(path, os.W_OK | os.X_OK) and shutil.disk_usage(path).free >= FREE_BYTES_MIN
     except OSError:
         return False

@@ -58,18 +58,18 @@ def cached_logits(cache: Cache, entry: int) -> int:
 @kernel
 def store_evaluation(cache: Cache, key: int, logits: Floats, first: int, count: int, values: Floats) -> None:
     """Store a judgement, in place of whatever had its entry."""
-    room = len(cache.logits)
-    if count > room:
+    capacity = len(cache.logits)
+    if count > capacity:
         return
     place = cache.head[0]
-    if place % room + count > room:  # logits of one entry stay together
-        place += room - place % room
+    if place % capacity + count > capacity:  # logits of one entry stay together
+        place += capacity - place % capacity
     cache.head[0] = place + count
     entry = key % len(cache.keys)
     cache.keys[entry] = key + 1
     cache.places[entry][0] = place
     cache.places[entry][1] = count
     for i in range(count):
-        cache.logits[place % room + i] = logits[first + i]
+        cache.logits[place % capacity + i] = logits[first + i]
     for seat in range(len(values)):
         cache.values[entry][seat] = values[seat]

@@ -80,13 +80,13 @@ def visits_left(t: Tree, slot: int, node: int) -> int:
 
 
 @kernel
-def keep_probable(t: Tree, slot: int, node: int, ids: Words, start: int, total: float, room: int) -> None:
-    """Keep the choices of a weighed node with the legal ids ids[start:], for `room` simulations: all or the best."""
+def keep_probable(t: Tree, slot: int, node: int, ids: Words, start: int, total: float, capacity: int) -> None:
+    """Keep the choices of a weighed node with the legal ids ids[start:], for `capacity` simulations: all or the best."""
     count = t.node[node][COUNT]
     t.node[node][FIRST] = t.slot[slot][CHOICES]
     first = first_choice(t, slot, node)
     kept = count
-    if count <= min(KEPT_SHARE * room, t.kept_max):
+    if count <= min(KEPT_SHARE * capacity, t.kept_max):
         for i in range(count):
             t.choice_scores[first + i] = max(t.priors[i] / total, PRIOR_MIN)
             t.choice_ids[first + i] = ids[start + i]
@@ -96,7 +96,7 @@ def keep_probable(t: Tree, slot: int, node: int, ids: Words, start: int, total: 
         t.rest[node] = rest
         t.node[node][SORTED] = 0
     else:
-        kept = min(room, t.kept_max)
+        kept = min(capacity, t.kept_max)
         t.rest[node] = sort_best(t, first, kept, ids, start, total, count)
         t.node[node][SORTED] = kept
     t.node[node][KEPT] = kept
@@ -104,8 +104,8 @@ def keep_probable(t: Tree, slot: int, node: int, ids: Words, start: int, total: 
 
 
 @kernel
-def sort_best(t: Tree, first: int, room: int, ids: Words, start: int, total: float, count: int) -> float:
-    """Write the `room` best of `count` weighed decisions, best first; return the sum of all priors."""
+def sort_best(t: Tree, first: int, capacity: int, ids: Words, start: int, total: float, count: int) -> float:
+    """Write the `capacity` best of `count` weighed decisions, best first; return the sum of all priors."""
     for i in range(count):
         t.priors[i] = max(t.priors[i] / total, PRIOR_MIN)
     kept = 0
@@ -115,11 +115,11 @@ def sort_best(t: Tree, first: int, room: int, ids: Words, start: int, total: flo
         prior = t.priors[i]
         rest += prior
         if prior > lowest:
-            if kept < room:
+            if kept < capacity:
                 kept += 1
             insert(t, first, first + kept - 1, ids[start + i], prior)
-            if kept == room:
-                lowest = t.choice_scores[first + room - 1]
+            if kept == capacity:
+                lowest = t.choice_scores[first + capacity - 1]
     return rest
 
 
@@ -150,7 +150,7 @@ def keep_lucky(t: Tree, slot: int) -> None:
     """Draw the noise of a weighed root and keep its choices, those with the largest noise + logit."""
     root = root_of(t, slot)
     count = t.node[root][COUNT]
-    room = min(count, t.slot[slot][CONSIDERED], max(1, t.slot[slot][BUDGET]))
+    capacity = min(count, t.slot[slot][CONSIDERED], max(1, t.slot[slot][BUDGET]))
     first = first_choice(t, slot, root)
     noisy = t.slot[slot][NOISE] == 1
     kept = 0
@@ -165,13 +165,13 @@ def keep_lucky(t: Tree, slot: int) -> None:
         noise = -math.log(-math.log(share))
         t.scores[i] = noise if noisy else TIE_NOISE * noise
         t.scores[i] = t.scores[i] + t.logits[i]
-        if kept < room:
+        if kept < capacity:
             kept += 1
-        elif t.scores[i] <= t.choice_scores[first + room - 1]:
+        elif t.scores[i] <= t.choice_scores[first + capacity - 1]:
             continue
         insert(t, first, first + kept - 1, i, t.scores[i])
-        if kept == room:
-            needed = MARGIN * math.exp(-t.choice_scores[first + room - 1])
+        if kept == capacity:
+            needed = MARGIN * math.exp(-t.choice_scores[first + capacity - 1])
     t.seeds[slot] = seed
     t.node[root][KEPT] = kept
     t.node[root][SORTED] = kept

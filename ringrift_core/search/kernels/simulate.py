@@ -33,10 +33,10 @@ def apply_evaluation(
     if node == tree.root_of(t, slot):
         begin_root(t, slot, logits, first)
         return
-    room = visits_left(t, slot, node)
-    if room > 0:
+    capacity = visits_left(t, slot, node)
+    if capacity > 0:
         total = weigh(t, logits, first, t.node[node][tree.COUNT])
-        keep_probable(t, slot, node, ids, start, total, room)
+        keep_probable(t, slot, node, ids, start, total, capacity)
 
 
 @kernel

@@ -106,7 +106,7 @@ def sims_on_gpu(monkeypatch, game, waits_s, beat=lambda: None):
             clock[0] += next(waits) + (count * self.position_s if count >= 200 else 2e-4)
             return np.zeros(len(arrays["ids"]), "f"), np.full((count, self.players), 1 / self.players, "f")
 
-    monkeypatch.setattr(card_net, "CardNet", Gpu)
+    monkeypatch.setattr(card_net, "GpuNet", Gpu)
     monkeypatch.setattr(equal_time, "perf_counter", lambda: clock[0])
     nets = [judge(size, NetEvaluator(random_net(game, size), torch.device("cuda"))) for size in ("micro", "nano")]
     return equal_sims(ConfigKey.parse(game), *nets, 1, beat)

@@ -73,16 +73,16 @@ def test_copies_are_independent(games):
 def test_advance_goes_on_past_its_buffer(monkeypatch):
     game = position("square8_2p", {"0,0": "21", "7,7": "1"})
     whole = GameBatch.of(game).advance()
-    monkeypatch.setattr(batch, "FORCED_ROOM", 1)
+    monkeypatch.setattr(batch, "FORCED_PER_CALL", 1)
     piecewise = GameBatch.of(game)
     moves = GameBatch.of(game)
     np.testing.assert_array_equal(piecewise.advance().ids, whole.ids)
     for games in (piecewise, moves):
         games.advance()
         games.apply(games.legal()[0][-1:])
-    monkeypatch.setattr(batch, "FORCED_ROOM", 64)
+    monkeypatch.setattr(batch, "FORCED_PER_CALL", 64)
     expected = moves.advance()
-    monkeypatch.setattr(batch, "FORCED_ROOM", 1)
+    monkeypatch.setattr(batch, "FORCED_PER_CALL", 1)
     got = piecewise.advance()
     assert len(expected[0]) > 4
     np.testing.assert_array_equal(got[0], expected[0])

@@ -108,7 +108,7 @@ def test_a_part_that_is_stopped_leaves_nothing(tmp_path: Path):
 def test_a_gauntlet_on_a_gpu_asks_for_several_chunks_and_uses_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     long = {"games": 24}  # chunks of the blocks 0-3, 4-7 and 8-11
     offer = offered(tmp_path, part(tmp_path, 0, 0, 8, **long))
-    monkeypatch.setattr(NamedEvaluator, "on_card", True)
+    monkeypatch.setattr(NamedEvaluator, "on_gpu", True)
     alone = play(spec(tmp_path / "alone", **long))
     helped = play(spec(tmp_path / "helped", parts=offer, **long))
     begun = [(it["row"], it["first"], it["last"], it["ahead"]) for it in helped if it["event"] == "playing"]

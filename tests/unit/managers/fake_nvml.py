@@ -10,7 +10,7 @@ import pynvml
 
 
 @dataclass
-class FakeCard:
+class FakeGpu:
     """A card; an error in place of an answer is raised by the function of that name."""
 
     name: str = "NVIDIA H100 80GB HBM3"
@@ -22,7 +22,7 @@ class FakeCard:
     celsius: int | None = None  # None: it does not tell, nor why it is slow
     slow_for: int = 0  # nvmlClocksEventReason*
     has_new_driver: bool = True  # that knows nvmlDeviceGetTemperatureV
-    slices: "list[FakeCard] | None" = None  # of a card in MIG mode
+    slices: "list[FakeGpu] | None" = None  # of a card in MIG mode
     programs: dict[int, tuple[str, int]] = field(default_factory=dict)  # process id -> name and bytes of memory
     compute_mode: int = pynvml.NVML_COMPUTEMODE_DEFAULT
 
@@ -30,7 +30,7 @@ class FakeCard:
 class FakeNvml:
     """The library; what is asked before `nvmlInit` or after `nvmlShutdown` is an error, as with the real one."""
 
-    def __init__(self, *cards: FakeCard, init_error: int | None = None) -> None:
+    def __init__(self, *cards: FakeGpu, init_error: int | None = None) -> None:
         self.cards = list(cards)
         self.init_error = init_error
         self.before: Callable[[], None] = lambda: None  # called in every function: hangs, fails
@@ -59,7 +59,7 @@ class FakeNvml:
             raise pynvml.NVMLError(pynvml.NVML_ERROR_NOT_FOUND)
         return names[0]
 
-    def nvmlDeviceGetComputeRunningProcesses(self, handle: FakeCard) -> list[SimpleNamespace]:
+    def nvmlDeviceGetComputeRunningProcesses(self, handle: FakeGpu) -> list[SimpleNamespace]:
         running = self._card(handle, "nvmlDeviceGetComputeRunningProcesses").programs.items()
         return [SimpleNamespace(pid=pid, usedGpuMemory=used) for pid, (_, used) in running]
 
@@ -67,60 +67,60 @@ class FakeNvml:
         self._check()
         return len(self.cards)
 
-    def nvmlDeviceGetHandleByIndex(self, index: int) -> FakeCard:
+    def nvmlDeviceGetHandleByIndex(self, index: int) -> FakeGpu:
         self._check()
         if not 0 <= index < len(self.cards):
             raise pynvml.NVMLError(pynvml.NVML_ERROR_INVALID_ARGUMENT)
         return self._card(self.cards[index], "nvmlDeviceGetHandleByIndex")
 
-    def nvmlDeviceGetName(self, handle: FakeCard) -> str:
+    def nvmlDeviceGetName(self, handle: FakeGpu) -> str:
         return self._card(handle, "nvmlDeviceGetName").name
 
-    def nvmlDeviceGetUUID(self, handle: FakeCard) -> str:
+    def nvmlDeviceGetUUID(self, handle: FakeGpu) -> str:
         return self._card(handle, "nvmlDeviceGetUUID").uuid
 
-    def nvmlDeviceGetMemoryInfo(self, handle: FakeCard) -> SimpleNamespace:
+    def nvmlDeviceGetMemoryInfo(self, handle: FakeGpu) -> SimpleNamespace:
         card = self._card(handle, "nvmlDeviceGetMemoryInfo")
         return SimpleNamespace(total=card.total, free=card.free, used=card.total - card.free)
 
-    def nvmlDeviceGetUtilizationRates(self, handle: FakeCard) -> SimpleNamespace:
+    def nvmlDeviceGetUtilizationRates(self, handle: FakeGpu) -> SimpleNamespace:
         return SimpleNamespace(gpu=self._card(handle, "nvmlDeviceGetUtilizationRates").busy, memory=0)
 
-    def nvmlDeviceGetTemperatureV(self, handle: FakeCard, sensor: int) -> int:
+    def nvmlDeviceGetTemperatureV(self, handle: FakeGpu, sensor: int) -> int:
         if not self._card(handle, "nvmlDeviceGetTemperatureV").has_new_driver:
             raise pynvml.NVMLError(pynvml.NVML_ERROR_FUNCTION_NOT_FOUND)
         return self.nvmlDeviceGetTemperature(handle, sensor)
 
-    def nvmlDeviceGetTemperature(self, handle: FakeCard, sensor: int) -> int:
+    def nvmlDeviceGetTemperature(self, handle: FakeGpu, sensor: int) -> int:
         assert sensor == pynvml.NVML_TEMPERATURE_GPU
         return self._heat(handle, "nvmlDeviceGetTemperature", handle.celsius)
 
-    def nvmlDeviceGetCurrentClocksEventReasons(self, handle: FakeCard) -> int:
+    def nvmlDeviceGetCurrentClocksEventReasons(self, handle: FakeGpu) -> int:
         return self._heat(handle, "nvmlDeviceGetCurrentClocksEventReasons", handle.slow_for)
 
-    def _heat(self, handle: FakeCard, function: str, value: int | None) -> int:
+    def _heat(self, handle: FakeGpu, function: str, value: int | None) -> int:
         if self._card(handle, function).celsius is None or value is None:
             raise pynvml.NVMLError(pynvml.NVML_ERROR_NOT_SUPPORTED)
         return value
 
-    def nvmlDeviceGetComputeMode(self, handle: FakeCard) -> int:
+    def nvmlDeviceGetComputeMode(self, handle: FakeGpu) -> int:
         return self._card(handle, "nvmlDeviceGetComputeMode").compute_mode
 
-    def nvmlDeviceGetMigMode(self, device: FakeCard) -> list[int]:
+    def nvmlDeviceGetMigMode(self, device: FakeGpu) -> list[int]:
         if self._card(device, "nvmlDeviceGetMigMode").slices is None:
             raise pynvml.NVMLError(pynvml.NVML_ERROR_NOT_SUPPORTED)
         return [1, 1]
 
-    def nvmlDeviceGetMaxMigDeviceCount(self, device: FakeCard) -> int:
+    def nvmlDeviceGetMaxMigDeviceCount(self, device: FakeGpu) -> int:
         return 7 if self._card(device, "nvmlDeviceGetMaxMigDeviceCount").slices else 0
 
-    def nvmlDeviceGetMigDeviceHandleByIndex(self, device: FakeCard, index: int) -> FakeCard:
+    def nvmlDeviceGetMigDeviceHandleByIndex(self, device: FakeGpu, index: int) -> FakeGpu:
         slices = self._card(device, "nvmlDeviceGetMigDeviceHandleByIndex").slices or []
         if index >= len(slices):
             raise pynvml.NVMLError(pynvml.NVML_ERROR_NOT_FOUND)
         return slices[index]
 
-    def _card(self, card: FakeCard, function: str) -> FakeCard:
+    def _card(self, card: FakeGpu, function: str) -> FakeGpu:
         self._check()
         if function in card.errors:
             raise pynvml.NVMLError(card.errors[function])

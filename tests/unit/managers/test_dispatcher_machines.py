@@ -10,7 +10,7 @@ from managers.deciders.dispatcher import AGEING_S, Dispatcher
 from managers.deciders.gpu_slots import GPU_WAIT_S
 from managers.deciders.job_memory import GAMES_BYTES, GB, NET_BYTES
 from managers.deciders.node_selector import NodeSelector
-from managers.deciders.room import NodeCapacity, Room
+from managers.deciders.room import FreeCapacity, NodeCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Assign, Cancel, Command, Complete, Fail, encode
 from managers.state.jobs import Job
@@ -276,14 +276,14 @@ def test_selfplay_that_finds_no_other_node_comes_back_and_lets_others_pass():
 def test_a_decision_looks_at_jobs_plus_nodes_and_not_at_their_product(monkeypatch: pytest.MonkeyPatch):
     """Counted, not timed: how often a room is asked whether a job fits."""
     asked = 0
-    fits = Room.fits
+    fits = FreeCapacity.fits
 
-    def counted(room: Room, job: Job) -> bool:
+    def counted(room: FreeCapacity, job: Job) -> bool:
         nonlocal asked
         asked += 1
         return fits(room, job)
 
-    monkeypatch.setattr(Room, "fits", counted)
+    monkeypatch.setattr(FreeCapacity, "fits", counted)
     cluster = Commanded("a")
     count = 60
     for number in range(count):

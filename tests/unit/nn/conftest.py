@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.nn import stored_choice
-from tests.unit.nn.timed_card import TimedCard, plug_in
+from tests.unit.nn.timed_card import TimedGpu, plug_in
 
 
 @pytest.fixture
@@ -16,6 +16,6 @@ def tuning_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.fixture
-def card(monkeypatch: pytest.MonkeyPatch) -> type[TimedCard]:
+def card(monkeypatch: pytest.MonkeyPatch) -> type[TimedGpu]:
     """A GPU that only keeps time."""
     return plug_in(monkeypatch)

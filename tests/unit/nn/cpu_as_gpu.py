@@ -1,4 +1,4 @@
-"""Runs the real CardNet on the CPU wherever a GPU is requested."""
+"""Runs the real GpuNet on the CPU wherever a GPU is requested."""
 
 from unittest.mock import Mock
 from weakref import WeakSet
@@ -6,7 +6,7 @@ from weakref import WeakSet
 import torch
 
 from ringrift_core.nn import card_net, cards
-from ringrift_core.nn.card_net import CardNet
+from ringrift_core.nn.card_net import GpuNet
 
 
 class CpuAsGpu:
@@ -17,7 +17,7 @@ class CpuAsGpu:
         enter_stream = torch.cpu.stream
         monkeypatch.setattr(torch.cpu, "Event", Mock())
         monkeypatch.setattr(torch.cpu, "stream", lambda stream: self.streams.add(stream) or enter_stream(stream))
-        monkeypatch.setattr(card_net, "CardNet", self._create_net)
+        monkeypatch.setattr(card_net, "GpuNet", self._create_net)
         monkeypatch.setattr(cards, "count", lambda: count)
         monkeypatch.setattr(cards, "name_of", str)
         monkeypatch.setattr(cards, "uuid_of", str)
@@ -25,7 +25,7 @@ class CpuAsGpu:
         monkeypatch.setattr(cards, "release_memory", lambda: self.nets_at_release.append(len(self.nets)))
 
     def _create_net(self, net, device, dtype, *, compiled=False):
-        gpu_net = CardNet(net, torch.device("cpu"), dtype, compiled=compiled)
+        gpu_net = GpuNet(net, torch.device("cpu"), dtype, compiled=compiled)
         self.nets.add(gpu_net._net)
         self.devices.append(device)
         return gpu_net

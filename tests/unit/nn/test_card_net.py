@@ -6,7 +6,7 @@ import torch
 
 from ringrift_core.game.board import Board
 from ringrift_core.nn import card_net
-from ringrift_core.nn.card_net import CardNet
+from ringrift_core.nn.card_net import GpuNet
 from ringrift_core.nn.encoder import Encoder
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
@@ -39,7 +39,7 @@ def cpu_as_a_card(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("key", ["hex8_3p", "square8_2p"])
 def test_it_answers_as_the_net_does_and_waits_once(key):
     net, positions = random_net(key), random_positions(key, 9, 40)
-    card = CardNet(net, CPU, torch.float32)
+    card = GpuNet(net, CPU, torch.float32)
     assert card.computed_on == ""
     logits, win = card(Encoder(Board.of(net.key.board_type)).encode(positions))
     expected = NetEvaluator(net).evaluate(positions)
@@ -49,7 +49,7 @@ def test_it_answers_as_the_net_does_and_waits_once(key):
     assert card.computed_on == "cpu"
 
 
-class SmallCard(CardNet):
+class SmallCard(GpuNet):
     """A GPU with memory for three positions."""
 
     def __init__(self, net: Net, device: torch.device, dtype: torch.dtype, *, compiled: bool = False) -> None:
@@ -65,7 +65,7 @@ class SmallCard(CardNet):
 
 
 def test_an_evaluator_uses_what_stands_for_the_card_and_halves_batches_that_do_not_fit(monkeypatch):
-    monkeypatch.setattr(card_net, "CardNet", SmallCard)
+    monkeypatch.setattr(card_net, "GpuNet", SmallCard)
     monkeypatch.setattr("ringrift_core.nn.net_evaluator.BATCH_LEAST", 2)
     net, positions = random_net("hex8_2p"), random_positions("hex8_2p", 11, 40)
     small = NetEvaluator(net, CARD, batch=8)

@@ -77,7 +77,7 @@ def test_the_old_net_keeps_playing_if_the_next_one_does_not_fit(monkeypatch):
     net = Net(KEY, "micro", version=2)
     old = NamedEvaluator("old", "", make_evaluator(net, GPU), 32)
     with monkeypatch.context() as full:
-        full.setattr(card_net, "CardNet", Mock(side_effect=torch.OutOfMemoryError))
+        full.setattr(card_net, "GpuNet", Mock(side_effect=torch.OutOfMemoryError))
         with pytest.raises(StorageError, match="too little free memory"):
             successor(old, EXPERT_V1, KEY, "cuda")
     assert_same(old.evaluator, make_evaluator(net, GPU))

@@ -62,7 +62,7 @@ def test_the_room_for_members_grows(monkeypatch):
     positions = games_as_positions(line_games())
     net = random_net("square8_2p")
     expected = NetEvaluator(net).evaluate(positions)
-    monkeypatch.setattr(encoder, "MEMBERS_ROOM", 1)
+    monkeypatch.setattr(encoder, "MEMBERS_CAPACITY", 1)
     found = NetEvaluator(net).evaluate(positions)
     np.testing.assert_array_equal(found.logits, expected.logits)
 

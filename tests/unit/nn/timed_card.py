@@ -12,8 +12,8 @@ CARD = torch.device("cuda")
 BF16, FP16, FP32 = torch.bfloat16, torch.float16, torch.float32
 
 
-class TimedCard:
-    """In place of `CardNet`; the class has the state of the card."""
+class TimedGpu:
+    """In place of `GpuNet`; the class has the state of the card."""
 
     now_s = 0.0
     load_s = 0.0  # of kernels, in the first call of each precision
@@ -28,7 +28,7 @@ class TimedCard:
         self._dtype, self._players, self._compiled = dtype, net.key.players, compiled  # type: ignore[attr-defined]
 
     def __call__(self, arrays):
-        k, card = len(arrays["counts"]), TimedCard
+        k, card = len(arrays["counts"]), TimedGpu
         took_s = card.launch_s + k * card.position_s[self._dtype]
         card.now_s += took_s / card.compiled_gain if self._compiled else took_s
         if self._dtype not in card.loaded:
@@ -37,14 +37,14 @@ class TimedCard:
         return np.zeros(len(arrays["ids"]), np.float32), np.full((k, self._players), 1 / self._players, np.float32)
 
 
-def plug_in(monkeypatch: pytest.MonkeyPatch) -> type[TimedCard]:
+def plug_in(monkeypatch: pytest.MonkeyPatch) -> type[TimedGpu]:
     """Give this test such a card, new and with bf16 twice as fast as fp32."""
     state = {"now_s": 0.0, "load_s": 0.0, "launch_s": 0.0, "compiled_gain": 1.0, "loaded": set()}
     for name, value in (state | {"position_s": {FP32: 2e-5, BF16: 1e-5, FP16: 1e-5}}).items():
-        monkeypatch.setattr(TimedCard, name, value)
-    monkeypatch.setattr(card_net, "CardNet", TimedCard)
-    monkeypatch.setattr(fastest, "perf_counter", lambda: TimedCard.now_s)
+        monkeypatch.setattr(TimedGpu, name, value)
+    monkeypatch.setattr(card_net, "GpuNet", TimedGpu)
+    monkeypatch.setattr(fastest, "perf_counter", lambda: TimedGpu.now_s)
     monkeypatch.setattr(cards, "count", lambda: 1)
     monkeypatch.setattr(cards, "name_of", lambda _device: "timed card")
     monkeypatch.setattr(cards, "uuid_of", lambda _device: "GPU-timed")
-    return TimedCard
+    return TimedGpu

@@ -10,7 +10,7 @@ from managers.runtime.gpu_monitor import PERIOD_S, GpuMonitor, GpuUse, idle_text
 from managers.runtime.gpu_probe import RETRY_S, Gpu, GpuProbe, Gpus
 from managers.runtime.known_gpus import FORGET_S, KnownGpus
 from tests.driver_files import OPEN, driver, library, pci, write
-from tests.unit.managers.fake_nvml import FakeCard, FakeNvml
+from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 
 NO_DRIVER = pynvml.NVML_ERROR_DRIVER_NOT_LOADED
 GRAPHICS, SOUND = "0x030200", "0x040300"
@@ -24,7 +24,7 @@ class Clock:
 
 
 def trouble(root: Path, error: int | None, visible: str | None = None) -> str:
-    return GpuProbe(Clock(), visible=visible, nvml=FakeNvml(FakeCard(), init_error=error), root=root).look().trouble
+    return GpuProbe(Clock(), visible=visible, nvml=FakeNvml(FakeGpu(), init_error=error), root=root).look().trouble
 
 
 def test_an_upgrade_without_a_restart_is_named_with_both_versions(tmp_path: Path):
@@ -37,7 +37,7 @@ def test_an_upgrade_without_a_restart_is_named_with_both_versions(tmp_path: Path
 
 def test_an_upgrade_is_found_by_a_node_that_still_uses_the_old_library(tmp_path: Path):
     clock = Clock()
-    probe = GpuProbe(clock, nvml=FakeNvml(FakeCard()), root=driver(tmp_path, 1))
+    probe = GpuProbe(clock, nvml=FakeNvml(FakeGpu()), root=driver(tmp_path, 1))
     assert probe.look().trouble == ""
     library(tmp_path, "550.107.02")
     clock.now += RETRY_S

@@ -7,7 +7,7 @@ import pynvml
 import pytest
 
 from managers.runtime.gpu_probe import GPUS_MAX, RETRY_S, Gpu, GpuProbe, GpuProgram, Gpus, visible_ones
-from tests.unit.managers.fake_nvml import FakeCard, FakeNvml
+from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 
 PROGRAMS = "nvmlDeviceGetComputeRunningProcesses"
 
@@ -25,18 +25,18 @@ def probe_of(nvml: FakeNvml, clock: Clock | None = None, visible: str | None = N
     return GpuProbe(clock or Clock(), visible=visible, nvml=nvml, wait_s=wait_s)
 
 
-def cards(number: int) -> list[FakeCard]:
-    return [FakeCard(uuid=f"GPU-{index:08d}") for index in range(number)]
+def cards(number: int) -> list[FakeGpu]:
+    return [FakeGpu(uuid=f"GPU-{index:08d}") for index in range(number)]
 
 
 def test_every_card_is_told_with_its_memory_and_how_busy_it_is():
-    found = probe_of(FakeNvml(FakeCard("H100", "GPU-a", 80, 79, busy=37), FakeCard("A10", "GPU-b", 24, 23))).look()
+    found = probe_of(FakeNvml(FakeGpu("H100", "GPU-a", 80, 79, busy=37), FakeGpu("A10", "GPU-b", 24, 23))).look()
     assert found == Gpus((Gpu(0, "H100", "GPU-a", 80, 79, 37.0), Gpu(1, "A10", "GPU-b", 24, 23, 0.0)))
     assert found.usable == 2
 
 
 def test_a_second_look_sees_what_has_changed_and_begins_nothing_anew():
-    nvml = FakeNvml(FakeCard(busy=1))
+    nvml = FakeNvml(FakeGpu(busy=1))
     probe = probe_of(nvml)
     probe.look()
     nvml.cards[0].busy = 99
@@ -55,7 +55,7 @@ def test_this_machine_answers_whatever_it_has():
 
 
 def test_a_driver_that_fails_is_told_and_asked_again_after_a_while():
-    clock, nvml = Clock(), FakeNvml(FakeCard(), init_error=pynvml.NVML_ERROR_UNKNOWN)
+    clock, nvml = Clock(), FakeNvml(FakeGpu(), init_error=pynvml.NVML_ERROR_UNKNOWN)
     probe = probe_of(nvml, clock)
     assert probe.look() == Gpus(trouble="NVML: Unknown Error")
     nvml.init_error = None
@@ -80,7 +80,7 @@ def test_a_lost_card_keeps_its_place_and_is_not_usable():
     [pynvml.NVML_ERROR_NOT_SUPPORTED, pynvml.NVML_ERROR_FUNCTION_NOT_FOUND, pynvml.NVML_ERROR_NO_PERMISSION],
 )
 def test_what_a_card_does_not_tell_is_none_and_the_card_is_usable(error):
-    nvml = FakeNvml(FakeCard(errors=dict.fromkeys(("nvmlDeviceGetMemoryInfo", "nvmlDeviceGetUtilizationRates"), error)))
+    nvml = FakeNvml(FakeGpu(errors=dict.fromkeys(("nvmlDeviceGetMemoryInfo", "nvmlDeviceGetUtilizationRates"), error)))
     (gpu,) = probe_of(nvml).look().devices
     assert (gpu.memory_bytes, gpu.memory_free_bytes, gpu.busy_percent, gpu.trouble) == (None, None, None, "")
 
@@ -89,8 +89,8 @@ def test_a_card_in_slices_counts_as_its_slices_whose_load_nobody_may_know():
     secret = dict.fromkeys(
         ("nvmlDeviceGetMemoryInfo", "nvmlDeviceGetUtilizationRates"), pynvml.NVML_ERROR_NO_PERMISSION
     )
-    cut = FakeCard(slices=[FakeCard("1g.10gb", "MIG-a", errors=secret), FakeCard("2g.20gb", "MIG-b", free=7)])
-    found = probe_of(FakeNvml(cut, FakeCard(uuid="GPU-c"))).look()
+    cut = FakeGpu(slices=[FakeGpu("1g.10gb", "MIG-a", errors=secret), FakeGpu("2g.20gb", "MIG-b", free=7)])
+    found = probe_of(FakeNvml(cut, FakeGpu(uuid="GPU-c"))).look()
     assert [(gpu.index, gpu.uuid) for gpu in found.devices] == [(0, "MIG-a"), (1, "MIG-b"), (2, "GPU-c")]
     assert (found.usable, found.devices[0].busy_percent, found.devices[1].memory_free_bytes) == (3, None, 7)
     assert [gpu.index for gpu in visible_ones(found.devices, "MIG-b,2")] == [1, 2]
@@ -98,7 +98,7 @@ def test_a_card_in_slices_counts_as_its_slices_whose_load_nobody_may_know():
 
 def test_a_card_whose_slices_are_not_told_counts_as_one():
     function = "nvmlDeviceGetMigDeviceHandleByIndex"
-    cut = FakeCard(uuid="GPU-a", slices=[FakeCard()], errors={function: pynvml.NVML_ERROR_NO_PERMISSION})
+    cut = FakeGpu(uuid="GPU-a", slices=[FakeGpu()], errors={function: pynvml.NVML_ERROR_NO_PERMISSION})
     assert [gpu.uuid for gpu in probe_of(FakeNvml(cut)).look().devices] == ["GPU-a"]
 
 
@@ -117,7 +117,7 @@ def test_programs_are_listed_for_those_who_ask():
 )
 @pytest.mark.parametrize("error", [pynvml.NVML_ERROR_UNKNOWN, pynvml.NVML_ERROR_RESET_REQUIRED, 424_242])
 def test_no_error_of_any_function_is_an_exception(function, error):
-    nvml = FakeNvml(FakeCard(errors={function: error}, slices=[FakeCard(errors={function: error})]))
+    nvml = FakeNvml(FakeGpu(errors={function: error}, slices=[FakeGpu(errors={function: error})]))
     if function == "nvmlDeviceGetCount":
         nvml.nvmlDeviceGetCount = lambda: (_ for _ in ()).throw(pynvml.NVMLError(error))  # type: ignore[method-assign]
     found = probe_of(nvml).look()
@@ -126,7 +126,7 @@ def test_no_error_of_any_function_is_an_exception(function, error):
 
 
 def test_a_driver_that_was_exchanged_is_opened_anew():
-    clock, nvml = Clock(), FakeNvml(FakeCard())
+    clock, nvml = Clock(), FakeNvml(FakeGpu())
     probe = probe_of(nvml, clock)
     probe.look()
     nvml.open = 0
@@ -136,7 +136,7 @@ def test_a_driver_that_was_exchanged_is_opened_anew():
 
 
 def test_a_driver_that_hangs_holds_nobody_up_and_is_asked_by_one_thread():
-    nvml, hangs = FakeNvml(FakeCard()), threading.Event()
+    nvml, hangs = FakeNvml(FakeGpu()), threading.Event()
     asked: list[int] = []
     probe = probe_of(nvml)
     before = probe.look()
@@ -203,7 +203,7 @@ def test_the_fake_has_the_arguments_of_the_library(name):
 
 def test_the_compute_mode_is_read():
     modes = (pynvml.NVML_COMPUTEMODE_EXCLUSIVE_PROCESS, pynvml.NVML_COMPUTEMODE_PROHIBITED)
-    unreported = FakeCard(errors={"nvmlDeviceGetComputeMode": pynvml.NVML_ERROR_INVALID_ARGUMENT})
-    nvml = FakeNvml(*(FakeCard(compute_mode=mode) for mode in modes), unreported)
+    unreported = FakeGpu(errors={"nvmlDeviceGetComputeMode": pynvml.NVML_ERROR_INVALID_ARGUMENT})
+    nvml = FakeNvml(*(FakeGpu(compute_mode=mode) for mode in modes), unreported)
     devices = GpuProbe(lambda: 0.0, nvml=nvml).look().devices
     assert [(gpu.exclusive, bool(gpu.trouble)) for gpu in devices] == [(True, False), (False, True), (False, False)]

@@ -14,7 +14,7 @@ from managers.runtime.machine_conditions import StartTimes, slowdowns
 from managers.runtime.unschedulable import DISK_PRESSURE, unschedulable
 from ringrift_core.slowdown import HEAT_FILE, MEASURE_S, Slowdown, SlowdownMeter
 from tests.cgroup_files import machine
-from tests.unit.managers.fake_nvml import FakeCard, FakeNvml
+from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 
 POWER, HOT = pynvml.nvmlClocksEventReasonSwPowerCap, pynvml.nvmlClocksEventReasonHwThermalSlowdown
 DOCKER_1 = "22 20 0:20 / /sys/fs/cgroup/cpu,cpuacct ro - cgroup cgroup rw,cpu,cpuacct"
@@ -41,8 +41,8 @@ def test_a_lack_lasts_until_it_is_gone_once():
 @pytest.mark.parametrize("new", [True, False])
 def test_only_a_gpu_that_heat_slows_down_is_too_hot(new: bool):
     reasons = enumerate([POWER, POWER | HOT])
-    cards = [FakeCard(uuid=f"GPU-{it}", celsius=91, slow_for=why, has_new_driver=new) for it, why in reasons]
-    gpus = GpuProbe(Clock(), nvml=FakeNvml(*cards, FakeCard(uuid="GPU-2"))).look().devices
+    cards = [FakeGpu(uuid=f"GPU-{it}", celsius=91, slow_for=why, has_new_driver=new) for it, why in reasons]
+    gpus = GpuProbe(Clock(), nvml=FakeNvml(*cards, FakeGpu(uuid="GPU-2"))).look().devices
     assert [(it.celsius, it.slowed_by_heat) for it in gpus] == [(91, False), (91, True), (None, None)]
     (lack,) = slowdowns(Slowdown(), gpus)
     assert (lack.type, lack.value) == ("Overheating", 91)

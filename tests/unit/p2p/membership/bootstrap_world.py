@@ -9,7 +9,6 @@ from p2p.membership.bootstrap import (
     Bootstrap,
     BootstrapInput,
     BootstrapTiming,
-    Card,
     Effect,
     Enter,
     Entry,
@@ -21,9 +20,10 @@ from p2p.membership.bootstrap import (
     Locate,
     Located,
     Missed,
+    NodeInfo,
     ProposalReceived,
     QueryPeer,
-    SendCard,
+    SendNodeInfo,
     TimePassed,
 )
 
@@ -88,14 +88,14 @@ class World:
                     self.step(name, Kept(adoption))
                 case QueryPeer(address, adoption):
                     self.ask(name, address, adoption)
-                case SendCard(ticket, card):
+                case SendNodeInfo(ticket, card):
                     self.responses[ticket] = card
                 case Locate():
                     self.step(name, Located(name not in self.hidden))
                 case Enter(entry):
                     self.enter(name, entry)
 
-    responses: dict[int, Card] = field(default_factory=dict)
+    responses: dict[int, NodeInfo] = field(default_factory=dict)
     tickets: int = 0
 
     def ask(self, name: str, at: str, adoption: Adoption | None) -> None:
@@ -103,7 +103,7 @@ class World:
         asks = address != name and address not in self.hidden and self.reach(name, address)
         card = self.card(name, address, adoption) if asks else None
         if address == name:
-            card = self.lives[name].card
+            card = self.lives[name].node_info
         if card is not None and address != name:
             ids = (card.cluster_id, card.adopted and card.adopted.cluster_id)
             self.told.setdefault(address, set()).update(it for it in ids if it)
@@ -112,14 +112,16 @@ class World:
         else:
             self.step(name, Heard(at, card))
 
-    def card(self, name: str, address: str, adoption: Adoption | None) -> Card | None:
+    def card(self, name: str, address: str, adoption: Adoption | None) -> NodeInfo | None:
         """What the node at an address answers to another one."""
         if address in self.members:
-            return Card(node=address, life="0" * 16, cluster_id=self.members[address], adopted=self.disks.get(address))
+            return NodeInfo(
+                node=address, life="0" * 16, cluster_id=self.members[address], adopted=self.disks.get(address)
+            )
         if address not in self.lives:
             return None
         if adoption is None:
-            return self.lives[address].card
+            return self.lives[address].node_info
         self.tickets += 1
         ticket = self.tickets
         self.step(address, ProposalReceived(adoption, ticket, f"{name}:1"))

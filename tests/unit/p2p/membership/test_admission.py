@@ -81,7 +81,7 @@ def test_a_card_names_the_voters():
     cluster = Cluster()
     cluster.commanded.do(SetVoters(voters=("v",)))
     cluster.admit()
-    card = cluster.admission.card()
+    card = cluster.admission.node_info()
     assert (card.node, card.cluster_id, card.contacts) == ("v", "c" * 32, (Contact(node="v", address="v:8770"),))
 
 

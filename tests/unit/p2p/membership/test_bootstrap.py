@@ -10,7 +10,6 @@ from p2p.membership.bootstrap import (
     Adoption,
     Bootstrap,
     BootstrapInput,
-    Card,
     Contact,
     Enter,
     Entry,
@@ -21,9 +20,10 @@ from p2p.membership.bootstrap import (
     Locate,
     Located,
     Missed,
+    NodeInfo,
     ProposalReceived,
     QueryPeer,
-    SendCard,
+    SendNodeInfo,
     TimePassed,
     expected,
 )
@@ -47,7 +47,7 @@ def blank(*peers: str, node: str = "b", expect: int = 2, adopted: Adoption | Non
 
 
 def heard(node: str, adopted: Adoption | None = None, cluster: str | None = None) -> Heard:
-    return Heard(f"{node}:1", Card(node=node, life=LIFE, adopted=adopted, cluster_id=cluster))
+    return Heard(f"{node}:1", NodeInfo(node=node, life=LIFE, adopted=adopted, cluster_id=cluster))
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -203,10 +203,12 @@ def test_an_id_is_kept_before_it_is_answered_and_the_second_one_is_not_taken():
     node = blank("a:1")
     assert node.step(0.0, ProposalReceived(X, 1)) == [Keep(X)]
     assert node.step(0.0, ProposalReceived(Y, 2)) == []
-    assert node.card.adopted is None
-    answers = [it for it in node.step(0.0, Kept(X)) if isinstance(it, SendCard)]
-    assert [(it.ticket, it.card.adopted) for it in answers] == [(1, X), (2, X)]
-    assert blank("a:1", adopted=X).step(0.0, ProposalReceived(Y, 3))[0] == SendCard(3, blank("a:1", adopted=X).card)
+    assert node.node_info.adopted is None
+    answers = [it for it in node.step(0.0, Kept(X)) if isinstance(it, SendNodeInfo)]
+    assert [(it.ticket, it.info.adopted) for it in answers] == [(1, X), (2, X)]
+    assert blank("a:1", adopted=X).step(0.0, ProposalReceived(Y, 3))[0] == SendNodeInfo(
+        3, blank("a:1", adopted=X).node_info
+    )
 
 
 def test_a_cluster_that_a_peer_is_in_is_joined_and_not_another_one_founded():
@@ -223,7 +225,7 @@ def test_two_clusters_or_another_one_than_was_adopted_are_for_a_person():
     node = blank("a:1", "c:1")
     node.step(0.0, heard("a", cluster="1" * 32))
     both = blank("a:1", "c:1")
-    both._peers["c:1"].card, both._peers["c:1"].heard_s = heard("c", cluster="2" * 32).card, 0.0
+    both._peers["c:1"].info, both._peers["c:1"].heard_s = heard("c", cluster="2" * 32).info, 0.0
     assert not [it for it in both.step(0.0, heard("a", cluster="1" * 32)) if not isinstance(it, QueryPeer)]
     assert "never merged" in both.waits_for
     other = blank("a:1", adopted=Y)
@@ -281,7 +283,7 @@ def test_what_is_waited_for_is_said():
 def test_a_node_of_the_same_name_is_found_out_and_counts_for_nobody():
     node = blank("x:1", expect=2)
     node.step(0.0, TimePassed())
-    assert not [it for it in node.step(0.1, Heard("x:1", Card(node="b", life=LIFE))) if isinstance(it, Keep)]
+    assert not [it for it in node.step(0.1, Heard("x:1", NodeInfo(node="b", life=LIFE))) if isinstance(it, Keep)]
     assert node.namesake == "x:1"
     assert blank("b:1").namesake is None
 
@@ -291,7 +293,7 @@ def test_a_node_that_finds_itself_in_the_list_does_not_count_itself_twice():
     assert node.expect == 3
     node.step(0.0, heard("a"))
     assert node.expect == 3
-    node.step(0.1, Heard("b:1", node.card))
+    node.step(0.1, Heard("b:1", node.node_info))
     assert (node.expect, node.own, node.answering) == (2, {"b:1"}, ("a:1",))
     node.step(0.2, Missed("c:1", "down"))
     node.step(0.2, Missed("d:1", "down"))
@@ -309,7 +311,7 @@ def test_a_node_that_expects_zero_joins_a_cluster_but_never_helps_to_found_one()
     worker = blank("p:1", "q:1", node="a", expect=0)
     events = (heard("p"), heard("q"), ProposalReceived(X, 1), TimePassed())
     effects = [effect for second in range(60) for event in events for effect in worker.step(second, event)]
-    assert {type(effect) for effect in effects} == {QueryPeer, SendCard}
+    assert {type(effect) for effect in effects} == {QueryPeer, SendNodeInfo}
     assert worker.step(60, heard("p", cluster=X.cluster_id)) == [Keep(X)]
     worker.step(60, Kept(X))
     assert worker.entered.kind is EntryKind.FOLLOWER

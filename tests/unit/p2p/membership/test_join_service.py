@@ -14,10 +14,10 @@ from p2p.membership.bootstrap import (
     Bootstrap,
     BootstrapInput,
     BootstrapTiming,
-    Card,
     Contact,
     Entry,
     EntryKind,
+    NodeInfo,
 )
 from p2p.membership.join_service import HINDERED_S, JoinService, Newcomer
 from p2p.membership.peer_calls import PeerError
@@ -48,15 +48,15 @@ class Net:
     full: set[str] = field(default_factory=set)  # nodes whose disk refuses
     hidden: set[str] = field(default_factory=set)  # nodes that nobody reaches
 
-    async def who(self, address: str) -> Card:
+    async def who(self, address: str) -> NodeInfo:
         await asyncio.sleep(0.01)
         if address in self.members:
-            return self.members[address].card()
+            return self.members[address].node_info()
         if address not in self.services or address[:-2] in self.hidden:
             raise PeerError(f"{address} is down")
-        return self.services[address]._core.card
+        return self.services[address]._core.node_info
 
-    async def adopt(self, address: str, adoption: Adoption, own: str) -> Card:
+    async def adopt(self, address: str, adoption: Adoption, own: str) -> NodeInfo:
         if address not in self.services or address[:-2] in self.hidden:
             return await self.who(address)
         return await self.services[address].proposed(adoption, own)
@@ -233,7 +233,7 @@ def test_a_namesake_is_told():
             Bootstrap(BootstrapInput("a", "9" * 16, (), 2, "9" * 32, 0.0), None), net, net.services["a:1"]._newcomer
         )
         second = asyncio.ensure_future(net.enter("c", "b:1"))
-        net.services["a:1"]._core._peers["b:1"].card = net.services["other:1"]._core.card
+        net.services["a:1"]._core._peers["b:1"].info = net.services["other:1"]._core.node_info
         await asyncio.sleep(2.0)
         assert any("another node at b:1 is also called a" in text for text in net.said)
         for task in (first, second):

@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 from managers.state.cluster_state import ClusterState
-from p2p.membership.bootstrap import Card
+from p2p.membership.bootstrap import NodeInfo
 from p2p.membership.peer_watch import SETTLED_POLLS, PeerWatch
 
 OWN, OTHER = "a" * 32, "b" * 32
@@ -17,9 +17,9 @@ class Peers:
         self.clusters = clusters
         self.asked: list[str] = []
 
-    async def who(self, address: str) -> Card:
+    async def who(self, address: str) -> NodeInfo:
         self.asked.append(address)
-        return Card(node=address, life="0" * 16, cluster_id=self.clusters[address])
+        return NodeInfo(node=address, life="0" * 16, cluster_id=self.clusters[address])
 
 
 def test_a_peer_of_this_cluster_is_asked_again_after_a_while_and_any_other_at_each_look():

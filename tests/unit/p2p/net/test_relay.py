@@ -325,12 +325,12 @@ def test_a_flood_of_parked_connections_takes_the_place_of_its_own_only(monkeypat
                 with suppress(ConnectionError):
                     assert await loop.sock_recv(it, 1) == b""
             with pytest.raises(BusyError):
-                made.check_room()
+                made.check_capacity()
             await asyncio.sleep(0.05)
             for ours in (other, *flood):
                 ours.close()
             await until(lambda: not any(it.parked for it in made._nodes.values()))
-            made.check_room()
+            made.check_capacity()
 
     asyncio.run(run())
 
