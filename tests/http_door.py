@@ -18,7 +18,7 @@ from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
 from managers.files.ref import Kind, Ref
 from managers.jobs.log_tail_store import LogTailStore
-from managers.report.status import JobActivity, Sight, status_of
+from managers.report.status import JobActivity, StatusInputs, status_of
 from managers.report.status_records import Status, encode_status
 from managers.runtime.condition import Condition
 from managers.runtime.health import Health
@@ -82,7 +82,7 @@ class FakeDoor:
         self.elsewhere: dict[tuple[str, str], object] = {}  # what other nodes answer, by node and path
         self.files: dict[str, tuple[str, ...]] = {}  # nodes that hold a file, by its digest or stem
         self.status: Status = status_of(
-            Sight(self.loop.state, SETTINGS, self.loop.now, (GAME,), session=1, running=True)
+            StatusInputs(self.loop.state, SETTINGS, self.loop.now, (GAME,), session=1, running=True)
         )
         self.content = encode_status(self.status)
         self.is_well = Health(status="ok")

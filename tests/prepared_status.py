@@ -2,13 +2,13 @@
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.report.status import Sight, status_of
+from managers.report.status import StatusInputs, status_of
 from managers.report.status_records import ChampionStatus, GameStatus, NodeRow, Status
 from tests.commanded import GAME, alone, digest
 
 HOUR_S = 3600.0
 NOW = 1_766_205_480.0  # 20 December 2025, 04:38 UTC
-PLAIN = status_of(Sight(alone().state, Settings(node=NodeSettings(node_id="gpu-1")), NOW, (GAME,), running=True))
+PLAIN = status_of(StatusInputs(alone().state, Settings(node=NodeSettings(node_id="gpu-1")), NOW, (GAME,), running=True))
 
 
 def champion(hours: float, **more: object) -> ChampionStatus:

@@ -6,7 +6,7 @@ from managers.cluster.machine_records import GpuReport, NodeGpus
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import PRESENT
 from managers.jobs.job_progress import JobGauge, JobProgress
-from managers.report.status import Sight, status_of
+from managers.report.status import StatusInputs, status_of
 from managers.report.status_records import Status
 from managers.state.commands import CountData
 from managers.state.learners import DataCount
@@ -72,7 +72,9 @@ class Fleet:
 
     def status_after(self, minutes: float) -> Status:
         efficiency = self.run(minutes)[-1]
-        return status_of(Sight(self.cluster.state, Settings(), self.cluster.now, (GAME,), gpu_efficiency=efficiency))
+        return status_of(
+            StatusInputs(self.cluster.state, Settings(), self.cluster.now, (GAME,), gpu_efficiency=efficiency)
+        )
 
     def _train(self) -> None:
         learner = self.cluster.learner()

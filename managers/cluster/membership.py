@@ -12,7 +12,7 @@ from managers.cluster.leader_summary import LeaderSummary, summary_of
 from managers.cluster.observation import champions_digest
 from managers.cluster.reliance import MemberReliability
 from managers.cluster.schema_support import TOO_OLD, SchemaSupport
-from managers.cluster.sightings import NodeReport, Seen, Sightings
+from managers.cluster.sightings import HeartbeatTable, NodeReport, Seen
 from managers.cluster.silence import GossipReports, Silence
 from managers.cluster.stalled import StalledJobs
 from managers.deciders.decision import Decision
@@ -42,7 +42,7 @@ class Membership:
         self._leadership = leadership
         self._settings = settings
         self.gossip = gossip
-        self.sightings = Sightings()  # the latest heartbeat of every other node, received while this one leads
+        self.sightings = HeartbeatTable()  # the latest heartbeat of every other node, received while this one leads
         self.schemas = SchemaSupport()
         self.problems: Mapping[str, str] = {}  # nodes that do not work, as this one has found out, and what to do
         self.reliability = MemberReliability(settings)

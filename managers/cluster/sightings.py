@@ -1,4 +1,4 @@
-"""Sightings: what the leader last heard from each node. Pure: times are arguments.
+"""HeartbeatTable: what the leader last heard from each node. Pure: times are arguments.
 
 A node reports its machine and jobs with every heartbeat; only the latest report of its latest session counts. The
 leader's own report is not kept here.
@@ -69,7 +69,7 @@ class NodeReport(StateRecord):
 
 
 @dataclass(frozen=True, slots=True)
-class Sighting:
+class HeartbeatRecord:
     """A report and when it came, in monotonic seconds."""
 
     report: NodeReport
@@ -105,15 +105,15 @@ NOTHING = Seen()
 TWIN = unschedulable(DUPLICATE_KEY, ", because its data folder was copied", "stop one of them")
 
 
-class Sightings:
+class HeartbeatTable:
     """The latest reports by node; as many as there may be members."""
 
     def __init__(self) -> None:
-        self._latest: dict[str, Sighting] = {}
+        self._latest: dict[str, HeartbeatRecord] = {}
         self.twins = Twins()
 
     @property
-    def latest(self) -> Mapping[str, Sighting]:
+    def latest(self) -> Mapping[str, HeartbeatRecord]:
         """By node."""
         return MappingProxyType(self._latest)
 
@@ -124,7 +124,7 @@ class Sightings:
             return False
         if known is None and len(self._latest) >= MEMBERS_MAX:
             return False
-        self._latest[node] = Sighting(report, at)
+        self._latest[node] = HeartbeatRecord(report, at)
         return True
 
     def ahead(self, state: ClusterState) -> Mapping[str, Ahead]:
@@ -136,8 +136,8 @@ class Sightings:
         return {job.id: running.word for job, running in self._running(state)}
 
     def _running(self, state: ClusterState) -> Iterator[tuple[Job, RunningJob]]:
-        for node, sighting in self._latest.items():
-            for running in sighting.report.jobs:
+        for node, heartbeat in self._latest.items():
+            for running in heartbeat.report.jobs:
                 job = state.jobs.active.get(running.job)
                 if job is not None and (job.node, job.fence) == (node, running.fence):
                     yield job, running
@@ -170,11 +170,11 @@ class Sightings:
             return TWIN
         if not member.is_real:
             return unschedulable("ImplausibleRecord", unreal_text(member))
-        sighting = self._latest.get(member.node)
-        if sighting is not None and sighting.report.session == member.session:
-            versions, resources = sighting.report.versions, sighting.report.resources
+        heartbeat = self._latest.get(member.node)
+        if heartbeat is not None and heartbeat.report.session == member.session:
+            versions, resources = heartbeat.report.versions, heartbeat.report.resources
             protocol, rules = versions.protocol, versions.rules
-            reason, message = sighting.report.unfit_reason, "" if resources is None else resources.unfit
+            reason, message = heartbeat.report.unfit_reason, "" if resources is None else resources.unfit
         else:
             protocol, rules, reason, message = member.protocol or PROTOCOL_OLDEST, member.rules, "", ""
         if protocol < PROTOCOL_OLDEST:

@@ -105,7 +105,7 @@ class JobActivity:
 
 
 @dataclass(frozen=True, slots=True)
-class Sight:
+class StatusInputs:
     """All that a status is made of, at one moment; nothing in it changes later."""
 
     state: ClusterState
@@ -163,20 +163,20 @@ def outlook_of(state: ClusterState, settings: Settings, now: float, work: Mappin
     return Outlook(state, now, gauges, FirstGuess(state, settings))
 
 
-def status_of(sight: Sight) -> Status:
+def status_of(sight: StatusInputs) -> Status:
     """The status of a node."""
     return build_status(sight)[0]
 
 
-def build_status(sight: Sight) -> tuple[Status, tuple[Condition, ...]]:
+def build_status(inputs: StatusInputs) -> tuple[Status, tuple[Condition, ...]]:
     """The status of a node, and the conditions that were derived while building it."""
-    status, seen = _status_without_conditions(sight), sight.known_nodes
+    status, seen = _status_without_conditions(inputs), inputs.known_nodes
     dated = (
-        condition.model_copy(update={"since": condition.since or sight.condition_since.get(condition.key, sight.now)})
-        for condition in (*diagnose(status), *gpu_conditions(sight.state, sight.now, seen.gpus, seen.machines))
+        condition.model_copy(update={"since": condition.since or inputs.condition_since.get(condition.key, inputs.now)})
+        for condition in (*diagnose(status), *gpu_conditions(inputs.state, inputs.now, seen.gpus, seen.machines))
     )
     derived = tuple(escalate(condition, status) for condition in dated)
-    conditions = merge_conditions((*derived, *sight.conditions))
+    conditions = merge_conditions((*derived, *inputs.conditions))
     own = [condition for condition in conditions if not condition.forwarded]
     update: dict[str, object] = {
         "conditions": select_conditions(conditions, CONDITIONS_MAX),
@@ -188,60 +188,60 @@ def build_status(sight: Sight) -> tuple[Status, tuple[Condition, ...]]:
     return status.model_copy(update=update), derived
 
 
-def _status_without_conditions(sight: Sight) -> Status:
-    state, node, seen = sight.state, sight.settings.node.node_id, sight.known_nodes
-    games = _GameStatusBuilder(sight)
-    rows = tuple(games.game(game) for game in sight.games)
-    others = tuple(it for it in node_rows(state, node, sight.silent, sight.versions, seen) if not it.self)
+def _status_without_conditions(inputs: StatusInputs) -> Status:
+    state, node, seen = inputs.state, inputs.settings.node.node_id, inputs.known_nodes
+    games = _GameStatusBuilder(inputs)
+    rows = tuple(games.game(game) for game in inputs.games)
+    others = tuple(it for it in node_rows(state, node, inputs.silent, inputs.versions, seen) if not it.self)
     alive = tuple(it for it in others if it.alive)
     leader = state.roles.get(LEADER)
     return Status(
-        running=sight.running,
+        running=inputs.running,
         node_id=node,
-        role=_role(sight, leader),
-        leader_id=None if leader is None or not sight.running else leader.node,
+        role=_role(inputs, leader),
+        leader_id=None if leader is None or not inputs.running else leader.node,
         term=leader.term if leader is not None and state.voters else None,
         epoch=0 if leader is None else leader.seq,
         cluster_id=state.cluster_id or None,
         schema_version=state.schema_version,
-        can_finalize=sight.can_finalize,
-        voters=sight.voters,
-        missing_voters=sight.missing_voters,
+        can_finalize=inputs.can_finalize,
+        voters=inputs.voters,
+        missing_voters=inputs.missing_voters,
         alive_peers=tuple(it.node_id for it in alive),
         alive_hosts=tuple(it.addresses[0] for it in alive if it.addresses),
         alive_peer_count=len(alive),
         peers=chosen(others),
-        self=_own(sight),
-        versions=sight.versions,
-        session=sight.session,
-        pid=sight.pid,
-        data_dir=str(sight.settings.node.data_dir.absolute()),
-        at=sight.now,
-        uptime_s=sight.uptime_s,
+        self=_own(inputs),
+        versions=inputs.versions,
+        session=inputs.session,
+        pid=inputs.pid,
+        data_dir=str(inputs.settings.node.data_dir.absolute()),
+        at=inputs.now,
+        uptime_s=inputs.uptime_s,
         seq=state.seq,
-        health=sight.health,
+        health=inputs.health,
         halt=state.halt,
-        clock_apart_s=sight.clock_apart_s,
+        clock_apart_s=inputs.clock_apart_s,
         games=rows,
         champions=champion_rows(rows),
         current_net={row.game: row.current for row in rows if row.current is not None},
-        elo={game: elo_of(state.learner(game)) for game in sight.games},
+        elo={game: elo_of(state.learner(game)) for game in inputs.games},
         jobs=tuple(games.job(job) for job in running_first(state)[:JOBS_MAX]),
         jobs_total=len(state.jobs.active),
         work_queue=_queue(state),
-        gpu_efficiency=None if sight.gpu_efficiency is None else describe_efficiency(sight.gpu_efficiency),
-        duties=sight.duties,
-        promotion_status=promotion_status(state, sight.settings, sight.games, sight.promotions),
-        model_distribution=distributions(state, sight.nets, sight.settings),
-        sync_strategy=sight.settings.exchange.strategy,
-        daemons={it.name: daemon_row(it) for it in sight.services[:DAEMONS_MAX]},
-        loops=dict(_loops(sight)),
-        waits=tuple(map(render_wait, sight.waits[:WAITS_MAX])),
+        gpu_efficiency=None if inputs.gpu_efficiency is None else describe_efficiency(inputs.gpu_efficiency),
+        duties=inputs.duties,
+        promotion_status=promotion_status(state, inputs.settings, inputs.games, inputs.promotions),
+        model_distribution=distributions(state, inputs.nets, inputs.settings),
+        sync_strategy=inputs.settings.exchange.strategy,
+        daemons={it.name: daemon_row(it) for it in inputs.services[:DAEMONS_MAX]},
+        loops=dict(_loops(inputs)),
+        waits=tuple(map(render_wait, inputs.waits[:WAITS_MAX])),
         findings=(),
-        missing=sight.missing,
-        recent=sight.recent[-OUTCOMES_MAX:],
-        recent_events=tuple(entry.row for entry in sight.events[-EVENTS_MAX:]),
-        notes=sight.notes,
+        missing=inputs.missing,
+        recent=inputs.recent[-OUTCOMES_MAX:],
+        recent_events=tuple(entry.row for entry in inputs.events[-EVENTS_MAX:]),
+        notes=inputs.notes,
     )
 
 
@@ -255,40 +255,40 @@ def chosen(others: tuple[NodeRow, ...]) -> tuple[NodeRow, ...]:
 class _GameStatusBuilder:
     """Builds the records of the configurations in a status."""
 
-    def __init__(self, sight: Sight) -> None:
-        self._sight = sight
-        self._signals = UnifiedSignalComputer(sight.settings)
-        self._scheduler = SelfplayScheduler(sight.settings)
-        self._pace = LearningPace(sight.settings)
-        self._progress = {name: it.job_progress.progress for name, it in sight.work.items()}
-        self._shares = self._scheduler.shares(sight.state, sight.now)
-        self._ended: dict[str, dict[str, Job]] = {game: {} for game in sight.games}
-        for name, job in sight.state.jobs.finished.items():
+    def __init__(self, inputs: StatusInputs) -> None:
+        self._inputs = inputs
+        self._signals = UnifiedSignalComputer(inputs.settings)
+        self._scheduler = SelfplayScheduler(inputs.settings)
+        self._pace = LearningPace(inputs.settings)
+        self._progress = {name: it.job_progress.progress for name, it in inputs.work.items()}
+        self._shares = self._scheduler.shares(inputs.state, inputs.now)
+        self._ended: dict[str, dict[str, Job]] = {game: {} for game in inputs.games}
+        for name, job in inputs.state.jobs.finished.items():
             if job.kind != "selfplay" and job.game in self._ended:
                 self._ended[job.game][name] = job
         self._outlooks = {
-            game: outlook_of(self._slim(game), sight.settings, sight.now, sight.work) for game in sight.games
+            game: outlook_of(self._slim(game), inputs.settings, inputs.now, inputs.work) for game in inputs.games
         }
 
     def job(self, job: Job) -> JobStatusRow:
         """The row of an active job."""
-        sight = self._sight
-        return job_row(job, sight.work.get(job.id), self._outlooks.get(job.game) or Outlook(sight.state, sight.now))
+        inputs = self._inputs
+        return job_row(job, inputs.work.get(job.id), self._outlooks.get(job.game) or Outlook(inputs.state, inputs.now))
 
     def game(self, game: str) -> GameStatus:
         """The record of one configuration."""
-        sight, outlook = self._sight, self._outlooks[game]
+        inputs, outlook = self._inputs, self._outlooks[game]
         state, learner = outlook.state, outlook.state.learner(game)
         playing = [outlook.gauge(job) for job in state.jobs.of_game(game, "selfplay")]
-        signals = self._signals.compute_signals(state, game, sight.now)
-        counted_per_h, total = sight.games_per_h.get(game), learner.total_without(sight.withdrawn)
+        signals = self._signals.compute_signals(state, game, inputs.now)
+        counted_per_h, total = inputs.games_per_h.get(game), learner.total_without(inputs.withdrawn)
         # The first counts include the wait for the compiler
         per_h = counted_per_h if counted_per_h and learner.has_started else _per_h(playing) or counted_per_h
         unsaved = self._unsaved(game, total.games, playing)
         missing = signals.games_wanted - signals.new_games
         missing = max(1, missing - unsaved) if missing > 0 else missing
-        known, paused = game in sight.settings.active_games, game in sight.settings.paused_games
-        rate = GamesRate(per_h, sight.games_spread.get(game))
+        known, paused = game in inputs.settings.active_games, game in inputs.settings.paused_games
+        rate = GamesRate(per_h, inputs.games_spread.get(game))
         return GameStatus(
             game=game,
             phase="learning" if learner.has_started else "bootstrap",
@@ -314,15 +314,15 @@ class _GameStatusBuilder:
             losses=_losses(state, game),
             training=signals.reason,
             selfplay_share=0.0 if paused else self._shares.get(game),
-            share_parts=dict(self._scheduler.parts(sight.state, game, sight.now)) if known else {},
-            pace=pace_text(sight.state, self._pace, game) if known else "",
+            share_parts=dict(self._scheduler.parts(inputs.state, game, inputs.now)) if known else {},
+            pace=pace_text(inputs.state, self._pace, game) if known else "",
             held=learner.held,
             blocked=len(learner.blocked),
             milestones=milestones_of(outlook, game, missing, rate, held=not signals.should_train)
-            if sight.running and not paused
+            if inputs.running and not paused
             else (),
             paused=paused,
-            resumed_at=sight.resumed_at.get(game),
+            resumed_at=inputs.resumed_at.get(game),
             step=None
             if paused
             else step_of(outlook, game, signals.new_games + unsaved, signals.games_wanted, self._progress),
@@ -334,13 +334,13 @@ class _GameStatusBuilder:
 
         A shard is counted some seconds after it was saved. Meanwhile the sum of both stays what it was.
         """
-        before = next((it for it in self._sight.before if it.game == game), None)
+        before = next((it for it in self._inputs.before if it.game == game), None)
         shown = before.games + before.unsaved_games if before is not None and playing and before.games <= counted else 0
         return max(sum(it.unsaved_games for it in playing), shown - counted)
 
     def _slim(self, game: str) -> ClusterState:
         """The state without ended jobs of selfplay and of other configurations, which are most of up to 10,000."""
-        state = self._sight.state
+        state = self._inputs.state
         return state.model_copy(update={"jobs": state.jobs.model_copy(update={"finished": self._ended[game]})})
 
 
@@ -461,10 +461,10 @@ def daemon_row(service: ServiceStatus) -> DaemonRow:
     )
 
 
-def _role(sight: Sight, leader: RoleLease | None) -> str:
-    if not sight.running or leader is None:
+def _role(inputs: StatusInputs, leader: RoleLease | None) -> str:
+    if not inputs.running or leader is None:
         return "none"
-    mine = (leader.node, leader.session) == (sight.settings.node.node_id, sight.session)
+    mine = (leader.node, leader.session) == (inputs.settings.node.node_id, inputs.session)
     return "leader" if mine else "follower"
 
 
@@ -479,21 +479,21 @@ def _queue(state: ClusterState) -> WorkQueue:
     )
 
 
-def _loops(sight: Sight) -> Iterator[tuple[str, LoopRow]]:
+def _loops(inputs: StatusInputs) -> Iterator[tuple[str, LoopRow]]:
     """The rows of the documented loops whose service runs on this node."""
-    services = {service.name: service for service in sight.services}
+    services = {service.name: service for service in inputs.services}
     for name, daemon in LOOPS.items():
         service = services.get(daemon)
         if service is not None:
             age_s = service.progress_age_s
-            last = None if age_s is None else sight.now - age_s
-            interval_s = sight.settings.rental.check_seconds if daemon == "AUTO_SCALING" else PASS_S
+            last = None if age_s is None else inputs.now - age_s
+            interval_s = inputs.settings.rental.check_seconds if daemon == "AUTO_SCALING" else PASS_S
             yield name, LoopRow(daemon=daemon, interval_s=interval_s, last_run_at=last, state=service.state.value)
 
 
-def _own(sight: Sight) -> SelfStatus:
-    member, found = sight.state.members.get(sight.settings.node.node_id), sight.resources
-    cores, addresses = 0 if member is None else member.cores, sight.addresses
+def _own(inputs: StatusInputs) -> SelfStatus:
+    member, found = inputs.state.members.get(inputs.settings.node.node_id), inputs.resources
+    cores, addresses = 0 if member is None else member.cores, inputs.addresses
     if found is None:
         return SelfStatus(
             cores=cores,
@@ -514,7 +514,7 @@ def _own(sight: Sight) -> SelfStatus:
         cpu_percent=found.cpu_percent if math.isfinite(found.cpu_percent) else 0.0,
         unfit=found.unfit,
         unfit_reason=found.unfit_reason,
-        gpus=build_gpu_reports(found, {name: it.gpus for name, it in sight.work.items()}),
+        gpus=build_gpu_reports(found, {name: it.gpus for name, it in inputs.work.items()}),
         gpus_total=len(found.gpus.devices),
         gpu_trouble=found.gpus.trouble,
     )

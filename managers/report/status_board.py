@@ -22,7 +22,7 @@ from managers.events.outcomes import OutcomeLine, outcomes_of
 from managers.pipeline import Pipeline
 from managers.report.curves import Sample, Sampler
 from managers.report.resume_times import ResumeTimes
-from managers.report.status import Sight, build_status, work_of
+from managers.report.status import StatusInputs, build_status, work_of
 from managers.report.status_records import CONDITIONS_MAX, EVENTS_MAX, OUTCOMES_MAX, REQUESTS_MAX, Status, encode_status
 from managers.runtime.condition import Condition, merge_conditions, select_conditions
 from managers.runtime.health import Health, degrades, health_of
@@ -156,9 +156,9 @@ class StatusBoard:
             began = self._monotonic()
             if began - self._made_at < older_than_s:
                 return
-            sight = replace(self._collect(), before=self.status.games)
+            inputs = replace(self._collect(), before=self.status.games)
             loop = asyncio.get_running_loop()
-            self.status, self.content, self._derived = await loop.run_in_executor(self._maker, _made, sight)
+            self.status, self.content, self._derived = await loop.run_in_executor(self._maker, _made, inputs)
             self._made_at = began
             self._node.conditions.refresh()
             for game in self.status.games:
@@ -191,7 +191,7 @@ class StatusBoard:
         """Stop the thread that builds the status."""
         self._maker.shutdown(wait=False, cancel_futures=True)
 
-    def _collect(self) -> Sight:
+    def _collect(self) -> StatusInputs:
         pipeline, now = self._pipeline, self._node.clock()
         self._count(now)
         self._sampled = tuple(self._sample_conditions())
@@ -202,7 +202,7 @@ class StatusBoard:
         self._ailing = ailing_nodes(silent, known_nodes.unfit)
         schemas, at = self._node.membership.schemas, self._monotonic()
         lease_start = at - self._node.settings.jobs.lease_seconds
-        return Sight(
+        return StatusInputs(
             state=self.state,
             settings=self._node.settings,
             now=now,
@@ -275,6 +275,6 @@ def ailing_nodes(silent: Mapping[str, str], unfit: Mapping[str, str]) -> tuple[s
     return tuple(f"{node}: {why}" for node, why in sorted(found.items())[:AILING_MAX])
 
 
-def _made(sight: Sight) -> tuple[Status, bytes, tuple[Condition, ...]]:
-    status, derived = build_status(sight)
+def _made(inputs: StatusInputs) -> tuple[Status, bytes, tuple[Condition, ...]]:
+    status, derived = build_status(inputs)
     return status, encode_status(status), derived

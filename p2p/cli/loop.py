@@ -214,7 +214,7 @@ def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
 
 async def stored_status(settings: "Settings") -> "Status":
     """The status from the state in the folder of a loop that does not run."""
-    from managers.report.status import Sight, status_of
+    from managers.report.status import StatusInputs, status_of
     from managers.runtime.live_settings import resolve_settings
     from managers.runtime.steady_clock import SteadyClock
     from p2p.node.data_folder import named_as_before, opened_state
@@ -223,7 +223,7 @@ async def stored_status(settings: "Settings") -> "Status":
         state = consensus.state
         settings = resolve_settings(named_as_before(settings, next(iter(state.members), None)), state)
         member = state.members.get(settings.node.node_id)
-        sight = Sight(
+        sight = StatusInputs(
             state=state,
             settings=settings,
             now=SteadyClock(at_least=state.now)(),

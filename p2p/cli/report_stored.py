@@ -16,7 +16,7 @@ from managers.report.learning_curves import build_learning_curves
 from managers.report.milestones import Outlook
 from managers.report.model_history import gate_of_state, lineage
 from managers.report.model_rows import ModelRow, model_rows
-from managers.report.status import Sight, status_of
+from managers.report.status import StatusInputs, status_of
 from managers.report.status_records import Status
 from managers.runtime.live_settings import resolve_settings
 from managers.runtime.node_folder import NodeFolder
@@ -110,4 +110,4 @@ def _of_member(settings: Settings, folder: NodeFolder) -> tuple[ClusterState, St
     with recoverable(folder.root) as found:
         state, settings = found.state, resolve_settings(named_as_before(settings, found.node), found.state)
     games = tuple(sorted(state.learners)) or settings.games
-    return state, status_of(Sight(state=state, settings=settings, now=max(now_s(), state.now), games=games))
+    return state, status_of(StatusInputs(state=state, settings=settings, now=max(now_s(), state.now), games=games))

@@ -32,7 +32,7 @@ from managers.events.event_router import EventRouter
 from managers.events.node_events import NodeEvents
 from managers.events.outcomes import outcomes_of
 from managers.jobs.job_manager import NodeIdentity
-from managers.report.status import Sight, status_of
+from managers.report.status import StatusInputs, status_of
 from managers.report.status_records import encode_status
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, Result
@@ -246,7 +246,7 @@ class Leader:
         state = self.log.state
         curriculum_weights(state, self.settings, self.at)
         waits_for(state, self.membership.absent_s(state, self.at))
-        sight = Sight(
+        sight = StatusInputs(
             state, self.settings, self.at, (GAME,), running=True, known_nodes=self.membership.seen(state, self.at),
             silent=self.membership.silent(state, self.at),
         )  # fmt: skip

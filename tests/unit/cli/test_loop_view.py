@@ -12,7 +12,7 @@ from managers.deciders.decision import waiting
 from managers.events.outcomes import OutcomeLine
 from managers.jobs.job_progress import JobProgress
 from managers.promotion.model_installer import file_condition
-from managers.report.status import JobActivity, Sight, status_of
+from managers.report.status import JobActivity, StatusInputs, status_of
 from managers.report.status_records import Status
 from managers.state.commands import HaltAll
 from managers.state.ports import Usage
@@ -40,7 +40,7 @@ def learning() -> Commanded:
 
 
 def status(loop: Commanded, **more: object) -> Status:
-    return status_of(Sight(loop.state, SETTINGS, loop.now + 360, (GAME,), running=True, pid=77, **more))  # type: ignore[arg-type]
+    return status_of(StatusInputs(loop.state, SETTINGS, loop.now + 360, (GAME,), running=True, pid=77, **more))  # type: ignore[arg-type]
 
 
 def test_outcomes_stand_first():

@@ -12,7 +12,7 @@ from config.schema import Settings
 from managers.cluster.node_output import NodeOutput
 from managers.cluster.sightings import Seen
 from managers.events.outcomes import OutcomeLine, outcomes_of
-from managers.report.status import Sight, status_of
+from managers.report.status import StatusInputs, status_of
 from managers.report.status_records import Distribution, JobStatusRow, Status, Step
 from managers.state.commands import Join
 from p2p.cli.loop_screen import PlainScreen, ScreenWriter
@@ -35,7 +35,7 @@ def said(name: str, *, has: bool = True, **more: object) -> Status:
     for plan in PLANS:
         loop.do(Join(node=plan.name, session=1, cores=plan.cores))
     seen = Seen(outputs={plan.name: NodeOutput(360.0) for plan in PLANS})
-    known = Sight(loop.state, settings, loop.now + 60, (GAME,), games_per_h={GAME: 1080.0}, known_nodes=seen)
+    known = StatusInputs(loop.state, settings, loop.now + 60, (GAME,), games_per_h={GAME: 1080.0}, known_nodes=seen)
     status = status_of(replace(known, running=True, pid=7))
     where = Distribution(nodes=(name,) if has else (), missing=() if has else (name,))
     update = {"role": "follower", "leader_id": "node-2", "cluster_id": "ab" * 16, "epoch": 5}

@@ -3,7 +3,7 @@
 import pytest
 
 from managers.cluster.machine_records import GpuReport, NodeGpus, NodeResources
-from managers.cluster.sightings import NodeReport, RunningJob, Seen, Sightings, capacities
+from managers.cluster.sightings import HeartbeatTable, NodeReport, RunningJob, Seen, capacities
 from managers.cluster.versions import PRESENT
 from managers.deciders.room import NodeCapacity
 from managers.report.cluster_rows import node_rows
@@ -32,7 +32,7 @@ def members(*joins: Join) -> Commanded:
 
 
 def test_the_latest_report_of_the_latest_session_counts():
-    seen = Sightings()
+    seen = HeartbeatTable()
     assert seen.heard("a", report(2, unfit="x"), NOW)
     assert seen.heard("a", report(2), NOW + 1)
     assert not seen.heard("a", report(1, unfit="old"), NOW + 2)
@@ -41,7 +41,7 @@ def test_the_latest_report_of_the_latest_session_counts():
 
 def test_members_that_left_are_forgotten_and_the_number_is_bounded(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("managers.cluster.sightings.MEMBERS_MAX", 2)
-    seen = Sightings()
+    seen = HeartbeatTable()
     assert seen.heard("a", report(), NOW)
     assert seen.heard("b", report(), NOW)
     assert not seen.heard("c", report(), NOW)
@@ -60,7 +60,7 @@ def test_members_that_left_are_forgotten_and_the_number_is_bounded(monkeypatch: 
     ],
 )
 def test_older_protocols_other_rules_and_short_machines_get_no_jobs(told: NodeReport, why: str):
-    cluster, seen = members(Join(node="a", session=1, cores=1)), Sightings()
+    cluster, seen = members(Join(node="a", session=1, cores=1)), HeartbeatTable()
     seen.heard("a", told, NOW)
     found = seen.unfit(cluster.state)
     assert found.get("a", "").startswith(why)
@@ -72,13 +72,13 @@ def test_before_a_report_of_this_session_the_record_speaks():
         Join(node="a", session=2, cores=1, protocol=PRESENT.protocol, rules="e" * 64),
         Join(node="b", session=1, cores=1),
     )
-    seen = Sightings()
+    seen = HeartbeatTable()
     seen.heard("a", report(1), NOW)
     assert list(seen.unfit(cluster.state)) == ["a"]
 
 
 def test_rows_show_what_was_heard():
-    cluster, seen = members(Join(node="a", session=1, cores=1), Join(node="me", session=1, cores=1)), Sightings()
+    cluster, seen = members(Join(node="a", session=1, cores=1), Join(node="me", session=1, cores=1)), HeartbeatTable()
     seen.heard("a", report(unfit="disk"), NOW)
     known = Seen(
         {"a": seen.latest["a"].report},
@@ -103,7 +103,7 @@ def test_a_machine_is_what_its_node_said_last():
     gpu = GpuReport(
         index=1, name="", uuid="", memory_bytes=None, memory_free_bytes=None, busy_percent=None, trouble="", jobs=("j",)
     )
-    seen = Sightings()
+    seen = HeartbeatTable()
     told = report().model_copy(update={"jobs": (RunningJob(job="j", fence=1), RunningJob(job="k", fence=1))})
     with_gpu = told.model_copy(
         update={"gpus": NodeGpus(devices=(gpu,)), "resources": MACHINE.model_copy(update={"gpus": 2})}
@@ -119,7 +119,7 @@ def test_a_machine_is_what_its_node_said_last():
 
 
 def test_what_a_judge_will_need_is_known_while_it_has_the_gauntlet():
-    cluster, seen = Splitting("b"), Sightings()
+    cluster, seen = Splitting("b"), HeartbeatTable()
     job = cluster.gauntlet()
 
     def tells(node: str, fence: int) -> None:

@@ -14,7 +14,7 @@ from managers.log.local_consensus import LocalConsensus
 from managers.promotion.manual_rollback import ManualRollback
 from managers.promotion.model_installer import ModelInstaller
 from managers.report.model_rows import model_rows
-from managers.report.status import Sight, status_of
+from managers.report.status import StatusInputs, status_of
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
@@ -92,7 +92,7 @@ def test_a_number_means_the_same_net_on_every_node_and_page(tmp_path, nets):
 
     async def ask(rollback: ManualRollback) -> object:
         state = rollback._consensus.state
-        status = status_of(Sight(state=state, settings=Settings(), now=START, games=(GAME,)))
+        status = status_of(StatusInputs(state=state, settings=Settings(), now=START, games=(GAME,)))
         rows = model_rows(state, rollback._installer.registry, (GAME,))
         shown = {it.sha256: it.version for it in status.games[0].candidates}
         assert {row.sha256: row.version for row in rows} == shown

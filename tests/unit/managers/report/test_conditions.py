@@ -9,7 +9,7 @@ from managers.cluster.versions import PRESENT
 from managers.report.advice import advice
 from managers.report.diagnosis import diagnose, escalate
 from managers.report.resume_times import SUSPENDED_S, ResumeTimes
-from managers.report.status import Sight, status_of
+from managers.report.status import StatusInputs, status_of
 from managers.report.status_records import CONDITIONS_MAX
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
@@ -71,7 +71,7 @@ def test_a_member_chooses_no_headline_no_request_and_no_other_node(condition_typ
 def test_a_thousand_members_with_one_problem_are_one_row_and_hide_no_other():
     many = tuple(on(f"w{number}", forwarded=True) for number in range(1000))
     rare = on("x", type=ConditionType.DISK_FILLING, severity=Severity.WARNING, forwarded=True)
-    shown = status_of(Sight(alone().state, Settings(), NOW, (GAME,), conditions=(*many, rare)))
+    shown = status_of(StatusInputs(alone().state, Settings(), NOW, (GAME,), conditions=(*many, rare)))
     assert len(shown.conditions) == CONDITIONS_MAX
     assert [row.id for row in advice(shown).advice] == ["member BackupStalled", "member DiskFilling"]
 
@@ -83,7 +83,9 @@ def test_a_member_shows_its_own_condition_once():
 
 @pytest.mark.parametrize("conditions", [(), (on("", type=ConditionType.NO_COMPUTE),)])
 def test_no_training_time_is_promised_while_no_machine_accepts_jobs(conditions):
-    sight = Sight(alone().state, Settings(), NOW, (GAME,), running=True, games_per_h={GAME: 900}, conditions=conditions)
+    sight = StatusInputs(
+        alone().state, Settings(), NOW, (GAME,), running=True, games_per_h={GAME: 900}, conditions=conditions
+    )
     assert any(milestone.in_s for milestone in status_of(sight).games[0].milestones) is not bool(conditions)
 
 
@@ -113,7 +115,7 @@ def test_a_restarted_node_finds_the_resume_in_the_history_of_settings():
 def test_a_start_or_an_election_raises_no_alarm_about_a_failing_node(uptime_s, for_s, severity):
     settings, health = Settings(), Health(status="failing", reasons=("no leader",))
     since = {(ConditionType.NODE_FAILING, settings.node.node_id, "", ""): NOW - for_s}
-    sight = Sight(alone().state, settings, NOW, (GAME,), uptime_s=uptime_s, health=health, condition_since=since)
+    sight = StatusInputs(alone().state, settings, NOW, (GAME,), uptime_s=uptime_s, health=health, condition_since=since)
     assert [condition.severity for condition in status_of(sight).conditions] == [severity]
 
 

@@ -15,7 +15,7 @@ from managers.jobs.job_progress import JobGauge, JobProgress, RunTime
 from managers.report.curves import EVERY_S, POINTS_MAX, Sampler, curves_of
 from managers.report.job_view import JobFilter, job_rows
 from managers.report.milestones import Outlook
-from managers.report.status import JobActivity, Sight, status_of
+from managers.report.status import JobActivity, StatusInputs, status_of
 from managers.state.commands import Assign, Complete, Join, Release, Start
 from managers.state.tasks import GateOptions, TrainingTask
 from tests.commanded import GAME, NODE, Commanded, alone, digest, selfplay, training, training_outcome
@@ -25,10 +25,10 @@ from tests.unit.managers.test_pipeline import pipeline_of
 HALF = JobGauge(share=0.5, per_s=2.0, run=RunTime(low_s=90.0, likely_s=100.0, high_s=150.0), loss=2.5)
 
 
-def sight(loop: Commanded, **gauges: JobGauge) -> Sight:
+def sight(loop: Commanded, **gauges: JobGauge) -> StatusInputs:
     """As on a node that has none of the jobs."""
     work = {job: JobActivity(job_progress=JobProgress(gauge=it)) for job, it in gauges.items()}
-    return Sight(loop.state, Settings(games=(GAME,)), loop.now, (GAME,), running=True, work=work)
+    return StatusInputs(loop.state, Settings(games=(GAME,)), loop.now, (GAME,), running=True, work=work)
 
 
 def test_a_job_of_another_node_has_its_bar_its_speed_and_its_end():

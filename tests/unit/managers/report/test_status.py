@@ -17,7 +17,7 @@ from managers.jobs.job_progress import JobProgress
 from managers.promotion.model_installer import file_condition
 from managers.report.advice import build_advice_rows
 from managers.report.model_rows import model_rows
-from managers.report.status import JobActivity, Sight, status_of
+from managers.report.status import JobActivity, StatusInputs, status_of
 from managers.report.status_board import ailing_nodes
 from managers.report.status_records import JOBS_MAX, OUTCOMES_MAX, PEERS_MAX, STATUS_BYTES_MAX, Status, encode_status
 from managers.runtime.gpu_probe import Gpu, Gpus
@@ -36,8 +36,8 @@ from tests.commanded import GAME, Commanded, alone, digest, rollback
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
 
 
-def sight(loop: Commanded, **more: object) -> Sight:
-    return Sight(loop.state, SETTINGS, loop.now, (GAME,), **more)  # type: ignore[arg-type]
+def sight(loop: Commanded, **more: object) -> StatusInputs:
+    return StatusInputs(loop.state, SETTINGS, loop.now, (GAME,), **more)  # type: ignore[arg-type]
 
 
 def service(name: str, state: State = State.RUNNING, **more: object) -> ServiceStatus:

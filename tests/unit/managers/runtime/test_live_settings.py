@@ -7,7 +7,7 @@ from managers.deciders.decider_set import DeciderSet
 from managers.deciders.training_machines import machines_max
 from managers.rental.demand import DemandLimit, find_demand_limit
 from managers.report.advice import advice
-from managers.report.status import Sight, status_of
+from managers.report.status import StatusInputs, status_of
 from managers.runtime.live_settings import LiveSettings, list_cluster_games
 from managers.state.commands import Cancel, TakeRole
 from managers.state.members import LEADER
@@ -81,7 +81,7 @@ def test_unusable_values_are_reported_and_the_others_apply(cluster):
     live = follow(cluster)
     assert (live.current.seed, live.current.training.size, live.current.uses_slurm) == (7, "auto", False)
     (line,) = advice(
-        status_of(Sight(cluster.state, live.current, cluster.now, (GAME,), conditions=live.conditions))
+        status_of(StatusInputs(cluster.state, live.current, cluster.now, (GAME,), conditions=live.conditions))
     ).advice
     assert "future.knob, slurm.enabled, training.size" in line.text
 
@@ -136,5 +136,5 @@ def test_with_all_games_paused_nothing_is_rented_and_queued_work_finishes(cluste
     assert build_deciders(settings).dispatcher.decide(state, cluster.now).bodies
     assert machines_max(state, settings) == 1
     assert find_demand_limit(state, settings, None) == DemandLimit(0, "all games are paused")
-    (game,) = status_of(Sight(state, settings, cluster.now, settings.games, running=True)).games
+    (game,) = status_of(StatusInputs(state, settings, cluster.now, settings.games, running=True)).games
     assert (game.paused, game.champion.sha256, game.milestones) == (True, A, ())

@@ -5,7 +5,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.report.advice import build_advice_rows
-from managers.report.status import Sight, status_of
+from managers.report.status import StatusInputs, status_of
 from managers.report.status_records import Status
 from managers.runtime.duty import DutyStatus
 from managers.runtime.resource_watch import Resources
@@ -69,7 +69,7 @@ DOCUMENTED = {
 
 
 def scraped(loop: Commanded) -> dict[tuple[str, Labels], float]:
-    sight = Sight(loop.state, SETTINGS, loop.now, (GAME,), games_per_h={GAME: 900.0}, uptime_s=12.0)
+    sight = StatusInputs(loop.state, SETTINGS, loop.now, (GAME,), games_per_h={GAME: 900.0}, uptime_s=12.0)
     return samples(status_of(sight), loop)
 
 
@@ -90,7 +90,7 @@ def test_every_documented_name_is_there_with_its_type_and_labels():
     loop = alone()
     loop.counted(100, 1000)
     loop.crowned(digest(1), elo=1400)
-    sight = Sight(
+    sight = StatusInputs(
         loop.state, SETTINGS, loop.now, (GAME,), services=(SERVICE,), resources=RESOURCES, games_per_h={GAME: 1.0},
         gpu_efficiency=Fleet().run(1)[-1], can_finalize=True,
         duties=(DutyStatus(name="counting", state="ok", last_success_at=loop.now, deadline_s=300),),

@@ -13,7 +13,7 @@ from managers.cluster.sightings import Seen
 from managers.cluster.versions import PRESENT
 from managers.promotion.promotion_result import PromotionResult
 from managers.report.cluster_rows import node_rows
-from managers.report.status import Sight, status_of
+from managers.report.status import StatusInputs, status_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
 from managers.state.ports import BusyError
@@ -44,7 +44,7 @@ REQUEST = {"model_path": "x.pth", "board_type": "hex8", "num_players": 2}
 TICKET = {"number": 3, "request": REQUEST, "progress": "waiting", "result": None, "error": ""}
 DONE = {**TICKET, "progress": "done", "result": json.loads(PASSED.model_dump_json())}
 WISH = ("models/my_model.pth", "hex8", 2, 50)
-STATUS = json.loads(status_of(Sight(ClusterState(), Settings(), 1.0, (), running=True)).model_dump_json())
+STATUS = json.loads(status_of(StatusInputs(ClusterState(), Settings(), 1.0, (), running=True)).model_dump_json())
 MISSING = {"error": {"code": "not_found", "message": "this file does not exist", "details": []}}
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from managers.cluster.sightings import NodeReport, Sightings
+from managers.cluster.sightings import HeartbeatTable, NodeReport
 from managers.cluster.versions import PRESENT
 from p2p.consensus.effects import Outdated
 from p2p.consensus.outdated import REASONS, OutdatedNodes
@@ -29,7 +29,7 @@ class Node:
         self.gossiped: set[str] = set()
         self.responses: dict[str, Exception] = {}
         self.engine = FakeRaft(connected)
-        self.sightings = Sightings()
+        self.sightings = HeartbeatTable()
         observed = SimpleNamespace(observations=lambda: dict.fromkeys(self.gossiped, SimpleNamespace(is_heard=True)))
         self.others = SimpleNamespace(sightings=self.sightings, problems={}, gossip=observed)
         self.heartbeat = SimpleNamespace(answer=None, trouble="")
