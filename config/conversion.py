@@ -14,7 +14,7 @@ from config.environment import ConfigError
 from config.hosts_file import GROUPS, HOSTS, read_hosts
 from config.loading import load, nest_entries, read_file
 from config.migration import Migration, format_name
-from config.node_conf import KEPT_BY_DOUBLE_QUOTES, read_node_conf
+from config.node_conf import DOUBLE_QUOTE_ESCAPES, read_node_conf
 from config.older_sections import OLDER_SECTIONS
 from config.yaml_file import FILE_BYTES_MAX, BoundedLoader, read_yaml, settings_text
 
@@ -75,4 +75,4 @@ def _dump(tree: Mapping[str, object]) -> str:
 def _quote(text: str) -> str:
     if PLAIN_VALUE.fullmatch(text):
         return text
-    return '"' + "".join(f"\\{char}" if char in KEPT_BY_DOUBLE_QUOTES else char for char in text) + '"'
+    return '"' + "".join(f"\\{char}" if char in DOUBLE_QUOTE_ESCAPES else char for char in text) + '"'

@@ -36,7 +36,7 @@ FILE_BYTES_MAX = 1 << 16
 BLANKS = " \t"
 EXPORT = re.compile("^export[ \t]+")  # allowed before a name, as in files for a shell
 COMMENT = re.compile("[ \t]+#")
-KEPT_BY_DOUBLE_QUOTES = '"\\`$'  # characters that a backslash escapes in double quotes; before others it is kept
+DOUBLE_QUOTE_ESCAPES = '"\\`$'  # characters that a backslash escapes in double quotes; before others it is kept
 
 
 class _MultilineError(ConfigError):
@@ -169,7 +169,7 @@ def _value(text: str, source: str) -> str:
         return _unescaped(text, source)
     value, at = "", 1
     while at < len(text) and text[at] != quote:
-        if quote == '"' and text[at] == "\\" and text[at + 1 : at + 2] in KEPT_BY_DOUBLE_QUOTES:
+        if quote == '"' and text[at] == "\\" and text[at + 1 : at + 2] in DOUBLE_QUOTE_ESCAPES:
             at += 1
         value += text[at : at + 1]
         at += 1

@@ -19,8 +19,8 @@ NODE_NAME = "[A-Za-z0-9][A-Za-z0-9._-]{0,63}"  # safe in file names and addresse
 
 def host_name() -> str:
     """The name of this machine, made valid as the name of a node."""
-    kept = re.sub("[^A-Za-z0-9._-]", "-", platform.node())[:64].lstrip("._-")
-    return kept or "node"
+    name = re.sub("[^A-Za-z0-9._-]", "-", platform.node())[:64].lstrip("._-")
+    return name or "node"
 
 
 def as_peers(value: object, known: ValidationInfo) -> object:

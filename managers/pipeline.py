@@ -274,7 +274,7 @@ class Pipeline:
         choose_voters = partial(self._run_controller, "VOTER_POLICY", partial(self._choose_voters, VoterPolicy()))
         services = [
             self._service("JOB_MANAGER", self._run_jobs, critical=True),
-            self._service("MEMBERSHIP", self._keep_membership, critical=True),
+            self._service("MEMBERSHIP", self._ensure_membership, critical=True),
             *(self._service(name, partial(self._run_controller, name, decide)) for name, decide in controllers.items()),
             self._service("AUTO_PROMOTION", promote, wake=False),
             self._service("ROLLBACK", roll_back, wake=False, interval_s=ROLLBACK_S),
@@ -519,7 +519,7 @@ class Pipeline:
 
     # ---- the state ----
 
-    async def _keep_membership(self) -> None:
+    async def _ensure_membership(self) -> None:
         """Take part, unless this node was removed while it ran: then it does not rejoin automatically."""
         is_member = self.node.name in self.node.state.members
         if is_member or not self._was_member:

@@ -55,8 +55,8 @@ CHECK_S = 0.5  # between two checks of a waiting process
 FOLDERS_KEPT = 4  # compiled versions that stay on disk, the newest first
 LOCK = "compiling"
 READY = "ready"  # folder with an empty file for each entry that is compiled
-KEPT = "was there"
-NOT_KEPT = 3  # exit code: compiled, but the disk did not keep it
+CACHE_HIT_TEXT = "was there"
+EXIT_NOT_CACHED = 3  # exit code: compiled, but the disk did not keep it
 
 Write = Callable[[str], None]
 ShouldStop = Callable[[], bool]  # called regularly during a wait; True ends the wait
@@ -217,12 +217,12 @@ def in_processes(groups: Sequence[Sequence[str]], write: Write, beat: ShouldStop
         with os.fdopen(writer) as shared:
             workers = [stack.enter_context(subprocess.Popen([*command, *it], stdout=shared)) for it in groups]  # noqa: S603
         for done, line in enumerate(lines, start=1):
-            if not line.endswith(f"{KEPT}\n"):
+            if not line.endswith(f"{CACHE_HIT_TEXT}\n"):
                 write(f"kernels: {done} of {count}, {line.rstrip()}")
             mark_early_parts()
             beat()
     for worker in workers:
-        if worker.returncode not in {0, NOT_KEPT}:
+        if worker.returncode not in {0, EXIT_NOT_CACHED}:
             raise InvariantError(f"a compiling process ended with exit code {worker.returncode}; see above")
     return all(worker.returncode == 0 for worker in workers)
 
@@ -270,8 +270,8 @@ def compile_entries(names: Sequence[str]) -> bool:
         problem = entry.files.error if entry.files is not None else "no writable folder"
         if not problem:
             mark_ready(name)
-        kept = bool(entry.compiled.stats.cache_hits)
-        say(f"{name} {KEPT if kept else f'in {time.perf_counter() - started:.1f} s'}")
+        was_cached = bool(entry.compiled.stats.cache_hits)
+        say(f"{name} {CACHE_HIT_TEXT if was_cached else f'in {time.perf_counter() - started:.1f} s'}")
         problems.add(problem)
     for problem in problems - {""}:
         text = f"kernels: not cached, so every process has to recompile them: {problem}"
@@ -288,6 +288,6 @@ if __name__ == "__main__":
     if names := sys.argv[1:]:
         end_with_parent(partial(os._exit, 1))
         gc.set_threshold(GC_THRESHOLD)
-        sys.exit(0 if compile_entries(names) else NOT_KEPT)
+        sys.exit(0 if compile_entries(names) else EXIT_NOT_CACHED)
     else:
         compile_everything(say)

@@ -45,7 +45,7 @@ class GameRate:
         span_s = ended - began if quiet_s <= SHARD_S else now - began
         return None if span_s < LEAST_S else (last - first) * 3600 / span_s
 
-    def spread_per_h(self, now: float) -> tuple[float, float] | None:
+    def range_per_h(self, now: float) -> tuple[float, float] | None:
         """The lowest and the highest rate among the parts of the counted time; None while there are few counts."""
         latest, last = self.per_h(now), len(self._points) - 1
         if not latest or last < 2 * PARTS:

@@ -104,9 +104,9 @@ class NodeSelector:
         have a GPU free for the job; None: all that have one.
         """
         slow = self._slow(job, with_gpu) if uses_gpu(job.task) else frozenset[str]()
-        refusals, members, keeper = self.refusals(job), self._state.members, keeper_of(self._state, job)
+        refusals, members, holder = self.refusals(job), self._state.members, rival_holder(self._state, job)
         ranked = [
-            self._rank(members[node], job, taken.get(node, 0), slow, refusals.get(node, ""), keeper=keeper)
+            self._rank(members[node], job, taken.get(node, 0), slow, refusals.get(node, ""), keeper=holder)
             for node in (members if among is None else among)
         ]
         return tuple(sorted(ranked, key=lambda it: (it.unfit != "", -it.score, it.node)))
@@ -167,11 +167,11 @@ class NodeSelector:
         return "it has no cores for jobs" if not member.cores else self._unfit.get(member.node, "")
 
     def _parts(
-        self, member: Member, job: Job, taken: int, slow: Collection[str], keeper: str | None
+        self, member: Member, job: Job, taken: int, slow: Collection[str], holder: str | None
     ) -> Mapping[str, float]:
         record = self._records.get(member.node, JobCounts())
         busy = taken + self._busy.get(member.node, 0)
-        keeps = member.node == keeper
+        keeps = member.node == holder
         speed = 1.0 if keeps else self._speed(member.node, job)
         return {
             "throughput": WITHOUT_GPU if member.node in slow else speed,
@@ -228,7 +228,7 @@ class NodeSelector:
                 measured.append(rate)
 
 
-def keeper_of(state: ClusterState, job: Job) -> str | None:
+def rival_holder(state: ClusterState, job: Job) -> str | None:
     """The node on which the larger net of a contest was trained last; None if it has no GPU while others have."""
     task = job.task
     if not is_contest(task):

@@ -143,37 +143,42 @@ class JobHost:
 
     async def prepare_launch(self, job: Job, cores: int, gpus: str = "") -> LaunchRequest:
         """Make the folders of a job and return the launcher's order for it; StorageError when they cannot be made."""
-        kept = self.folder
+        folder = self.folder
         settings = self.settings
         devices = len(gpus.split(",")) if gpus else 0
         threads = self.threads(job, cores, devices)
-        spec = spec_of(job, kept, cores=threads, seed=settings.seed, precision=settings.training.precision)
+        spec = spec_of(job, folder, cores=threads, seed=settings.seed, precision=settings.training.precision)
         if isinstance(spec, SelfplaySpec | GauntletSpec) and (bytes_max := recorded_bytes_max(settings)):
-            spec = spec.model_copy(update={"record": RecordSpec(folder=kept.games, bytes_max=bytes_max)})
+            spec = spec.model_copy(update={"record": RecordSpec(folder=folder.games, bytes_max=bytes_max)})
         memory = await asyncio.to_thread(
             memory_share, job.process_kind, cores, settings, max(1, devices), on_gpu=devices > 0
         )
         if isinstance(spec, SelfplaySpec):
             own = {"memory_bytes_max": memory.planned_bytes}
-            spec = spec.model_copy(update=own | shard_options(self.live_settings, kept, job, is_guest=self.is_guest))
+            spec = spec.model_copy(update=own | shard_options(self.live_settings, folder, job, is_guest=self.is_guest))
         if job.process_kind == "training" and not job.id.startswith(OWN):
             is_auto = settings.training.machines == "auto"
-            options = await asyncio.to_thread(group_options, job, kept, self.trusted_network, only_if_faster=is_auto)
+            options = await asyncio.to_thread(group_options, job, folder, self.trusted_network, only_if_faster=is_auto)
             spec = spec.model_copy(update=options)
-        folders = (kept.shards(job.game), kept.fetched_shards(job.game), kept.results(job.game), kept.job(job.id))
-        leases = kept.gpu_leases if gpus and not settings.uses_slurm else None  # Slurm allocates GPUs itself
+        folders = (
+            folder.shards(job.game),
+            folder.fetched_shards(job.game),
+            folder.results(job.game),
+            folder.job(job.id),
+        )
+        leases = folder.gpu_leases if gpus and not settings.uses_slurm else None  # Slurm allocates GPUs itself
         for path in filter(None, (*folders, leases)):
             await asyncio.to_thread(make_folder, path)
-        if isinstance(spec, SelfplaySpec) and (given := given_net(job, kept)) is not None:
+        if isinstance(spec, SelfplaySpec) and (given := given_net(job, folder)) is not None:
             with suppress(StorageError):  # on a disk without links it plays with this net until it ends
-                await asyncio.to_thread(lead_to, given.link, kept.net(given.net))
+                await asyncio.to_thread(lead_to, given.link, folder.net(given.net))
                 spec = spec.model_copy(update={"model": str(given.link)})
         return LaunchRequest(
             name=job.id,
             fence=job.fence,
             kind=job.process_kind,
             spec=spec.model_dump_json().encode(),
-            folder=kept.job(job.id),
+            folder=folder.job(job.id),
             cores=cores,
             gpu=gpus or None,
             memory_bytes_max=memory.bytes_max,

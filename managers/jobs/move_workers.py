@@ -163,9 +163,9 @@ class MoveWorkers:
     async def _run(self, _beat: Beat) -> None:
         async with asyncio.TaskGroup() as group:
             for index in range(self.count):
-                group.create_task(self._keep_running(index))
+                group.create_task(self._supervise_worker(index))
 
-    async def _keep_running(self, index: int) -> None:
+    async def _supervise_worker(self, index: int) -> None:
         command = (*self._command, str(index))  # the index selects the GPU, so a restarted worker gets the same one
         while True:
             if self._on_demand:

@@ -4,7 +4,7 @@ from managers.rental.ledger import Ledger, Phase, Rental
 from managers.rental.life_cycle import moved
 from managers.rental.limits import ALIVE, money_lasts_s
 
-KEEP_S = 3600.0  # how long a provider keeps a machine without a renewal
+EXPIRY_S = 3600.0  # how long a provider keeps a machine without a renewal
 EARLY_S = 300.0  # by which it may end later than the money
 DESTROY_S = 120.0  # in which a destroyed machine normally leaves its provider's list
 
@@ -33,15 +33,15 @@ def to_drain(ledger: Ledger) -> list[Rental]:
     return [it for it in ledger.rentals.values() if it.phase is Phase.DRAINING]
 
 
-def to_keep(ledger: Ledger, now: float) -> tuple[list[Rental], float]:
+def machines_to_extend(ledger: Ledger, now: float) -> tuple[list[Rental], float]:
     """Machines whose scheduled termination should be moved, and the new time (unix seconds).
 
     So they end without us, when the money does or an hour after the last node that rents.
     """
-    until = now + min(KEEP_S, money_lasts_s(ledger))
+    until = now + min(EXPIRY_S, money_lasts_s(ledger))
     alive = [it for it in ledger.rentals.values() if it.phase in ALIVE and it.machine_id]
-    alive.sort(key=lambda rental: rental.kept_until or rental.planned_at + KEEP_S)
-    return [it for it in alive if not until - KEEP_S / 3 <= it.kept_until <= until + EARLY_S], until
+    alive.sort(key=lambda rental: rental.kept_until or rental.planned_at + EXPIRY_S)
+    return [it for it in alive if not until - EXPIRY_S / 3 <= it.kept_until <= until + EARLY_S], until
 
 
 def called(ledger: Ledger, rental: Rental, now: float) -> Ledger:
@@ -49,7 +49,7 @@ def called(ledger: Ledger, rental: Rental, now: float) -> Ledger:
     return _changed(ledger, rental.name, {"called_at": now})
 
 
-def kept(ledger: Ledger, rental: Rental, until: float) -> Ledger:
+def record_expiry(ledger: Ledger, rental: Rental, until: float) -> Ledger:
     """The provider will end a machine at a time."""
     return _changed(ledger, rental.name, {"kept_until": until})
 

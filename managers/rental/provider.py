@@ -139,7 +139,7 @@ class Provider(Protocol):
         """
         ...
 
-    async def keep_until(self, machine_id: str, until: float) -> None:
+    async def schedule_shutdown(self, machine_id: str, until: float) -> None:
         """Let the provider itself terminate the machine at a given time (unix seconds) unless this is called again.
 
         Does nothing where the provider cannot do that.

@@ -107,10 +107,12 @@ def _training(status: Status, _problems: Sequence[AdviceRow]) -> Headline | None
     if not champions:
         return None
     game, champion = champions[0]
-    age_s, spread = status.at - champion.since, status.model_distribution.get(champion.sha256)
+    age_s, distribution = status.at - champion.since, status.model_distribution.get(champion.sha256)
     parts = [rated(champion), f"{lasting(age_s)} old" if age_s < DAY_S else f"since {date(champion.since)}"]
-    if spread is not None:
-        parts.append(f"on {len(spread.nodes)} of {counted(len(spread.nodes) + len(spread.missing), 'machine')}")
+    if distribution is not None:
+        parts.append(
+            f"on {len(distribution.nodes)} of {counted(len(distribution.nodes) + len(distribution.missing), 'machine')}"
+        )
     level: Literal["news", "quiet"] = "news" if _is_new(champion, status.at) else "quiet"
     latest = f"{named(champion)}, {', '.join(parts)}"
     if len(status.games) == 1:

@@ -221,7 +221,7 @@ class StatusBoard:
             resources=self._node.machine.resources,
             work=work_of(pipeline),
             games_per_h={game: rate.per_h(now) for game, rate in self._rates.items()},
-            games_spread={game: rate.spread_per_h(now) for game, rate in self._rates.items()},
+            games_spread={game: rate.range_per_h(now) for game, rate in self._rates.items()},
             recent=tuple(self._recent),
             events=pipeline.journal.latest(EVENTS_MAX),
             promotions=pipeline.promotion.accepted_tickets(REQUESTS_MAX),

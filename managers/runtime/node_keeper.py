@@ -1,4 +1,4 @@
-"""NodeKeeper: regularly saves local facts that survive a restart: resource samples, the epoch, circuit breakers.
+"""LocalStateSaver: regularly saves local facts that survive a restart: resource samples, the epoch, circuit breakers.
 
 Nothing depends on them: when the file cannot be written, this is a condition, and the write is retried.
 """
@@ -19,15 +19,15 @@ from managers.state.members import LEADER
 from managers.state.ports import BusyError, StateSource
 from ringrift_core.errors import StorageError
 
-KEEP_S = 10.0  # between two rounds
-KEEP_TIMEOUT_S = 120.0
+SAVE_S = 10.0  # between two rounds
+SAVE_TIMEOUT_S = 120.0
 SAMPLE_S = 60.0
 TREND_SAMPLES = 10  # samples between two looks at what is stored
 
 logger = logging.getLogger(__name__)
 
 
-class NodeKeeper:
+class LocalStateSaver:
     """Saves a node's local facts; `clock` gives unix seconds."""
 
     def __init__(
@@ -56,7 +56,7 @@ class NodeKeeper:
 
     async def run(self, beat: Beat) -> None:
         """Save regularly until cancelled."""
-        await every(KEEP_S, self.save_once, timeout_s=KEEP_TIMEOUT_S, beat=beat)
+        await every(SAVE_S, self.save_once, timeout_s=SAVE_TIMEOUT_S, beat=beat)
 
     def conditions(self, node: str) -> Iterator[Condition]:
         """Whether the latest save of this `node` failed."""

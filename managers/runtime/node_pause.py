@@ -52,15 +52,15 @@ class NodePause:
         if isinstance(until, int | float):
             self._until = math.inf if until == ENDLESS else until
 
-    async def begin(self, kept: StateManager, for_s: float | None) -> None:
+    async def begin(self, store: StateManager, for_s: float | None) -> None:
         """Pause for some seconds, or without an end (None); replaces an earlier pause."""
         until = math.inf if for_s is None else self._clock() + for_s
-        await kept.save_state({FACT: ENDLESS if for_s is None else until})
+        await store.save_state({FACT: ENDLESS if for_s is None else until})
         self._until = until
 
-    async def end(self, kept: StateManager) -> None:
+    async def end(self, store: StateManager) -> None:
         """End the pause."""
-        await kept.save_state({FACT: None})
+        await store.save_state({FACT: None})
         self._until = 0.0
 
     def take_away(self) -> None:

@@ -117,7 +117,7 @@ class Supervisor:
         for dependency in unit.service.depends_on:
             if self._units[dependency].state in DOWN:
                 self.start(dependency)
-        if unit.keeper is None or unit.keeper.done():
+        if unit.restart_task is None or unit.restart_task.done():
             if unit.task is not None and not unit.task.done():
                 raise PreconditionError(f"{name} is still running although it was stopped; restart the node")
             self._launch(unit)
@@ -127,7 +127,7 @@ class Supervisor:
     def _launch(self, unit: "_Unit") -> None:
         unit.restarted_at.clear()
         self._enter(unit, State.WAITING)
-        unit.keeper = self._group.create_task(self._keep_running(unit), name=f"keeper of {unit.service.name}")
+        unit.restart_task = self._group.create_task(self._keep_running(unit), name=f"keeper of {unit.service.name}")
 
     async def _keep_running(self, unit: "_Unit") -> None:
         """Run one service until it is stopped, done or given up: wait for its dependencies, run it, pause, repeat."""
@@ -223,10 +223,10 @@ class Supervisor:
     async def _stop(self, names: set[str]) -> None:
         """Stop these services, dependents before their dependencies."""
         for layer in reversed(self._layers):
-            keepers = [self._units[name].keeper for name in layer if name in names]
-            alive = [keeper for keeper in keepers if keeper is not None and not keeper.done()]
-            for keeper in alive:
-                keeper.cancel()
+            keepers = [self._units[name].restart_task for name in layer if name in names]
+            alive = [task for task in keepers if task is not None and not task.done()]
+            for task in alive:
+                task.cancel()
             if alive:
                 await asyncio.wait(alive)  # each ends within its stop_timeout_s
 
@@ -308,7 +308,7 @@ class _Unit:
     restarted_at: list[float] = field(default_factory=list)
     retry: asyncio.Event = field(default_factory=asyncio.Event)
     task: asyncio.Task[None] | None = None  # the present or last run
-    keeper: asyncio.Task[None] | None = None  # runs `_keep`, which restarts the service
+    restart_task: asyncio.Task[None] | None = None  # runs `_keep`, which restarts the service
 
 
 def _note_end(unit: _Unit, task: asyncio.Task[None]) -> bool:

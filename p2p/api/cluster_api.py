@@ -29,13 +29,13 @@ T = TypeVar("T")
 
 def cluster_handlers(source: NodeFacade, monotonic: Callable[[], float]) -> Handlers:
     """The handlers, by route."""
-    kept = ResultCache(monotonic)
+    cache = ResultCache(monotonic)
 
     async def elo(request: web.Request) -> web.Response:
         state, wanted = source.state, game_of(request)
         trained = list_cluster_games(state, source.settings)
         games = (wanted,) if wanted is not None else tuple(dict.fromkeys((*trained, *state.learners)))
-        found = await kept.get(f"elo {wanted}", lambda: {game: elo_rows(state, game) for game in games})
+        found = await cache.get(f"elo {wanted}", lambda: {game: elo_rows(state, game) for game in games})
         return await made(lambda: EloResponse(games=found))
 
     async def config(_request: web.Request) -> web.Response:

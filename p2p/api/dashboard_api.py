@@ -27,7 +27,7 @@ TYPES = {
     ".svg": "image/svg+xml",
 }
 CACHE_REVALIDATE = "no-cache"  # a browser asks each time whether a file has changed
-KEPT = "max-age=31536000, immutable"
+CACHE_FOREVER = "max-age=31536000, immutable"
 HEADERS = {
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
     "connect-src 'self'; form-action 'none'; frame-ancestors 'none'; base-uri 'none'",
@@ -68,8 +68,10 @@ def dashboard_handlers(*, keep: bool = True) -> Handlers:
         if name not in dashboard.files:
             raise RequestError("the dashboard has no such file", 404)
         # A page that was opened before an upgrade asks by another version: it gets the present files, not to be kept.
-        is_kept = request.match_info.get("version") == dashboard.version
-        return _static_file_response(request, dashboard.files[name], KEPT if is_kept else CACHE_REVALIDATE)
+        is_immutable = request.match_info.get("version") == dashboard.version
+        return _static_file_response(
+            request, dashboard.files[name], CACHE_FOREVER if is_immutable else CACHE_REVALIDATE
+        )
 
     async def root(_request: web.Request) -> web.Response:
         return web.Response(status=302, headers={"Location": "dashboard"})

@@ -8,7 +8,7 @@ from aiohttp import web
 
 from p2p.api.guard import SENDER
 from p2p.membership.event_seal import SharedEvent
-from p2p.membership.event_spread import EventSpread
+from p2p.membership.event_spread import EventBroadcaster
 from p2p.membership.gossip_service import MESSAGE_BYTES_MAX, GossipService
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers
@@ -16,7 +16,7 @@ from p2p.net.member_socket import CLOSE_S, KEY_BYTES
 from p2p.net.node_key import decode_base64url
 
 
-def gossip_handlers(gossip: GossipService, spread: EventSpread) -> Handlers:
+def gossip_handlers(gossip: GossipService, broadcaster: EventBroadcaster) -> Handlers:
     """The handlers, by route."""
 
     async def accept(request: web.Request) -> web.StreamResponse:
@@ -29,7 +29,7 @@ def gossip_handlers(gossip: GossipService, spread: EventSpread) -> Handlers:
         return socket
 
     async def take(request: web.Request) -> web.Response:
-        await spread.take(request[SENDER], await body_of(request, SharedEvent))
+        await broadcaster.take(request[SENDER], await body_of(request, SharedEvent))
         return web.Response(status=204)
 
     return {"GET /cluster/gossip": accept, "POST /cluster/event": take}

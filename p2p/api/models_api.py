@@ -42,7 +42,7 @@ def model_handlers(
     source: NodeFacade, elsewhere: Elsewhere, files: FileHolders, monotonic: Callable[[], float]
 ) -> Handlers:
     """The handlers, by route."""
-    kept, history = ResultCache(monotonic), ModelHistory(source, elsewhere, files)
+    cache, history = ResultCache(monotonic), ModelHistory(source, elsewhere, files)
 
     async def models(request: web.Request) -> web.Response:
         wanted, found = game_of(request), await all_models()
@@ -63,7 +63,7 @@ def model_handlers(
         return one_model(await all_models(), request.match_info["sha256"].lower())
 
     async def all_models() -> tuple[ModelRow, ...]:
-        return await kept.get("models", partial(list_models, source))
+        return await cache.get("models", partial(list_models, source))
 
     return {
         "GET /models": models,

@@ -4,12 +4,12 @@ from aiohttp import web
 
 from managers.files.ref import Ref
 from p2p.api.guard import SENDER
-from p2p.exchange.shard_keeper import ShardKeeper
+from p2p.exchange.shard_keeper import ShardReplicator
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers
 
 
-def new_shards_handlers(shards: ShardKeeper) -> Handlers:
+def new_shards_handlers(shards: ShardReplicator) -> Handlers:
     """The handler, by route."""
 
     async def copy(request: web.Request) -> web.Response:

@@ -23,10 +23,10 @@ class SingleFlightCache(Generic[ResultT]):
         task = self._tasks.get(key)
         if task is None:
             task = self._tasks[key] = asyncio.create_task(make())
-            task.add_done_callback(lambda done: self._keep(key, done))
+            task.add_done_callback(lambda done: self._schedule_expiry(key, done))
         return await asyncio.shield(task)  # others wait for it, too, when this client goes
 
-    def _keep(self, key: Hashable, done: asyncio.Task[ResultT]) -> None:
+    def _schedule_expiry(self, key: Hashable, done: asyncio.Task[ResultT]) -> None:
         if not done.cancelled():
             done.exception()  # counts as seen, if all who asked are gone
         asyncio.get_running_loop().call_later(self._fresh_s, self._tasks.pop, key, None)

@@ -4,12 +4,12 @@ from aiohttp import web
 
 from p2p.api.guard import SENDER
 from p2p.exchange.blob_api import digest_in
-from p2p.exchange.spread_plans import ChainParentRequest, SpreadPlans
+from p2p.exchange.spread_plans import ChainParentRequest, RelayChainPlanner
 from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_response
 
 
-def spread_handlers(plans: SpreadPlans) -> Handlers:
+def download_parent_handlers(plans: RelayChainPlanner) -> Handlers:
     """The handler, by route."""
 
     async def parent(request: web.Request) -> web.Response:

@@ -33,7 +33,7 @@ def report(
     first = fetch("/status")
     status = read(Status, first)
     recorder = Recorder(fetch, BYTES_MAX - len(page_of(status.at, {})))
-    recorder.keep("status", first)
+    recorder.store_if_fits("status", first)
     record_views(recorder, status)
     content = page_of(status.at, recorder.responses)
     write_whole(file, content)

@@ -74,11 +74,11 @@ class Recorder:
         except NodeUnreachable:
             raise
         except RingriftError as error:
-            self.keep(route, json.dumps({"error": {"message": str(error)}}).encode())
+            self.store_if_fits(route, json.dumps({"error": {"message": str(error)}}).encode())
             return None
-        return found if self.keep(route, content) else None
+        return found if self.store_if_fits(route, content) else None
 
-    def keep(self, route: str, content: bytes) -> bool:
+    def store_if_fits(self, route: str, content: bytes) -> bool:
         """Keep an answer if there is room."""
         size = len(page_part(route, content))
         if size > self._free_bytes:
@@ -121,7 +121,7 @@ def record_events(recorder: Recorder) -> None:
         steps = [event for event in events if event.weight == "step"][-STEPS_MAX:]
         others = [event for event in events if event.weight != "step"][-(ROWS_MAX - STEPS_MAX) :]
         latest = tuple(sorted([*steps, *others], key=lambda event: event.seq))
-        recorder.keep("events", page.model_copy(update={"events": latest}).model_dump_json().encode())
+        recorder.store_if_fits("events", page.model_copy(update={"events": latest}).model_dump_json().encode())
 
 
 def record_nets(recorder: Recorder, models: Sequence[ModelRow], games: Iterable[str]) -> Iterator[str]:
@@ -142,7 +142,7 @@ def record_games(recorder: Recorder, decisive: Iterable[str], games: Sequence[st
     with suppress(RingriftError):
         live = read(LiveGamesResponse, recorder.fetch("/games/live")).games[:LIVE_MAX]
         shown = [game for game in live if recorder.take(Recording, f"games/live/{game.id}") is not None]
-        recorder.keep("games/live", LiveGamesResponse(games=tuple(shown)).model_dump_json().encode())
+        recorder.store_if_fits("games/live", LiveGamesResponse(games=tuple(shown)).model_dump_json().encode())
     chosen = list(decisive)
     for game in games:
         with suppress(RingriftError):

@@ -47,7 +47,9 @@ def recover(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
         typer.echo("\n".join(found.lines()))
         _confirm(found.node, yes=yes, what="the name of this node")
         done = go_on(found, datetime.now(UTC))
-    typer.echo(f"this node now forms the new cluster {done.cluster_id} by itself; its old data is kept in {done.kept}")
+    typer.echo(
+        f"this node now forms the new cluster {done.cluster_id} by itself; its old data is kept in {done.archived}"
+    )
     typer.echo(f"start it: ringrift-p2p --data-dir {root}, with --port and your other options")
     typer.echo(
         "for every other node of the old cluster that still exists: stop it, run ringrift-p2p voters leave --data-dir "

@@ -264,7 +264,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             raise
         self._serving = True
         if self._copy is not None:
-            self._working.append(self._tasks.create_task(self._keep_copy(self._copy), name="copy"))
+            self._working.append(self._tasks.create_task(self._save_copy_loop(self._copy), name="copy"))
         return self
 
     async def __aexit__(
@@ -417,7 +417,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             self._install(state, version)
         self._wake()
 
-    async def _keep_copy(self, path: Path) -> None:
+    async def _save_copy_loop(self, path: Path) -> None:
         """Copy the state to the disk whenever it has changed and a copy is due; runs until cancelled."""
         problem, size = "", 0
         while True:

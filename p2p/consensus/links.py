@@ -222,7 +222,7 @@ class Links:
         for node in before.keys() - self._peers.keys():
             self._dials.pop(node).cancel()
         for node in self._peers.keys() - before.keys():
-            self._dials[node] = self._tasks.create_task(self._keep_dialling(node), name=f"dial {node}")
+            self._dials[node] = self._tasks.create_task(self._redial_loop(node), name=f"dial {node}")
 
     def require_schema(self, schema: int) -> None:
         """Close the connections to peers that do not support a state schema, and refuse such peers from now on."""
@@ -311,7 +311,7 @@ class Links:
 
     # ---- tasks ----
 
-    async def _keep_dialling(self, node: str) -> None:
+    async def _redial_loop(self, node: str) -> None:
         """Keep a peer connected, dialling again whenever necessary; runs until cancelled."""
         timing = self.timing
         pause_s = timing.pause_min_s

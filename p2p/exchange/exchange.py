@@ -18,17 +18,17 @@ from p2p.exchange.distribution_duty import DistributionDuty
 from p2p.exchange.download_installer import Admit
 from p2p.exchange.handover import Handover
 from p2p.exchange.job_inputs import ExchangeInputs
-from p2p.exchange.model_keeper import ModelKeeper
+from p2p.exchange.model_keeper import ModelReplicator
 from p2p.exchange.net_retention import NetRetention
 from p2p.exchange.network_reporter import NetworkReporter
 from p2p.exchange.new_shards import NewShards
 from p2p.exchange.node_files import NodeFiles, champions_of
-from p2p.exchange.part_keeper import PartKeeper
+from p2p.exchange.part_keeper import GauntletPartFetcher
 from p2p.exchange.retention import Retention
 from p2p.exchange.run_copies import RunCopies
 from p2p.exchange.run_helper import RunHelper
 from p2p.exchange.run_mover import RunMover
-from p2p.exchange.shard_keeper import ShardKeeper
+from p2p.exchange.shard_keeper import ShardReplicator
 from p2p.exchange.shard_merger import ShardMerger
 from p2p.exchange.shard_reader import ShardReader
 from p2p.exchange.shard_source import ShardSource
@@ -51,12 +51,12 @@ class Exchange(NodeFiles):
         self.guest_shards, self.replicator = GuestShards(self), GuestReplicator(self, self.counter)
         self.auditor = Auditor(self, self.guest_shards)
         self.audits = AuditCoordinator(self, self.auditor)
-        self.shards = ShardKeeper(self, source, self.guest_shards)
+        self.shards = ShardReplicator(self, source, self.guest_shards)
         self.new_shards = NewShards(self, self.replicator.wake)
         self.merger = ShardMerger(self, source, self.reader)
-        self.models = ModelKeeper(self)
+        self.models = ModelReplicator(self)
         node.duties.add_observer(DistributionDuty(node, self.awaited).observe)
-        self.parts = PartKeeper(self)
+        self.parts = GauntletPartFetcher(self)
         self.handover = Handover(self, GuestHandover(self, self.guest_shards, self.replicator))
         self.runs = RunCopies(self)
         self.inputs = ExchangeInputs(self, RunMover(self, self.runs.store), self.guest_shards)

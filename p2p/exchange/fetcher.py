@@ -37,8 +37,8 @@ from p2p.exchange.download import Download, FetchError, HolderLimits, Throttle, 
 from p2p.exchange.download_installer import Admit, DownloadInstaller, ReadFirst, check_manifest, local_path
 from p2p.exchange.partial_file import PartialFile
 from p2p.exchange.refs import CHUNKS_MAX, NET_CHUNK_BYTES, ChunkList
-from p2p.exchange.spread_download import SpreadDownload
-from p2p.exchange.spread_plans import SpreadPlans
+from p2p.exchange.spread_download import ChainDownload
+from p2p.exchange.spread_plans import RelayChainPlanner
 from p2p.exchange.transfer_slots import TransferSlots
 from p2p.net.node_calls import CallError, CallRefused, NodeCalls
 from ringrift_core.blob import CHUNK_BYTES
@@ -82,7 +82,7 @@ class Fetcher:
         catalogue: Catalogue,
         admit: Admit,
         limits: HolderLimits = HOLDER_LIMITS,
-        plans: SpreadPlans | None = None,
+        plans: RelayChainPlanner | None = None,
     ) -> None:
         """`admit` registers a net that has been downloaded. Without `plans`, every file comes from its holders."""
         self._calls = calls
@@ -139,7 +139,7 @@ class Fetcher:
                     get_parent = partial(
                         self._plans.request_parent, sha256, group, len(content.chunks), is_ephemeral=is_ephemeral
                     )
-                    await SpreadDownload(
+                    await ChainDownload(
                         self._calls, arriving, self._limits, get_parent, slots, is_ephemeral=is_ephemeral
                     ).run()
                 download = Download(self._calls, arriving, self._limits, self._pace(kind, throttle))

@@ -70,7 +70,7 @@ class FailedFetches:
     share: float  # of the file that had arrived
 
 
-class ModelKeeper:
+class ModelReplicator:
     """Fetches champions and gauntlets."""
 
     what = "models"

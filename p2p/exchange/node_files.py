@@ -24,7 +24,7 @@ from p2p.exchange.peer_manifests import PeerManifests
 from p2p.exchange.rate_limiter import MBIT_BYTES, RateLimiter
 from p2p.exchange.replicas import LivingNodes
 from p2p.exchange.send_speed import SendSpeed
-from p2p.exchange.spread_plans import SpreadPlans
+from p2p.exchange.spread_plans import RelayChainPlanner
 from p2p.exchange.withdrawn_guests import WithdrawnGuests
 from p2p.net.node_calls import CallError, NodeCalls
 from ringrift_core.selfplay.manifest import Manifest
@@ -57,7 +57,7 @@ class NodeFiles:
             self.withdrawn.take,
         )
         self.speed = SendSpeed()
-        self.plans = SpreadPlans(node.name, calls, lambda: node.state, self.speed)
+        self.plans = RelayChainPlanner(node.name, calls, lambda: node.state, self.speed)
         self.fetcher = Fetcher(calls, self.catalogue, admit, plans=self.plans)
         self.pace = RateLimiter(node.settings.exchange.bandwidth_mbit * MBIT_BYTES)  # of copies in the background
 

@@ -30,7 +30,7 @@ CLEAN_PASSES = 60  # passes between two removals of files that nobody needs
 logger = logging.getLogger(__name__)
 
 
-class PartKeeper:
+class GauntletPartFetcher:
     """Fetches finished parts from other nodes, and tells this node's gauntlets which parts they need not play."""
 
     def __init__(self, files: NodeFiles) -> None:

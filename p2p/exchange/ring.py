@@ -25,20 +25,20 @@ class Ring:
         self._keepers: dict[str, str] = {}
         for node, place in places.items():
             for ring in [steady, *rings] if node in spot else rings:
-                if ring and (keeper := ring[bisect_right(ring, (place, node)) % len(ring)][1]) != node:
-                    self._keepers[node] = keeper
+                if ring and (successor := ring[bisect_right(ring, (place, node)) % len(ring)][1]) != node:
+                    self._keepers[node] = successor
                     break
 
     def keepers_of(self, nodes: Iterable[str]) -> set[str]:
         """The nodes that keep the copies of some others."""
         return {self._keepers[node] for node in nodes if node in self._keepers}
 
-    def kept_by(self, keepers: Collection[str]) -> set[str]:
+    def predecessors(self, keepers: Collection[str]) -> set[str]:
         """The nodes whose copies some others keep."""
-        return {node for node, keeper in self._keepers.items() if keeper in keepers}
+        return {node for node, successor in self._keepers.items() if successor in keepers}
 
     def neighbours(self, node: str, *, is_draining: bool = False) -> frozenset[str]:
         """The nodes whose lists a node reads; a draining one also looks for the second copy, as its own is leaving."""
-        kept, keepers = self.kept_by({node}), self.keepers_of([node])
+        sources, keepers = self.predecessors({node}), self.keepers_of([node])
         further = self.keepers_of(keepers) if is_draining else ()
-        return frozenset({*kept, *self.kept_by(kept), *keepers, *further} - {node})
+        return frozenset({*sources, *self.predecessors(sources), *keepers, *further} - {node})

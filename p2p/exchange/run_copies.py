@@ -86,7 +86,7 @@ class RunCopies:
         if (await asyncio.to_thread(read_run_copy, path)).job != name:
             await asyncio.to_thread(self.store.delete, ref.sha256)
             raise StorageError(f"the copied training run does not belong to job {name}")
-        await asyncio.to_thread(self.store.keep_only, name, ref.sha256)
+        await asyncio.to_thread(self.store.delete_other_copies, name, ref.sha256)
 
     async def _run(self, beat: Beat) -> None:
         async def poll() -> None:

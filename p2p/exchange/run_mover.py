@@ -61,7 +61,7 @@ class RunMover:
     async def begin_anew(self, job: Job) -> None:
         """Remove the run of a training that cannot continue, and the copies of it."""
         await asyncio.to_thread(shutil.rmtree, self._node.folder.run(job.id), ignore_errors=True)
-        await asyncio.to_thread(self._store.keep_only, job.id, None)
+        await asyncio.to_thread(self._store.delete_other_copies, job.id, None)
 
     async def _found(self, job: Job) -> list[tuple[RunRef, list[str]]]:
         """Return the copies of a run, the newest first, each with the other nodes that have it."""

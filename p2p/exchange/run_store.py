@@ -53,7 +53,7 @@ class RunStore:
                 return self.held(job.id)
             return held
 
-    def keep_only(self, job: str, sha256: str | None) -> None:
+    def delete_other_copies(self, job: str, sha256: str | None) -> None:
         """Delete the copies of a job but for one; None: all."""
         with self._lock:
             for path, header in [*self._copies()]:
@@ -86,7 +86,7 @@ class RunStore:
             raise StorageError(f"{aside}: cannot be read ({error.strerror})") from error
         finally:
             aside.unlink(missing_ok=True)
-        self.keep_only(header.job, sha256)
+        self.delete_other_copies(header.job, sha256)
 
     def _copies(self) -> Iterator[tuple[Path, RunCopy]]:
         for path in self._folder.run_copies.glob(f"*{RUN_COPY}"):

@@ -45,7 +45,7 @@ REPLICATION = DutySpec(
 logger = logging.getLogger(__name__)
 
 
-class ShardKeeper:
+class ShardReplicator:
     """Fetches shards of other nodes and tracks which own ones are announced."""
 
     what = "games"
@@ -156,7 +156,7 @@ class ShardKeeper:
         holders = self._source.in_use(self._files.peers.holders_by_digest("shard", among=alive.neighbours))
         counted_elsewhere = set(filter(self._files.policy.is_suspended, alive.guests))
         if alive.ring is not None:
-            counted_elsewhere |= alive.guests & alive.ring.kept_by({alive.me})
+            counted_elsewhere |= alive.guests & alive.ring.predecessors({alive.me})
         return self._source.without_counted(holders, counted_elsewhere)
 
     def _believed(self, holders: Holders) -> Holders:

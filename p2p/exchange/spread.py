@@ -1,4 +1,4 @@
-"""Spread: from which node each node fetches a file that many need at the same time. Pure.
+"""RelayChain: from which node each node fetches a file that many need at the same time. Pure.
 
 The nodes form a chain that begins at a node that has the file. Each passes every chunk on while it still fetches the
 rest. So each sends the file once, and the last one is ready later than the first only by the time that one chunk takes
@@ -12,7 +12,7 @@ CHAIN_MAX = 200  # nodes; over the internet, the end of a longer chain would giv
 ORDINARY_MBIT = 100  # speed assumed of nodes that do not know how fast they can send
 
 
-class Spread:
+class RelayChain:
     """The nodes that fetch one file, with slow senders last."""
 
     def __init__(self, chunks: int) -> None:

@@ -1,4 +1,4 @@
-"""SpreadDownload: fetches a file from a node that may still be fetching it itself, as the plan says (spread.py).
+"""ChainDownload: fetches a file from a node that may still be fetching it itself, as the plan says (spread.py).
 
 That node sends each chunk as soon as it has it. If it fails, the plan names another one, which continues with the next
 chunk.
@@ -23,7 +23,7 @@ logger = logging.getLogger(__name__)
 RequestParent = Callable[[Sequence[str]], Awaitable[str | None]]  # from the nodes that failed to the one to fetch from
 
 
-class SpreadDownload:
+class ChainDownload:
     """Fetches the missing chunks of a file."""
 
     def __init__(

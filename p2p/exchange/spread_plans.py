@@ -1,4 +1,4 @@
-"""SpreadPlans: asks one node for the plan of a file that many nodes fetch, and makes the plans that others ask for.
+"""RelayChainPlanner: asks one node for the plan of a file that many nodes fetch, and makes the plans that others ask for.
 
 The leader is asked, because all nodes know it. If it does not respond, a node that has the file is asked instead. Any
 node can do it: a plan consists of nothing but the nodes that have asked for it.
@@ -19,7 +19,7 @@ from managers.state.members import LEADER
 from managers.state.record import Name
 from p2p.exchange.refs import CHUNKS_MAX
 from p2p.exchange.send_speed import SendSpeed
-from p2p.exchange.spread import ORDINARY_MBIT, Spread
+from p2p.exchange.spread import ORDINARY_MBIT, RelayChain
 from p2p.net.node_calls import CallError, NodeCalls
 
 REQUEST_S = 2.0
@@ -45,7 +45,7 @@ class ChainParentResponse(PeerMessage):
     parent: Name | None
 
 
-class SpreadPlans:
+class RelayChainPlanner:
     """The plans that this node makes, and its questions to others."""
 
     def __init__(self, node: str, calls: NodeCalls, state: Callable[[], ClusterState], speed: SendSpeed) -> None:
@@ -53,12 +53,12 @@ class SpreadPlans:
         self._calls = calls
         self._state = state
         self._speed = speed
-        self._plans: OrderedDict[tuple[str, bool, bool], Spread] = OrderedDict()  # by digest and kind of node
+        self._plans: OrderedDict[tuple[str, bool, bool], RelayChain] = OrderedDict()  # by digest and kind of node
 
     def parent(self, sha256: str, node: str, request: ChainParentRequest) -> ChainParentResponse:
         """Answer a node."""
         key = sha256, self._state().is_rented(node), request.is_ephemeral
-        plan = self._plans.setdefault(key, Spread(request.chunks))
+        plan = self._plans.setdefault(key, RelayChain(request.chunks))
         self._plans.move_to_end(key)
         while len(self._plans) > PLANS_MAX:
             self._plans.popitem(last=False)

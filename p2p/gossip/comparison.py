@@ -33,12 +33,12 @@ class Comparison:
         listed = {it.node for it in message.versions}
         for node in self._view.between(message.low, message.high):
             if node not in listed:
-                self._links.spread_to(peer, node, with_record=True)
+                self._links.queue_update(peer, node, with_record=True)
         wanted = []
         for theirs in message.versions:
             mine = self._view.version(theirs.node)
             if mine[1:] > theirs[1:]:
-                self._links.spread_to(peer, theirs.node, with_record=True)
+                self._links.queue_update(peer, theirs.node, with_record=True)
             elif mine[1:] < theirs[1:]:
                 wanted.append(mine)
         if wanted and message.low <= message.high:

@@ -58,7 +58,7 @@ from p2p.gossip.probing import Prober
 from p2p.gossip.profile import LAN, Profile
 from p2p.gossip.suspicion import Suspicion
 from p2p.gossip.timetable import Timetable
-from p2p.gossip.view import KEEP_S, MEMBERS_MAX, Member, View
+from p2p.gossip.view import MEMBERS_MAX, RETENTION_S, Member, View
 from ringrift_core.backoff import backoff_s
 
 ACCUSED = {Status.SUSPECT, Status.DEAD}
@@ -156,7 +156,7 @@ class Gossip:
     def _connected(self, peer: str) -> None:
         self._links.connected(peer)
         self._prober.connected(peer)
-        self._links.spread_to(peer, self._own.node, with_record=True)
+        self._links.queue_update(peer, self._own.node, with_record=True)
         if self._own.node < peer:  # one of the two begins to compare
             self._links.send(peer, encode(Ping(0, self._view.digest)))
 
@@ -176,7 +176,7 @@ class Gossip:
         self._take(peer, link, message)
         member = self._view.members.get(peer)
         if member is not None and member.status in ACCUSED:  # so it can refute that
-            self._links.spread_to(peer, peer, with_record=False)
+            self._links.queue_update(peer, peer, with_record=False)
 
     def _take(self, peer: str, link: Link, message: Message) -> None:
         match message:
@@ -216,7 +216,7 @@ class Gossip:
             self._learn(record, rumour, but=peer)
         elif rumour.identity < known.record.identity:
             if rumour.status in ACCUSED:  # the peer has missed the refutation
-                self._links.spread_to(peer, rumour.node, with_record=True)
+                self._links.queue_update(peer, rumour.node, with_record=True)
             return
         if rumour.status in ACCUSED:
             if own:
@@ -247,7 +247,7 @@ class Gossip:
         if rumour.status is Status.DEAD and record.node not in self._view.members:
             status = Status.DEAD  # long before this node heard of it
         self._set(Member(record, status, self._table.driver_now - rumour.age_s))
-        self._links.spread(record.node, with_record=True, but=but)
+        self._links.broadcast(record.node, with_record=True, but=but)
 
     def _set(self, member: Member) -> None:
         """Change what is known of a member."""
@@ -285,7 +285,7 @@ class Gossip:
             pause_s = max(self.profile.gossip_interval_s, suspicion.ends_at - self._table.now)
             self._table.after(pause_s, self._expire_suspicion, suspicion, suspicion.ends_at, node)
         if new:
-            self._links.spread(node, with_record=False, but=but)
+            self._links.broadcast(node, with_record=False, but=but)
 
     def _suspicion(self, member: Member) -> Suspicion:
         shortest_s = self.profile.suspicion_s(len(self._view.rings))
@@ -300,7 +300,7 @@ class Gossip:
         """
         if self._view.suspicions.get(node) is suspicion:
             for peer in self._links.neighbours:
-                self._links.spread_to(peer, node, with_record=False)
+                self._links.queue_update(peer, node, with_record=False)
             self._table.after(pause_s, self._remind, suspicion, node, backoff_s(pause_s, 1))
 
     def _expire_suspicion(self, suspicion: Suspicion, ends_at: float, node: str) -> None:
@@ -313,7 +313,7 @@ class Gossip:
             return
         self._set(self._view.members[node]._replace(status=Status.DEAD, since=self._table.driver_now))
         if self._isolation.died(node, suspicion.began):
-            self._links.spread(node, with_record=False)
+            self._links.broadcast(node, with_record=False)
 
     def _revive(self) -> None:
         """Another node is online after all, so forget which members this node took for dead while it was alone."""
@@ -334,7 +334,7 @@ class Gossip:
         epoch, incarnation = self._own.identity
         self._own = sign_record(self._own.node, Identity(epoch, incarnation + 1), about, self._keys.sign, left=left)
         self._set(Member(self._own, Status.LEFT if left else Status.ALIVE, self._table.driver_now))
-        self._links.spread(self._own.node, with_record=True)
+        self._links.broadcast(self._own.node, with_record=True)
 
     # -- in between
 
@@ -356,7 +356,7 @@ class Gossip:
             self._out.append(IsolationChanged(self._isolation.present))
             if not self._isolation.present:  # lets other nodes refute before this node judges again
                 for node in self._view.suspicions:
-                    self._links.spread(node, with_record=False)
+                    self._links.broadcast(node, with_record=False)
 
     def _reap_and_reconnect(self) -> None:
         """Once per reconnect interval: forget long-gone members, and try to reach one of the others."""
@@ -364,7 +364,7 @@ class Gossip:
         now, gone = self._table.driver_now, [it for it in self._view.members.values() if not it.present]
         for member in gone:
             node = member.record.node
-            if now - member.since >= KEEP_S[member.status] and node != self._own.node:
+            if now - member.since >= RETENTION_S[member.status] and node != self._own.node:
                 self._view.forget(node)
                 self._isolation.presumed.pop(node, None)
                 self._out.append(Changed(node, None, member.record))

@@ -179,13 +179,13 @@ class Links:
         if peer in self.open:
             self.out.append(Send(peer, frame))
 
-    def spread(self, node: str, *, with_record: bool, but: str = "") -> None:
+    def broadcast(self, node: str, *, with_record: bool, but: str = "") -> None:
         """Send a member's status to all connected members soon, except to `but`, which it came from."""
         for peer in self.open:
             if peer != but and not (with_record and peer == node):
-                self.spread_to(peer, node, with_record=with_record)
+                self.queue_update(peer, node, with_record=with_record)
 
-    def spread_to(self, peer: str, node: str, *, with_record: bool) -> None:
+    def queue_update(self, peer: str, node: str, *, with_record: bool) -> None:
         """Send a member's status to one connected member soon, together with other news."""
         if (link := self.open.get(peer)) is None:
             return

@@ -72,7 +72,7 @@ class Prober:
         probe.sent_at = self._table.now
         self._links.send(probe.target, encode(Ping(number, self._view.digest)))
         if probe.target in self._view.suspicions:  # so it can refute that
-            self._links.spread_to(probe.target, probe.target, with_record=False)
+            self._links.queue_update(probe.target, probe.target, with_record=False)
 
     def _failed(self, number: int) -> None:
         """The ping was not answered: ask helpers to probe the member, or report it to the node that asked."""

@@ -14,7 +14,7 @@ from p2p.gossip.neighbours import PLACE_MAX, Rings, key_of
 from p2p.gossip.suspicion import Suspicion
 
 MEMBERS_MAX = 10_000
-KEEP_S = {Status.DEAD: 24 * 3600.0, Status.LEFT: 3600.0}  # how long members that are gone are remembered
+RETENTION_S = {Status.DEAD: 24 * 3600.0, Status.LEFT: 3600.0}  # how long members that are gone are remembered
 BUCKET_WIDTH = (PLACE_MAX + 1) // BUCKETS
 UNKNOWN = Identity(0, 0)
 
@@ -80,7 +80,7 @@ class View:
         if member is None:
             return None
         age_s = 0 if member.present else int(now - member.since)
-        if age_s and age_s >= KEEP_S[member.status]:
+        if age_s and age_s >= RETENTION_S[member.status]:
             return None
         suspicion = self.suspicions.get(node)
         accusers = () if suspicion is None else suspicion.accusers

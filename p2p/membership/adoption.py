@@ -22,7 +22,7 @@ logger = logging.getLogger(__name__)
 
 async def adopt(
     consensus: Consensus[ClusterState, Result],
-    kept: StateManager,
+    store: StateManager,
     founder: Proposer,
     folder: NodeFolder,
     new_id: str,
@@ -32,7 +32,7 @@ async def adopt(
 
     StorageError, before anything is written, when the log and the stored id belong to two clusters.
     """
-    known, found = (await kept.load_state()).get(FACT), consensus.state.cluster_id
+    known, found = (await store.load_state()).get(FACT), consensus.state.cluster_id
     if known is not None and known != found:
         log = f"belongs to the cluster {found}" if found else "belongs to no cluster"
         raise StorageError(
@@ -49,5 +49,5 @@ async def adopt(
         found = consensus.state.cluster_id
         logger.info("founded the cluster %s", found)
     if known is None:
-        await kept.save_state({FACT: found})
+        await store.save_state({FACT: found})
     return found

@@ -111,8 +111,8 @@ class ProposalReceived:
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
-    """The adoption of a `Keep` is on the disk."""
+class AdoptionSaved:
+    """The adoption of a `SaveAdoption` is on the disk."""
 
     adoption: Adoption
 
@@ -124,7 +124,7 @@ class Located:
     reached: bool
 
 
-Event = TimePassed | Heard | Missed | ProposalReceived | Kept | Located
+Event = TimePassed | Heard | Missed | ProposalReceived | AdoptionSaved | Located
 
 
 # ---- effects ----
@@ -139,8 +139,8 @@ class QueryPeer:
 
 
 @dataclass(frozen=True, slots=True)
-class Keep:
-    """Write the adoption to the disk, then answer with the event `Kept`."""
+class SaveAdoption:
+    """Write the adoption to the disk, then answer with the event `AdoptionSaved`."""
 
     adoption: Adoption
 
@@ -165,7 +165,7 @@ class Enter:
     entry: Entry
 
 
-Effect = QueryPeer | Keep | SendNodeInfo | Locate | Enter
+Effect = QueryPeer | SaveAdoption | SendNodeInfo | Locate | Enter
 
 
 @dataclass(frozen=True, slots=True)
@@ -271,7 +271,7 @@ class Bootstrap:
                 effects += self._handle_proposal(adoption, ticket)
             case Located(reached):
                 self.reached = reached
-            case Kept(adoption) if adoption == self._keeping:
+            case AdoptionSaved(adoption) if adoption == self._keeping:
                 self.adopted, self._keeping, self._adopters = adoption, None, set()
                 effects += [SendNodeInfo(ticket, self.node_info) for ticket in self._tickets]
                 self._tickets = []
@@ -289,11 +289,11 @@ class Bootstrap:
         if self.adopted is not None or self.entered is not None or self.expect == 0:
             return [SendNodeInfo(ticket, self.node_info)]
         self._tickets.append(ticket)
-        return self._keep(adoption)
+        return self._save_adoption(adoption)
 
-    def _keep(self, adoption: Adoption) -> list[Effect]:
+    def _save_adoption(self, adoption: Adoption) -> list[Effect]:
         self._keeping = adoption
-        return [Keep(adoption)]
+        return [SaveAdoption(adoption)]
 
     # ---- what to do ----
 
@@ -306,7 +306,7 @@ class Bootstrap:
             return self._found(self.adopted) or self._give_up(infos) or self._query_due_peers(now, self.adopted)
         if self.adopted is not None and self._given_up(self.adopted, infos):
             theirs = infos[self.adopted.proposer].adopted
-            return self._query_due_peers(now, None) if theirs is None else self._keep(theirs)
+            return self._query_due_peers(now, None) if theirs is None else self._save_adoption(theirs)
         if self.adopted is not None:
             self.waits_for = (
                 f"for {self.adopted.proposer} to create the cluster {self.adopted.cluster_id}, which this node "
@@ -345,7 +345,7 @@ class Bootstrap:
         """Adopt the id of the proposer with the smallest name and give up the own one, unless this node is first."""
         theirs = [info.adopted for node, info in infos.items() if info.adopted and info.adopted.proposer == node]
         first = min(theirs, key=lambda it: it.proposer, default=None)
-        return [] if first is None or first.proposer > self.inputs.node else self._keep(first)
+        return [] if first is None or first.proposer > self.inputs.node else self._save_adoption(first)
 
     def _given_up(self, adopted: Adoption, infos: Mapping[str, NodeInfo]) -> bool:
         """Whether the cluster of an adopted id will never be founded.
@@ -372,7 +372,7 @@ class Bootstrap:
             return []
         if free:
             member = next(node for node, info in infos.items() if info.cluster_id == wanted[0])
-            return self._keep(Adoption(cluster_id=wanted[0], proposer=member))
+            return self._save_adoption(Adoption(cluster_id=wanted[0], proposer=member))
         contacts: dict[str, Contact] = {}
         for address, peer in self._peers.items():
             if peer.info is not None and peer.info.cluster_id == wanted[0] and peer.heard_s is not None:
@@ -426,7 +426,7 @@ class Bootstrap:
             if not blank:
                 return []
             proposer = min(blank)
-        return self._keep(Adoption(cluster_id=self.inputs.new_id, proposer=proposer))
+        return self._save_adoption(Adoption(cluster_id=self.inputs.new_id, proposer=proposer))
 
     @property
     def _unasked(self) -> bool:

@@ -1,4 +1,4 @@
-"""EventSpread: passes the events that programs publish on to every node of the cluster.
+"""EventBroadcaster: passes the events that programs publish on to every node of the cluster.
 
 Each node tells the members that it gossips with, and they tell theirs. Event ids are delivered once, so no node passes
 an event on twice. Nodes that are away miss it: events inform, and nothing that must happen depends on them.
@@ -37,7 +37,7 @@ SEND_S = 5.0  # for one member
 AGAIN_S = 1.0  # before the second and last try
 RESPONSE_BYTES_MAX = 1024
 NEAR_S = 120.0  # between an event's date and this node's clock: clocks may be 60 s apart, and passing on takes time
-KEPT_EACH = 500  # events of each other node that this one keeps; of all nodes it keeps 4,000
+EVENTS_PER_NODE_MAX = 500  # events of each other node that this one keeps; of all nodes it keeps 4,000
 EACH, ALL = Rate(burst=500.0, per_s=17.0), Rate(burst=5000.0, per_s=200.0)  # events that are taken from other nodes
 FIND_EACH, FIND_ALL = Rate(burst=50.0, per_s=1.0), Rate(burst=200.0, per_s=5.0)  # questions to nodes that sign none
 FIND_S = 2.0  # for one to say whether an event is its own
@@ -53,7 +53,7 @@ class _Page(StateRecord):
     events: tuple[EventRow, ...]
 
 
-class EventSpread:
+class EventBroadcaster:
     """Passes events on for one node; `run` is its service."""
 
     def __init__(
@@ -108,7 +108,7 @@ class EventSpread:
             raise BusyError(f"{shared.node} is publishing too many events")
         if not self._router.is_known(shared.plain_id):
             self._router.publish_here(event.model_copy(update={"event_id": shared.plain_id}))
-            self._router.journal.keep_latest(shared.node, KEPT_EACH)
+            self._router.journal.keep_latest(shared.node, EVENTS_PER_NODE_MAX)
             self._put(shared, sender)
 
     async def run(self, beat: Beat) -> None:

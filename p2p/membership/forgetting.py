@@ -9,7 +9,7 @@ from managers.runtime.node_folder import NodeFolder
 from p2p.membership.adoption import FACT
 from p2p.membership.bootstrap import Adoption
 from p2p.membership.kept import ADOPTED, CONTACTS, adoption_of
-from p2p.membership.resting import facts_of, keep_facts, resting
+from p2p.membership.resting import facts_of, resting, write_node_facts
 from p2p.net.node_socket import read_record
 from ringrift_core.errors import RingriftError
 
@@ -44,4 +44,4 @@ def adopted(root: Path) -> Iterator[Adopted | None]:
 
 def forget(found: Adopted) -> None:
     """Remove the adopted id and the stored contacts; durable when this returns."""
-    keep_facts(found.folder, {ADOPTED: None, CONTACTS: None})
+    write_node_facts(found.folder, {ADOPTED: None, CONTACTS: None})

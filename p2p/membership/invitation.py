@@ -22,7 +22,7 @@ from managers.state.tokens import Expiry, GuestOrigin
 from p2p.membership.adoption import FACT
 from p2p.membership.bootstrap import CONTACTS_MAX, Contact, NodeName
 from p2p.membership.kept import CONTACTS
-from p2p.membership.resting import FOLLOWS_FACT, GUEST_FACT, NAME_FACT, facts_of, keep_facts, resting
+from p2p.membership.resting import FOLLOWS_FACT, GUEST_FACT, NAME_FACT, facts_of, resting, write_node_facts
 from p2p.net.expiry import format_time
 from p2p.net.node_key import FOLDER, KEY_BYTES, NAME, NodeKey, decode_base64url, encode_base64url, encode_key
 from p2p.net.pin_file import PINS_NAME, save_pins
@@ -147,7 +147,7 @@ def accept(root: Path, token: str, now: float = 0.0, note: Callable[[str], None]
     write_new_private(root / FOLDER / NAME, key)
     if found.pins is not None:
         save_pins(root, found.pins)
-    keep_facts(
+    write_node_facts(
         folder,
         {
             NAME_FACT: found.node, FACT: found.cluster_id, FOLLOWS_FACT: True, GUEST_FACT: True,

@@ -24,6 +24,7 @@ from p2p.membership.admission import TEMPORARY, Admitted, JoinRequest, sealed
 from p2p.membership.bootstrap import (
     CONTACTS_MAX,
     Adoption,
+    AdoptionSaved,
     Bootstrap,
     Contact,
     Enter,
@@ -31,14 +32,13 @@ from p2p.membership.bootstrap import (
     EntryKind,
     Event,
     Heard,
-    Keep,
-    Kept,
     Locate,
     Located,
     Missed,
     NodeInfo,
     ProposalReceived,
     QueryPeer,
+    SaveAdoption,
     SendNodeInfo,
     TimePassed,
 )
@@ -106,7 +106,7 @@ class Newcomer:
     key: NodeKey
     record: Callable[[int], Awaitable[Join]]  # its record for a session
     session: int  # the first that it tries
-    keep: Callable[[Adoption], Awaitable[None]]  # on the disk when it returns
+    save_adoption: Callable[[Adoption], Awaitable[None]]  # on the disk when it returns
     admitted: Callable[[tuple[Contact, ...], int], Awaitable[None]]  # the same: contacts and the session are kept
     # finds out where others reach this node; False if they tried and failed
     locate: Callable[[Iterable[str], Sequence[str]], Awaitable[bool]]
@@ -237,14 +237,14 @@ class JoinService:
             while pending:
                 effect = pending.pop(0)
                 match effect:
-                    case Keep(adoption):
+                    case SaveAdoption(adoption):
                         try:
-                            await self._newcomer.keep(adoption)
+                            await self._newcomer.save_adoption(adoption)
                         except RingriftError as error:
                             entered.set_exception(error)
                             return
                         logger.info("adopted the cluster %s, proposed by %s", adoption.cluster_id, adoption.proposer)
-                        pending += self._core.step(loop.time(), Kept(adoption))
+                        pending += self._core.step(loop.time(), AdoptionSaved(adoption))
                     case QueryPeer(address) if address not in self._querying:
                         self._querying.add(address)
                         self._spawn(self._query_peer(effect))

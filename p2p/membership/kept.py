@@ -31,7 +31,7 @@ class Facts(Protocol):
         """Store facts by name; None deletes one."""
 
 
-async def kept_adoption(facts: Facts) -> Adoption | None:
+async def load_adoption(facts: Facts) -> Adoption | None:
     """The cluster id that this node has adopted, if any; StorageError if the stored fact is invalid."""
     return adoption_of(await facts.load_state())
 
@@ -47,12 +47,12 @@ def adoption_of(facts: Mapping[str, Json]) -> Adoption | None:
         ) from None
 
 
-async def keep_adoption(facts: Facts, adoption: Adoption) -> None:
+async def save_adoption(facts: Facts, adoption: Adoption) -> None:
     """Store the adopted cluster id; it is on the disk when this returns."""
     await facts.save_state({ADOPTED: adoption.model_dump(mode="json")})
 
 
-async def kept_contacts(facts: Facts) -> tuple[Contact, ...]:
+async def load_contacts(facts: Facts) -> tuple[Contact, ...]:
     """The stored contacts: members to ask after a restart, the best first; empty if none is valid."""
     try:
         return _CONTACTS.validate_python((await facts.load_state()).get(CONTACTS) or ())
@@ -60,7 +60,7 @@ async def kept_contacts(facts: Facts) -> tuple[Contact, ...]:
         return ()
 
 
-async def kept_session(facts: Facts) -> int:
+async def load_last_session(facts: Facts) -> int:
     """The latest session in which this node was admitted; 0 before the first."""
     try:
         return _SESSION.validate_python((await facts.load_state()).get(SESSION) or 0)
@@ -68,13 +68,13 @@ async def kept_session(facts: Facts) -> int:
         return 0
 
 
-async def keep_contacts(facts: Facts, contacts: Iterable[Contact], session: int | None = None) -> None:
+async def save_contacts(facts: Facts, contacts: Iterable[Contact], session: int | None = None) -> None:
     """Store the contacts for the next start, the best first; with `session`, also the session of an admission."""
-    kept: dict[str, Json] = {CONTACTS: [it.model_dump(mode="json") for it in tuple(contacts)[:CONTACTS_MAX]]}
-    await facts.save_state(kept if session is None else {**kept, SESSION: session})
+    values: dict[str, Json] = {CONTACTS: [it.model_dump(mode="json") for it in tuple(contacts)[:CONTACTS_MAX]]}
+    await facts.save_state(values if session is None else {**values, SESSION: session})
 
 
-async def kept_reached(facts: Facts) -> tuple[str, ...] | None:
+async def load_own_addresses(facts: Facts) -> tuple[str, ...] | None:
     """The stored addresses at which others have reached this node; None if none is valid."""
     try:
         return _REACHED.validate_python((await facts.load_state()).get(REACHED))
@@ -84,10 +84,10 @@ async def kept_reached(facts: Facts) -> tuple[str, ...] | None:
 
 async def add_reached(facts: Facts, addresses: tuple[str, ...]) -> None:
     """Store this node's addresses and a few earlier ones: some members may reach it only at those."""
-    earlier = await kept_reached(facts) or ()
-    await keep_reached(facts, tuple(dict.fromkeys((*addresses, *earlier)))[:REACHED_MAX])
+    earlier = await load_own_addresses(facts) or ()
+    await save_own_addresses(facts, tuple(dict.fromkeys((*addresses, *earlier)))[:REACHED_MAX])
 
 
-async def keep_reached(facts: Facts, addresses: tuple[str, ...] | None) -> None:
+async def save_own_addresses(facts: Facts, addresses: tuple[str, ...] | None) -> None:
     """Store the addresses at which others have reached this node, for its member record."""
     await facts.save_state({REACHED: None if addresses is None else [*addresses]})

@@ -20,9 +20,9 @@ from p2p.membership.resting import (
     REMOVED_FACT,
     SCHEMA_FACT,
     facts_of,
-    keep_facts,
     resting,
     set_aside,
+    write_node_facts,
 )
 from ringrift_core.errors import RingriftError
 
@@ -76,6 +76,6 @@ def leave(found: Leavable, at: datetime) -> Path | None:
     After an interruption, calling it again finishes the work.
     """
     log = found.folder.log
-    kept = set_aside(log, "left", at) if log.exists() else None
-    keep_facts(found.folder, dict.fromkeys(FORGOTTEN))
-    return kept
+    archived = set_aside(log, "left", at) if log.exists() else None
+    write_node_facts(found.folder, dict.fromkeys(FORGOTTEN))
+    return archived

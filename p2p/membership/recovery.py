@@ -29,7 +29,7 @@ from p2p.consensus.store import RaftStore
 from p2p.membership.adoption import FACT
 from p2p.membership.kept import ADOPTED, CONTACTS
 from p2p.membership.lineage import write_lineage
-from p2p.membership.resting import FOLLOWS_FACT, NAME_FACT, facts_of, keep_facts, resting, set_aside
+from p2p.membership.resting import FOLLOWS_FACT, NAME_FACT, facts_of, resting, set_aside, write_node_facts
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import sync_folder
 
@@ -100,7 +100,7 @@ class Recovered:
     """The result of a recovery."""
 
     cluster_id: str
-    kept: Path  # the old log, or the copy
+    archived: Path  # the old log, or the copy
 
 
 @contextmanager
@@ -150,18 +150,18 @@ def recover(found: Recoverable, at: datetime) -> Recovered:
     folder, fresh = found.folder, found.folder.log / RECOVERED
     if found.interrupted:
         cluster_id = str(found.state.cluster_id)
-        kept = max(folder.log.glob(f"{folder.group.name}.{LOST}-*"), default=folder.log)
+        archived = max(folder.log.glob(f"{folder.group.name}.{LOST}-*"), default=folder.log)
     else:
         cluster_id = secrets.token_hex(ID_BYTES)
         shutil.rmtree(fresh, ignore_errors=True)
         _found(fresh, found, cluster_id)
         write_lineage(folder, cluster_id, [found.state.cluster_id])
         old = [it for it in (folder.group, folder.state_copy.parent) if it.exists()]
-        kept = [set_aside(it, LOST, at) for it in old][-1 if found.copied else 0]
-    keep_facts(folder, {FACT: cluster_id, FOLLOWS_FACT: None, ADOPTED: None, CONTACTS: None})
+        archived = [set_aside(it, LOST, at) for it in old][-1 if found.copied else 0]
+    write_node_facts(folder, {FACT: cluster_id, FOLLOWS_FACT: None, ADOPTED: None, CONTACTS: None})
     fresh.rename(folder.group)
     sync_folder(folder.log)
-    return Recovered(cluster_id, kept)
+    return Recovered(cluster_id, archived)
 
 
 def _found(place: Path, found: Recoverable, cluster_id: str) -> None:

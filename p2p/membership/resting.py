@@ -43,25 +43,27 @@ def facts_of(folder: NodeFolder, monotonic: Callable[[], float] = time.monotonic
     """Read the facts that a node stores outside the replicated state."""
 
     async def read() -> dict[str, Json]:
-        async with StateManager(folder.node_state, monotonic) as kept:
-            return await kept.load_state()
+        async with StateManager(folder.node_state, monotonic) as store:
+            return await store.load_state()
 
     return asyncio.run(read())
 
 
-def keep_facts(folder: NodeFolder, facts: Mapping[str, Json], monotonic: Callable[[], float] = time.monotonic) -> None:
+def write_node_facts(
+    folder: NodeFolder, facts: Mapping[str, Json], monotonic: Callable[[], float] = time.monotonic
+) -> None:
     """Store facts of a node by name, None deletes one; they are on the disk when this returns."""
 
     async def write() -> None:
-        async with StateManager(folder.node_state, monotonic) as kept:
-            await kept.save_state(facts)
+        async with StateManager(folder.node_state, monotonic) as store:
+            await store.save_state(facts)
 
     asyncio.run(write())
 
 
 def set_aside(path: Path, word: str, at: datetime) -> Path:
     """Rename a folder so that it is kept with a word and a date in its name; return the new path."""
-    kept = path.with_name(f"{path.name}.{word}-{at:%Y%m%dT%H%M%SZ}")
-    path.rename(kept)
+    archived = path.with_name(f"{path.name}.{word}-{at:%Y%m%dT%H%M%SZ}")
+    path.rename(archived)
     sync_folder(path.parent)
-    return kept
+    return archived

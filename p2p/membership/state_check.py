@@ -123,10 +123,10 @@ class StateCheck:
         elif now >= self._changed_at + QUIET_S * self._slowness:
             self._waiting.append((version, state))
         while self._waiting:
-            at, kept = self._waiting.popleft()
+            at, queued = self._waiting.popleft()
             digests = self._digests
             if at not in digests:
-                content = await asyncio.to_thread(self._dump, kept)
+                content = await asyncio.to_thread(self._dump, queued)
                 digests[at], self._size_bytes = sha256(content).hexdigest(), len(content)
                 if len(digests) > DIGESTS_MAX:
                     del digests[min(digests)]

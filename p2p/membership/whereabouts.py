@@ -29,7 +29,7 @@ QUERIED_MAX = 3  # members at once; one while nothing is in doubt
 REQUEST_S = 5.0
 RESPONSE_BYTES_MAX = 1 << 14
 
-Keep = Callable[[tuple[str, ...]], Awaitable[None]]
+SaveAddresses = Callable[[tuple[str, ...]], Awaitable[None]]
 
 logger = logging.getLogger(__name__)
 
@@ -43,15 +43,15 @@ class Whereabouts:
         public_key: str,
         calls: Calls,
         source: StateSource,
-        keep: Keep,
+        save_addresses: SaveAddresses,
         relays: Relays,
     ) -> None:
-        """`keep` stores the new addresses for the next member record; they are on the disk when it returns."""
+        """`save_addresses` stores the new addresses for the next member record; they are on the disk when it returns."""
         self._node = node
         self._public_key = public_key
         self._calls = calls
         self._source = source
-        self._keep = keep
+        self._save_addresses = save_addresses
         self._relays = relays
         self._turn = 0
         self._pause = 0  # looks that are left out
@@ -104,7 +104,7 @@ class Whereabouts:
             ", ".join(reached),
             known,
         )
-        await self._keep(reached)
+        await self._save_addresses(reached)
         self.moved.set()
 
     def _some(self, others: Sequence[str]) -> list[str]:

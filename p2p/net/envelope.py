@@ -26,9 +26,9 @@ HEADER = "X-RingRift-Envelope"
 HEADER_CHARS_MAX = 1024
 DOMAIN = b"ringrift-envelope/1"  # signed too, so that no signature made for another purpose is valid here
 SKEW_S = 60.0  # largest accepted difference between the clocks of two nodes
-KEPT_S = 2 * SKEW_S  # how long a nonce is remembered
+NONCE_TTL_S = 2 * SKEW_S  # how long a nonce is remembered
 NONCE_BYTES = 12
-NONCES_PER_SENDER_MAX = 4096  # in KEPT_S: 34 calls per second
+NONCES_PER_SENDER_MAX = 4096  # in NONCE_TTL_S: 34 calls per second
 SENDERS_MAX = 2048
 NONCES_OWN = 128  # reserved for each sender: one call per second
 SWEEP_S = 1.0  # between two searches of all senders for expired nonces
@@ -288,7 +288,7 @@ class _SeenNonces:
                 yield sender
 
     def _forget(self, calls: _Calls, now: float) -> None:
-        self._shared -= calls.forget(now - KEPT_S, self._limits.own)
+        self._shared -= calls.forget(now - NONCE_TTL_S, self._limits.own)
 
     def _fits(self, calls: _Calls, now: float) -> bool:
         """Whether a sender may have one more nonce, from its reserved ones or from those that all senders share.

@@ -30,7 +30,7 @@ from p2p.net.tls import NodeTrust
 from ringrift_core.errors import InvariantError
 
 CONNECTIONS_MAX = 1024  # of a pool; a leader has long calls open to hundreds of guests
-KEPT_S = 17.0  # for idle connections: longer than a calm node's heartbeats pause, shorter than a node's own limit
+KEEPALIVE_S = 17.0  # for idle connections: longer than a calm node's heartbeats pause, shorter than a node's own limit
 PART_BYTES = 1 << 16
 RELAYED_PORT = 0  # placeholder in the address of a node that is reached through relays
 LINE_BYTES_MAX = 8190  # of an answer's headers
@@ -149,7 +149,7 @@ class HttpClient:
                 ssl=self.tls or True,
                 limit=CONNECTIONS_MAX,
                 limit_per_host=self._per_node_max,
-                keepalive_timeout=KEPT_S,
+                keepalive_timeout=KEEPALIVE_S,
                 resolver=RESOLVER,
                 socket_factory=limited_socket,
             ),

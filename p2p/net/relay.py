@@ -66,7 +66,7 @@ def detached(transport: asyncio.BaseTransport) -> socket.socket:
     return connection
 
 
-def keep_alive(connection: socket.socket) -> None:
+def enable_keepalive(connection: socket.socket) -> None:
     """Have the kernel test an idle connection, which also keeps it open in routers."""
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     set_tcp_option(connection, TcpOption.KEEPIDLE, KEEPALIVE_S)
@@ -122,11 +122,11 @@ class Relay:
         node = self._nodes.setdefault(name, _Node())
         if len(node.parked) >= PARKED_PER_NODE_MAX:
             self._drop(node, next(iter(node.parked)))
-        keep_alive(connection)
+        enable_keepalive(connection)
         node.parked[connection] = False
         asyncio.get_running_loop().add_reader(connection, self._on_readable, node, connection)
 
-    def keep(self, members: Container[str]) -> None:
+    def drop_non_members(self, members: Container[str]) -> None:
         """Close the parked connections of nodes that are no longer members."""
         for name, node in self._nodes.items():
             if name not in members:

@@ -19,7 +19,7 @@ from p2p.net.connection_limits import first_byte
 from p2p.net.errors import RequestError
 from p2p.net.lanes import Lane
 from p2p.net.node_calls import Caller, CallError, CallRefused, IsThere, NodeCalls, NodeRequest, Unreachable, anywhere
-from p2p.net.relay import NOT_PARKED, READY, Pace, Relay, detached, find_rented_relays, keep_alive, relays_of
+from p2p.net.relay import NOT_PARKED, READY, Pace, Relay, detached, enable_keepalive, find_rented_relays, relays_of
 from p2p.net.tls import NodeTrust
 
 PARKED_AT = 3  # own relays, and for a guest as many rented ones
@@ -109,7 +109,7 @@ class Relays:
     async def _close_removed(self) -> None:
         while True:
             await wait_for_beat(POLL_S)
-            self.relay.keep({*self._source.state.members, *self._source.state.invitations})
+            self.relay.drop_non_members({*self._source.state.members, *self._source.state.invitations})
 
     async def _keep_parked(self, find: FindRelays, is_needed: Callable[[], bool]) -> None:
         """Keep one connection parked, at the first relay that takes it."""
@@ -127,7 +127,7 @@ class Relays:
         self._places[relay] += 1
         try:
             with await self._open_tunnel(relay, "/cluster/relay") as connection:
-                keep_alive(connection)
+                enable_keepalive(connection)
                 await asyncio.get_running_loop().sock_sendall(connection, READY)
                 is_used = await self._is_used(connection, find, relay)
                 if is_used:

@@ -47,7 +47,7 @@ class NodeBasics:
 
     settings: Settings
     folder: NodeFolder
-    kept: StateManager  # facts that it stores for itself
+    store: StateManager  # facts that it stores for itself
     key: NodeKey
     tls: ssl.SSLContext | None = None  # for calls to other nodes over https; None: plain HTTP
     is_guest: bool = False  # invited with a token of its own: it needs no admission, and never votes
@@ -64,8 +64,8 @@ async def opened_state(settings: Settings) -> AsyncIterator[LocalConsensus[Clust
     folder = NodeFolder(settings.node.data_dir.absolute())
     prepare_folder(folder.root)
     async with owned(folder):
-        async with StateManager(folder.node_state, SteadyClock()) as kept:
-            known = await kept.load_state()
+        async with StateManager(folder.node_state, SteadyClock()) as state_manager:
+            known = await state_manager.load_state()
         if await asyncio.to_thread(kind_of, folder, known) is not ConsensusMode.ALONE:
             raise StorageError(f"{folder.root}: {NOT_ALONE}")
         log = DurableLog(DiskFiles(folder.log))

@@ -18,10 +18,10 @@ FLUSH_MEASUREMENTS = 120  # measurements between two log lines on refusals
 class HttpWatch:
     """Measures the event loop's delay while it runs."""
 
-    def __init__(self, metrics: RequestMetrics, refusals: RefusalLog, kept: StateManager) -> None:
+    def __init__(self, metrics: RequestMetrics, refusals: RefusalLog, store: StateManager) -> None:
         self._metrics = metrics
         self._refusals = refusals
-        self._kept = kept
+        self._store = store
         self._stored = Counter[str]()  # refusals by code that are on the disk
 
     @property
@@ -40,7 +40,7 @@ class HttpWatch:
 
     async def store(self) -> None:
         """Store how many requests were refused since the last time; what cannot be written now is written later."""
-        with suppress(StorageError, BusyError):  # NodeKeeper reports a disk that fails
+        with suppress(StorageError, BusyError):  # LocalStateSaver reports a disk that fails
             for code, count in (self._refusals.counts - self._stored).items():
-                await self._kept.count_refusal(code, count)
+                await self._store.count_refusal(code, count)
                 self._stored[code] += count

@@ -47,7 +47,7 @@ class IncidentMonitor:
     def __init__(self, node: Node, board: StatusBoard, link: Callable[[], str]) -> None:
         """`link` returns the URL at which people reach this node, or ""."""
         self._local = local = node.local
-        self._voters, self._board, self._store = node.voters, board, node.link.basics.kept
+        self._voters, self._board, self._store = node.voters, board, node.link.basics.store
         self._gossip, self._is_guest = node.gossip, node.link.basics.is_guest
         self._reachability = Reachability(local.name, local.membership)
         self._detector, self._tracker = OutageDetector(), IncidentTracker()

@@ -36,13 +36,13 @@ from p2p.membership.bootstrap import LIFE_BYTES, Adoption, Bootstrap, BootstrapI
 from p2p.membership.join_service import JoinService, Newcomer
 from p2p.membership.kept import (
     Facts,
-    keep_adoption,
-    keep_contacts,
-    keep_reached,
-    kept_adoption,
-    kept_contacts,
-    kept_reached,
-    kept_session,
+    load_adoption,
+    load_contacts,
+    load_last_session,
+    load_own_addresses,
+    save_adoption,
+    save_contacts,
+    save_own_addresses,
 )
 from p2p.membership.membership_watch import UNKNOWN, describe_removed_guest
 from p2p.membership.peer_calls import PeerCalls, ProofCalls
@@ -92,7 +92,7 @@ async def linked(
 
     If a member admits the node, but no voter then sends it the state, it joins again.
     """
-    contacts = await kept_contacts(basics.kept) if basics.is_guest else ()
+    contacts = await load_contacts(basics.store) if basics.is_guest else ()
     hindered = ""
     async with AsyncExitStack() as stack:
         while True:
@@ -131,22 +131,22 @@ def must_join(basics: NodeBasics, kind: ConsensusMode, cluster_id: str) -> bool:
 
 async def join(basics: NodeBasics, arrive: Arrive, hindered: str) -> Entry:
     """Join or found a cluster; `hindered`: why the last attempt failed."""
-    settings, kept = basics.settings, basics.kept
+    settings, store = basics.settings, basics.store
     resources = ResourceWatch(settings, basics.folder.root, own_probe())
 
     async def record(session: int) -> Join:
         return await asyncio.to_thread(join_of, settings, resources, await own_record(basics, session))
 
-    entry = await arrive(settings.node, kept, basics.key, record, hindered)
+    entry = await arrive(settings.node, store, basics.key, record, hindered)
     if entry.kind is not EntryKind.FOUNDER:
-        await kept.save_state({FACT: entry.cluster_id, FOLLOWS_FACT: True})
+        await store.save_state({FACT: entry.cluster_id, FOLLOWS_FACT: True})
     return entry
 
 
 async def own_record(basics: NodeBasics, session: int, *, is_known_guest: bool = False) -> OwnRecord:
     """What this node says of itself in a session; its addresses are those at which others have reached it."""
     node = basics.settings.node
-    addresses = published(node, await kept_reached(basics.kept))
+    addresses = published(node, await load_own_addresses(basics.store))
     return OwnRecord(
         session=session,
         public_key=basics.key.text,
@@ -171,7 +171,7 @@ async def come_in(arrival: Arrival, note: Callable[[str], None]) -> Entry:
     metrics = RequestMetrics(gate.refusals.counts)
     async with PeerCalls(access.credentials, arrival.tls) as peers:
         newcomer = await _newcomer(arrival, peers, note)
-        service = JoinService(Bootstrap(inputs, await kept_adoption(facts)), peers, newcomer, arrival.last_failure)
+        service = JoinService(Bootstrap(inputs, await load_adoption(facts)), peers, newcomer, arrival.last_failure)
         if not (inputs.peers or inputs.contacts):
             return await service.run()
         trials = ReachTrials(ProofCalls(arrival.tls), lambda _key: node.peers, time.monotonic)
@@ -188,7 +188,7 @@ async def come_in(arrival: Arrival, note: Callable[[str], None]) -> Entry:
 
 
 async def _inputs_of(arrival: Arrival) -> BootstrapInput:
-    node, contacts = arrival.node, await kept_contacts(arrival.facts)
+    node, contacts = arrival.node, await load_contacts(arrival.facts)
     own = own_addresses(node)
     return BootstrapInput(
         node=node.node_id,
@@ -206,10 +206,10 @@ async def _newcomer(arrival: Arrival, peers: PeerCalls, note: Callable[[str], No
     node, facts, key = arrival.node, arrival.facts, arrival.key
 
     async def keep(adoption: Adoption) -> None:
-        await keep_adoption(facts, adoption)
+        await save_adoption(facts, adoption)
 
     async def admitted(found: tuple[Contact, ...], session: int) -> None:
-        await keep_contacts(facts, found, session)
+        await save_contacts(facts, found, session)
 
     async def locate(own: Iterable[str], answering: Sequence[str]) -> bool:
         request = DialBackRequest(public_key=key.text, port=node.port or 1, addresses=names_of(node, own))
@@ -219,7 +219,7 @@ async def _newcomer(arrival: Arrival, peers: PeerCalls, note: Callable[[str], No
             reached = await reached_by(peers.reach(address, request) for address in queried)
             if reached or not queried or chosen(node) is not None:
                 break
-        await keep_reached(facts, reached)
+        await save_own_addresses(facts, reached)
         if reached == ():
             note(unreachable_condition(node, request.addresses).summary)
         return reached != ()
@@ -227,8 +227,8 @@ async def _newcomer(arrival: Arrival, peers: PeerCalls, note: Callable[[str], No
     return Newcomer(
         key=key,
         record=arrival.record,
-        session=max(await kept_session(facts) + 1, int(1000 * arrival.wall())),  # its record may be newer
-        keep=keep,
+        session=max(await load_last_session(facts) + 1, int(1000 * arrival.wall())),  # its record may be newer
+        save_adoption=keep,
         admitted=admitted,
         locate=locate,
         wall=arrival.wall,

@@ -5,7 +5,7 @@ from managers.local_node import LocalNode
 from managers.report.status_board import StatusBoard
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.every import every
-from managers.runtime.node_keeper import KEEP_S, NodeKeeper
+from managers.runtime.node_keeper import SAVE_S, LocalStateSaver
 from managers.runtime.service import Beat, Service
 from p2p.api.health_probe import HttpNodeProbe
 from p2p.node.cluster_link import ClusterLink
@@ -17,9 +17,9 @@ PROBE_TIMEOUT_S = 60.0
 async def local_services(node: LocalNode, link: ClusterLink, board: StatusBoard) -> tuple[Service, ...]:
     """The services that store facts of the node and ask silent nodes; StorageError if reading the facts fails."""
     breaker = CircuitBreaker()
-    keeper = NodeKeeper(link.basics.kept, node.clock, node, node.machine, breaker)
-    await keeper.restore()
-    node.conditions.add_source(lambda: keeper.conditions(node.name))
+    recorder = LocalStateSaver(link.basics.store, node.clock, node, node.machine, breaker)
+    await recorder.restore()
+    node.conditions.add_source(lambda: recorder.conditions(node.name))
     checks = HealthCheckOrchestrator(
         node.name,
         lambda: OwnCondition(board.health(), node.machine.resources),
@@ -36,6 +36,6 @@ async def local_services(node: LocalNode, link: ClusterLink, board: StatusBoard)
         await every(PROBE_S, probe_silent, timeout_s=PROBE_TIMEOUT_S, beat=beat)
 
     return (
-        Service(name="STATE_MANAGER", run=keeper.run, progress_s=10 * KEEP_S),
+        Service(name="STATE_MANAGER", run=recorder.run, progress_s=10 * SAVE_S),
         Service(name="HEALTH_CHECKS", run=probe, progress_s=10 * PROBE_S),
     )

@@ -48,7 +48,7 @@ class MemberLife:
         self, link: ClusterLink, pipeline: Pipeline, exchange: Exchange, heartbeat: Heartbeat, whereabouts: Whereabouts
     ) -> None:
         basics, is_spot = link.basics, pipeline.node.settings.node.spot
-        self._kept = basics.kept
+        self._store = basics.store
         self._describe_removal = describe_removed_guest if basics.is_guest else removed_text
         self._refuse_twin = partial(
             refuse_twin,
@@ -86,9 +86,9 @@ class MemberLife:
         """Pause this node or end its pause; returns when the machine is free, or after FREE_S."""
         pause, node = self._local.machine.pause, self.node
         if request.paused:
-            await pause.begin(self._kept, request.for_s)
+            await pause.begin(self._store, request.for_s)
         else:
-            await pause.end(self._kept)
+            await pause.end(self._store)
         self._pause_changed()
         if not request.paused:
             return MemberResponse(node=node, done=True, text=f"{node} is accepting jobs again")
@@ -146,11 +146,11 @@ class MemberLife:
     # ---- the service ----
 
     async def _run(self, beat: Beat) -> None:
-        facts = await self._kept.load_state()
+        facts = await self._store.load_state()
         stored_at = time.monotonic()
         silence = SilenceCount(self._local.live_settings, stored_at, _seconds(facts.get(SILENCES)))
         former = last_addresses(facts)
-        await self._kept.save_state({ADDRESSES_FACT: [*self._local.own_record.addresses]})
+        await self._store.save_state({ADDRESSES_FACT: [*self._local.own_record.addresses]})
 
         async def poll() -> None:
             nonlocal stored_at
@@ -162,7 +162,7 @@ class MemberLife:
             if at - stored_at >= STORE_S:
                 stored_at = at
                 former.clear()  # a twin that has started together with this node would answer there by now
-                await self._kept.save_state({SILENCES: dict(islice(silence.silent_s.items(), STORED_MAX)) or None})
+                await self._store.save_state({SILENCES: dict(islice(silence.silent_s.items(), STORED_MAX)) or None})
 
         await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
@@ -170,7 +170,7 @@ class MemberLife:
         if how is MembershipStatus.FORGOTTEN:
             self._whereabouts.moved.set()  # it joins again, in a new session
         elif how is MembershipStatus.REMOVED and not self._out.is_set():
-            await self._kept.save_state({REMOVED_FACT: True})
+            await self._store.save_state({REMOVED_FACT: True})
             self._end(self._describe_removal(self.node, self._local.folder.root))
 
     async def _watch_twin(self, state: ClusterState, former: Iterable[str]) -> None:

@@ -64,7 +64,7 @@ from p2p.api.scheduling_api import scheduling_handlers
 from p2p.api.server import ServerParts, listening
 from p2p.api.session_api import session_handlers
 from p2p.api.settings_api import SettingsApi, settings_translations
-from p2p.api.spread_api import spread_handlers
+from p2p.api.spread_api import download_parent_handlers
 from p2p.api.status_api import status_handlers
 from p2p.api.sync_api import sync_handlers
 from p2p.api.tokens_api import token_handlers
@@ -117,7 +117,7 @@ class NodeServer:
         self._streams = EventStreams(local.router.journal)
         self._feed = WatchFeed(node.link.consensus, StateMachine().dump)
         self._elsewhere = Elsewhere(local.name, node.link.file_calls)
-        self._usage = UsageApi(self._facade, self._elsewhere, node.link.basics.kept.samples)
+        self._usage = UsageApi(self._facade, self._elsewhere, node.link.basics.store.samples)
         self._uploads = UploadsApi(self._facade, time.monotonic)
         self._spending = SpendingSync(local, node.renting, node.link.file_calls)
         self._log_tails = LogTailStore(local.folder.log_tails)
@@ -148,7 +148,7 @@ class NodeServer:
             ):
                 self.board.addresses = found.addresses
                 self._local.conditions.add_source(lambda: found.conditions)
-                for text in (self._access.warning, link.basics.kept.note):
+                for text in (self._access.warning, link.basics.store.note):
                     if text:
                         self._note(text)
                 if (halt := link.state.halt) is not None:
@@ -238,10 +238,10 @@ class NodeServer:
             **heartbeat_handlers(self._facade, Clocks(wall, time.monotonic)),
             **schema_handlers(),
             **self._spending.handlers,
-            **gossip_handlers(node.gossip, node.event_spread),
+            **gossip_handlers(node.gossip, node.event_broadcast),
             **relay_handlers(link.relays.relay),
             **exchange.handlers,
-            **spread_handlers(exchange.plans),
+            **download_parent_handlers(exchange.plans),
             **unfinished_games_handlers(exchange.unfinished),
             **audits_handlers(exchange),
             **new_shards_handlers(exchange.shards),
@@ -253,10 +253,10 @@ class NodeServer:
     async def _services(self, gate: Gate, metrics: RequestMetrics) -> list[Service]:
         node, local = self.node, self._local
         services = [
-            Service(name="STATUS_BOARD", run=self._keep_status, progress_s=10 * REFRESH_S),
+            Service(name="STATUS_BOARD", run=self._refresh_status_loop, progress_s=10 * REFRESH_S),
             local.conditions.service,
             *await local_services(local, node.link, self.board),
-            HttpWatch(metrics, gate.refusals, node.link.basics.kept).service,
+            HttpWatch(metrics, gate.refusals, node.link.basics.store).service,
             self.play.service,
             self.moves.service,
             self._usage.service,
@@ -278,7 +278,7 @@ class NodeServer:
         member = self._local.state.members.get(self._local.name)
         return "catching up with the cluster" if member is None or member.session < self._local.session else ""
 
-    async def _keep_status(self, beat: Beat) -> None:
+    async def _refresh_status_loop(self, beat: Beat) -> None:
         async def refresh_status() -> None:
             await self.board.refresh(0.0 if self._screen.live else self.board.unasked_s)
             self._screen.show(self.board.status)

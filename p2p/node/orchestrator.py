@@ -44,10 +44,10 @@ from p2p.membership.admission import Admission
 from p2p.membership.adoption import FACT, adopt
 from p2p.membership.bootstrap import Contact, contacts_in
 from p2p.membership.event_seal import EventSeal
-from p2p.membership.event_spread import EventSpread
+from p2p.membership.event_spread import EventBroadcaster
 from p2p.membership.heartbeat import Clocks, Heartbeat
 from p2p.membership.invitation import collect_pins
-from p2p.membership.kept import add_reached, keep_contacts
+from p2p.membership.kept import add_reached, save_contacts
 from p2p.membership.member_orders import MemberAdmin
 from p2p.membership.membership_watch import refuse_removed
 from p2p.membership.peer_calls import ProofCalls
@@ -169,10 +169,10 @@ async def working(link: ClusterLink, duty: frozenset[str], paths: PathWatch | No
         if isinstance(consensus.engine, LocalConsensus):
             founder = Proposer(consensus, f"{name}/{own.session}/FOUND", clock)
             new_id = link.cluster_id or secrets.token_hex(ID_BYTES)
-            await adopt(consensus, basics.kept, founder, folder, new_id, settings.node.initial_schema or SCHEMA_NEWEST)
-        await basics.kept.save_state({NAME_FACT: name})
+            await adopt(consensus, basics.store, founder, folder, new_id, settings.node.initial_schema or SCHEMA_NEWEST)
+        await basics.store.save_state({NAME_FACT: name})
         node = Node(link, live, NodeRun(own, clock, router), launcher, duty, paths)
-        node.local.machine.pause.load(await basics.kept.load_state())
+        node.local.machine.pause.load(await basics.store.load_state())
         async with node.pipeline:
             yield node
 
@@ -210,11 +210,13 @@ class Node:
             lambda: live.current.jobs.lease_seconds,
             hear=lambda *answer: local.membership.hear_leader(local.state, *answer), is_calm=report.is_calm,
         )  # fmt: skip
-        self.event_spread = EventSpread(run.router, calls, self.gossip, local, EventSeal(name, basics.key, local), wall)
+        self.event_broadcast = EventBroadcaster(
+            run.router, calls, self.gossip, local, EventSeal(name, basics.key, local), wall
+        )
 
         # members: how they come in, where they are reached, how they pause and leave
         self.admission = Admission(local, self.voters, wall, time.monotonic)
-        keep = partial(add_reached, basics.kept)
+        keep = partial(add_reached, basics.store)
         self.whereabouts = Whereabouts(settings.node, basics.key.text, calls, local, keep, link.relays)
         self.life = MemberLife(link, pipeline, exchange, self._heartbeat, self.whereabouts)
         self.member_admin = MemberAdmin(local, self.voters, exchange, calls)
@@ -226,7 +228,7 @@ class Node:
         self._voter_sync = VoterSync(local, link, Removal(name, calls, self.voters, link.learn, time.monotonic))
         self._voter_checks = VoterChecks(local, calls, consensus, self._heartbeat)
         self.state_check = StateCheck(name, consensus, calls, StateMachine().dump, time.monotonic)
-        self._kept_contacts: tuple[Contact, ...] = ()
+        self._saved_contacts: tuple[Contact, ...] = ()
         self._stored_schema = basics.last_schema
 
         # cluster-wide settings: what this start changes, and which local values differ
@@ -266,12 +268,12 @@ class Node:
         gossip = Service(name="GOSSIP", run=partial(self.gossip.run, self._report.description))
         return (
             Service(name="VOTERS", run=self._vote, progress_s=2 * VOTING_TIMEOUT_S),
-            Service(name="CONTACTS", run=self._keep_contacts, progress_s=10 * CONTACTS_S),
+            Service(name="CONTACTS", run=self._save_contacts_loop, progress_s=10 * CONTACTS_S),
             Service(name="HEARTBEAT", run=self._heartbeat.run),
             Service(name="ADDRESSES", run=self._check_addresses, progress_s=2 * POLL_TIMEOUT_S),
             Service(name="RELAYS", run=lambda _: self.link.relays.run(self.whereabouts.needs_relays)),
             *([gossip] if self.local.settings.node.swim_enabled else []),
-            Service(name="EVENT_SPREAD", run=self.event_spread.run),
+            Service(name="EVENT_SPREAD", run=self.event_broadcast.run),
             self.life.service,
             self.settings_sync.service,
             self._settings_conflicts.service,
@@ -297,18 +299,18 @@ class Node:
 
         await every(VOTING_S, poll, timeout_s=VOTING_TIMEOUT_S, beat=beat)
 
-    async def _keep_contacts(self, beat: Beat) -> None:
+    async def _save_contacts_loop(self, beat: Beat) -> None:
         """Store for the next start the schema, and whom to contact: the voters, or the leader if there are none."""
 
         async def poll() -> None:
             found = tuple(it for it in contacts_in(self.local.state) if it.node != self.local.name)
-            if found and found != self._kept_contacts:
+            if found and found != self._saved_contacts:
                 if self.link.basics.pins is not None:
                     await asyncio.to_thread(save_pins, self.local.folder.root, collect_pins(self.local.state, found))
-                await keep_contacts(self.link.basics.kept, found)
-                self._kept_contacts = found
+                await save_contacts(self.link.basics.store, found)
+                self._saved_contacts = found
             if (schema := self.local.state.schema_version) != self._stored_schema:
-                await self.link.basics.kept.save_state({SCHEMA_FACT: schema})
+                await self.link.basics.store.save_state({SCHEMA_FACT: schema})
                 self._stored_schema = schema
 
         await every(CONTACTS_S, poll, timeout_s=VOTING_TIMEOUT_S, beat=beat)

@@ -27,7 +27,7 @@ from managers.state.tally import promotions_of
 from p2p.api.access import access_of
 from p2p.membership.addresses import own_addresses, strangers
 from p2p.membership.bootstrap import Entry
-from p2p.membership.kept import Facts, kept_contacts
+from p2p.membership.kept import Facts, load_contacts
 from p2p.net.node_key import NodeKey
 from p2p.node.cluster_link import wall
 from p2p.node.coordination_log import hide_secrets
@@ -105,7 +105,7 @@ async def _run_until(
     paths = PathWatch(strangers(settings.node.peers, own_addresses(settings.node)), access.trust)
 
     async def arrive(node: NodeSettings, facts: Facts, key: NodeKey, record: Record, last_failure: str) -> Entry:
-        paths.peers |= {it.address for it in await kept_contacts(facts)}
+        paths.peers |= {it.address for it in await load_contacts(facts)}
         arrival = Arrival(
             node,
             access,

@@ -116,7 +116,7 @@ class VoterSync:
 
     async def _follow(self) -> None:
         async def ready() -> None:
-            await self._link.basics.kept.save_state({FOLLOWS_FACT: True})  # for the next start
+            await self._link.basics.store.save_state({FOLLOWS_FACT: True})  # for the next start
             await asyncio.to_thread(remove_group, self._folder)
 
         await self._consensus.change(self._link.follower, ready)

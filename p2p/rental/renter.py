@@ -14,7 +14,7 @@ from typing import Protocol
 from config.rental import MachineRequest, RentalSettings
 from managers.rental.auto_scaling import CLOSED_S, AutoScaling, Choice, useful_machines
 from managers.rental.cluster_view import ClusterView
-from managers.rental.duties import called, drained, kept, returned, to_destroy, to_drain, to_keep
+from managers.rental.duties import called, drained, machines_to_extend, record_expiry, returned, to_destroy, to_drain
 from managers.rental.idle_detection import excuse_pause, watched
 from managers.rental.ledger import Ledger, Rental
 from managers.rental.life_cycle import charged, listed, planned, refused, rented, unanswered, unlisted
@@ -90,19 +90,19 @@ class Renter:
         providers: Mapping[str, Provider],
         cluster: RentingCluster,
         order: Callable[[MachineRequest, str, str], MachineOrder],
-        keep: Callable[[Ledger], Awaitable[None]],
+        save: Callable[[Ledger], Awaitable[None]],
         clock: Clock,
         ledger: Ledger,
     ) -> None:
         """`order` makes the order for a machine from an entry of the plan, its name, and its node's token.
 
-        `keep` stores a ledger; StorageError if it cannot. The renter continues from `ledger`.
+        `save` stores a ledger; StorageError if it cannot. The renter continues from `ledger`.
         """
         self._settings = settings
         self._providers = providers
         self._cluster = cluster
         self._order = order
-        self._keep = keep
+        self._save = save
         self._clock = clock
         self._storing = asyncio.Lock()
         self._stored: Ledger | None = None
@@ -124,7 +124,7 @@ class Renter:
         async with self._storing:
             present = self.ledger
             if self._stored is not present:
-                await self._keep(present)
+                await self._save(present)
                 self._stored = present
 
     # ---- AUTO_SCALING ----
@@ -284,13 +284,15 @@ class Renter:
             return
         gone = [rental.node for name, rental in before.rentals.items() if name not in self.ledger.rentals]
         ending = to_destroy(self.ledger, now, self._settings.proof_seconds)
-        keeping, until = to_keep(self.ledger, now)
+        keeping, until = machines_to_extend(self.ledger, now)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(for_each(gone, self._forget, NODE_CALLS, UPKEEP_S))
             for name, provider in self._providers.items():
                 tasks.create_task(self._destroy_all(provider, [rental for rental in ending if rental.provider == name]))
                 due = [rental for rental in keeping if rental.provider == name]
-                tasks.create_task(for_each(due, partial(self._keep_until, until=until), PROVIDER_CALLS, UPKEEP_S))
+                tasks.create_task(
+                    for_each(due, partial(self._postpone_shutdown, until=until), PROVIDER_CALLS, UPKEEP_S)
+                )
 
     async def _read_lists(self, age_s: float = 0.0) -> None:
         """Read the providers' lists, unless they are newer than `age_s`; rarely where nothing is rented or wanted."""
@@ -352,13 +354,13 @@ class Renter:
         except RingriftError as error:
             logger.warning("could not start draining rented machine %s yet: %s", rental.node, error)
 
-    async def _keep_until(self, rental: Rental, until: float) -> None:
+    async def _postpone_shutdown(self, rental: Rental, until: float) -> None:
         try:
-            await self._providers[rental.provider].keep_until(rental.machine_id, until)
+            await self._providers[rental.provider].schedule_shutdown(rental.machine_id, until)
         except ProviderError as error:
             logger.warning("could not postpone the shutdown of %s: %s", rental.name, error)
         else:
-            self.ledger = kept(self.ledger, rental, until)
+            self.ledger = record_expiry(self.ledger, rental, until)
 
     async def _forget(self, node: str) -> None:
         try:

@@ -83,7 +83,7 @@ class Renting:
         self._settings: RentalSettings = node.settings.rental
         self._stack = AsyncExitStack()
         self._providers: dict[str, Provider] = {}
-        self._kept = Ledger(cluster=node.state.cluster_id[:8] or "0" * 8, node=node.name)
+        self._saved_ledger = Ledger(cluster=node.state.cluster_id[:8] or "0" * 8, node=node.name)
         self._read_error = ""  # why the stored ledger was discarded
         self._wakes = set[asyncio.Event]()  # of the services, for orders of people
         self.renter: Renter | None = None  # while this node has the role
@@ -94,7 +94,7 @@ class Renting:
 
     async def __aenter__(self) -> Self:
         if self._keys:
-            self._kept = await self._read()
+            self._saved_ledger = await self._read()
         if self._keys and self._settings.source is None:
             try:
                 self.package = await asyncio.to_thread(own_package)
@@ -138,7 +138,7 @@ class Renting:
         return run
 
     async def _run_renter(self) -> None:
-        await self.keep_role()
+        await self.maintain_role()
         await confirm_rentals(self._node, self.ledger, self._keys)
 
     async def _check(self) -> None:
@@ -176,9 +176,9 @@ class Renting:
         """The other node that rents now; None if there is none."""
         return self._role.other
 
-    async def keep_role(self) -> None:
+    async def maintain_role(self) -> None:
         """Take or renew the role while there is something to rent or to end; else copy the ledger of who has it."""
-        other, ledger = self.other, self._kept if self.renter is None else self.renter.ledger
+        other, ledger = self.other, self._saved_ledger if self.renter is None else self.renter.ledger
         if other is not None:
             self.renter = None
             await self._copy(other)
@@ -201,12 +201,14 @@ class Renting:
     def _renter(self, role: RoleLease, before: RoleLease | None) -> Renter:
         """What rents with the role that this node has just got; `before`: as it was until then."""
         grant = RoleGrant(self._node.name, role.seq, 0 if before is None else before.seq)
-        ledger = taken_over(self._kept, grant, self._settings.plan, self._node.clock(), self._settings.lag_seconds)
+        ledger = taken_over(
+            self._saved_ledger, grant, self._settings.plan, self._node.clock(), self._settings.lag_seconds
+        )
         cluster = OwnCluster(
             self._node, self._orders, [self._url(name) for name in self._keys], self.package, self._observe
         )
         order = partial(self._order, cluster)
-        return Renter(self._settings, self._providers, cluster, order, self._keep, self._node.clock, ledger)
+        return Renter(self._settings, self._providers, cluster, order, self._save_ledger, self._node.clock, ledger)
 
     def _order(self, cluster: OwnCluster, request: MachineRequest, name: str, token: str) -> MachineOrder:
         settings, url = self._settings, self._url(request.provider)
@@ -228,20 +230,20 @@ class Renting:
     @property
     def ledger(self) -> Ledger:
         """The ledger as it is on this node's disk, or newer."""
-        return self._kept if self.renter is None else self.renter.ledger
+        return self._saved_ledger if self.renter is None else self.renter.ledger
 
-    async def _keep(self, ledger: Ledger) -> None:
-        self._kept = ledger
+    async def _save_ledger(self, ledger: Ledger) -> None:
+        self._saved_ledger = ledger
         await self._file.write(ledger)
 
     async def _read(self) -> Ledger:
         """The stored ledger. If it is damaged all machines end: it is not known what has been spent."""
         try:
-            return await self._file.read() or self._kept
+            return await self._file.read() or self._saved_ledger
         except StorageError as error:
             logger.error("%s; shutting down all rented machines until a new budget is set", error)  # noqa: TRY400
             self._read_error = str(error)
-            return self._kept.model_copy(
+            return self._saved_ledger.model_copy(
                 update={"settings_plan": self._settings.plan, "end_all_at": self._node.clock()}
             )
 
@@ -253,8 +255,8 @@ class Renting:
         except (CallError, ValidationError) as error:
             logger.info("could not copy the rental ledger from %s: %s", node, error)
             return
-        if ledger != self._kept:
-            await self._keep(ledger)
+        if ledger != self._saved_ledger:
+            await self._save_ledger(ledger)
 
     # ---- for people ----
 

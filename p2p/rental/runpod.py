@@ -177,7 +177,7 @@ class Runpod:
         if reply.status != 404 or _problem(reply) is None:
             _checked(reply, 204)
 
-    async def keep_until(self, machine_id: str, until: float) -> None:
+    async def schedule_shutdown(self, machine_id: str, until: float) -> None:
         """Let the provider stop the machine at a time, unless this is called again."""
         _checked(await self._calls.request(CHANGE, machine_id, body={"stopAt": _time(until)}))
 

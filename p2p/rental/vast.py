@@ -238,7 +238,7 @@ class Vast:
         if errors:
             raise errors[0]
 
-    async def keep_until(self, machine_id: str, until: float) -> None:
+    async def schedule_shutdown(self, machine_id: str, until: float) -> None:
         """Do nothing: this provider never terminates a machine on its own."""
 
 

@@ -28,8 +28,8 @@ from ringrift_core.typed_text import keyword
 
 Batch = TypeVar("Batch")
 
-KEPT = 8  # batches recorded for the bare forward passes
-KEEP_EVERY = 40  # ticks between them
+RECORDED_BATCHES = 8  # batches recorded for the bare forward passes
+RECORD_EVERY = 40  # ticks between them
 OPENING_MAX = 60  # random first decisions at most, so that the games are at different stages from the beginning
 
 
@@ -60,16 +60,16 @@ class Recorder:
     """An evaluator that records some of the batches that it gets."""
 
     evaluator: NetEvaluator
-    kept: list[Positions]
+    batches: list[Positions]
     ticks: int = 0
 
     def evaluate(self, positions: Positions) -> Evaluation:
-        """Evaluate the positions; record a copy of every KEEP_EVERYth batch until there are KEPT."""
+        """Evaluate the positions; record a copy of every KEEP_EVERYth batch until there are RECORDED_BATCHES."""
         self.ticks += 1
-        if self.ticks % KEEP_EVERY == 0 and len(self.kept) < KEPT:
+        if self.ticks % RECORD_EVERY == 0 and len(self.batches) < RECORDED_BATCHES:
             states = positions.states[positions.rows].copy()
             rows = torch.arange(len(positions)).numpy()
-            self.kept.append(replace(positions, states=states, rows=rows))
+            self.batches.append(replace(positions, states=states, rows=rows))
         return self.evaluator.evaluate(positions)
 
 
@@ -91,23 +91,23 @@ def measure(key: ConfigKey, arch: str, sims: int, seconds: float, runs: int, see
         key, [recorder], SelfplaySettings(sims=sims, opening_max=OPENING_MAX), slots=evaluator.batch, seed=seed
     )
     playing = selfplay.play(itertools.count())
-    while len(recorder.kept) < KEPT:
+    while len(recorder.batches) < RECORDED_BATCHES:
         next(playing)
-    inputs = [Inputs.of(evaluator.encode(positions), evaluator.device) for positions in recorder.kept]
-    sizes = [len(positions) for positions in recorder.kept]
+    inputs = [Inputs.of(evaluator.encode(positions), evaluator.device) for positions in recorder.batches]
+    sizes = [len(positions) for positions in recorder.batches]
     evaluator.traffic = Traffic()
     before = _snapshot(selfplay)
     rates: list[float] = []
     bare = torch.inference_mode()(deepcopy(net).to(evaluator.device, evaluator.float_type).freeze())
     forwards = [_rate(bare, inputs, sizes, seconds)]
-    evaluates = [_rate(evaluator.evaluate, recorder.kept, sizes, seconds)]
+    evaluates = [_rate(evaluator.evaluate, recorder.batches, sizes, seconds)]
     played_s = 0.0
     for _ in range(runs):
         rate, took = _play(playing, selfplay, seconds)
         rates.append(rate)
         played_s += took
         forwards.append(_rate(bare, inputs, sizes, seconds))
-        evaluates.append(_rate(evaluator.evaluate, recorder.kept, sizes, seconds))
+        evaluates.append(_rate(evaluator.evaluate, recorder.batches, sizes, seconds))
     decisions, distinct, cached, positions = (a - b for a, b in zip(_snapshot(selfplay), before, strict=True))
     traffic = evaluator.traffic
     return SelfplayFigures(

@@ -40,7 +40,7 @@ from ringrift_core.training.window import ShardStore, commit_window
 from ringrift_core.typed_text import keyword
 
 GAMES = 400  # played if no shards are given
-KEPT = 8  # batches that the bare loop uses in turn
+PRELOADED_BATCHES = 8  # batches that the bare loop uses in turn
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,11 +96,11 @@ def bench_train(
 def fastest_way(net: Net, device: torch.device, feed: Feed, runs: int) -> dict[str, object]:
     """Measure all precisions and thread counts on this machine, and find what a job with all cores would choose."""
     cores, batch = usable_cores(), feed.stream.batch
-    kept = list(itertools.islice(feed.batches(), KEPT))
+    preloaded = list(itertools.islice(feed.batches(), PRELOADED_BATCHES))
     with tempfile.TemporaryDirectory(prefix="ringrift-") as folder:
         steps = StepTimer(net, device, batch, sample_of(feed.stream, feed.assembler))
         choice = fastest_steps(steps, TuningChoices("auto", cores), Path(folder) / TUNED)
-    ways = compare(net, device, kept, cores, runs)
+    ways = compare(net, device, preloaded, cores, runs)
     torch.set_num_threads(1)
     return choice_report(ways, choice)
 
@@ -108,16 +108,16 @@ def fastest_way(net: Net, device: torch.device, feed: Feed, runs: int) -> dict[s
 def measure(net: Net, device: torch.device, feed: Feed, steps: int, runs: int) -> TrainFigures:
     """Measure one net: bare loop, trainer, bare loop, trainer, ..."""
     batch, batches = feed.stream.batch, feed.batches()
-    kept = list(itertools.islice(batches, KEPT))
+    preloaded = list(itertools.islice(batches, PRELOADED_BATCHES))
     trainer = Trainer(deepcopy(net), SETTINGS, device)
     bare = Bare(net.to(device))
-    trained, bares = [], [bare.rate(kept, steps, batch)]
+    trained, bares = [], [bare.rate(preloaded, steps, batch)]
     for _ in range(runs):
         started = perf_counter()
         for inputs, targets in itertools.islice(batches, steps):
             trainer.step(inputs, targets)
         trained.append(batch * steps / (perf_counter() - started))
-        bares.append(bare.rate(kept, steps, batch))
+        bares.append(bare.rate(preloaded, steps, batch))
     return TrainFigures(
         net.arch.name, batch, round(median(trained), 1), round(median(bares), 1), share_of_bare(trained, bares)
     )

@@ -37,9 +37,9 @@ def train(options: dict[str, Any], *, seed: int | None, processes: int, as_json:
     options |= {"data": shard_folders(options["data"], str(options["game"]))}
     options["threads"] = min(processes * options["threads"], THREADS_MAX)  # a spec has those of all processes
     # a run that is continued keeps what the command does not set, even if the defaults have changed
-    kept = {name: begun[name] for name in ("ema", *Hyperparameters.model_fields) if name in begun.keys() - options}
+    inherited = {name: begun[name] for name in ("ema", *Hyperparameters.model_fields) if name in begun.keys() - options}
     try:
-        spec = TrainingSpec(**options, **kept, seed=seed)
+        spec = TrainingSpec(**options, **inherited, seed=seed)
     except ValidationError as error:
         raise InvalidArgumentError(reasons(error)) from None
     if processes > 1 and spec.batch % processes:

@@ -86,8 +86,8 @@ class ChunkFile:
 
     def save(self, series: str, first: int, games: Sequence[MatchGame]) -> None:
         """Write a chunk; when it returns, the chunk survives a power cut."""
-        kept = tuple(StoredGame.model_validate(game, from_attributes=True) for game in games)
-        self._append(ChunkLine(series=series, first=first, games=kept))
+        stored_games = tuple(StoredGame.model_validate(game, from_attributes=True) for game in games)
+        self._append(ChunkLine(series=series, first=first, games=stored_games))
         self._chunks[series, first] = tuple(games)
 
     def _lock(self) -> None:

@@ -48,7 +48,7 @@ class _Tables:
     members: IndexArray  # [tables, players], filled up with NOBODY
     expected: FloatArray  # [tables, players] first places
     missed: FloatArray  # [tables, players] first places beyond the expected ones
-    spread: FloatArray  # [tables, players, players] covariance of first places
+    covariance: FloatArray  # [tables, players, players] covariance of first places
     slopes: FloatArray  # [tables, players, seats] derivatives of the expected first places by seat advantage
 
 
@@ -78,13 +78,13 @@ def _tables(games: _Games, ratings: Ratings) -> _Tables:
     by_seat = odds / odds.sum(axis=1, keepdims=True)
     chances = np.einsum("nsc,ns->nc", own, by_seat)
     misses = counts * (own[every, games.places.argmin(axis=1)] - chances)
-    spread = np.eye(players) * chances[:, None, :] - chances[:, :, None] * chances[:, None, :]
+    covariance = np.eye(players) * chances[:, None, :] - chances[:, :, None] * chances[:, None, :]
     slopes = (own - chances[:, None, :]).transpose(0, 2, 1) * by_seat[:, None, :]
     return _Tables(
         members,
         _total(counts * chances, table, len(members)),
         _total(misses, table, len(members)),
-        _total(counts[:, :, None] * spread, table, len(members)),
+        _total(counts[:, :, None] * covariance, table, len(members)),
         _total(counts[:, :, None] * slopes, table, len(members)),
     )
 
@@ -105,7 +105,7 @@ def _residual(tables: _Tables, ratings: Ratings) -> tuple[float, float, tuple[st
     """
     seated = (tables.members != NOBODY).sum(axis=1)
     used = (seated > 1) & ((tables.expected >= EXPECTED_MIN) | (tables.members == NOBODY)).all(axis=1)
-    inverse = np.linalg.pinv(tables.spread[used], hermitian=True)
+    inverse = np.linalg.pinv(tables.covariance[used], hermitian=True)
     statistics = np.einsum("ti,tij,tj->t", tables.missed[used], inverse, tables.missed[used])
     cells = int((seated[used] - 1).sum())
     taken = ratings.strengths.covariance @ _information(tables, used, inverse, len(ratings.agents))
@@ -123,12 +123,12 @@ def _information(tables: _Tables, used: npt.NDArray[np.bool_], inverse: FloatArr
     """Fisher information of the first places at the used tables, [agents + players, agents + players]."""
     players = tables.members.shape[1]
     number = agents + players
-    spread, slopes = tables.spread[used], tables.slopes[used]
+    covariance, slopes = tables.covariance[used], tables.slopes[used]
     agent = np.where(tables.members[used] == NOBODY, 0, tables.members[used])  # empty cells add 0
     seat = np.broadcast_to(agents + np.arange(players), agent.shape)
     information = np.zeros(number * number)
     for rows, columns, values in (
-        (agent, agent, spread),
+        (agent, agent, covariance),
         (agent, seat, slopes),
         (seat, agent, slopes.transpose(0, 2, 1)),
         (seat, seat, slopes.transpose(0, 2, 1) @ inverse @ slopes),

@@ -7,7 +7,7 @@ shows Elo. A strip between them lists the version and number of games of each ne
 from collections.abc import Iterable, Sequence
 from html import escape
 
-from ringrift_core.evaluation.axes import Scale, compact, scale_around, scale_from_zero, spread
+from ringrift_core.evaluation.axes import Scale, compact, scale_around, scale_from_zero, separate_labels
 from ringrift_core.evaluation.curve import YARDSTICKS, Axis, Curve, Point, Share
 from ringrift_core.evaluation.rating import Connection
 from ringrift_core.evaluation.record import printable
@@ -134,7 +134,7 @@ def _elo(curve: Curve, across: Scale) -> list[str]:
     ends = [end for point in curve.points for end in (point.elo - point.margin, point.elo + point.margin)]
     up = scale_around([*levels, *ends], bottom, top, 0.06)
     parts = [*_frame(ELO_PX, "Elo"), *(_level(up.at(tick), f"{tick:.0f}") for tick in up.ticks())]
-    labels = spread([up.at(elo) for elo in levels], LINE_PX - 2)
+    labels = separate_labels([up.at(elo) for elo in levels], LINE_PX - 2)
     for (name, elo), label in zip(curve.baselines, labels, strict=True):
         css = next(own for own, yardstick in zip(CLASSES, YARDSTICKS, strict=True) if yardstick.name == name)
         y = up.at(elo)

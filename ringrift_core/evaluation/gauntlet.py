@@ -206,8 +206,8 @@ class GameGauntlet:
             if len(games) >= self._settings.games_min and test.outcome(result.blocks()) is not SprtOutcome.UNDECIDED:
                 break
         match = series.match(games, seed=self._settings.seed, purpose=PURPOSE, now=now)
-        kept = write_match(self._folder, match)
-        return build_matchup_result(rule, opponent.agent.identity, test, result.blocks(), kept.stem)
+        path = write_match(self._folder, match)
+        return build_matchup_result(rule, opponent.agent.identity, test, result.blocks(), path.stem)
 
     def series(self, number: int, candidate: Agent, opponent: GauntletOpponent) -> Series:
         """The series of row `number`, with openings for its maximum number of games."""

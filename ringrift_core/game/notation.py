@@ -32,7 +32,7 @@ SPECIAL_NUMBERS = {
     **{text: list(Special).index(special) for special, text in SPECIAL_TEXT.items()},
     **dict.fromkeys(NO_ACTION_TEXT.values(), at.NO_ACTION),
 }
-TEXTS_KEPT = 1 << 15  # whose ids are remembered
+ID_CACHE_SIZE = 1 << 15  # whose ids are remembered
 
 
 class Position:
@@ -117,7 +117,7 @@ def ply_text(position: Position, ids: Ids) -> str:
     return _WRITERS[position.board.actions.kind(ids[0])](position, ids[0])
 
 
-@lru_cache(TEXTS_KEPT)
+@lru_cache(ID_CACHE_SIZE)
 def likely_id(board: Board, text: str) -> int | None:
     """The id of a placement, move, capture or skip in exact notation; None for all other texts.
 

@@ -75,8 +75,8 @@ def _drop_if_behind(spec: TrainingSpec, rival: RivalSpec, emit: Emit, beat: Call
     if spec.parent is None or (spec.out / LARGER / RUN).exists() or not is_net(rival.kept, rival.size):
         return
     key = ConfigKey.parse(spec.game)
-    kept, parent = (load_evaluator(str(path), key, device=spec.device) for path in (rival.kept, spec.parent))
-    if is_weaker(key, kept, parent, spec.seed, beat):
+    saved, parent = (load_evaluator(str(path), key, device=spec.device) for path in (rival.kept, spec.parent))
+    if is_weaker(key, saved, parent, spec.seed, beat):
         rival.kept.unlink()
         emit({"event": "behind"})
 

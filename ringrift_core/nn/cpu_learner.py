@@ -90,9 +90,9 @@ class Plan:
         found = torch.empty_like(weights)
         for place, inputs, taps in self.matrices:
             matrix = weights[place].view(-1, taps, inputs, OUTPUTS).permute(2, 0, 3, 1).reshape(inputs, -1, taps)
-            kept = Matrices()
-            kept.add(matrix)
-            found[place] = kept.parts[0]
+            packed = Matrices()
+            packed.add(matrix)
+            found[place] = packed.parts[0]
         return found
 
     def ordered(self, gradients: Tensor) -> Tensor:
@@ -100,9 +100,9 @@ class Plan:
         found = torch.empty_like(gradients)
         for place, inputs, taps in self.matrices:
             tiles = gradients[place].view(taps, inputs // OUTPUTS, -1, OUTPUTS, LANES).permute(2, 4, 1, 3, 0)
-            kept = Matrices()
-            kept.add(tiles.reshape(-1, inputs, taps))
-            found[place] = kept.parts[0]
+            packed = Matrices()
+            packed.add(tiles.reshape(-1, inputs, taps))
+            found[place] = packed.parts[0]
         return found
 
     def memory(self, groups: int) -> Array:
@@ -137,24 +137,24 @@ class Trunk(torch.autograd.Function):
         """The output [k, cells, channels] and its pooled features [k, 2 * channels]."""
         table, matrices, biases = weights
         trunk: Any = trunk_arrays(plan.net, table, matrices, plan.blocks, biases, plan.seen)
-        kept = plan.memory(-(-len(cells) // LANES))
+        saved = plan.memory(-(-len(cells) // LANES))
         seen, channels = cells.numpy(), kernel_width(plan.net)
         moved = shift.detach().numpy()
         out, pooled = (np.empty((len(cells), rows * channels), np.float32) for rows in (plan.net.grid.cells, 2))
 
         def work(groups: slice, rows: slice) -> None:
-            arrays: Any = (seen[rows], moved[rows], kept[groups], out[rows], pooled[rows])
+            arrays: Any = (seen[rows], moved[rows], saved[groups], out[rows], pooled[rows])
             learning.run_trunk(trunk, work_arrays(plan.net), *arrays)
 
-        in_threads(work, len(kept))
-        context.plan, context.kept = plan, kept
+        in_threads(work, len(saved))
+        context.plan, context.kept = plan, saved
         context.save_for_backward(cells, *weights)
         return torch.from_numpy(out).view(len(cells), -1, channels), torch.from_numpy(pooled)
 
     @staticmethod
     def backward(context: Any, out: Tensor, pooled: Tensor) -> tuple[Tensor | None, ...]:  # noqa: ANN401
         """The gradients of shift, table, matrices and biases."""
-        plan, kept = context.plan, context.kept
+        plan, saved = context.plan, context.kept
         cells, table, matrices, biases = context.saved_tensors
         trunk: Any = trunk_arrays(plan.net, table, plan.exchanged(matrices.detach()), plan.blocks, biases, plan.seeing)
         given: list[Any] = [it.contiguous().flatten(1).numpy() for it in (cells, out, pooled)]
@@ -165,10 +165,10 @@ class Trunk(torch.autograd.Function):
             own: Any = tuple(aligned_zeros(*it.shape) for it in (table, matrices, trunk.biases))
             found.append(own)
             seen, of_out, of_pooled = (it[rows] for it in given)
-            learning.run_back(trunk, plan.slopes(), seen, kept[groups], of_out, of_pooled, shift[rows], *own)
+            learning.run_back(trunk, plan.slopes(), seen, saved[groups], of_out, of_pooled, shift[rows], *own)
 
-        in_threads(work, len(kept))
-        plan.spare = [kept]
+        in_threads(work, len(saved))
+        plan.spare = [saved]
         of_table, of_matrices, of_biases = (torch.from_numpy(np.sum(it, 0)) for it in zip(*found, strict=True))
         of_biases = of_biases.view(*biases.shape, LANES).sum(2)
         return None, None, torch.from_numpy(shift), of_table, plan.ordered(of_matrices), of_biases

@@ -100,7 +100,7 @@ def cached_choice(
         return choice
 
 
-def kept_choice(path: Path, key: str, choose: Measure) -> RunSettings:
+def load_or_pin_settings(path: Path, key: str, choose: Measure) -> RunSettings:
     """The choice for `key` in the file at `path`, which stays valid; else call `choose` and store its result."""
     known = _read(path, key)
     if known is not None:

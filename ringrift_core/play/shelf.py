@@ -36,11 +36,11 @@ from ringrift_core.selfplay.shard import Shard, read_shard
 from ringrift_core.storage import is_read_error, read_bounded
 
 PER_FILE = 8  # games of a shard or match in lists that are not about one net
-FILES_KEPT = 128  # whose rows stay in memory
+CACHED_FILES_MAX = 128  # whose rows stay in memory
 FILES_READ_MAX = 100  # for one page; a shard takes some 10 ms
 LIVE_S = 300.0  # without a change after which a live game belongs to a process that was killed
 LIVE_MAX = 16
-TAPES_KEPT = 16
+CACHED_REPLAYS_MAX = 16
 NET = re.compile(r".* v([0-9]{1,9})")  # how jobs name nets
 GAME_ID = re.compile(r"([0-9a-f]{16})(?:\.([0-9]{1,6})|~([A-Za-z0-9._-]{1,64}))")
 
@@ -138,7 +138,7 @@ class Shelf:
                     return ()
                 rows = ()
         self._row_cache[source.path] = source.at, rows
-        while len(self._row_cache) > FILES_KEPT:
+        while len(self._row_cache) > CACHED_FILES_MAX:
             del self._row_cache[next(iter(self._row_cache))]
         return tuple(row for row in (rows if query.model else rows[-PER_FILE:]) if matches_query(row, query))
 
@@ -223,7 +223,7 @@ class Shelf:
             tape = Tape(game.config_key)
         tape.replay(game.choices[len(tape.made) :], game.findings, complete=False)
         self._tapes[path.name] = tape
-        while len(self._tapes) > TAPES_KEPT:
+        while len(self._tapes) > CACHED_REPLAYS_MAX:
             del self._tapes[next(iter(self._tapes))]
         meta = self._file_metadata(path, game, at)
         return _checked(meta, tape, None if game.end is None else game.end.plies)

@@ -22,7 +22,7 @@ KINDS: Mapping[str, tuple[Work, type[AnalysisResponse]]] = {
     "puzzles": (puzzles_in, PuzzlesResponse),
 }
 WAITING_MAX = 8
-KEPT_MAX = 256
+CACHED_MAX = 256
 
 
 class MissingStudyError(RingriftError):
@@ -45,7 +45,7 @@ class Study:
 
 
 class Studies:
-    """The latest KEPT_MAX studies. Only one thread may call `begin` and `answer`, and another one `run`."""
+    """The latest CACHED_MAX studies. Only one thread may call `begin` and `answer`, and another one `run`."""
 
     def __init__(self, thinker: Thinker) -> None:
         self._thinker = thinker
@@ -61,7 +61,7 @@ class Studies:
         work, response = KINDS[kind]
         study = self._studies[kind, game_id] = Study(work, key, plies, response(progress=0))
         self._waiting.put(study)
-        if len(self._studies) > KEPT_MAX:
+        if len(self._studies) > CACHED_MAX:
             del self._studies[next(iter(self._studies))]
 
     def poll(self, kind: str, game_id: str) -> AnalysisResponse:

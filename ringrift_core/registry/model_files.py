@@ -77,7 +77,7 @@ class ModelFiles:
     def put_canonical(self, key: ConfigKey, content: bytes) -> None:
         """Create or replace the canonical file atomically; the file that it replaces becomes the backup."""
         self._preserve_older_net(self.canonical(key))
-        write_verified(self.canonical(key), content, lambda: self._keep_backup(key))
+        write_verified(self.canonical(key), content, lambda: self._back_up_canonical(key))
 
     def _preserve_older_net(self, path: Path) -> None:
         """Copy a net of the original AI service, which uses the same file names, to where nothing replaces it."""
@@ -86,7 +86,7 @@ class ModelFiles:
             name = f"{path.name.partition('.')[0]}-original-{hashlib.sha256(content).hexdigest()[:8]}{SUFFIX}"
             write_verified(self.backups / name, content)
 
-    def _keep_backup(self, key: ConfigKey) -> None:
+    def _back_up_canonical(self, key: ConfigKey) -> None:
         """Give the canonical file, which is about to be replaced, its second name as the backup."""
         canonical, backup = self.canonical(key), self.backup(key)
         if not exists(canonical):

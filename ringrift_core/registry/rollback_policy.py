@@ -195,7 +195,7 @@ class RollbackPolicy:
                 f"{strength.rejecting})"
             )
         else:
-            return RollbackDecision(Action.KEEP, None, self._why_kept(found), None, found)
+            return RollbackDecision(Action.KEEP, None, self._keep_reason(found), None, found)
         return _restrained(observations, now, RollbackDecision(Action.ROLL_BACK, trigger, reason, bound, found))
 
     def manual(self, reason: str) -> RollbackDecision:
@@ -204,7 +204,7 @@ class RollbackPolicy:
             raise InvalidArgumentError("a manual rollback needs a reason")
         return RollbackDecision(Action.ROLL_BACK, Trigger.MANUAL, reason, None, RollbackStatistics())
 
-    def _why_kept(self, found: RollbackStatistics) -> str:
+    def _keep_reason(self, found: RollbackStatistics) -> str:
         least = self.thresholds.min_games_for_evaluation
         if found.games < least and found.error_games < least:
             return (

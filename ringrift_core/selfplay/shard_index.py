@@ -141,7 +141,7 @@ class ShardIndex:
                 totals = _totals(connection)
         else:
             with self._database.write() as connection:
-                _keep(connection, place, change)
+                _write_diff(connection, place, change)
                 totals = _totals(connection)
         refused = tuple(RefusedShard(f"{stem}{MANIFEST}", change.refused[stem][1]) for stem in sorted(change.refused))
         return Scan(totals, len(change.found), len(change.gone), refused, whole=len(change.found) != most)
@@ -234,7 +234,7 @@ def _manifest(path: Path) -> Manifest:
     return manifest
 
 
-def _keep(connection: sqlite3.Connection, place: str, change: _Change) -> None:
+def _write_diff(connection: sqlite3.Connection, place: str, change: _Change) -> None:
     """Write the changes of a folder to the index."""
     connection.executemany(
         "INSERT INTO shards VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (stem) DO UPDATE SET state = excluded.state, "

@@ -19,7 +19,7 @@ class Journal:
         """Remove the lines after `step`, because a resumed run makes these steps again."""
         self._path = folder / JOURNAL
         if exists(self._path):
-            write_whole(self._path, b"".join(kept_lines(read_bounded(self._path, JOURNAL_BYTES_MAX), step)))
+            write_whole(self._path, b"".join(lines_up_to_step(read_bounded(self._path, JOURNAL_BYTES_MAX), step)))
         with self._as_storage_errors():
             self._board = SummaryWriter(str(folder / "tensorboard"), purge_step=step + 1)
 
@@ -52,7 +52,7 @@ class Journal:
             raise StorageError(f"{self._path}: cannot be written ({error.strerror}); check the disk") from error
 
 
-def kept_lines(content: bytes, step: int) -> list[bytes]:
+def lines_up_to_step(content: bytes, step: int) -> list[bytes]:
     """The complete lines of a journal up to `step`; a killed writer may have left half a line.
 
     The validation at `step` itself is left out: it follows the saved state, so the run repeats it.

@@ -43,9 +43,9 @@ class ChangeMerger:
         for change in changes:
             mean.add_(change.weights, alpha=change.steps / steps)
         self.gain = steps / hypot(*(it.steps for it in changes))
-        kept = 1 - 1 / self.gain
-        self._momentum = kept * self._momentum + mean
-        return mean + kept * self._momentum
+        decay = 1 - 1 / self.gain
+        self._momentum = decay * self._momentum + mean
+        return mean + decay * self._momentum
 
 
 def write_weights(path: Path, header: RoundHeader, weights: Tensor) -> None:

@@ -211,8 +211,8 @@ class Trainer:
     @torch.no_grad()
     def _follow(self) -> None:
         """Move the average towards the trained weights; in early steps it follows them faster than `ema` says."""
-        kept = min(self.settings.ema, (1 + self.step_number) / (10 + self.step_number))
-        torch._foreach_lerp_(list(self.average.parameters()), list(self.net.parameters()), 1 - kept)
+        decay = min(self.settings.ema, (1 + self.step_number) / (10 + self.step_number))
+        torch._foreach_lerp_(list(self.average.parameters()), list(self.net.parameters()), 1 - decay)
 
 
 def agree_on_fp16(*, wanted: bool) -> bool:

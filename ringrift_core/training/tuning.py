@@ -20,7 +20,7 @@ from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
 from ringrift_core.nn.fastest import GAIN, PRECISIONS, RunSettings, fp16_if_faster, measure_speed, speed_factors
 from ringrift_core.nn.net import Inputs, Net
-from ringrift_core.nn.stored_choice import cached_choice, kept_choice
+from ringrift_core.nn.stored_choice import cached_choice, load_or_pin_settings
 from ringrift_core.training.batches import BatchBuilder, Targets
 from ringrift_core.training.stream import SampleStream, TrainingSamples
 from ringrift_core.training.trainer import Trainer, TrainerSettings
@@ -159,7 +159,7 @@ def fastest_steps(steps: StepTimer, allowed: TuningChoices, path: Path) -> RunSe
         f"training {steps.net.key} {steps.net.arch.name} in {' or '.join(precisions)}, batch {steps.batch}, "
         f"threads up to {allowed.threads}, {speed_factors(steps.device)}"
     )
-    return kept_choice(path, key, lambda: cached_choice(key, steps.device, lambda: measure(steps, allowed)))
+    return load_or_pin_settings(path, key, lambda: cached_choice(key, steps.device, lambda: measure(steps, allowed)))
 
 
 def measure(steps: StepTimer, allowed: TuningChoices) -> RunSettings:

@@ -69,9 +69,9 @@ class Account:
             if str(error) != Fault.UNKNOWN:
                 raise
 
-    async def keep_until(self, machine_id: str, until: float) -> None:
+    async def schedule_shutdown(self, machine_id: str, until: float) -> None:
         if self._ends:
-            await self._ask(lambda: self.market.keep_until(machine_id, until))
+            await self._ask(lambda: self.market.schedule_shutdown(machine_id, until))
 
     async def _ask(self, call):
         await self._wait(1.0)

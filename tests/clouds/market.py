@@ -212,7 +212,7 @@ class Market:
         machine = self._existing(machine_id)
         machine.state, machine.to_come = State.LOADING, self._future(machine, self._clock())
 
-    def keep_until(self, machine_id: str, until: float) -> None:
+    def schedule_shutdown(self, machine_id: str, until: float) -> None:
         """Stop the machine at a time, unless this is called again before."""
         self._fault("keep_until")
         self._existing(machine_id).stop_at = until

@@ -121,7 +121,7 @@ class RunpodServer(ProviderServer):
         until = datetime.fromisoformat((await request.json())["stopAt"])
         if until.timestamp() <= self.clock():
             return problem(400, "stopAt is in the past")
-        self.market.keep_until(request.match_info["machine"], until.timestamp())
+        self.market.schedule_shutdown(request.match_info["machine"], until.timestamp())
         return await self._show(request)
 
     async def _destroy(self, request: web.Request) -> web.Response:

@@ -228,7 +228,7 @@ def test_runpod_stops_a_machine_unless_that_is_put_off():
 
     async def work(provider: Provider) -> None:
         machine = await cloud.rented(provider)
-        await provider.keep_until(machine.machine_id, cloud.now + 5000)
+        await provider.schedule_shutdown(machine.machine_id, cloud.now + 5000)
         await cloud.pass_time(4500)
         assert (await provider.machines())[0].status is MachineStatus.RUNNING
         await cloud.pass_time(1000)

@@ -21,7 +21,7 @@ from managers.state.commands import CountData
 from p2p.api.audits_api import audits_handlers
 from p2p.api.new_shards_api import new_shards_handlers
 from p2p.api.run_copies_api import run_copies_handlers
-from p2p.api.spread_api import spread_handlers
+from p2p.api.spread_api import download_parent_handlers
 from p2p.exchange.exchange import Exchange
 from p2p.exchange.node_files import leader_of
 from p2p.net.json_answer import Handlers
@@ -52,7 +52,7 @@ class Node:
     def handlers(self) -> Handlers:
         exchange = self.exchange
         return {
-            **exchange.handlers, **spread_handlers(exchange.plans), **audits_handlers(exchange),
+            **exchange.handlers, **download_parent_handlers(exchange.plans), **audits_handlers(exchange),
             **new_shards_handlers(exchange.shards), **run_copies_handlers(exchange.runs),
         }  # fmt: skip
 

@@ -20,7 +20,7 @@ from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerParts, listening
 from p2p.doctor.peer_probe import peers_found
 from p2p.membership.bootstrap import Entry, EntryKind
-from p2p.membership.kept import kept_reached
+from p2p.membership.kept import load_own_addresses
 from p2p.membership.peer_calls import ProofCalls
 from p2p.membership.reach import ReachTrials
 from p2p.net.credentials import Credentials, Token
@@ -60,7 +60,7 @@ async def entering(node: NodeSettings, said: list[str], token: str | None = TOKE
 async def reached(node: NodeSettings) -> tuple[str, ...] | None:
     """Where others have reached a node, as it has kept it."""
     async with StateManager(node.data_dir / "node.sqlite", time.monotonic) as facts:
-        return await kept_reached(facts)
+        return await load_own_addresses(facts)
 
 
 async def member(stack: AsyncExitStack, node: NodeSettings, cluster_id: str, *, tries: bool = False) -> Commanded:

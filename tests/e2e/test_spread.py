@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from p2p.api.spread_api import spread_handlers
+from p2p.api.spread_api import download_parent_handlers
 from p2p.exchange.download import FetchError
 from p2p.exchange.fetcher import Fetcher
 from p2p.exchange.send_speed import SendSpeed
 from p2p.exchange.spread_download import STARVED_S
-from p2p.exchange.spread_plans import SpreadPlans
+from p2p.exchange.spread_plans import RelayChainPlanner
 from p2p.net.errors import Handler
 from p2p.net.node_calls import NodeCalls
 from ringrift_core.blob import CHUNK_BYTES
@@ -42,11 +42,15 @@ class Swarm:
         """Let a node answer and fetch; `blob` answers in its place when it is asked for chunks."""
         holder = self.holders[name]
         calls: NodeCalls = await stack.enter_async_context(self.mesh.calls(name))
-        plans = SpreadPlans(name, calls, lambda: self.mesh.state, SendSpeed())
+        plans = RelayChainPlanner(name, calls, lambda: self.mesh.state, SendSpeed())
         fetcher = Fetcher(calls, holder.catalogue, intake_of(holder.folder), SOON, plans)
         holder.arriving = fetcher.arriving
         self.fetchers[name] = fetcher
-        handlers = {**holder.handlers(), **spread_handlers(plans), **({"GET /blobs/{sha256}": blob} if blob else {})}
+        handlers = {
+            **holder.handlers(),
+            **download_parent_handlers(plans),
+            **({"GET /blobs/{sha256}": blob} if blob else {}),
+        }
         await stack.enter_async_context(self.mesh.serving(name, handlers))
 
     async def fetch(self, name: str) -> bytes:

@@ -46,7 +46,7 @@ Bodies = dict[bytes, int]  # by digest, how often each was written
 Consensus = RaftConsensus[Bodies, int]
 
 
-class Kept:
+class HistoryMachine:
     """The state is what was written."""
 
     def __init__(self) -> None:
@@ -120,9 +120,9 @@ class Round:
             self._compare()
         return self.ledger
 
-    async def _begin(self, stack: AsyncExitStack) -> list[Kept]:
+    async def _begin(self, stack: AsyncExitStack) -> list[HistoryMachine]:
         """New control sides for the stores that there are."""
-        machines = {node: Kept() for node in NODES}
+        machines = {node: HistoryMachine() for node in NODES}
         for node, machine in machines.items():
             store, key = self.group.folder / node / "raft", self.group.key_path(node)
             voter = Voter(CLUSTER, node, key, store, tuple(NODES))

@@ -49,7 +49,7 @@ from p2p.api.request_metrics import NOTHING
 from p2p.api.routes import route_of
 from p2p.membership.admission import Admission, AdmissionRefused, sealed
 from p2p.membership.event_seal import EventSeal
-from p2p.membership.event_spread import EventSpread
+from p2p.membership.event_spread import EventBroadcaster
 from p2p.membership.heartbeat import Clocks
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import Unreachable
@@ -160,7 +160,7 @@ class Leader:
         )
         voters: Any = SimpleNamespace(is_voter=True, copies=set())
         alone: Any = SimpleNamespace(peers=tuple)
-        self.spread = EventSpread(router, gossip, alone, node, EventSeal("v", key_of("v"), node), clock)
+        self.spread = EventBroadcaster(router, gossip, alone, node, EventSeal("v", key_of("v"), node), clock)
         self._handlers = {
             **cluster_watch_handlers(node, voters, feed, clock),
             **heartbeat_handlers(node, Clocks(clock, clock)),

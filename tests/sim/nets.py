@@ -12,7 +12,7 @@ from managers.deciders.net_traffic import installs_champions, run_copy_interval_
 from p2p.exchange.net_eviction import choose_evicted_nets
 from p2p.exchange.refs import NET_CHUNK_BYTES
 from p2p.exchange.retention import GB
-from p2p.exchange.spread import Spread
+from p2p.exchange.spread import RelayChain
 
 if TYPE_CHECKING:
     from tests.sim.loop import Loop
@@ -30,7 +30,7 @@ class Nets:
         self._sim = sim
         self.held: dict[str, dict[str, int]] = defaultdict(dict)  # sizes by node and net, oldest first
         self._arrives_t: dict[str, dict[str, float]] = defaultdict(dict)  # by net and node
-        self._plans: dict[str, Spread] = {}
+        self._plans: dict[str, RelayChain] = {}
         sim.every(EVICTION_S, self._evict)
 
     def store(self, node: "FakeNode", net: str, size_bytes: int, t: float) -> None:
@@ -83,7 +83,7 @@ class Nets:
             return sim.owner
         if not sim.state.is_rented(node.name):
             return sim.nodes[source]
-        plan = self._plans.setdefault(net, Spread(ceil(size_bytes / NET_CHUNK_BYTES)))
+        plan = self._plans.setdefault(net, RelayChain(ceil(size_bytes / NET_CHUNK_BYTES)))
         parent = plan.parent(node.name, [source])
         return sim.nodes[parent if parent in holders and sim.nodes[parent].reachable else source]
 

@@ -66,7 +66,7 @@ def obey(core: Gossip, node: str, accusers: tuple[int, ...], *, condemned: bool 
     ACCUSE(core, node, accusers, condemned=condemned, but=but)
     if condemned and (member := core._view.members.get(node)) and member.present:
         core._set(member._replace(status=Status.DEAD))
-        core._links.spread(node, with_record=False)
+        core._links.broadcast(node, with_record=False)
 
 
 BUGS = {

@@ -32,11 +32,11 @@ from aiohttp import web
 
 from p2p.api.node_api import node_app
 from p2p.api.request_metrics import RequestMetrics
-from p2p.api.spread_api import spread_handlers
+from p2p.api.spread_api import download_parent_handlers
 from p2p.exchange.download import HolderLimits
 from p2p.exchange.fetcher import Fetcher
 from p2p.exchange.send_speed import SendSpeed
-from p2p.exchange.spread_plans import SpreadPlans
+from p2p.exchange.spread_plans import RelayChainPlanner
 from tests.exchange_files import GAME, Holder, intake_of
 from tests.mesh_nodes import Mesh
 from tests.soak.servers import HOSTS, PORT, hosts
@@ -78,10 +78,10 @@ async def exchange(names: Sequence[str], name: str, folder: Path, file: Path, sh
     mesh.addresses = {it: (f"{address_of(number)}:{PORT}",) for number, it in enumerate(names)}
     async with AsyncExitStack() as stack:
         calls = await stack.enter_async_context(mesh.calls(name))
-        plans = SpreadPlans(name, calls, lambda: mesh.state, SendSpeed())
+        plans = RelayChainPlanner(name, calls, lambda: mesh.state, SendSpeed())
         fetcher = Fetcher(calls, holder.catalogue, intake_of(holder.folder), HolderLimits(), plans if spreads else None)
         holder.arriving = fetcher.arriving
-        app = node_app({**holder.handlers(), **spread_handlers(plans)}, mesh.gate(name), RequestMetrics({}))
+        app = node_app({**holder.handlers(), **download_parent_handlers(plans)}, mesh.gate(name), RequestMetrics({}))
         runner = web.AppRunner(app)
         await runner.setup()
         stack.push_async_callback(runner.cleanup)

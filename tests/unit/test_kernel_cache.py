@@ -211,7 +211,7 @@ def test_early_parts_are_released_while_the_rest_is_compiled_at_the_lowest_prior
     folder.mkdir(parents=True)
     monkeypatch.setattr(kernel_cache, "folders", lambda: [folder])
     monkeypatch.setattr(kernel_cache, "cache_warning", lambda: "")
-    monkeypatch.setattr(kernel_cache, "KEPT", "no line ends like this")
+    monkeypatch.setattr(kernel_cache, "CACHE_HIT_TEXT", "no line ends like this")
     monkeypatch.setattr(psutil.Process, "nice", lambda _worker, niceness: seen.append(niceness))
 
     def note(line: str) -> None:

@@ -16,7 +16,7 @@ from ringrift_core.nn.kernels.products import LANES, OUTPUTS, TILE, add_products
 from ringrift_core.nn.kernels.trunk import add_matrix, convolve, pool, rectify, run_block
 from ringrift_core.nn.kernels.vectors import add_row, copy_row, transpose
 
-Kept = Sequence[Sequence[FloatRows]]
+Activations = Sequence[Sequence[FloatRows]]
 """[group][step][cell][channel][lane]: for each block its input and what is between its convolutions, then the output.
 
 All without their negative numbers.
@@ -44,10 +44,12 @@ ARGUMENTS["slopes"] = types.NamedTuple((*(FLOAT_ROWS,) * 6, *(FLOATS,) * 3, *(FL
 
 
 @entry("trunk work bytes floats_rows kept floats_rows floats_rows")
-def run_trunk(n: Trunk, w: Work, cells: Rows, shift: FloatRows, kept: Kept, out: FloatRows, pooled: FloatRows) -> None:
+def run_trunk(
+    n: Trunk, w: Work, cells: Rows, shift: FloatRows, saved: Activations, out: FloatRows, pooled: FloatRows
+) -> None:
     """Write the output [k][cell][channel] of the trunk and its pooled features [k][2][channel]."""
-    for group in range(len(kept)):
-        start, steps = group * LANES, kept[group]
+    for group in range(len(saved)):
+        start, steps = group * LANES, saved[group]
         count = min(LANES, len(cells) - start)
         enter(n, w, cells, shift, start, count)
         for block in range(len(n.blocks)):
@@ -197,7 +199,7 @@ def leave(t: Trunk, s: Slopes, cells: Rows, start: int, count: int, table: Float
 
 @entry("trunk slopes bytes kept floats_rows floats_rows floats_rows floats_rows floats floats_rows")
 def run_back(
-    t: Trunk, s: Slopes, cells: Rows, kept: Kept, out: FloatRows, pooled: FloatRows, shift: FloatRows,
+    t: Trunk, s: Slopes, cells: Rows, saved: Activations, out: FloatRows, pooled: FloatRows, shift: FloatRows,
     table: FloatRows, matrices: Floats, biases: FloatRows,
 ) -> None:  # fmt: skip
     """Add to the last four the gradients of the weights, given those of `out` and `pooled`, as run_trunk wrote them.
@@ -206,16 +208,16 @@ def run_back(
     matrices are [tap][part of inputs][part of outputs][OUTPUTS][LANES], those of biases [channel][lane].
     """
     steps = 2 * len(t.blocks)
-    for group in range(len(kept)):
+    for group in range(len(saved)):
         start = group * LANES
         count = min(LANES, len(cells) - start)
         enter_lanes(out, s.turned, s.x, start, count)
         enter_lanes(pooled, s.turned, s.of_pooled, start, count)
-        pool(kept[group][steps], s.pooled)
-        unpool(kept[group][steps], s.pooled, s.of_pooled, s.ties, s.x)
-        mask(s.x, kept[group][steps])
+        pool(saved[group][steps], s.pooled)
+        unpool(saved[group][steps], s.pooled, s.of_pooled, s.ties, s.x)
+        mask(s.x, saved[group][steps])
         for behind in range(1, len(t.blocks) + 1):
             block = len(t.blocks) - behind
-            active, hidden = kept[group][2 * block], kept[group][2 * block + 1]
+            active, hidden = saved[group][2 * block], saved[group][2 * block + 1]
             back_through_block(t, s, block, active, hidden, matrices, biases)
         leave(t, s, cells, start, count, table, shift)

@@ -146,7 +146,7 @@ def next_choice(t: Tree, slot: int, node: int) -> int:
 
 
 @kernel
-def keep_lucky(t: Tree, slot: int) -> None:
+def sample_gumbel_top_k(t: Tree, slot: int) -> None:
     """Draw the noise of a weighed root and keep its choices, those with the largest noise + logit."""
     root = root_of(t, slot)
     count = t.node[root][COUNT]

@@ -7,7 +7,7 @@ from ringrift_core.game.rules.jit import Words, entry, kernel
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels.graph import ROOT, Graph, Graphs, Parameters, edge_statistics
-from ringrift_core.search.kernels.puct import best_edge, value_spread
+from ringrift_core.search.kernels.puct import best_edge, value_std_dev
 from ringrift_core.search.kernels.tree import AGENTS_MAX, FloatRows, Floats
 
 EXPONENT_MAX = 60.0  # keeps the weights within float32
@@ -45,7 +45,7 @@ def weigh_decisions(graph: Graph, p: Parameters, target: Floats, visits: Words, 
     searches converge on one target. Proven wins take all of it, and proven losses none.
     """
     agent, winner = graph.node[ROOT][gr.AGENT], graph.node[ROOT][gr.WINNER]
-    baseline, weight = mixed_value(graph), p.target_weight / value_spread(graph, ROOT)
+    baseline, weight = mixed_value(graph), p.target_weight / value_std_dev(graph, ROOT)
     for i in range(len(target)):
         target[i] = graph.priors[i] if winner == at.NONE else 0.0
     mass = 0.0

@@ -10,7 +10,7 @@ import math
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
-from ringrift_core.search.kernels.choices import PRIOR_MIN, first_choice, keep_lucky, next_choice, weigh
+from ringrift_core.search.kernels.choices import PRIOR_MIN, first_choice, next_choice, sample_gumbel_top_k, weigh
 from ringrift_core.search.kernels.tree import (
     AGENT,
     BUDGET,
@@ -65,7 +65,7 @@ def begin_root(t: Tree, slot: int, logits: Floats, first: int) -> None:
     total = weigh(t, logits, first, count)
     for i in range(count):
         t.root_priors[slot][i] = max(t.priors[i] / total, PRIOR_MIN)
-    keep_lucky(t, slot)
+    sample_gumbel_top_k(t, slot)
     plan_halving(t.schedule[slot], min(count, t.slot[slot][CONSIDERED]), t.slot[slot][BUDGET])
 
 

@@ -1,6 +1,6 @@
 """The formulas of search version 2: selection, backup with proofs, the final choice, and when to stop.
 
-Differences in value count in units of `value_spread`, so the same constants serve even and lopsided positions, and
+Differences in value count in units of `value_std_dev`, so the same constants serve even and lopsided positions, and
 two to four players (docs/design/search.md).
 """
 
@@ -18,7 +18,7 @@ VISIT_SHARE_MIN = 0.25  # of the most visits; the value of a decision with fewer
 
 
 @kernel
-def value_spread(graph: Graph, node: int) -> float:
+def value_std_dev(graph: Graph, node: int) -> float:
     """The standard deviation of the game's result for the agent that decides at a node; about 1 in an even game."""
     value = graph.stat[node][gr.MEAN + graph.node[node][gr.AGENT]]
     return math.sqrt(VARIANCE_MIN + (1 - VARIANCE_MIN) * 4 * value * (1 - value))
@@ -45,14 +45,14 @@ def select_edge(graph: Graph, p: Parameters, node: int) -> int:
     """The edge with the highest PUCT score, or NONE for the node's next choice. Lost edges give up their priors."""
     row = graph.node[node]
     count, _, mass, lost_mass = survey_edges(graph, node)
-    spread = value_spread(graph, node)
+    std_dev = value_std_dev(graph, node)
     remaining_mass = max(1 - lost_mass, mass, 1e-4)
-    exploration = p.c_puct * spread * math.sqrt(row[gr.VISITS]) / remaining_mass
+    exploration = p.c_puct * std_dev * math.sqrt(row[gr.VISITS]) / remaining_mass
     chosen, highest = at.NONE, -math.inf
     if row[gr.EDGE_COUNT] < row[gr.CHOICE_COUNT]:
         if count == 0 or (node == ROOT and count < min(ROOT_WIDTH_MAX, p.root_width * graph.slot[BUDGET])):
             return at.NONE
-        reduction = p.fpu_reduction * spread * math.sqrt(mass / remaining_mass)
+        reduction = p.fpu_reduction * std_dev * math.sqrt(mass / remaining_mass)
         urgency = graph.stat[node][gr.MEAN + row[gr.AGENT]] - reduction
         highest = urgency + exploration * graph.priors[gr.next_choice(graph, node)]
     edge = row[gr.LAST_EDGE]
@@ -75,7 +75,7 @@ def best_edge(graph: Graph, p: Parameters, node: int) -> int:
     count, most, _, _ = survey_edges(graph, node)
     if count == 0 and row[gr.EDGE_COUNT] < row[gr.CHOICE_COUNT]:
         return at.NONE
-    margin = p.lcb_weight * value_spread(graph, node)
+    margin = p.lcb_weight * value_std_dev(graph, node)
     chosen, highest = at.NONE, -math.inf
     edge = row[gr.LAST_EDGE]
     while edge != at.NONE:

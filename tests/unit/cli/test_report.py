@@ -66,8 +66,8 @@ def test_a_large_cluster_keeps_its_views_and_leaves_out_the_rest():
 
 def test_the_room_is_that_in_the_page():
     recorder = Recorder(lambda _: b"", 100)
-    assert recorder.keep("a", b'"%s"' % (b"<" * 10))
-    assert not recorder.keep("b", b'"%s"' % (b"<" * 10))
+    assert recorder.store_if_fits("a", b'"%s"' % (b"<" * 10))
+    assert not recorder.store_if_fits("b", b'"%s"' % (b"<" * 10))
     assert len(page_of(1.0, recorder.responses)) - len(page_of(1.0, {})) <= 100
 
 

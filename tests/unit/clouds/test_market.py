@@ -129,8 +129,8 @@ def test_an_outbid_machine_comes_back_by_itself(clock):
 def test_a_machine_stops_at_its_date_unless_that_is_put_off(clock):
     it = market(clock)
     machine = it.rent("h1", order())
-    it.keep_until(machine.machine_id, 100)
-    it.keep_until(machine.machine_id, 200)
+    it.schedule_shutdown(machine.machine_id, 100)
+    it.schedule_shutdown(machine.machine_id, 200)
     clock.now = 150
     assert it.computing() == [machine]
     clock.now = 300

@@ -89,8 +89,8 @@ def test_the_search_benchmark_counts_no_forced_position():
 
 
 def test_the_selfplay_benchmark_compares_with_the_bare_net(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(selfplay_bench, "KEPT", 2)
-    monkeypatch.setattr(selfplay_bench, "KEEP_EVERY", 2)
+    monkeypatch.setattr(selfplay_bench, "RECORDED_BATCHES", 2)
+    monkeypatch.setattr(selfplay_bench, "RECORD_EVERY", 2)
     report = bench_selfplay("hex8_2p", ["nano"], 2, 0.2, 1, 1)
     results = report["results"]
     assert isinstance(results, list)

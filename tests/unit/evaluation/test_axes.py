@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringrift_core.evaluation.axes import Scale, compact, round_values, scale_around, scale_from_zero, spread
+from ringrift_core.evaluation.axes import Scale, compact, round_values, scale_around, scale_from_zero, separate_labels
 
 
 def test_amounts_that_span_decades_get_a_logarithmic_axis_with_a_place_for_0():
@@ -47,8 +47,8 @@ def test_ticks_are_few_and_round(low, high, ticks):
 
 
 def test_lines_of_text_are_moved_apart():
-    assert spread([100, 104, 300], 14) == [100, 114, 300]
-    assert spread([104, 100], 14) == [114, 100]
+    assert separate_labels([100, 104, 300], 14) == [100, 114, 300]
+    assert separate_labels([104, 100], 14) == [114, 100]
 
 
 @pytest.mark.parametrize(

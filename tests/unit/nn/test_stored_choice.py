@@ -12,7 +12,7 @@ import torch
 
 from ringrift_core.nn import stored_choice
 from ringrift_core.nn.fastest import RunSettings
-from ringrift_core.nn.stored_choice import VALID_S, VALID_S_MAX, cached_choice, kept_choice
+from ringrift_core.nn.stored_choice import VALID_S, VALID_S_MAX, cached_choice, load_or_pin_settings
 
 CPU = torch.device("cpu")
 START = 1_800_000_000.0
@@ -167,15 +167,15 @@ class TestKept:
         self.assert_measured_once(path)
 
     def test_the_answer_of_another_machine_is_not_believed(self, path):
-        kept_choice(path, "net on the cpu of another machine", Machine().measure)
+        load_or_pin_settings(path, "net on the cpu of another machine", Machine().measure)
         self.assert_measured_once(path)
 
     def test_a_run_of_an_older_version_keeps_its_choice(self, path):
         path.write_text(json.dumps({"question": "net on cpu", "choice": ["bf16", 64, 1.0, 2]}))
-        assert kept_choice(path, "net on cpu", Machine().measure) == RunSettings("bf16", 64, 1.0, 2)
+        assert load_or_pin_settings(path, "net on cpu", Machine().measure) == RunSettings("bf16", 64, 1.0, 2)
 
     def assert_measured_once(self, path: Path) -> None:
         machine = Machine()
-        found = [kept_choice(path, "net on cpu", machine.measure) for _ in range(2)]
+        found = [load_or_pin_settings(path, "net on cpu", machine.measure) for _ in range(2)]
         assert found == 2 * [RunSettings("fp32", 64, 100.0, 2)]
         assert machine.measured == 1

@@ -10,7 +10,7 @@ from tensorboard.backend.event_processing.event_accumulator import EventAccumula
 
 from ringrift_core.errors import StorageError
 from ringrift_core.training import journal as module
-from ringrift_core.training.journal import Journal, kept_lines
+from ringrift_core.training.journal import Journal, lines_up_to_step
 
 
 def lines(folder: Path) -> list[dict[str, object]]:
@@ -55,29 +55,29 @@ GARBAGE = [b"\xff\xfe\n", b"[1]\n", b"7\n", b"null\n", b'{"kind": "x"}\n', b'{"s
 @pytest.mark.parametrize("garbage", [*GARBAGE, b"\n", b"[" * 100_000 + b"\n"])
 def test_lines_that_are_none_are_dropped(garbage):
     good, more = b'{"step": 1}\n', b'{"step": 2}\n'
-    assert kept_lines(good + garbage + more, 5) == [good, more]
+    assert lines_up_to_step(good + garbage + more, 5) == [good, more]
 
 
 @pytest.mark.parametrize("length", range(1, 12))
 def test_half_a_line_is_dropped(length):
     whole = b'{"step": 1}\n'
-    assert kept_lines(whole + whole[:length], 5) == [whole] + [whole] * (length == 12)
+    assert lines_up_to_step(whole + whole[:length], 5) == [whole] + [whole] * (length == 12)
 
 
 def test_a_whole_line_without_its_end_is_dropped_so_that_the_next_one_begins_a_line():
-    assert kept_lines(b'{"step": 1}', 5) == []
+    assert lines_up_to_step(b'{"step": 1}', 5) == []
 
 
 @pytest.mark.parametrize("step", [0, 1, 2])
 def test_lines_up_to_the_step_are_kept(step):
     every = [b'{"step": 1}\n', b'{"step": 2}\n']
-    assert kept_lines(b"".join(every), step) == every[:step]
+    assert lines_up_to_step(b"".join(every), step) == every[:step]
 
 
 def test_the_validation_after_the_state_is_made_again():
     train, validation = b'{"step": 2, "kind": "train"}\n', b'{"step": 2, "kind": "validation"}\n'
-    assert kept_lines(train + validation, 2) == [train]
-    assert kept_lines(train + validation, 3) == [train, validation]
+    assert lines_up_to_step(train + validation, 2) == [train]
+    assert lines_up_to_step(train + validation, 3) == [train, validation]
 
 
 def full(*_given: object) -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.node_selector import NodeSelector, keeper_of, rate_of
+from managers.deciders.node_selector import NodeSelector, rate_of, rival_holder
 from managers.state.commands import Complete, CountData, Drain, Fail
 from managers.state.jobs import Job
 from managers.state.learners import DataCount
@@ -71,11 +71,11 @@ def test_a_contest_returns_to_the_node_that_keeps_the_larger_net(cluster: Comman
     again = queued(("nano", "micro"), A)
     assert ranked(cluster, again)[0] == "c"
     cluster.join("d", gpus=1)
-    assert keeper_of(cluster.state, job(cluster, again)) is None
+    assert rival_holder(cluster.state, job(cluster, again)) is None
     cluster.join("c", session=2, gpus=1)
-    assert keeper_of(cluster.state, job(cluster, again)) == "c"
+    assert rival_holder(cluster.state, job(cluster, again)) == "c"
     cluster.failed(again)
-    assert keeper_of(cluster.state, job(cluster, queued(("micro", "small"), B))) is None
+    assert rival_holder(cluster.state, job(cluster, queued(("micro", "small"), B))) is None
 
 
 def test_a_node_that_was_slow_at_a_part_comes_later_for_a_gauntlet_and_help_speeds_up_nobody():

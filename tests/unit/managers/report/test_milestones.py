@@ -122,9 +122,9 @@ def test_the_spread_of_a_rate_is_that_of_the_parts_of_its_time():
     for count in range(3 * PARTS + 1):
         rate.record(at, 10 * count)
         at += 20.0 if count < PARTS else 10.0
-    assert rate.spread_per_h(at) == (1800.0, 3600.0)
-    assert GameRate().spread_per_h(0.0) is None
-    assert rate.spread_per_h(at + 10 * WINDOW_S) is None, "nothing is played"
+    assert rate.range_per_h(at) == (1800.0, 3600.0)
+    assert GameRate().range_per_h(0.0) is None
+    assert rate.range_per_h(at + 10 * WINDOW_S) is None, "nothing is played"
     assert GamesRate().time_for(5) == UNKNOWN
 
 

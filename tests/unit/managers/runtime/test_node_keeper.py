@@ -10,7 +10,7 @@ from managers.runtime import state_manager
 from managers.runtime.circuit_breaker import CircuitBreaker, StoredCircuit
 from managers.runtime.condition import Condition
 from managers.runtime.history_conditions import disk_forecast, history_conditions
-from managers.runtime.node_keeper import SAMPLE_S, TREND_SAMPLES, NodeKeeper
+from managers.runtime.node_keeper import SAMPLE_S, TREND_SAMPLES, LocalStateSaver
 from managers.runtime.node_store import RefusalCount, ResourceSample
 from managers.runtime.resource_watch import Resources
 from managers.runtime.state_manager import StateManager
@@ -29,8 +29,8 @@ class World:
         self.breaker = CircuitBreaker(clock=lambda: self.now)
         self.lacks: list[tuple[Condition, ...]] = []
 
-    def keeper(self, kept: StateManager) -> NodeKeeper:
-        return NodeKeeper(kept, lambda: self.now, self, self, self.breaker)
+    def restart_task(self, kept: StateManager) -> LocalStateSaver:
+        return LocalStateSaver(kept, lambda: self.now, self, self, self.breaker)
 
     history_conditions = property(fset=lambda self, lacks: self.lacks.append(lacks))
 
@@ -44,7 +44,7 @@ def test_samples_the_epoch_and_circuits_are_there_in_the_next_life(tmp_path: Pat
 
     async def first() -> None:
         async with StateManager(tmp_path / "n", lambda: world.now) as kept:
-            keeper = world.keeper(kept)
+            keeper = world.restart_task(kept)
             await keeper.restore()
             await keeper.save_once()
             assert await kept.samples() == ()
@@ -62,7 +62,7 @@ def test_samples_the_epoch_and_circuits_are_there_in_the_next_life(tmp_path: Pat
             assert await kept.get_cluster_epoch() == 17
             assert await kept.breakers() == (StoredCircuit("b", 3, "why", 1.9e9 + 300),)
             world.breaker = CircuitBreaker(clock=lambda: world.now)
-            keeper = world.keeper(kept)
+            keeper = world.restart_task(kept)
             await keeper.restore()
             assert not world.breaker.can_execute("b")
             world.office(3)
@@ -90,7 +90,7 @@ def test_a_file_that_cannot_be_written_is_told_once_and_tried_again(
 
     async def life() -> int:
         async with StateManager(tmp_path / "n", lambda: world.now) as kept:
-            keeper = world.keeper(kept)
+            keeper = world.restart_task(kept)
             for _ in range(3):
                 await keeper.save_once()
             assert [condition.detail for condition in keeper.conditions("a")] == ["the disk is full"]
@@ -110,7 +110,7 @@ def test_the_samples_foresee_when_the_disk_is_full(tmp_path: Path, monkeypatch: 
 
     async def life() -> None:
         async with StateManager(tmp_path / "n", lambda: world.now) as kept:
-            keeper = world.keeper(kept)
+            keeper = world.restart_task(kept)
             for minute in range(9 * TREND_SAMPLES + 1):
                 world.resources = Resources(int(50e9 - minute * 1e8), 2, 3, 4, 5.0, int(2e9), 7)
                 await keeper.save_once()

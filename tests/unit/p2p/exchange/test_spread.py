@@ -2,13 +2,13 @@
 
 import pytest
 
-from p2p.exchange.spread import Spread
+from p2p.exchange.spread import RelayChain
 
 CHUNKS = 384  # of 48 MiB
 SOURCE = "source"
 
 
-def parents_of(spread: Spread, nodes: list[str]) -> dict[str, str | None]:
+def parents_of(spread: RelayChain, nodes: list[str]) -> dict[str, str | None]:
     """From whom each node fetches, once all have come."""
     for node in nodes:
         spread.parent(node, [SOURCE])
@@ -36,17 +36,17 @@ def copies(parents: dict[str, str | None], chunks: int) -> float:
 
 @pytest.mark.parametrize(("count", "most"), [(1, 1.0), (8, 1.02), (32, 1.1), (200, 1.6), (1000, 2.1)])
 def test_the_last_node_has_a_large_file_little_later_than_the_first(count: int, most: float):
-    assert copies(parents_of(Spread(CHUNKS), [f"n{number}" for number in range(count)]), CHUNKS) <= most
+    assert copies(parents_of(RelayChain(CHUNKS), [f"n{number}" for number in range(count)]), CHUNKS) <= most
 
 
 def test_a_small_file_reaches_a_thousand_nodes_in_few_steps():
-    parents = parents_of(Spread(3), [f"n{number}" for number in range(1000)])
+    parents = parents_of(RelayChain(3), [f"n{number}" for number in range(1000)])
     assert copies(parents, 3) < 10
     assert max(list(parents.values()).count(node) for node in parents) == 2
 
 
 def test_only_the_next_node_notices_a_loss_and_the_lost_one_may_come_back():
-    spread, nodes = Spread(CHUNKS), ["a", "b", "c", "d"]
+    spread, nodes = RelayChain(CHUNKS), ["a", "b", "c", "d"]
     before = parents_of(spread, nodes)
     assert before == {"a": SOURCE, "b": "a", "c": "b", "d": "c"}
     assert spread.parent("c", [SOURCE], ["b"]) == "a"
@@ -57,7 +57,7 @@ def test_only_the_next_node_notices_a_loss_and_the_lost_one_may_come_back():
 
 
 def test_a_node_that_got_nothing_from_anybody_asks_one_that_has_the_file():
-    spread = Spread(CHUNKS)
+    spread = RelayChain(CHUNKS)
     parents_of(spread, ["a", "b"])
     assert spread.parent("b", [SOURCE, "other"], ["a"]) == SOURCE
     assert spread.parent("b", [SOURCE, "other"], ["a", SOURCE]) == "other"
@@ -65,7 +65,7 @@ def test_a_node_that_got_nothing_from_anybody_asks_one_that_has_the_file():
 
 
 def test_slow_nodes_come_last_and_those_that_cannot_send_have_nobody_behind_them():
-    spread = Spread(CHUNKS)
+    spread = RelayChain(CHUNKS)
     speeds = {"slow": 10, "nat-1": 0, "fast": 1000, "nat-2": 0, "ordinary": 100, "alike": 90}
     for node, mbit in speeds.items():
         spread.parent(node, [SOURCE], mbit=mbit)
@@ -76,10 +76,10 @@ def test_slow_nodes_come_last_and_those_that_cannot_send_have_nobody_behind_them
 
 
 def test_where_nobody_can_send_all_ask_the_source():
-    spread = Spread(CHUNKS)
+    spread = RelayChain(CHUNKS)
     assert [spread.parent(node, [SOURCE], mbit=0) for node in "ab"] == [SOURCE, SOURCE]
 
 
 def test_overestimated_speeds_do_not_split_the_chain():
-    spread, speeds = Spread(CHUNKS), {"a": 80, "b": 236, "c": 308, "d": 866}  # as reported on equal links
+    spread, speeds = RelayChain(CHUNKS), {"a": 80, "b": 236, "c": 308, "d": 866}  # as reported on equal links
     assert [spread.parent(node, [SOURCE], mbit=mbit) for node, mbit in speeds.items()] == [SOURCE, "a", "b", "c"]

@@ -6,6 +6,7 @@ import numpy as np
 
 from p2p.membership.bootstrap import (
     Adoption,
+    AdoptionSaved,
     Bootstrap,
     BootstrapInput,
     BootstrapTiming,
@@ -15,14 +16,13 @@ from p2p.membership.bootstrap import (
     EntryKind,
     Event,
     Heard,
-    Keep,
-    Kept,
     Locate,
     Located,
     Missed,
     NodeInfo,
     ProposalReceived,
     QueryPeer,
+    SaveAdoption,
     SendNodeInfo,
     TimePassed,
 )
@@ -77,7 +77,7 @@ class World:
             if self.lives.get(name) is not life:
                 return  # it has crashed meanwhile
             match effect:
-                case Keep(adoption):
+                case SaveAdoption(adoption):
                     if self.rng.random() < self.crash:
                         del self.lives[name]
                         return
@@ -85,7 +85,7 @@ class World:
                     if self.rng.random() < self.crash:
                         del self.lives[name]
                         return
-                    self.step(name, Kept(adoption))
+                    self.step(name, AdoptionSaved(adoption))
                 case QueryPeer(address, adoption):
                     self.ask(name, address, adoption)
                 case SendNodeInfo(ticket, card):

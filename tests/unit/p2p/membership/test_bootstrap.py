@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from p2p.membership.bootstrap import (
     NOBODY_REACHED,
     Adoption,
+    AdoptionSaved,
     Bootstrap,
     BootstrapInput,
     Contact,
@@ -15,14 +16,13 @@ from p2p.membership.bootstrap import (
     Entry,
     EntryKind,
     Heard,
-    Keep,
-    Kept,
     Locate,
     Located,
     Missed,
     NodeInfo,
     ProposalReceived,
     QueryPeer,
+    SaveAdoption,
     SendNodeInfo,
     TimePassed,
     expected,
@@ -155,56 +155,58 @@ OWN = Adoption(cluster_id="9" * 32, proposer="b")
 def test_a_proposer_gives_its_id_up_for_a_cluster_that_there_is():
     node = blank("a:1", adopted=OWN)
     kept = Adoption(cluster_id="1" * 32, proposer="a")
-    assert node.step(0.0, heard("a", cluster="1" * 32)) == [Keep(kept)]
-    assert isinstance(node.step(0.1, Kept(kept))[0], Enter)
+    assert node.step(0.0, heard("a", cluster="1" * 32)) == [SaveAdoption(kept)]
+    assert isinstance(node.step(0.1, AdoptionSaved(kept))[0], Enter)
 
 
 def test_of_two_proposers_the_one_with_the_larger_name_gives_up():
     smaller, larger = Adoption(cluster_id="1" * 32, proposer="a"), Adoption(cluster_id="2" * 32, proposer="c")
-    assert blank("a:1", expect=3, adopted=OWN).step(0.0, heard("a", smaller)) == [Keep(smaller)]
-    assert not [it for it in blank("c:1", expect=3, adopted=OWN).step(0.0, heard("c", larger)) if isinstance(it, Keep)]
+    assert blank("a:1", expect=3, adopted=OWN).step(0.0, heard("a", smaller)) == [SaveAdoption(smaller)]
+    assert not [
+        it for it in blank("c:1", expect=3, adopted=OWN).step(0.0, heard("c", larger)) if isinstance(it, SaveAdoption)
+    ]
 
 
 def test_an_id_that_is_founded_with_this_answer_is_not_given_up():
     smaller = Adoption(cluster_id="1" * 32, proposer="a")
     node = blank("a:1", "d:1", expect=2, adopted=OWN)
     assert node.step(0.0, heard("d", OWN)) == [Enter(Entry(EntryKind.FOUNDER, "9" * 32))]
-    assert not [it for it in node.step(0.1, heard("a", smaller)) if isinstance(it, Keep)]
+    assert not [it for it in node.step(0.1, heard("a", smaller)) if isinstance(it, SaveAdoption)]
 
 
 def test_whoever_adopted_an_id_that_its_proposer_gave_up_is_free():
     other = Adoption(cluster_id="3" * 32, proposer="a")
     node = blank("p:1", adopted=X)
-    assert node.step(0.0, heard("p", other)) == [Keep(other)]
+    assert node.step(0.0, heard("p", other)) == [SaveAdoption(other)]
     joins = blank("p:1", adopted=X)
-    assert joins.step(0.0, heard("p", cluster="3" * 32)) == [Keep(Adoption(cluster_id="3" * 32, proposer="p"))]
+    assert joins.step(0.0, heard("p", cluster="3" * 32)) == [SaveAdoption(Adoption(cluster_id="3" * 32, proposer="p"))]
     silent = blank("p:1", "a:1", adopted=X)
-    assert not [it for it in silent.step(0.0, heard("a", cluster="3" * 32)) if isinstance(it, Keep)]
+    assert not [it for it in silent.step(0.0, heard("a", cluster="3" * 32)) if isinstance(it, SaveAdoption)]
 
 
 def test_who_has_not_heard_all_its_peers_waits_before_it_proposes():
     node = blank("c:1", "a:1")
     node.step(0.0, TimePassed())
     node.step(0.1, Missed("a:1", "down"))
-    assert not [it for it in node.step(0.2, heard("c")) if isinstance(it, Keep)]
+    assert not [it for it in node.step(0.2, heard("c")) if isinstance(it, SaveAdoption)]
     node.step(4.0, heard("c"))
-    assert [it for it in node.step(5.3, heard("c")) if isinstance(it, Keep)]
+    assert [it for it in node.step(5.3, heard("c")) if isinstance(it, SaveAdoption)]
 
 
 def test_alone_a_node_founds_at_once_after_its_id_is_kept():
     node = blank(expect=1)
-    assert node.step(0.0, TimePassed()) == [Keep(Adoption(cluster_id="9" * 32, proposer="b"))]
+    assert node.step(0.0, TimePassed()) == [SaveAdoption(Adoption(cluster_id="9" * 32, proposer="b"))]
     assert node.step(0.0, TimePassed()) == []
     adoption = Adoption(cluster_id="9" * 32, proposer="b")
-    assert node.step(0.0, Kept(adoption)) == [Enter(Entry(EntryKind.FOUNDER, "9" * 32))]
+    assert node.step(0.0, AdoptionSaved(adoption)) == [Enter(Entry(EntryKind.FOUNDER, "9" * 32))]
 
 
 def test_an_id_is_kept_before_it_is_answered_and_the_second_one_is_not_taken():
     node = blank("a:1")
-    assert node.step(0.0, ProposalReceived(X, 1)) == [Keep(X)]
+    assert node.step(0.0, ProposalReceived(X, 1)) == [SaveAdoption(X)]
     assert node.step(0.0, ProposalReceived(Y, 2)) == []
     assert node.node_info.adopted is None
-    answers = [it for it in node.step(0.0, Kept(X)) if isinstance(it, SendNodeInfo)]
+    answers = [it for it in node.step(0.0, AdoptionSaved(X)) if isinstance(it, SendNodeInfo)]
     assert [(it.ticket, it.info.adopted) for it in answers] == [(1, X), (2, X)]
     assert blank("a:1", adopted=X).step(0.0, ProposalReceived(Y, 3))[0] == SendNodeInfo(
         3, blank("a:1", adopted=X).node_info
@@ -216,9 +218,9 @@ def test_a_cluster_that_a_peer_is_in_is_joined_and_not_another_one_founded():
     node.step(0.0, TimePassed())
     node.step(0.1, Missed("c:1", "down"))
     kept = Adoption(cluster_id="1" * 32, proposer="a")
-    assert node.step(0.2, heard("a", cluster="1" * 32)) == [Keep(kept)]
+    assert node.step(0.2, heard("a", cluster="1" * 32)) == [SaveAdoption(kept)]
     contact = Contact(node="a", address="a:1")
-    assert node.step(0.3, Kept(kept)) == [Enter(Entry(EntryKind.FOLLOWER, "1" * 32, (contact,)))]
+    assert node.step(0.3, AdoptionSaved(kept)) == [Enter(Entry(EntryKind.FOLLOWER, "1" * 32, (contact,)))]
 
 
 def test_two_clusters_or_another_one_than_was_adopted_are_for_a_person():
@@ -239,16 +241,16 @@ def test_a_node_that_nobody_reaches_proposes_in_the_name_of_a_peer_and_tells_it(
     assert node.step(0.1, heard("c")) == [Locate()]
     assert not [it for it in node.step(0.2, TimePassed()) if not isinstance(it, QueryPeer)], "it is tried once"
     theirs = Adoption(cluster_id="9" * 32, proposer="c")
-    assert node.step(0.3, Located(reached=False)) == [Keep(theirs)]
-    node.step(0.4, Kept(theirs))
+    assert node.step(0.3, Located(reached=False)) == [SaveAdoption(theirs)]
+    node.step(0.4, AdoptionSaved(theirs))
     assert node.step(2.0, TimePassed()) == [QueryPeer("c:1", theirs), QueryPeer("d:1")]
 
 
 def test_who_asks_for_the_proposed_id_counts_although_it_is_not_reached():
     node = blank("a:1")
     theirs = Adoption(cluster_id="1" * 32, proposer="b")
-    assert node.step(0.0, ProposalReceived(theirs, 1, "a:1")) == [Keep(theirs)]
-    assert not [it for it in node.step(0.1, Kept(theirs)) if isinstance(it, Enter)]
+    assert node.step(0.0, ProposalReceived(theirs, 1, "a:1")) == [SaveAdoption(theirs)]
+    assert not [it for it in node.step(0.1, AdoptionSaved(theirs)) if isinstance(it, Enter)]
     for address in ("", "x:1"):
         assert not [it for it in node.step(1.0, ProposalReceived(theirs, 2, address)) if isinstance(it, Enter)], (
             "not in the list"
@@ -259,8 +261,8 @@ def test_who_asks_for_the_proposed_id_counts_although_it_is_not_reached():
 def test_nobody_proposes_before_every_peer_has_answered_or_was_missed():
     node = blank("c:1", "d:1")
     node.step(0.0, TimePassed())
-    assert not [it for it in node.step(0.1, heard("c")) if isinstance(it, Keep)]
-    assert [it for it in node.step(0.2, heard("d")) if isinstance(it, Keep)]
+    assert not [it for it in node.step(0.1, heard("c")) if isinstance(it, SaveAdoption)]
+    assert [it for it in node.step(0.2, heard("d")) if isinstance(it, SaveAdoption)]
 
 
 def test_what_is_waited_for_is_said():
@@ -283,7 +285,9 @@ def test_what_is_waited_for_is_said():
 def test_a_node_of_the_same_name_is_found_out_and_counts_for_nobody():
     node = blank("x:1", expect=2)
     node.step(0.0, TimePassed())
-    assert not [it for it in node.step(0.1, Heard("x:1", NodeInfo(node="b", life=LIFE))) if isinstance(it, Keep)]
+    assert not [
+        it for it in node.step(0.1, Heard("x:1", NodeInfo(node="b", life=LIFE))) if isinstance(it, SaveAdoption)
+    ]
     assert node.namesake == "x:1"
     assert blank("b:1").namesake is None
 
@@ -312,8 +316,8 @@ def test_a_node_that_expects_zero_joins_a_cluster_but_never_helps_to_found_one()
     events = (heard("p"), heard("q"), ProposalReceived(X, 1), TimePassed())
     effects = [effect for second in range(60) for event in events for effect in worker.step(second, event)]
     assert {type(effect) for effect in effects} == {QueryPeer, SendNodeInfo}
-    assert worker.step(60, heard("p", cluster=X.cluster_id)) == [Keep(X)]
-    worker.step(60, Kept(X))
+    assert worker.step(60, heard("p", cluster=X.cluster_id)) == [SaveAdoption(X)]
+    worker.step(60, AdoptionSaved(X))
     assert worker.entered.kind is EntryKind.FOLLOWER
 
 

@@ -11,7 +11,7 @@ from managers.events.event_router import EventRouter
 from managers.events.events import make_event
 from managers.state.ports import BusyError
 from p2p.membership.event_seal import EventSeal, SharedEvent
-from p2p.membership.event_spread import KEPT_EACH, EventSpread
+from p2p.membership.event_spread import EVENTS_PER_NODE_MAX, EventBroadcaster
 from p2p.net.node_calls import Unreachable
 from ringrift_core.errors import RulesError
 from tests.mesh_nodes import WALL, Mesh, key_of
@@ -27,7 +27,7 @@ class Receiver:
         self.mesh.join("a", "b", "c")
         self.router = EventRouter("c", "1", lambda: WALL)
         self.old: dict[str, SharedEvent] = {}  # what nodes of an earlier version have published
-        self.spread = EventSpread(
+        self.spread = EventBroadcaster(
             self.router, self, SimpleNamespace(peers=tuple), self.mesh, self.seal("c"), lambda: WALL
         )  # type: ignore[arg-type]
 
@@ -117,14 +117,14 @@ def test_a_node_that_publishes_endlessly_does_not_displace_the_others():
     async def test(c: Receiver) -> None:
         await c.spread.take("a", c.event("a"))
         refused = 0
-        for number in range(3 * KEPT_EACH):
+        for number in range(3 * EVENTS_PER_NODE_MAX):
             try:
                 await c.spread.take("b", c.event("b", number))
             except BusyError:
                 refused += 1
         assert refused
         await c.spread.take("a", c.event("a", 2))
-        assert len(c.got) <= KEPT_EACH + 2
+        assert len(c.got) <= EVENTS_PER_NODE_MAX + 2
         assert [it for it in c.got if it.startswith("a/")] == ["a/1700000000000/1", "a/1700000000000/2"]
 
     run(test)

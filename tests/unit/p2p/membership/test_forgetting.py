@@ -13,7 +13,7 @@ from p2p.cli.node import app
 from p2p.membership.adoption import FACT
 from p2p.membership.bootstrap import Adoption
 from p2p.membership.forgetting import adopted
-from p2p.membership.kept import keep_adoption
+from p2p.membership.kept import save_adoption
 from ringrift_core.errors import RingriftError
 
 ADOPTION = Adoption(cluster_id="d" * 32, proposer="p")
@@ -25,7 +25,7 @@ def with_id(root: Path, **facts: str) -> NodeFolder:
 
     async def keep() -> None:
         async with StateManager(folder.node_state, time.monotonic) as kept:
-            await keep_adoption(kept, ADOPTION)
+            await save_adoption(kept, ADOPTION)
             await kept.save_state(facts)
 
     asyncio.run(keep())

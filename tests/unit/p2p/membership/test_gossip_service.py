@@ -14,7 +14,7 @@ from p2p.api.gossip_api import gossip_handlers
 from p2p.gossip.member import Description, Health
 from p2p.gossip.profile import LAN
 from p2p.membership.event_seal import EventSeal
-from p2p.membership.event_spread import EventSpread
+from p2p.membership.event_spread import EventBroadcaster
 from p2p.membership.gossip_service import GossipService, dial_chance
 from tests import waiting
 from tests.mesh_nodes import Mesh, key_of
@@ -38,7 +38,7 @@ class Node:
             self.gossip = GossipService(identity, key_of(self.name), self.mesh, calls, QUICK)
             self.router = EventRouter(self.name, "1", lambda: 1.0)
             seal = EventSeal(self.name, key_of(self.name), self.mesh)
-            spread = EventSpread(self.router, calls, self.gossip, self.mesh, seal, lambda: 1.0)
+            spread = EventBroadcaster(self.router, calls, self.gossip, self.mesh, seal, lambda: 1.0)
             async with self.router, self.mesh.serving(self.name, gossip_handlers(self.gossip, spread)):
                 self.begin()
                 spreading = asyncio.create_task(spread.run(lambda: None))

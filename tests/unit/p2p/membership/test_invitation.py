@@ -11,7 +11,7 @@ from p2p.membership.bootstrap import Contact
 from p2p.membership.invitation import accept, invitations, invite
 from p2p.membership.kept import CONTACTS
 from p2p.membership.leaving import leavable
-from p2p.membership.resting import GUEST_FACT, NAME_FACT, REMOVED_FACT, facts_of, keep_facts, resting
+from p2p.membership.resting import GUEST_FACT, NAME_FACT, REMOVED_FACT, facts_of, resting, write_node_facts
 from p2p.net.node_key import decode_base64url, node_key
 from p2p.net.pin_file import load_pins, save_pins
 from ringrift_core.errors import RingriftError
@@ -61,7 +61,7 @@ def test_only_the_folder_of_a_stopped_guest_takes_a_new_token(tmp_path: Path):
     state, folder = Commanded().state.model_copy(update={"cluster_id": ID}), NodeFolder(tmp_path)
     (_, old_token), (new, new_token) = (invite(state, [CONTACT], until=1e9) for _ in range(2))
     accept(tmp_path, old_token)
-    keep_facts(folder, {REMOVED_FACT: True})
+    write_node_facts(folder, {REMOVED_FACT: True})
     save_pins(tmp_path, {})
     folder.shard_index.write_text("games of the old name")
     with resting(tmp_path), pytest.raises(InUseError):
@@ -73,7 +73,7 @@ def test_only_the_folder_of_a_stopped_guest_takes_a_new_token(tmp_path: Path):
     (index,) = tmp_path.rglob(folder.shard_index.name)
     assert index.match("previous-guest-*/data/*")
 
-    keep_facts(folder, {GUEST_FACT: None})
+    write_node_facts(folder, {GUEST_FACT: None})
     with pytest.raises(RingriftError, match="a node has already used this folder"):
         accept(tmp_path, old_token)
     assert node_key(tmp_path).text == new.public_key

@@ -104,7 +104,7 @@ class Net:
             key=key,
             record=record,
             session=session,
-            keep=keep,
+            save_adoption=keep,
             admitted=admitted,
             locate=locate,
             wall=lambda: WALL,

@@ -25,7 +25,7 @@ from p2p.membership.adoption import FACT
 from p2p.membership.kept import ADOPTED, CONTACTS
 from p2p.membership.leaving import leavable
 from p2p.membership.recovery import LOST, SEQ_LEAP, recover, recoverable, state_of
-from p2p.membership.resting import FOLLOWS_FACT, NAME_FACT, facts_of, keep_facts
+from p2p.membership.resting import FOLLOWS_FACT, NAME_FACT, facts_of, write_node_facts
 from p2p.node.data_folder import ConsensusMode, kind_of
 from ringrift_core.errors import RingriftError, StorageError
 from tests.commanded import GAME, Commanded, digest
@@ -66,7 +66,7 @@ def voter(root: Path, *wishes: CommandPayload, agreed: int = 0) -> NodeFolder:
     store.setRaftCommitIndex(4 + agreed)
     store.sync()
     store.close()
-    keep_facts(folder, {NAME_FACT: "b", FACT: OLD, FOLLOWS_FACT: True, ADOPTED: {"x": 1}, CONTACTS: []})
+    write_node_facts(folder, {NAME_FACT: "b", FACT: OLD, FOLLOWS_FACT: True, ADOPTED: {"x": 1}, CONTACTS: []})
     return folder
 
 
@@ -109,11 +109,11 @@ def test_everything_in_the_log_counts_and_the_old_one_is_kept(tmp_path: Path):
         done = recover(found, AT)
     assert done.cluster_id != OLD
     assert names(folder) == ["group", "group.lost-20260131T120005Z"]
-    assert {path.name for path in done.kept.iterdir()} == set(before)
+    assert {path.name for path in done.archived.iterdir()} == set(before)
     check_alone(folder, done.cluster_id)
 
 
-@pytest.mark.parametrize("step", ["set_aside", "keep_facts", "sync_folder"])
+@pytest.mark.parametrize("step", ["set_aside", "write_node_facts", "sync_folder"])
 def test_a_recovery_that_was_cut_off_is_finished_by_the_next_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str
 ):
@@ -126,16 +126,16 @@ def test_a_recovery_that_was_cut_off_is_finished_by_the_next_one(
         patch.setattr(recovery, step, cut)
         with pytest.raises(StorageError, match="cut"):
             recover(found, AT)
-    if step == "keep_facts":
+    if step == "write_node_facts":
         with pytest.raises(StorageError, match="complete it with: ringrift-p2p voters recover"):
             kind_of(folder, facts_of(folder))
     else:
         assert kind_of(folder, facts_of(folder)) is ConsensusMode.VOTER
     with recoverable(tmp_path) as found:
-        assert found.interrupted == (step == "keep_facts")
+        assert found.interrupted == (step == "write_node_facts")
         done = recover(found, AT)
     assert f"group.{LOST}-20260131T120005Z" in names(folder)
-    assert done.kept.name.startswith(f"group.{LOST}-")
+    assert done.archived.name.startswith(f"group.{LOST}-")
     check_alone(folder, done.cluster_id)
 
 
@@ -156,7 +156,7 @@ def test_who_has_no_state_of_its_own_recovers_nothing(tmp_path: Path):
         pass
     folder = NodeFolder(tmp_path)
     folder.node_state.parent.mkdir()
-    keep_facts(folder, {FOLLOWS_FACT: True})
+    write_node_facts(folder, {FOLLOWS_FACT: True})
     with pytest.raises(RingriftError, match="has no state to recover from"), recoverable(tmp_path):
         pass
     store = RaftStore(DiskFiles(folder.group))
@@ -170,7 +170,7 @@ def test_who_has_no_state_of_its_own_recovers_nothing(tmp_path: Path):
 def test_a_node_that_did_not_vote_goes_on_from_its_copy(tmp_path: Path, joining: bool):
     folder, cluster = NodeFolder(tmp_path), led()
     folder.node_state.parent.mkdir()
-    keep_facts(folder, {NAME_FACT: "b", FACT: OLD, FOLLOWS_FACT: True})
+    write_node_facts(folder, {NAME_FACT: "b", FACT: OLD, FOLLOWS_FACT: True})
     write_copy(folder.state_copy, 42, cluster.machine.dump(cluster.state), ("a",))
     assert kind_of(folder, facts_of(folder)) is ConsensusMode.FOLLOWER, "the copy is no log of its own"
     if joining:  # it was to vote, and had not got the state
@@ -181,7 +181,7 @@ def test_a_node_that_did_not_vote_goes_on_from_its_copy(tmp_path: Path, joining:
         assert (found.node, found.version, found.voters, found.copied) == ("b", 42, ("a",), True)
         assert "run the recovery there instead" in "\n".join(found.lines())
         done = recover(found, AT)
-    assert done.kept.name == "copy.lost-20260131T120005Z"
+    assert done.archived.name == "copy.lost-20260131T120005Z"
     assert kind_of(folder, facts_of(folder)) is ConsensusMode.VOTER
     store = RaftStore(DiskFiles(folder.group))
     store.read()
@@ -193,7 +193,7 @@ def test_a_node_that_did_not_vote_goes_on_from_its_copy(tmp_path: Path, joining:
 def test_a_damaged_copy_is_not_used(tmp_path: Path):
     folder, cluster = NodeFolder(tmp_path), led()
     folder.node_state.parent.mkdir()
-    keep_facts(folder, {NAME_FACT: "b"})
+    write_node_facts(folder, {NAME_FACT: "b"})
     write_copy(folder.state_copy, 42, cluster.machine.dump(cluster.state), ("a",))
     content = bytearray(folder.state_copy.read_bytes())
     content[len(content) // 2] ^= 1
@@ -233,7 +233,7 @@ def test_who_leaves_keeps_name_and_log_and_is_in_no_cluster(tmp_path: Path):
 def test_a_follower_leaves_too(tmp_path: Path):
     folder = NodeFolder(tmp_path)
     folder.node_state.parent.mkdir()
-    keep_facts(folder, {NAME_FACT: "w", FACT: OLD, FOLLOWS_FACT: True})
+    write_node_facts(folder, {NAME_FACT: "w", FACT: OLD, FOLLOWS_FACT: True})
     done = CliRunner().invoke(app, ["voters", "leave", "--data-dir", str(tmp_path)], input="w\n")
     assert done.exit_code == 0, done.output
     assert "its old log is kept" not in done.output
@@ -257,7 +257,7 @@ def test_the_last_command_decides_of_a_client_as_it_did_before(tmp_path: Path):
 def test_facts_are_kept_by_the_same_file_that_a_node_has(tmp_path: Path):
     folder = NodeFolder(tmp_path)
     folder.node_state.parent.mkdir()
-    keep_facts(folder, {"a": 1})
+    write_node_facts(folder, {"a": 1})
 
     async def read() -> object:
         async with StateManager(folder.node_state, time.monotonic) as kept:

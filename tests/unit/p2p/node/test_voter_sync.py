@@ -126,7 +126,7 @@ def looked(
 
     link: Any = Made()
     link.consensus, link.moved_addresses = seat, dict
-    link.basics = SimpleNamespace(kept=SimpleNamespace(save_state=follows))
+    link.basics = SimpleNamespace(store=SimpleNamespace(save_state=follows))
     status = SimpleNamespace(better_leader=better)
     local: Any = SimpleNamespace(name=node, folder=NodeFolder(folder), leads=leads, status=status)
     voting = VoterSync(local, link, Removed(removed, "they have gone on"))  # type: ignore[arg-type]

@@ -192,7 +192,7 @@ def test_a_fault_that_keeps_a_budget_unspent_is_reported_if_it_lasts(fault, budg
         with {
             "address": patch.object(fleet, "view", return_value=ClusterView({}, "selfplay", join_problem=fault)),
             "offers": patch.object(fleet.account, "offers", side_effect=ProviderError(fault)),
-            "disk": patch.object(fleet.renter, "_keep", side_effect=StorageError(fault)),
+            "disk": patch.object(fleet.renter, "_save", side_effect=StorageError(fault)),
             "invitation": patch.object(fleet, "invite", side_effect=StorageError(fault)),
         }[fault]:
             for _ in range(2):

@@ -60,11 +60,11 @@ def test_one_node_rents_and_the_next_one_goes_on_with_a_copy_of_its_ledger(tmp_p
     async def run():
         nodes = Nodes(tmp_path, "ab")
         a, b = await nodes.start("a"), await nodes.start("b")
-        await a.keep_role()
+        await a.maintain_role()
         assert a.renter is None  # there is nothing to rent
         await a.obey(BudgetRequest(budget_dollars=7.0))
         assert a.renter.ledger.trusted_from == nodes.cluster.now
-        await b.keep_role()
+        await b.maintain_role()
         assert (b.other, b.renter, b.ledger.plan.budget_dollars) == ("a", None, 7.0)
         await nodes.stop("a")
         nodes.cluster.now += LEASE_S + 1
@@ -103,7 +103,7 @@ def test_a_node_that_slept_past_its_lease_continues_without_waiting_for_lists(tm
         a = await nodes.start("a")
         await a.obey(BudgetRequest(machines=(MachineRequest(provider="vast"),)))
         nodes.cluster.now += 3 * LEASE_S
-        await a.keep_role()
+        await a.maintain_role()
         assert a.ledger.trusted_from < nodes.cluster.now == nodes.cluster.state.roles[RENTER].until - LEASE_S
         await nodes.stop("a")
 
@@ -115,7 +115,7 @@ def test_a_damaged_ledger_ends_everything(tmp_path):
         (tmp_path / "a.json").write_text("{")
         nodes = Nodes(tmp_path, "a")
         a = await nodes.start("a")
-        await a.keep_role()
+        await a.maintain_role()
         assert a.renter.ledger.end_all_at
         assert a.renter.ledger.plan.budget_dollars == 0
         assert [condition.reason for condition in a.conditions()] == ["LedgerUnreadable"]

@@ -167,7 +167,7 @@ def test_destroying_what_is_gone_is_no_error():
 
 def test_the_end_of_a_machine_is_put_off():
     provider, calls = runpod((CHANGE, 200, POD))
-    asyncio.run(provider.keep_until("p1", 1_800_003_600.5))
+    asyncio.run(provider.schedule_shutdown("p1", 1_800_003_600.5))
     assert calls.asked == [(CHANGE, ("p1",), {"stopAt": "2027-01-15T09:00:00+00:00"})]
 
 
