@@ -24,7 +24,7 @@ from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.play import puzzles
 from ringrift_core.play.review import after, choices_of, review_of
-from ringrift_core.play.thinker import Snapshot, Thinker
+from ringrift_core.play.thinker import PlayEngine, Snapshot
 from ringrift_core.players.player import Player
 from ringrift_core.players.roster import agent_of
 
@@ -80,7 +80,7 @@ def with_blunder(player: Player, rng: np.random.Generator) -> Iterator[tuple[lis
 
 def measure_reviews(games: int, player: Player, rng: np.random.Generator) -> bool:
     """Review games with a planted blunder; whether all were marked in time."""
-    thinker, marked, marks, seconds = Thinker(rng), 0, 0, []
+    thinker, marked, marks, seconds = PlayEngine(rng), 0, 0, []
     for plies, number, cost in islice(with_blunder(player, rng), games):
         begun = process_time()
         mistakes = [it.ply for it in review_of(str(KEY), plies, thinker, lambda _: None).mistakes]
@@ -94,7 +94,7 @@ def measure_reviews(games: int, player: Player, rng: np.random.Generator) -> boo
 
 def measure_puzzles(wanted: int, player: Player, rng: np.random.Generator) -> bool:
     """Find puzzles and search them deeper; whether enough solutions hold."""
-    thinker, holding, finding_s = Thinker(rng), 0, 0.0
+    thinker, holding, finding_s = PlayEngine(rng), 0, 0.0
     levels: list[str] = []
     for games in count(1):
         plies = played_on(Game.start(KEY), player)

@@ -29,7 +29,7 @@ from p2p.membership.resting import facts_of
 from p2p.node.data_folder import ConsensusMode, kind_of, named_as_before, opened_state
 from ringrift_core.errors import RingriftError
 from ringrift_core.play.games_query import GamesQuery
-from ringrift_core.play.shelf import Folders, Shelf
+from ringrift_core.play.shelf import Folders, GameArchive
 from ringrift_core.registry import ModelRegistry
 
 FIRST_NODE = "node-1"  # folder of the first node of `ringrift-p2p up`
@@ -43,7 +43,7 @@ class StoredNode:
     status: Status
     models: tuple[ModelRow, ...]
     registry: ModelRegistry
-    games: Shelf
+    games: GameArchive
     settings: Settings
     spending: Spending = field(default_factory=Spending)
 
@@ -96,7 +96,7 @@ def stored_node(data_dir: Path) -> StoredNode:
     folders = Folders(status.node_id, folder.games, folder.results(""), folder.shards(""), folder.fetched)
     registry = ModelRegistry(folder.models)
     models = model_rows(state, registry, tuple(game.game for game in status.games))
-    return StoredNode(state, status, models, registry, Shelf(folders, now_s), settings, read_spending(folder))
+    return StoredNode(state, status, models, registry, GameArchive(folders, now_s), settings, read_spending(folder))
 
 
 async def _of_single_node(settings: Settings) -> tuple[ClusterState, Status]:

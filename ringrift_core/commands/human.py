@@ -17,7 +17,7 @@ from ringrift_core.game.typed_ply import normalise_ply, plies_meant
 from ringrift_core.game.words import describe, turn_prompt
 from ringrift_core.play.hint import hint_in
 from ringrift_core.play.lessons import LESSONS, Lesson, lessons_about
-from ringrift_core.play.thinker import Thinker
+from ringrift_core.play.thinker import PlayEngine
 from ringrift_core.players.names import EXPERT
 from ringrift_core.typed_text import keyword
 
@@ -49,7 +49,7 @@ class Human:
     def __init__(self, console: Console, read: Callable[[str], str]) -> None:
         self._console = console
         self._read = read
-        self._thinker = Thinker(np.random.default_rng(0))
+        self._engine = PlayEngine(np.random.default_rng(0))
         self._menu: Sequence[str] = ()  # the plies of the latest numbered list
 
     def choose(self, game: Game, task: str = "", hint: str = "") -> str | None:
@@ -106,7 +106,7 @@ class Human:
                 case "rules":
                     return _rules(LESSONS)
                 case "hint":
-                    return hint or hint_in(game, self._thinker, EXPERT).says
+                    return hint or hint_in(game, self._engine, EXPERT).says
                 case "svg" | "save":
                     return write_file(Path(rest or f"game.{'svg' if word == 'svg' else 'json'}"), word, game)
             if word.lstrip("-")[:1].isdigit():

@@ -35,20 +35,20 @@ def _solve(lesson: Lesson, learner: Human, console: Console) -> bool:
     """Ask for plies until the lesson is solved; False if the learner stops."""
     attempt = Attempt(lesson)
     while attempt.verdict != "solved":
-        game, played = attempt.tape.game, len(attempt.tape.plies)
+        game, played = attempt.replay.game, len(attempt.replay.plies)
         hint = f"In one solution, seat 1 {describe(game.board, game.row, attempt.solutions[0])}."
         choice = learner.choose(game, attempt.says, hint)
         if choice is None or choice == RESIGN:
             return False
         if choice != UNDO:
             attempt.play(choice)
-        for ply in attempt.tape.plies[played:]:
+        for ply in attempt.replay.plies[played:]:
             if ply.text not in PASSES:
                 say(console, f"Seat {ply.seat} {ply.says}.")
         if attempt.verdict == "wrong":
             say(console, f"Not quite. {attempt.says} Try again.", "bold")
         if choice == UNDO or attempt.verdict == "wrong":
             attempt = Attempt(lesson)
-    show_board(console, attempt.tape.game)
+    show_board(console, attempt.replay.game)
     say(console, f"Correct. {attempt.says}", "bold")
     return True

@@ -7,7 +7,7 @@ from ringrift_core.evaluation.stored_match import read_match
 from ringrift_core.game import Game
 from ringrift_core.game.record import GameRecord, read_records
 from ringrift_core.play.game_file import GAME_FORMAT, read_game
-from ringrift_core.play.tape import Tape
+from ringrift_core.play.tape import GameReplay
 
 MATCH_FORMAT = "ringrift.match/1"
 
@@ -72,9 +72,9 @@ def find_record(path: Path, game_id: str | None) -> GameRecord:
 def recorded_game(path: Path) -> GameRecord:
     """The game of a file with search data; StorageError when it cannot be played."""
     game = read_game(path)
-    tape = Tape(game.config_key)
-    tape.replay(game.choices, {}, complete=False)
-    return tape.game.to_json(path.name.partition(".")[0])
+    replay = GameReplay(game.config_key)
+    replay.replay(game.choices, {}, complete=False)
+    return replay.game.to_json(path.name.partition(".")[0])
 
 
 def match_record(path: Path, game: str) -> GameRecord:

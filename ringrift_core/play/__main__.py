@@ -28,10 +28,10 @@ from ringrift_core.play.attempt import lesson_state
 from ringrift_core.play.games_query import GamesQuery
 from ringrift_core.play.lessons import lesson_named
 from ringrift_core.play.records import GamesResponse, LiveGamesResponse, PlayEndResponse, Recording, SeatInfo
-from ringrift_core.play.shelf import Folders, MissingGameError, Shelf
+from ringrift_core.play.shelf import Folders, GameArchive, MissingGameError
 from ringrift_core.play.studies import MissingStudyError, Studies
 from ringrift_core.play.tables import ConflictError, MissingTableError, Seated, Tables
-from ringrift_core.play.thinker import Thinker
+from ringrift_core.play.thinker import PlayEngine
 
 NICE = 10  # as jobs
 STATUSES: Mapping[type[RingriftError], int] = {
@@ -53,10 +53,10 @@ class RequestHandler:
             settings["node"], *(Path(settings[name]) for name in ("games", "results", "shards", "fetched"))
         )
         self._folders = folders
-        self._shelf = Shelf(folders, wall)
-        thinker = Thinker(np.random.default_rng())
-        self.tables = Tables(folders.node, folders.games, settings["bytes_max"], thinker, wall)
-        self.studies = Studies(Thinker(np.random.default_rng()))
+        self._archive = GameArchive(folders, wall)
+        engine = PlayEngine(np.random.default_rng())
+        self.tables = Tables(folders.node, folders.games, settings["bytes_max"], engine, wall)
+        self.studies = Studies(PlayEngine(np.random.default_rng()))
         self.missing: set[KernelSet] = set()  # kernels that are not compiled yet
 
     def handle(self, request: dict[str, Any]) -> tuple[int, bytes]:
@@ -91,15 +91,15 @@ class RequestHandler:
 
     def do_games(self, after: list[Any] | None, **wanted: Any) -> GamesResponse:  # noqa: ANN401 - fields of GamesQuery
         """A page of games."""
-        return self._shelf.page(GamesQuery(after=None if after is None else (after[0], after[1]), **wanted))
+        return self._archive.page(GamesQuery(after=None if after is None else (after[0], after[1]), **wanted))
 
     def do_live(self) -> LiveGamesResponse:
         """The games that jobs play now."""
-        return LiveGamesResponse(games=self._shelf.live())
+        return LiveGamesResponse(games=self._archive.live())
 
     def do_game(self, game: str, first: int) -> Recording:
         """One game, with its plies from `first` on."""
-        return self._shelf.recording(game, first)
+        return self._archive.recording(game, first)
 
     def do_against(self, new: str, old: str) -> BaseModel:
         """Positions that decided the match of two nets, named by the first digits of their digests."""

@@ -11,7 +11,7 @@ from ringrift_core.evaluation.gauntlet_result import FOLDER, read_gauntlet
 from ringrift_core.evaluation.stored_match import StoredGame, StoredMatch, read_match
 from ringrift_core.game.words import describe
 from ringrift_core.play.records import Choice, DecidedPosition, DecisivePositionsResponse, short_name
-from ringrift_core.play.tape import Tape, cells_in
+from ringrift_core.play.tape import GameReplay, cells_in
 
 POSITIONS_MAX = 3
 NEW = 0  # the player that a gauntlet tests
@@ -61,9 +61,9 @@ def splits_of(match: StoredMatch) -> Iterator[Split]:
 def _decides(match: StoredMatch, split: Split) -> bool:
     """Whether the new net is to move in the game that it won, and a net that lost in the other."""
     won, lost = match.games[split.won], match.games[split.lost]
-    tape = Tape(match.config_key)
-    tape.replay(won.decisions[: split.at], {}, complete=True)
-    agent = tape.game.agent_of_seat[tape.game.player - 1]
+    replay = GameReplay(match.config_key)
+    replay.replay(won.decisions[: split.at], {}, complete=True)
+    agent = replay.game.agent_of_seat[replay.game.player - 1]
     return player_of(won, agent, match.players) == NEW and (
         player_of(lost, agent, match.players) not in {NEW, lost.winner}
     )
@@ -99,11 +99,11 @@ class _Played(NamedTuple):
 
 def _after(match: StoredMatch, decisions: Sequence[int], at: int) -> _Played:
     """The ply that the decision number `at` begins."""
-    tape = Tape(match.config_key)
-    tape.replay(decisions[:at], {}, complete=True)
-    game, number, state = tape.game, len(tape.plies), tape.game.row
+    replay = GameReplay(match.config_key)
+    replay.replay(decisions[:at], {}, complete=True)
+    game, number, state = replay.game, len(replay.plies), replay.game.row
     seat, agent = game.player, game.agent_of_seat[game.player - 1]
-    tape.replay(decisions[at:], {}, complete=True, plies=number + 1)
-    text = tape.plies[number].text
-    choice = Choice(text=text, cells=cells_in(tape.board, text), values=None)
-    return _Played(agent, seat, number, choice, describe(tape.board, state, text))
+    replay.replay(decisions[at:], {}, complete=True, plies=number + 1)
+    text = replay.plies[number].text
+    choice = Choice(text=text, cells=cells_in(replay.board, text), values=None)
+    return _Played(agent, seat, number, choice, describe(replay.board, state, text))

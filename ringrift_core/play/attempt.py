@@ -11,7 +11,7 @@ from ringrift_core.game.state import initial_state
 from ringrift_core.play.lessons import GAME, Lesson
 from ringrift_core.play.records import LessonState, Verdict
 from ringrift_core.play.tables import legal_ply
-from ringrift_core.play.tape import Tape, changes, limits_of, shape_of, standing
+from ringrift_core.play.tape import GameReplay, changes, limits_of, shape_of, standing
 
 
 class Attempt:
@@ -23,7 +23,7 @@ class Attempt:
             game.play(text)
         game.advance()
         self.lesson = lesson
-        self.tape = Tape(game)
+        self.replay = GameReplay(game)
         self.verdict: Verdict = "open"
         self._done = 0  # tasks
 
@@ -41,16 +41,16 @@ class Attempt:
         if self.verdict != "open":
             return []
         right = self.lesson.tasks[self._done].right
-        return [text for text in self.tape.game.legal_plies() if any(fnmatchcase(text, it) for it in right)]
+        return [text for text in self.replay.game.legal_plies() if any(fnmatchcase(text, it) for it in right)]
 
     def play(self, text: str) -> None:
         """Play a ply and the forced ones after it; PreconditionError if it is not legal, or the attempt has ended."""
         if self.verdict != "open":
             raise PreconditionError("this attempt has ended; start the lesson again")
-        solutions, number = self.solutions, len(self.tape.plies)
-        self.tape.play(text)
-        self.tape.advance()
-        if self.tape.plies[number].text not in solutions:
+        solutions, number = self.solutions, len(self.replay.plies)
+        self.replay.play(text)
+        self.replay.advance()
+        if self.replay.plies[number].text not in solutions:
             self.verdict = "wrong"
             return
         self._done += 1
@@ -63,14 +63,14 @@ def lesson_state(lesson: Lesson, plies: Sequence[str]) -> LessonState:
     attempt = Attempt(lesson)
     for text in plies:
         attempt.play(text)
-    game = attempt.tape.game
+    game = attempt.replay.game
     board, state = game.board, game.row
     return LessonState(
         board=shape_of(board),
         limits=limits_of(game),
         cells=changes(board, initial_state(board, game.variant), state),
         standing=standing(state),
-        plies=tuple(attempt.tape.plies),
+        plies=tuple(attempt.replay.plies),
         verdict=attempt.verdict,
         says=attempt.says,
         legal=tuple(legal_ply(board, state, text) for text in game.legal_plies()) if attempt.verdict == "open" else (),

@@ -4,15 +4,15 @@ from ringrift_core.game import Game
 from ringrift_core.game.notation import Position
 from ringrift_core.play.records import HintResponse
 from ringrift_core.play.tape import by_seat, searched, turn_along
-from ringrift_core.play.thinker import Snapshot, Thinker
+from ringrift_core.play.thinker import PlayEngine, Snapshot
 
 SIMS = 64
 
 
-def hint_in(game: Game, thinker: Thinker, who: str) -> HintResponse:
+def hint_in(game: Game, engine: PlayEngine, who: str) -> HintResponse:
     """What the player `who` finds in a position with a choice."""
     position = Snapshot.of(game)
-    found = thinker.choose(position, who, SIMS)
+    found = engine.choose(position, who, SIMS)
     assert found.findings is not None, "a search was asked for"
     values, plies = by_seat(position.state, found.findings), turn_along(game, found.line or [found.decision])
     return HintResponse(

@@ -12,8 +12,8 @@ from ringrift_core.game.words import turn_prompt
 from ringrift_core.play.records import Difficulty, Puzzle, PuzzlesResponse, PuzzleTry
 from ringrift_core.play.review import Played, Progress, after, choices_of, values_of
 from ringrift_core.play.tables import legal_ply
-from ringrift_core.play.tape import Tape, narrate_plies, turn_along
-from ringrift_core.play.thinker import Assessment, Snapshot, Thinker
+from ringrift_core.play.tape import GameReplay, narrate_plies, turn_along
+from ringrift_core.play.thinker import Assessment, PlayEngine, Snapshot
 
 PLIES = range(4, 25)  # legal ones in a puzzle: fewer can be guessed, more take too long to check
 POSITIONS_MAX = 24  # the last of a game that have this many plies: games are decided late
@@ -26,10 +26,10 @@ EASY_PRIOR = 0.4
 HARD_PRIOR = 0.1
 
 
-def puzzles_in(key: str, plies: Sequence[str], thinker: Thinker, note: Progress, sims: int = SIMS) -> PuzzlesResponse:
+def puzzles_in(key: str, plies: Sequence[str], engine: PlayEngine, note: Progress, sims: int = SIMS) -> PuzzlesResponse:
     """The puzzles of a game; RulesError if a ply is not legal."""
     choices = [it for it in choices_of(key, plies)[0] if _is_simple(it.before)][-POSITIONS_MAX:]
-    found = thinker.assess([Snapshot.of(it.before) for it in choices], sims // 2)
+    found = engine.assess([Snapshot.of(it.before) for it in choices], sims // 2)
     promising = [pair for pair in zip(choices, found, strict=True) if _is_clear(list(pair[1].chances.values()), 0.1)]
     promising.sort(key=lambda pair: pair[1].priors[pair[1].line[0]])  # hard ones are rare, so they come first
     puzzles: dict[Difficulty, Puzzle] = {}  # one of each: within a game the same idea often wins turn after turn
@@ -37,19 +37,19 @@ def puzzles_in(key: str, plies: Sequence[str], thinker: Thinker, note: Progress,
         note(number / (CHECKED_MAX + 1))
         if _difficulty(first.priors[first.line[0]]) in puzzles:
             continue
-        if not _is_clear(list(chances_in(played.before, thinker, sims // SHORTER).values()), 0.05):
+        if not _is_clear(list(chances_in(played.before, engine, sims // SHORTER).values()), 0.05):
             continue
-        chances = chances_in(played.before, thinker, sims)
+        chances = chances_in(played.before, engine, sims)
         if _is_clear(list(chances.values())):
-            puzzle = _puzzle(played, chances, first, thinker, sims)
+            puzzle = _puzzle(played, chances, first, engine, sims)
             puzzles[puzzle.difficulty] = puzzle
     return PuzzlesResponse(progress=1, puzzles=tuple(puzzles.values()))
 
 
-def chances_in(game: Game, thinker: Thinker, sims: int) -> dict[str, float]:
+def chances_in(game: Game, engine: PlayEngine, sims: int) -> dict[str, float]:
     """The chance of the player to move after each legal ply."""
     legal, agent = game.legal_plies(), Snapshot.of(game).agent
-    values = values_of([after(game, [text]) for text in legal], thinker, sims)
+    values = values_of([after(game, [text]) for text in legal], engine, sims)
     return {text: it[agent - 1] for text, it in zip(legal, values, strict=True)}
 
 
@@ -65,10 +65,10 @@ def _is_clear(chances: Sequence[float], slack: float = 0.0) -> bool:
     return best >= WINNING - slack and best - second >= GAP - 2 * slack
 
 
-def _puzzle(played: Played, chances: dict[str, float], first: Assessment, thinker: Thinker, sims: int) -> Puzzle:
+def _puzzle(played: Played, chances: dict[str, float], first: Assessment, engine: PlayEngine, sims: int) -> Puzzle:
     game, solution = played.before, max(chances, key=chances.__getitem__)
     (decision,), solved = game.ids_of(solution), after(game, [solution])
-    line = [] if solved.over else next(thinker.assess([Snapshot.of(solved)], sims)).line
+    line = [] if solved.over else next(engine.assess([Snapshot.of(solved)], sims)).line
     return Puzzle(
         ply=played.number,
         seat=game.player,
@@ -86,8 +86,8 @@ def _difficulty(prior: float) -> Difficulty:
 
 def try_of(game: Game, text: str, chance: float) -> PuzzleTry:
     """A legal ply with what it changes."""
-    tape = Tape(game)
-    tape.play(text)
-    (played,) = tape.plies
+    replay = GameReplay(game)
+    replay.play(text)
+    (played,) = replay.plies
     ply = legal_ply(game.board, game.row, text)
     return PuzzleTry(ply=ply, changes=played.changes, standing=played.standing, chance=round(chance, 3))

@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 from ringrift_core.game import Game
 from ringrift_core.play.records import Mistake, PlyDetails, ReviewResponse
-from ringrift_core.play.tape import Tape, narrate_plies, turn_along
-from ringrift_core.play.thinker import Assessment, Snapshot, Thinker
+from ringrift_core.play.tape import GameReplay, narrate_plies, turn_along
+from ringrift_core.play.thinker import Assessment, PlayEngine, Snapshot
 
 SMALL_CELLS = 100
 SIMS = 192  # for each position of a small board
@@ -53,24 +53,24 @@ class Step(NamedTuple):
 
 
 def review_of(
-    key: str, plies: Sequence[str], thinker: Thinker, note: Progress, sims: int | None = None
+    key: str, plies: Sequence[str], engine: PlayEngine, note: Progress, sims: int | None = None
 ) -> ReviewResponse:
     """The review of a game; RulesError if a ply is not legal."""
     choices, end = choices_of(key, plies)
     is_small = end.board.cell_count <= SMALL_CELLS
     sims = sims or (SIMS if is_small else LARGE_SIMS)
     searched = []
-    for found in thinker.assess([Snapshot.of(it.before) for it in choices], sims):
+    for found in engine.assess([Snapshot.of(it.before) for it in choices], sims):
         searched.append(found)
         note(FIRST_SHARE * len(searched) / len(choices))
-    values = [*(it.values for it in searched), *values_of([end], thinker, sims)]
+    values = [*(it.values for it in searched), *values_of([end], engine, sims)]
     steps = [_step(played, searched[i], values[i + 1]) for i, played in enumerate(choices)]
     suspects = sorted(steps, key=lambda it: it.next_chance - it.chance)[:SUSPECTS_MAX]
-    mistakes = _searched_mistakes([it.played for it in suspects], thinker, LONGER * sims, note)
+    mistakes = _searched_mistakes([it.played for it in suspects], engine, LONGER * sims, note)
     if is_small:
         marked = {it.ply for it in mistakes}
         unsure = _select_for_playouts([it for it in steps if it.played.number not in marked])
-        mistakes += _played_out_mistakes(unsure, thinker, max(1, sims // SIMS_PER_PLAYOUT), note)
+        mistakes += _played_out_mistakes(unsure, engine, max(1, sims // SIMS_PER_PLAYOUT), note)
     worst = sorted(mistakes, key=lambda it: it.chance - it.better_chance)[:MISTAKES_MAX]
     curve: list[tuple[float, ...]] = []
     for number, by_agent in zip([*(it.number for it in choices), len(plies)], values, strict=True):
@@ -84,23 +84,23 @@ def choices_of(key: str, plies: Sequence[str]) -> tuple[list[Played], Game]:
     game, choices = Game.start(key), []
     for number, text in enumerate(plies):
         if len(game.legal_decisions()) > 1:
-            choices.append(Played(number, text, Tape(game).game))
+            choices.append(Played(number, text, GameReplay(game).game))
         game.play(text)
     return choices, after(game, ())
 
 
 def after(start: Game, plies: Iterable[str]) -> Game:
     """A new game at the next choice after some plies, or at its end."""
-    game = Tape(start).game
+    game = GameReplay(start).game
     for text in plies:
         game.play(text)
     game.advance()
     return game
 
 
-def values_of(games: Sequence[Game], thinker: Thinker, sims: int) -> list[Sequence[float]]:
+def values_of(games: Sequence[Game], engine: PlayEngine, sims: int) -> list[Sequence[float]]:
     """The chances by agent in games that are at a choice or over."""
-    searched = thinker.assess([Snapshot.of(it) for it in games if not it.over], sims)
+    searched = engine.assess([Snapshot.of(it) for it in games if not it.over], sims)
     return [
         next(searched).values
         if (outcome := game.outcome) is None
@@ -115,13 +115,13 @@ def _step(played: Played, found: Assessment, next_values: Sequence[float]) -> St
     return Step(played, found.values[agent], next_values[agent], liking, turn_along(played.before, found.line))
 
 
-def _searched_mistakes(suspects: Sequence[Played], thinker: Thinker, sims: int, note: Progress) -> list[Mistake]:
-    found = thinker.assess([Snapshot.of(it.before) for it in suspects], sims)
+def _searched_mistakes(suspects: Sequence[Played], engine: PlayEngine, sims: int, note: Progress) -> list[Mistake]:
+    found = engine.assess([Snapshot.of(it.before) for it in suspects], sims)
     turns = ((played, turn_along(played.before, it.line)) for played, it in zip(suspects, found, strict=True))
     differing = [(played, turn) for played, turn in turns if turn[0].text != played.text]
     note((FIRST_SHARE + SEARCH_SHARE) / 2)
     ends = [after(played.before, [text]) for played, turn in differing for text in (played.text, turn[0].text)]
-    values = values_of(ends, thinker, sims)
+    values = values_of(ends, engine, sims)
     mistakes = []
     for (played, turn), worse, better in zip(differing, values[::2], values[1::2], strict=True):
         agent = Snapshot.of(played.before).agent - 1
@@ -142,11 +142,11 @@ def _log_odds(chance: float) -> float:
     return log((chance + 0.005) / (1.005 - chance))  # finite in games that are decided
 
 
-def _played_out_mistakes(unsure: Sequence[Step], thinker: Thinker, games: int, note: Progress) -> list[Mistake]:
+def _played_out_mistakes(unsure: Sequence[Step], engine: PlayEngine, games: int, note: Progress) -> list[Mistake]:
     def shares(step: Step, count: int) -> list[float]:
         start, texts = step.played.before, (step.played.text, step.best[0].text)
         agent = Snapshot.of(start).agent
-        return [thinker.share_won(after(start, [text]), agent, PLAYOUT_LEVEL, count) for text in texts]
+        return [engine.share_won(after(start, [text]), agent, PLAYOUT_LEVEL, count) for text in texts]
 
     mistakes = []
     for number, step in enumerate(unsure):

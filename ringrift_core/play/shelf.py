@@ -1,4 +1,4 @@
-"""Shelf: the games in the folders of a node, as a list and one by one.
+"""GameArchive: the games in the folders of a node, as a list and one by one.
 
 ID~NODE        a recorded game with search data, in its own file on that node
 STEM.NUMBER    a game of a shard or a stored match, on every node that has the file
@@ -29,7 +29,7 @@ from ringrift_core.play.records import (
     cursor_at,
     page_of,
 )
-from ringrift_core.play.tape import Tape, ending_of, limits_of, shape_of
+from ringrift_core.play.tape import GameReplay, ending_of, limits_of, shape_of
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, Manifest
 from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard import Shard, read_shard
@@ -62,10 +62,10 @@ class Source(NamedTuple):
     at: float
     path: Path
     game: str
-    read: Callable[["Shelf", "Source"], tuple[GameRow, ...]]
+    read: Callable[["GameArchive", "Source"], tuple[GameRow, ...]]
 
 
-class Shelf:
+class GameArchive:
     """Lists and replays games; it reads the disk at each call, and keeps what it made of the latest files."""
 
     def __init__(self, folders: Folders, wall: Callable[[], float]) -> None:
@@ -73,7 +73,7 @@ class Shelf:
         self._folders = folders
         self._wall = wall
         self._row_cache: dict[Path, tuple[float, tuple[GameRow, ...]]] = {}
-        self._tapes: dict[str, Tape] = {}  # by file name, which a live game keeps when it is recorded
+        self._tapes: dict[str, GameReplay] = {}  # by file name, which a live game keeps when it is recorded
 
     # ---- lists ----
 
@@ -117,14 +117,14 @@ class Shelf:
         """
         folders = self._folders
         for kind in KINDS if query.kind is None else (query.kind,):
-            recorded = list(_files(folders.games / kind, SUFFIX, None, Shelf._list_game_file))
+            recorded = list(_files(folders.games / kind, SUFFIX, None, GameArchive._list_game_file))
             yield from recorded
             sampled = set() if query.model else {source.game for source in recorded}
             for game in map(str, CONFIG_KEYS) if query.game is None else (query.game,):
                 if kind == "gauntlet" and game not in sampled:
-                    yield from _files(folders.results / game, MANIFEST, game, Shelf._list_match_games)
+                    yield from _files(folders.results / game, MANIFEST, game, GameArchive._list_match_games)
                 if kind == "selfplay" and game not in sampled:
-                    yield from _files(folders.shards / game, MANIFEST, game, Shelf._list_shard_games)
+                    yield from _files(folders.shards / game, MANIFEST, game, GameArchive._list_shard_games)
 
     def _rows_of(self, source: Source, query: GamesQuery) -> tuple[GameRow, ...]:
         if query.game not in {None, source.game}:
@@ -174,7 +174,7 @@ class Shelf:
 
     # ---- one game ----
 
-    def open(self, game_id: str) -> tuple[GameMetadata, Tape]:
+    def open(self, game_id: str) -> tuple[GameMetadata, GameReplay]:
         """Replay a game; RulesError for an id of another form, StorageError if the game is not here or damaged."""
         stem, number, node = parts_of(game_id)
         if number is None:
@@ -194,17 +194,17 @@ class Shelf:
 
     def recording(self, game_id: str, first: int = 0) -> Recording:
         """A game with its plies from `first` on; errors as `open`."""
-        meta, tape = self.open(game_id)
+        meta, replay = self.open(game_id)
         return Recording(
             **dict(meta),
-            board=shape_of(tape.board),
-            limits=limits_of(tape.game),
-            ending=ending_of(tape.game, meta.reason),
+            board=shape_of(replay.board),
+            limits=limits_of(replay.game),
+            ending=ending_of(replay.game, meta.reason),
             start={},
-            plies=tuple(tape.plies[first:]),
+            plies=tuple(replay.plies[first:]),
         )
 
-    def _open_file(self, stem: str, node: str) -> tuple[GameMetadata, Tape]:
+    def _open_file(self, stem: str, node: str) -> tuple[GameMetadata, GameReplay]:
         if node == self._folders.node:
             for kind in (LIVE, *KINDS):
                 for path in (self._folders.games / kind).glob(f"*-{stem}{SUFFIX}"):
@@ -215,27 +215,27 @@ class Shelf:
                             raise
         raise MissingGameError(f"the game {stem}~{node}", node=node)
 
-    def _filed(self, path: Path) -> tuple[GameMetadata, Tape]:
+    def _filed(self, path: Path) -> tuple[GameMetadata, GameReplay]:
         """A game in its own file; one that was replayed before is only continued."""
         at, game = _changed_at(path), read_game(path)
-        tape = self._tapes.pop(path.name, None)
-        if tape is None or tuple(it.id for it in tape.made) != game.choices[: len(tape.made)]:
-            tape = Tape(game.config_key)
-        tape.replay(game.choices[len(tape.made) :], game.findings, complete=False)
-        self._tapes[path.name] = tape
+        replay = self._tapes.pop(path.name, None)
+        if replay is None or tuple(it.id for it in replay.made) != game.choices[: len(replay.made)]:
+            replay = GameReplay(game.config_key)
+        replay.replay(game.choices[len(replay.made) :], game.findings, complete=False)
+        self._tapes[path.name] = replay
         while len(self._tapes) > CACHED_REPLAYS_MAX:
             del self._tapes[next(iter(self._tapes))]
         meta = self._file_metadata(path, game, at)
-        return _checked(meta, tape, None if game.end is None else game.end.plies)
+        return _checked(meta, replay, None if game.end is None else game.end.plies)
 
-    def _open_in_match(self, path: Path, number: int) -> tuple[GameMetadata, Tape]:
+    def _open_in_match(self, path: Path, number: int) -> tuple[GameMetadata, GameReplay]:
         at, match = _changed_at(path), read_match(path)
         if number >= len(match.games):
             raise MissingGameError(f"the game {path.stem}.{number}")
-        played, tape = match.games[number], Tape(match.config_key)
-        tape.replay(played.decisions, {}, complete=True)
-        source = Source(at, path, match.config_key, Shelf._list_match_games)
-        return _checked(self._match_metadata(match, number, source), tape, played.plies)
+        played, replay = match.games[number], GameReplay(match.config_key)
+        replay.replay(played.decisions, {}, complete=True)
+        source = Source(at, path, match.config_key, GameArchive._list_match_games)
+        return _checked(self._match_metadata(match, number, source), replay, played.plies)
 
     def _merged_with(self, stem: str) -> Iterator[tuple[Path, int]]:
         """The merged shard that has the games of a former one, and the number of its first game there."""
@@ -250,7 +250,7 @@ class Shelf:
                             if stem in stems:
                                 yield path, sum(part.games for part in parts[: stems.index(stem)])
 
-    def _open_in_shard(self, path: Path, number: int) -> tuple[GameMetadata, Tape]:
+    def _open_in_shard(self, path: Path, number: int) -> tuple[GameMetadata, GameReplay]:
         at, shard = _changed_at(path.with_suffix(MANIFEST)), read_shard(path)
         if number >= len(shard):
             raise MissingGameError(f"the game {path.stem}.{number}")
@@ -261,9 +261,9 @@ class Shelf:
         sample = int((columns.flags[:first] & FULL != 0).sum())
         values = columns.root_values[sample : sample + len(full)].astype(float).tolist()
         findings = {int(at): Findings(values=tuple(it)) for at, it in zip(full, values, strict=True)}
-        tape = Tape(meta.config_key, swap=meta.swap)
-        tape.replay(columns.choices[chosen].tolist(), findings, complete=False)
-        return _checked(self._shard_metadata(shard, number, at), tape, int(columns.plies[number]))
+        replay = GameReplay(meta.config_key, swap=meta.swap)
+        replay.replay(columns.choices[chosen].tolist(), findings, complete=False)
+        return _checked(self._shard_metadata(shard, number, at), replay, int(columns.plies[number]))
 
     # ---- heads: seats are those of the start, and the winner is an agent, until a replay has seen a swap ----
 
@@ -333,9 +333,9 @@ def parts_of(game_id: str) -> tuple[str, int | None, str]:
     return stem, None if number is None else int(number), node or ""
 
 
-def row_of(meta: GameMetadata, tape: Tape) -> GameRow:
+def row_of(meta: GameMetadata, replay: GameReplay) -> GameRow:
     """The row of a game that was replayed."""
-    return GameRow(**dict(meta), plies=len(tape.plies))
+    return GameRow(**dict(meta), plies=len(replay.plies))
 
 
 def seat_of(agent: MatchAgent) -> SeatInfo:
@@ -368,7 +368,7 @@ def _changed_at(path: Path) -> float:
 
 
 def _files(
-    folder: Path, suffix: str, game: str | None, read: Callable[[Shelf, Source], tuple[GameRow, ...]]
+    folder: Path, suffix: str, game: str | None, read: Callable[[GameArchive, Source], tuple[GameRow, ...]]
 ) -> Iterator[Source]:
     """The files of a folder; without `game` their names begin with it."""
     for path in folder.glob(f"*{suffix}"):
@@ -382,18 +382,18 @@ def _surprise(chances: Iterable[float]) -> int | None:
     return None if least is None else round(100 * (1 - least))
 
 
-def _checked(meta: GameMetadata, tape: Tape, plies: int | None) -> tuple[GameMetadata, Tape]:
+def _checked(meta: GameMetadata, replay: GameReplay, plies: int | None) -> tuple[GameMetadata, GameReplay]:
     """The head with what the replay shows; StorageError if the game ends otherwise than recorded."""
-    outcome, agents = tape.game.outcome, tape.game.agent_of_seat
+    outcome, agents = replay.game.outcome, replay.game.agent_of_seat
     winner, reason = (None, None) if outcome is None else (outcome.winner_agent, outcome.reason)
     if outcome is None and meta.reason == RESIGNED:
         winner, reason = meta.winner, meta.reason
-    if plies is not None and (winner, reason, len(tape.plies)) != (meta.winner, meta.reason, plies):
+    if plies is not None and (winner, reason, len(replay.plies)) != (meta.winner, meta.reason, plies):
         raise StorageError(f"invalid record: when replayed, game {meta.id} does not end as recorded")
     update = {
         "seats": tuple(meta.seats[agent - 1] for agent in agents),
         "winner": None if winner is None else agents.index(winner) + 1,
         "reason": reason,
-        "turns": tape.game.turn,
+        "turns": replay.game.turn,
     }
-    return meta.model_copy(update=update), tape
+    return meta.model_copy(update=update), replay

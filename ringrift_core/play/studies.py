@@ -12,10 +12,10 @@ from ringrift_core.play.puzzles import puzzles_in
 from ringrift_core.play.records import PuzzlesResponse, ReviewResponse
 from ringrift_core.play.review import Progress, review_of
 from ringrift_core.play.tables import BusyError
-from ringrift_core.play.thinker import Thinker
+from ringrift_core.play.thinker import PlayEngine
 
 AnalysisResponse = ReviewResponse | PuzzlesResponse
-Work = Callable[[str, Sequence[str], Thinker, Progress], AnalysisResponse]
+Work = Callable[[str, Sequence[str], PlayEngine, Progress], AnalysisResponse]
 
 KINDS: Mapping[str, tuple[Work, type[AnalysisResponse]]] = {
     "review": (review_of, ReviewResponse),
@@ -47,8 +47,8 @@ class Study:
 class Studies:
     """The latest CACHED_MAX studies. Only one thread may call `begin` and `answer`, and another one `run`."""
 
-    def __init__(self, thinker: Thinker) -> None:
-        self._thinker = thinker
+    def __init__(self, engine: PlayEngine) -> None:
+        self._engine = engine
         self._studies: dict[tuple[str, str], Study] = {}  # by kind and id of the game
         self._waiting: SimpleQueue[Study] = SimpleQueue()
 
@@ -83,6 +83,6 @@ class Studies:
         """Wait for a study, and compute it."""
         study = self._waiting.get()
         try:
-            study.response = study.work(study.key, study.plies, self._thinker, study.note)
+            study.response = study.work(study.key, study.plies, self._engine, study.note)
         except (RingriftError, MemoryError) as error:
             study.error = f"the game cannot be analysed: {str(error) or 'not enough memory'}"

@@ -28,8 +28,8 @@ from ringrift_core.play.records import (
     PlyKind,
     SeatInfo,
 )
-from ringrift_core.play.tape import PHASES, Tape, cells_in, ending_of, limits_of, shape_of, standing
-from ringrift_core.play.thinker import Snapshot, Thinker
+from ringrift_core.play.tape import PHASES, GameReplay, cells_in, ending_of, limits_of, shape_of, standing
+from ringrift_core.play.thinker import PlayEngine, Snapshot
 
 TABLES_MAX = 32
 LEFT_S = 1800.0  # without a request after which a game may be ended for a new one
@@ -71,7 +71,7 @@ class Table:
     """A game in play."""
 
     id: str
-    tape: Tape
+    replay: GameReplay
     agents: Sequence[Seated]
     hints_by: str
     at: float  # of the latest request
@@ -84,7 +84,7 @@ class Table:
     @property
     def end(self) -> tuple[int, str] | None:
         """The seat that won, and the reason; after a resignation the others rank by territory, then rings."""
-        game = self.tape.game
+        game = self.replay.game
         if self.resigned is None:
             return None if (outcome := game.outcome) is None else (outcome.winner, outcome.reason)
         counts = {seat: (it.territory, it.eliminated) for seat, it in enumerate(standing(game.row), 1)}
@@ -94,7 +94,7 @@ class Table:
     @property
     def to_move(self) -> Seated:
         """Who is to move."""
-        game = self.tape.game
+        game = self.replay.game
         return self.agents[game.agent_of_seat[game.player - 1] - 1]
 
     @property
@@ -105,7 +105,7 @@ class Table:
     @property
     def may_undo(self) -> bool:
         """Whether a person's last choice belongs to the current turn."""
-        return self.may_take_back and self.tape.plies[self.chosen[-1]].turn == self.tape.game.turn
+        return self.may_take_back and self.replay.plies[self.chosen[-1]].turn == self.replay.game.turn
 
     @property
     def may_take_back(self) -> bool:
@@ -116,12 +116,12 @@ class Table:
 class Tables:
     """At most TABLES_MAX games; the methods raise the errors above, RulesError and StorageError."""
 
-    def __init__(self, node: str, folder: Path, bytes_max: int, thinker: Thinker, wall: Callable[[], float]) -> None:
+    def __init__(self, node: str, folder: Path, bytes_max: int, engine: PlayEngine, wall: Callable[[], float]) -> None:
         """`folder` gets the saved games, `bytes_max` is their space; `wall`: unix seconds."""
         self._node = node
         self._folder = folder
         self._bytes_max = bytes_max
-        self._thinker = thinker
+        self._engine = engine
         self._wall = wall
         self._tables: dict[str, Table] = {}
         self._lock = Lock()  # protects the tables while the other thread works
@@ -131,17 +131,17 @@ class Tables:
 
     def begin(self, game: str, agents: Sequence[Seated], plies: Sequence[str], hints_by: str) -> PlayState:
         """Begin a game, after the given plies if it continues a recorded one; `agents` by seat in the position then."""
-        tape = Tape(game)
-        if len(agents) != tape.game.variant.players:
-            raise InvalidArgumentError(f"{game} has {tape.game.variant.players} seats, not {len(agents)}")
+        replay = GameReplay(game)
+        if len(agents) != replay.game.variant.players:
+            raise InvalidArgumentError(f"{game} has {replay.game.variant.players} seats, not {len(agents)}")
         for text in plies:
-            tape.play(text)
-        tape.advance()
-        seats = tape.game.agent_of_seat  # a swap may be among the plies
+            replay.play(text)
+        replay.advance()
+        seats = replay.game.agent_of_seat  # a swap may be among the plies
         agents = [agents[seats.index(agent)] for agent in sorted(seats)]
         with self._lock:
             self._evict_idle_if_full()
-            table = Table(new_id(), tape, agents, hints_by, self._wall())
+            table = Table(new_id(), replay, agents, hints_by, self._wall())
             self._tables[table.id] = table
             return self._changed(table, 0)
 
@@ -154,9 +154,9 @@ class Tables:
         """Play a person's ply, and the forced ones after it."""
         with self._lock:
             table = self._table_of_person(table_id)
-            number = len(table.tape.plies)
-            table.tape.play(text)
-            table.tape.advance()
+            number = len(table.replay.plies)
+            table.replay.play(text)
+            table.replay.advance()
             table.chosen.append(number)
             return self._changed(table, number)
 
@@ -167,7 +167,7 @@ class Tables:
             if not table.may_undo:
                 raise ConflictError("nothing to undo: finished turns cannot be undone")
             number = table.chosen.pop()
-            table.tape.cut(number)
+            table.replay.cut(number)
             return self._changed(table, number)
 
     def takeback(self, table_id: str) -> PlayState:
@@ -176,25 +176,25 @@ class Tables:
             table = self._table(table_id)
             if not table.may_take_back:
                 raise ConflictError("there is no turn to take back")
-            plies = table.tape.plies
+            plies = table.replay.plies
             number = next(it for it in table.chosen if plies[it].turn == plies[table.chosen[-1]].turn)
             del table.chosen[table.chosen.index(number) :]
-            table.tape.cut(number)
+            table.replay.cut(number)
             return self._changed(table, number)
 
     def resign(self, table_id: str) -> PlayState:
         """End the game as a loss for the person to move."""
         with self._lock:
             table = self._table_of_person(table_id)
-            table.resigned = table.tape.game.player
-            return self._changed(table, len(table.tape.plies))
+            table.resigned = table.replay.game.player
+            return self._changed(table, len(table.replay.plies))
 
     def hint(self, table_id: str) -> HintResponse:
         """What a search finds in the present position."""
         with self._lock:
             table = self._table_of_person(table_id)
-            game = Tape(table.tape.game).game
-        return hint_in(game, self._thinker, table.hints_by)
+            game = GameReplay(table.replay.game).game
+        return hint_in(game, self._engine, table.hints_by)
 
     def save(self, table_id: str) -> GameRow:
         """Keep a finished game among the recorded ones; once saved, it stays the same one."""
@@ -204,11 +204,11 @@ class Tables:
                 raise ConflictError("only finished games can be saved")
             if table.saved is None:
                 name = new_id()
-                path = path_of(self._folder, PERSON, str(table.tape.game.config_key), name)
+                path = path_of(self._folder, PERSON, str(table.replay.game.config_key), name)
                 write_game(path, session_to_game_file(table))
                 prune(path.parent, self._bytes_max)
                 meta = self._build_metadata(table).model_copy(update={"id": f"{name}~{self._node}"})
-                table.saved = GameRow(**dict(meta), plies=len(table.tape.plies))
+                table.saved = GameRow(**dict(meta), plies=len(table.replay.plies))
             return table.saved
 
     def end(self, table_id: str) -> bool:
@@ -227,16 +227,16 @@ class Tables:
         with self._lock:
             if table.id not in self._tables or not table.is_for_computer:
                 return
-            player, position, changes = table.to_move, Snapshot.of(table.tape.game), table.changes
+            player, position, changes = table.to_move, Snapshot.of(table.replay.game), table.changes
         try:
-            found = self._thinker.choose(position, player.who, player.info.sims, player.info.seconds)
+            found = self._engine.choose(position, player.who, player.info.sims, player.info.seconds)
         except (RingriftError, MemoryError) as error:
             table.error = f"{player.info.name} cannot play: {str(error) or 'not enough memory'}"
             return
         with self._lock:
             if table.changes == changes:
-                table.tape.decide(found.decision, found.findings)
-                table.tape.advance()
+                table.replay.decide(found.decision, found.findings)
+                table.replay.advance()
                 self._queue(table)
 
     # ---- tables ----
@@ -277,7 +277,7 @@ class Tables:
             self._waiting.put(table)
 
     def _shown(self, table: Table, first: int) -> PlayState:
-        game = table.tape.game
+        game = table.replay.game
         is_thinking = table.is_for_computer
         end = table.end
         legal = [] if end or is_thinking else game.legal_plies()
@@ -288,7 +288,7 @@ class Tables:
             limits=limits_of(game),
             ending=ending_of(game, end and end[1]),
             start={},
-            plies=tuple(table.tape.plies[first:]),
+            plies=tuple(table.replay.plies[first:]),
             to_move=None if end else game.player,
             thinking=is_thinking,
             phase=PHASES[game.phase],
@@ -300,7 +300,7 @@ class Tables:
         )
 
     def _build_metadata(self, table: Table) -> GameMetadata:
-        game = table.tape.game
+        game = table.replay.game
         winner, reason = table.end or (None, None)
         return GameMetadata(
             id=table.id,
@@ -312,24 +312,24 @@ class Tables:
             winner=winner,
             reason=reason,
             turns=game.turn,
-            searched=any(made.findings for made in table.tape.made),
+            searched=any(made.findings for made in table.replay.made),
         )
 
 
 def session_to_game_file(table: Table) -> dict[str, object]:
     """A finished game as its file has it."""
     assert table.end is not None, "only finished games are saved"
-    tape, (winner, reason) = table.tape, table.end
-    findings = {number: it.findings.model_dump() for number, it in enumerate(tape.made) if it.findings is not None}
+    replay, (winner, reason) = table.replay, table.end
+    findings = {number: it.findings.model_dump() for number, it in enumerate(replay.made) if it.findings is not None}
     return {
         "form": GAME_FORMAT,
-        "config_key": str(tape.game.config_key),
+        "config_key": str(replay.game.config_key),
         "rules_digest": RULES_DIGEST,
         "kind": PERSON,
         "agents": [it.info.model_dump() for it in table.agents],
-        "choices": [it.id for it in tape.made],
+        "choices": [it.id for it in replay.made],
         "findings": findings,
-        "end": {"winner": tape.game.agent_of_seat[winner - 1], "reason": reason, "plies": len(tape.plies)},
+        "end": {"winner": replay.game.agent_of_seat[winner - 1], "reason": reason, "plies": len(replay.plies)},
     }
 
 

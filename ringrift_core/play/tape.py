@@ -1,4 +1,4 @@
-"""Tape: one game with a description of every ply, for replaying as well as for playing."""
+"""GameReplay: one game with a description of every ply, for replaying as well as for playing."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -37,7 +37,7 @@ class Made:
     findings: Findings | None
 
 
-class Tape:
+class GameReplay:
     """A game that describes each ply when it is complete."""
 
     def __init__(self, start: str | ConfigKey | Game, *, swap: bool | None = None) -> None:
@@ -152,16 +152,16 @@ def told(board: Board, text: str, before: StateVector, after: StateVector) -> st
 
 def turn_along(start: Game, line: Iterable[int]) -> list[PlyDetails]:
     """The plies of the present turn that do something, as far as a line of a search (search/lines.py) shows them."""
-    tape = Tape(start)
+    replay = GameReplay(start)
     for action_id in line:
-        tape.decide(action_id)
-        tape.advance()
-        is_swapped = tape.game.agent_of_seat != start.agent_of_seat  # the turn continues, but with the other player
-        if tape.game.over or tape.game.turn != start.turn or is_swapped:
+        replay.decide(action_id)
+        replay.advance()
+        is_swapped = replay.game.agent_of_seat != start.agent_of_seat  # the turn continues, but with the other player
+        if replay.game.over or replay.game.turn != start.turn or is_swapped:
             break
-    while not tape.plies:  # the search has not reached the end of a recovery slide
-        tape.decide(tape.game.legal_decisions()[0])
-    first, *rest = (ply for ply in tape.plies if ply.turn == start.turn)
+    while not replay.plies:  # the search has not reached the end of a recovery slide
+        replay.decide(replay.game.legal_decisions()[0])
+    first, *rest = (ply for ply in replay.plies if ply.turn == start.turn)
     return [first, *(ply for ply in rest if ply.text not in PASSES)]
 
 

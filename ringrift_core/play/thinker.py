@@ -81,7 +81,7 @@ class Assessment(NamedTuple):
     chances: Mapping[int, float]  # of the agent to move, after each decision that was visited
 
 
-class Thinker:
+class PlayEngine:
     """Chooses for any player; may be called by several threads."""
 
     def __init__(self, rng: np.random.Generator) -> None:

@@ -31,9 +31,9 @@ from ringrift_core.play.records import (
     ReviewResponse,
     SeatInfo,
 )
-from ringrift_core.play.shelf import Folders, Shelf
+from ringrift_core.play.shelf import Folders, GameArchive
 from ringrift_core.play.tables import PERSON, Seated, Tables
-from ringrift_core.play.tape import Tape, limits_of, shape_of
+from ringrift_core.play.tape import GameReplay, limits_of, shape_of
 from ringrift_core.play.thinker import Found, Snapshot
 
 GAMES = ("hex8_2p", "square8_3p", "square8_2p", "hex8_4p", "square19_2p", "hexagonal_2p")
@@ -68,7 +68,7 @@ class Chance:
 @cache
 def recording(game: str) -> Recording:
     """A game to its end, the same in each run."""
-    tape, chance = Tape(game), Chance()
+    tape, chance = GameReplay(game), Chance()
     while len(tape.plies) < PLIES_MAX:
         tape.advance()
         if tape.game.over:
@@ -78,7 +78,7 @@ def recording(game: str) -> Recording:
     return recorded(tape, f"{game}-recorded")
 
 
-def recorded(tape: Tape, name: str) -> Recording:
+def recorded(tape: GameReplay, name: str) -> Recording:
     """A game up to now as a recorded one."""
     game = str(tape.game.config_key)
     outcome, players = tape.game.outcome, tape.game.variant.players
@@ -98,7 +98,9 @@ class Played:
         self.more: dict[str, Recording] = {}  # recorded games beside the usual ones
         self.studied: dict[str, BaseModel] = {}  # reviews and puzzles by path; other games have none
         self.queries: list[dict[str, str]] = []  # of the lists of games
-        self._shelf = Shelf(Folders("node-004", folder, folder, folder, folder), time.time)  # has the saved games
+        self._archive = GameArchive(
+            Folders("node-004", folder, folder, folder, folder), time.time
+        )  # has the saved games
         self._tables = Tables("node-004", folder, 1 << 30, Chance(), time.time)
         threading.Thread(target=self._tables.run, daemon=True).start()
 
@@ -165,7 +167,7 @@ class Played:
 
     def _recording(self, name: str) -> Recording | None:
         if "~" in name:
-            return self._shelf.recording(name)
+            return self._archive.recording(name)
         game = name.removesuffix("-recorded")
         return recording(game) if game in GAMES else self.more.get(name)
 

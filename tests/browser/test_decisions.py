@@ -5,7 +5,7 @@ import re
 
 import numpy as np
 
-from ringrift_core.play.tape import Tape
+from ringrift_core.play.tape import GameReplay
 from tests.browser.chromium import Page
 from tests.browser.played import recorded
 from tests.browser.playing import PLY
@@ -31,11 +31,11 @@ FURTHER = "['.choices .b', '.hit.legal', 'h2'].map(it => document.querySelector(
 SWAP = "[...document.querySelectorAll('button')].find(it => /^Swap sides/.test(it.innerText))"
 
 
-def reached() -> dict[str, Tape]:
+def reached() -> dict[str, GameReplay]:
     """Games played at random, which end with a choice of each kind, by the letter of its plies."""
-    found: dict[str, Tape] = {}
+    found: dict[str, GameReplay] = {}
     for seed in SEEDS:
-        tape, chance = Tape(GAME), np.random.default_rng(seed)
+        tape, chance = GameReplay(GAME), np.random.default_rng(seed)
         while found.keys() != DECISIONS.keys():
             tape.advance()
             if tape.game.over:
@@ -43,7 +43,7 @@ def reached() -> dict[str, Tape]:
             legal = tape.game.legal_plies()
             new = {text.partition(" ")[0] for text in legal} & (DECISIONS.keys() - found.keys())
             for letter in new if len(legal) > 1 else ():
-                found[letter] = Tape(GAME)
+                found[letter] = GameReplay(GAME)
                 for text in [it.text for it in tape.plies] + [
                     next(it for it in legal if it.partition(" ")[0] == letter)
                 ]:
@@ -76,7 +76,7 @@ def test_every_kind_of_decision_is_explained_and_made_with_the_mouse():
     browse(use)
 
 
-def first_cell(tape: Tape, text: str) -> str:
+def first_cell(tape: GameReplay, text: str) -> str:
     """The first cell that a ply names, on the page; the only piece that can act is selected already."""
     name = re.split("[*>]", text.split()[1])[0]
     return f"document.querySelector('[data-cell=\"{tape.board.parse_cell(name)}\"]:is(.legal, [aria-selected])')"

@@ -10,7 +10,7 @@ from ringrift_core.play.puzzles import try_of
 from ringrift_core.play.records import Mistake, Puzzle, PuzzlesResponse, ReviewResponse
 from ringrift_core.play.review import after
 from ringrift_core.play.tables import legal_ply
-from ringrift_core.play.tape import Tape
+from ringrift_core.play.tape import GameReplay
 from tests.browser.chromium import Page
 from tests.browser.played import recorded, recording
 from tests.browser.playing import PLY
@@ -67,7 +67,7 @@ def test_all_lessons_are_solved_with_the_mouse_and_lead_to_a_game_with_the_same_
             attempt = Attempt(lesson)
             while attempt.verdict == "open":
                 await page.until(shows(attempt.says, ".task"))
-                await choose(page, attempt.tape.game, attempt.solutions[0])
+                await choose(page, attempt.replay.game, attempt.solutions[0])
                 attempt.play(attempt.solutions[0])
             await page.until(f"{shows(f'Correct. {lesson.success}')} && document.activeElement.matches('.task .p')")
             await page.press("Enter")
@@ -130,11 +130,11 @@ def test_a_game_has_hints_takebacks_resignation_downloads_a_review_and_a_rematch
 
 def studied(prepared: Prepared) -> None:
     """A short game with a mistake in its last ply, and a puzzle there."""
-    tape, name = Tape(GAME), f"{GAME}-recorded"
+    tape, name = GameReplay(GAME), f"{GAME}-recorded"
     for text in OPENING:
         tape.play(text)
     prepared.played.more["short"] = recorded(tape, "short").model_copy(update={"winner": 1, "searched": True})
-    better = Tape(after(Game.start(GAME), OPENING[:4]))
+    better = GameReplay(after(Game.start(GAME), OPENING[:4]))
     for text in (OPENING[4], "M 2,2>2,0"):
         better.play(text)
     mistake = Mistake(ply=5, seat=2, chance=0.1, better="M 2,2>2,0", better_chance=0.7, better_says="moves up")

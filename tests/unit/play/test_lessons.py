@@ -57,13 +57,13 @@ def ends(lesson: Lesson, plies: tuple[str, ...] = ()) -> Iterator[Attempt]:
         yield attempt
         return
     assert attempt.solutions, f"a right ply leads to a task without a solution: {plies}"
-    for text in attempt.tape.game.legal_plies():
+    for text in attempt.replay.game.legal_plies():
         yield from ends(lesson, (*plies, text))
 
 
 @pytest.mark.parametrize("lesson", LESSONS, ids=lambda it: it.id)
 def test_exactly_the_right_plies_achieve_what_a_lesson_asks_for(lesson: Lesson):
-    found = {(it.verdict, ACHIEVED[lesson.id](it.tape.game)) for it in ends(lesson)}
+    found = {(it.verdict, ACHIEVED[lesson.id](it.replay.game)) for it in ends(lesson)}
     assert found == {("solved", True), ("wrong", False)}
 
 

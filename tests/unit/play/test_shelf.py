@@ -11,7 +11,7 @@ from ringrift_core.play import shelf as shelf_module
 from ringrift_core.play.game_file import GAME_FORMAT, LIVE, path_of, write_game
 from ringrift_core.play.games_query import GamesQuery
 from ringrift_core.play.records import GameRow, SeatInfo, after_cursor, cursor_at, page_of
-from ringrift_core.play.shelf import LIVE_S, Folders, MissingGameError, Shelf
+from ringrift_core.play.shelf import LIVE_S, Folders, GameArchive, MissingGameError
 from ringrift_core.selfplay import merge
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_shard
@@ -20,9 +20,9 @@ from tests.played_games import played_games, shard_metadata
 STEM = "0123456789abcdef"
 
 
-def shelf_in(folder: Path, now: float = 0.0) -> Shelf:
+def shelf_in(folder: Path, now: float = 0.0) -> GameArchive:
     names = (folder / name for name in ("games", "results", "shards", "fetched"))
-    return Shelf(Folders("n1", *names), lambda: now)
+    return GameArchive(Folders("n1", *names), lambda: now)
 
 
 def form(game: PlayedGame, choices: int | None = None, **changes: object) -> dict[str, object]:

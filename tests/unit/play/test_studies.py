@@ -12,10 +12,10 @@ from ringrift_core.play.puzzles import puzzles_in
 from ringrift_core.play.review import review_of
 from ringrift_core.play.studies import WAITING_MAX, MissingStudyError, Studies
 from ringrift_core.play.tables import BusyError
-from ringrift_core.play.thinker import Thinker
+from ringrift_core.play.thinker import PlayEngine
 
 GAME = "hex8_2p"
-THINKER = Thinker(np.random.default_rng(0))
+THINKER = PlayEngine(np.random.default_rng(0))
 WINS, BLUNDER, REPLY = "M -3,3>-4,3", "M -3,3>-2,3", "M 4,0>4,-1"
 
 

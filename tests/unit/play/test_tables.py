@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.play.records import SeatInfo
-from ringrift_core.play.shelf import Folders, Shelf
+from ringrift_core.play.shelf import Folders, GameArchive
 from ringrift_core.play.tables import PERSON, ConflictError, Seated, Tables
-from ringrift_core.play.tape import Tape, turn_along
+from ringrift_core.play.tape import GameReplay, turn_along
 from tests.browser.played import Chance
 
 SEATS = [Seated("random", SeatInfo(name="random", sha256="e" * 64)), Seated(PERSON, SeatInfo(name=PERSON))]
@@ -16,7 +16,7 @@ SEATS = [Seated("random", SeatInfo(name="random", sha256="e" * 64)), Seated(PERS
 @pytest.mark.parametrize("swaps", [False, True])
 def test_who_plays_on_from_a_recorded_game_gets_the_seat_that_was_chosen(tmp_path: Path, swaps: bool):
     """After a swap the players have changed seats."""
-    tape = Tape("hex8_2p")
+    tape = GameReplay("hex8_2p")
     while "SW" not in (legal := tape.game.legal_plies()):
         tape.play(legal[0])
     tape.play("SW" if swaps else legal[0])
@@ -56,7 +56,7 @@ def test_a_resigned_game_is_won_by_the_best_of_the_others_and_can_be_saved(tmp_p
     for refused in (tables.resign, tables.takeback, tables.undo, tables.hint):
         with pytest.raises(ConflictError):
             refused(table)
-    saved = Shelf(Folders("n1", *[tmp_path] * 4), lambda: 0.0).recording(tables.save(table).id)
+    saved = GameArchive(Folders("n1", *[tmp_path] * 4), lambda: 0.0).recording(tables.save(table).id)
     assert (saved.winner, saved.ending, saved.plies) == (winner, "by resignation", tables.state(table, 0).plies)
 
 
@@ -68,7 +68,7 @@ def test_a_ply_without_search_data_is_only_called_forced_if_it_was(tmp_path: Pat
 
 
 def test_advice_to_swap_sides_leaves_out_what_the_other_player_does_then():
-    tape = Tape("hex8_2p")
+    tape = GameReplay("hex8_2p")
     for text in ("P 0,0 1", "M 0,0>1,0", "NL", "NT"):
         tape.play(text)
     swap, place = (tape.game.ids_of(text)[0] for text in ("SW", "P 2,2 1"))

@@ -5,14 +5,14 @@ import numpy as np
 from ringrift_core.game import Game
 from ringrift_core.game.notation import Position
 from ringrift_core.play.game_file import Findings
-from ringrift_core.play.tape import Tape, searched
+from ringrift_core.play.tape import GameReplay, searched
 
 
-def slide(seed: int) -> tuple[Tape, list[int]]:
+def slide(seed: int) -> tuple[GameReplay, list[int]]:
     """A random game up to a recovery slide, and the decisions of one."""
     rng = np.random.default_rng(seed)
     while True:
-        tape = Tape("hex8_2p")
+        tape = GameReplay("hex8_2p")
         while not tape.game.over:
             legal = tape.game.legal()
             slides = [ids for text, ids in legal.items() if text.startswith("R") and len(ids) > 1]

@@ -15,7 +15,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.record import plies_of, read_records
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.play.hint import hint_in
-from ringrift_core.play.thinker import Snapshot, Thinker
+from ringrift_core.play.thinker import PlayEngine, Snapshot
 from ringrift_core.players.names import expert_net
 from ringrift_core.search.turn_solver import can_win
 from ringrift_core.serving import searches
@@ -89,7 +89,7 @@ def test_searches_side_by_side_choose_as_a_single_one_does(asked: Asked):
     for game in games:
         game.advance()
     numbers = [asked.order(record=game.to_json("a"), sims=16 + i) for i, game in enumerate(games)]
-    thinker = Thinker(np.random.default_rng(0))
+    thinker = PlayEngine(np.random.default_rng(0))
     for i, (game, number) in enumerate(zip(games, numbers, strict=True)):
         answer, alone = asked.answer(number), thinker.choose(Snapshot.of(game), "expert", 16 + i)
         assert (answer["ply"]["ids"][0], answer["sims"]) == (alone.decision, 16 + i)
@@ -268,7 +268,7 @@ def test_the_response_names_the_search_version_and_levels_keep_theirs(asked: Ask
 
 
 def test_lines_and_hints_show_a_proven_win_to_its_end(asked: Asked):
-    lengths, thinker = [], Thinker(np.random.default_rng(0))
+    lengths, thinker = [], PlayEngine(np.random.default_rng(0))
     for opening in Book.of("square8_2p", 1).openings[:60]:
         game = Game.start("square8_2p")
         for choice in opening.choices:
@@ -289,4 +289,4 @@ def test_a_served_level_plays_like_the_level_in_matches(asked: Asked):
     for game in games:
         game.advance()
         served = asked.move(record=game.to_json("a"), level="advanced")["ply"]["ids"][0]
-        assert served == Thinker(np.random.default_rng(0)).choose(Snapshot.of(game), "level:advanced", None).decision
+        assert served == PlayEngine(np.random.default_rng(0)).choose(Snapshot.of(game), "level:advanced", None).decision
