@@ -20,7 +20,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import drivers
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import for_kernel
-from ringrift_core.game.state import PHASE_NAMES, scratch_words
+from ringrift_core.game.state import PHASE_NAMES, scratch_length
 
 DEFAULT = ("square8_2p", "hex8_2p", "square19_2p", "hexagonal_2p")
 UNCOMPILED_GAMES = 4
@@ -70,7 +70,7 @@ class PhaseClock:
         self.board = games.board
         self.states = games.states.copy()
         self.rng = np.random.default_rng(1)
-        self.scratch = np.zeros((1, scratch_words(games.board)), np.int16)
+        self.scratch = np.zeros((1, scratch_length(games.board)), np.int16)
         self.lists = np.zeros((len(games), games.board.actions.size), np.uint16)
         self.counts = np.zeros(len(games), np.int64)
         self.spent = [[0, 0.0, 0.0] for _ in PHASE_NAMES]

@@ -16,7 +16,7 @@ from pydantic import BaseModel
 
 Schema = Mapping[str, Any]
 
-WORD_CHARS_MAX = 100  # longer text is neither a choice nor a number
+SCALAR_CHARS_MAX = 100  # longer text is neither a choice nor a number
 NUMBER = re.compile(r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)(e[-+]?[0-9]+)?")
 THOUSANDS = re.compile(r"[-+]?[1-9][0-9]{0,2}(\.[0-9]{3})+")  # either thousands or decimals
 BOOLEANS = dict.fromkeys(("true", "yes", "on", "1"), True) | dict.fromkeys(("false", "no", "off", "0"), False)
@@ -81,7 +81,7 @@ def _normalize_record(record: dict[str, object], schema: Schema, definitions: Sc
 
 def _normalize_scalar(value: object, options: list[Schema], name: str) -> object:
     types = {option.get("type") for option in options}
-    if isinstance(value, str) and len(value) <= WORD_CHARS_MAX:
+    if isinstance(value, str) and len(value) <= SCALAR_CHARS_MAX:
         choices = (choice for option in options for choice in option.get("enum", [option.get("const")]))
         if (choice := match_choice(value, choices)) is not None:
             return choice

@@ -241,12 +241,12 @@ class Pipeline:
         yield from lost_net_conditions(self.node.state, self.lost)
         yield from group_conditions(self.node.state, self.node.settings, self.node.clock())
 
-    def _note_write_problem(self, why: str) -> None:
-        if why and not self._write_problem:
+    def _note_write_problem(self, reason: str) -> None:
+        if reason and not self._write_problem:
             logger.error(
-                "cannot save the cluster state; no new decisions will be made until saving works again: %s", why
+                "cannot save the cluster state; no new decisions will be made until saving works again: %s", reason
             )
-        self._write_problem = why
+        self._write_problem = reason
 
     # ---- services ----
 
@@ -391,8 +391,8 @@ class Pipeline:
 
     def _dispatch(self, state: ClusterState, now: float) -> Decision:
         dispatcher, unfit = self.deciders.dispatcher, self.node.unfit
-        why = unfit.get(self.node.name)
-        waits = tuple(waiting(game, "jobs", why) for game in self.node.settings.active_games if why)
+        reason = unfit.get(self.node.name)
+        waits = tuple(waiting(game, "jobs", reason) for game in self.node.settings.active_games if reason)
         return dispatcher.decide(self._dispatched_here(state), now, unfit, self.node.machines) + Decision(waits=waits)
 
     def _dispatched_here(self, state: ClusterState) -> ClusterState:

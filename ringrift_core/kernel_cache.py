@@ -91,14 +91,14 @@ def cache_warning() -> str:
     if not jit.COMPILED:
         return ""
     if not can_cache():
-        why = f"{usual} is full or not writable, so every process has to recompile them"
+        reason = f"{usual} is full or not writable, so every process has to recompile them"
     elif used != usual:
-        why = f"cached in {used}, because {usual} is full or not writable"
+        reason = f"cached in {used}, because {usual} is full or not writable"
     elif usual.parent.name == SPARE_CACHE:
-        why = f"cached in {used}, because this user has no home folder"
+        reason = f"cached in {used}, because this user has no home folder"
     else:
         return ""
-    return f"kernels: {why}; set RINGRIFT_CACHE_DIR to choose another folder"
+    return f"kernels: {reason}; set RINGRIFT_CACHE_DIR to choose another folder"
 
 
 def is_compiled(part: KernelSet) -> bool:

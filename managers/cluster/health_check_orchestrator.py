@@ -25,8 +25,8 @@ PROBES_MAX = 16  # at the same time
 CHECKED_MAX = 1000  # nodes of one look at all of them
 SILENT_MAX = 64  # silent nodes that are asked directly
 
-HealthWord = Literal["healthy", "degraded", "unhealthy", "unknown"]
-WORST_FIRST: tuple[HealthWord, ...] = ("unhealthy", "degraded", "unknown", "healthy")
+HealthStatus = Literal["healthy", "degraded", "unhealthy", "unknown"]
+WORST_FIRST: tuple[HealthStatus, ...] = ("unhealthy", "degraded", "unknown", "healthy")
 
 
 class ProbeError(RingriftError):
@@ -44,7 +44,7 @@ class HealthCheck(StateRecord):
     """One thing that was looked at."""
 
     name: str
-    status: HealthWord
+    status: HealthStatus
     reason: Line = ""
     latency_ms: float = 0.0  # until it was known
 
@@ -53,7 +53,7 @@ class NodeHealth(StateRecord):
     """How a node is: as its worst check."""
 
     node: str
-    status: HealthWord
+    status: HealthStatus
     reasons: tuple[Line, ...]
     checks: tuple[HealthCheck, ...]
     at: float  # unix seconds
@@ -122,7 +122,7 @@ class HealthCheckOrchestrator:
 
     async def _probe_node(self, node: str) -> HealthCheck:
         if not self._breaker.can_execute(node):
-            return HealthCheck(name="probe", status="unknown", reason=self._why_not(node))
+            return HealthCheck(name="probe", status="unknown", reason=self._skip_reason(node))
         began = self._monotonic()
         try:
             async with asyncio.timeout(PROBE_S):
@@ -134,7 +134,7 @@ class HealthCheckOrchestrator:
         self._breaker.record_success(node)
         return check_of("probe", response, self._since(began))
 
-    def _why_not(self, node: str) -> str:
+    def _skip_reason(self, node: str) -> str:
         found = next((it for it in self._breaker.status() if it.target == node), None)
         if found is None:
             return "not checked"
@@ -145,7 +145,7 @@ class HealthCheckOrchestrator:
 
     def _combine(self, node: str, checks: tuple[HealthCheck, ...]) -> NodeHealth:
         found = {check.status for check in checks}
-        worst = next(word for word in WORST_FIRST if word in found)
+        worst = next(status for status in WORST_FIRST if status in found)
         reasons = tuple(f"{check.name}: {check.reason}" for check in checks if check.reason)
         return NodeHealth(node=node, status=worst, reasons=reasons, checks=checks, at=self._clock())
 
@@ -156,8 +156,10 @@ def own_checks(own: OwnCondition) -> tuple[HealthCheck, ...]:
     if found is None:
         return services, HealthCheck(name="machine", status="unknown", reason="not checked yet")
     problems = {"machine": found.unfit, "gpus": describe_gpu_problems(found)}
-    words: Mapping[bool, HealthWord] = {True: "degraded", False: "healthy"}
-    return services, *(HealthCheck(name=it, status=words[bool(why)], reason=why) for it, why in problems.items())
+    statuses: Mapping[bool, HealthStatus] = {True: "degraded", False: "healthy"}
+    return services, *(
+        HealthCheck(name=it, status=statuses[bool(reason)], reason=reason) for it, reason in problems.items()
+    )
 
 
 def describe_gpu_problems(found: Resources) -> str:
@@ -170,5 +172,5 @@ def check_of(name: str, health: Health, latency_ms: float = 0.0) -> HealthCheck:
     """The answer of `/health` as a check; a node that is halted works, but not on jobs."""
     halted = ["halted"] if health.status == "halted" else []
     reasons = health.reasons or (*halted, *health.degraded)
-    status: HealthWord = "unhealthy" if health.status == "failing" else "degraded" if reasons else "healthy"
+    status: HealthStatus = "unhealthy" if health.status == "failing" else "degraded" if reasons else "healthy"
     return HealthCheck(name=name, status=status, reason="; ".join(reasons), latency_ms=latency_ms)

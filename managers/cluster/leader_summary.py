@@ -44,7 +44,7 @@ def summary_of(
     """As much as a summary has room for."""
     return LeaderSummary(
         silent_s={node: min(for_s, SILENT_S_MAX) for node, for_s in islice(silent_s.items(), NODES_MAX)},
-        unfit={node: one_line(why) for node, why in islice(unfit.items(), NODES_MAX)},
+        unfit={node: one_line(reason) for node, reason in islice(unfit.items(), NODES_MAX)},
         jobs=dict(islice(jobs.items(), JOBS_MAX)),
         unfit_reasons=dict(islice((unfit_reasons or {}).items(), NODES_MAX)),
     )

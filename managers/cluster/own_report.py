@@ -29,7 +29,7 @@ from managers.runtime.machine_conditions import wall_time
 from managers.runtime.resource_watch import Resources
 from managers.state.line import one_line
 
-WORDS_MAX = 200  # characters of the reason why a node starts no jobs
+REASON_CHARS_MAX = 200  # characters of the reason why a node starts no jobs
 
 
 def report_of(
@@ -84,7 +84,7 @@ def resources_of(found: Resources, unfit: str, gpus: int | None = None) -> NodeR
         disk_free_bytes=found.disk_free_bytes,
         disk_bytes=found.disk_bytes,
         gpus=found.gpus.usable if gpus is None else gpus,
-        unfit=one_line(unfit)[:WORDS_MAX],
+        unfit=one_line(unfit)[:REASON_CHARS_MAX],
     )
 
 

@@ -33,14 +33,14 @@ class MemberReliability:
     def quarantined(self) -> Mapping[str, str]:
         """Members that may neither train nor judge for now, and why."""
         barred = dict.fromkeys(self.not_rented, "it is not among the machines that the cluster rents")
-        return barred | {node: it.why for node, it in self.quarantine.present(self._clock()).items()}
+        return barred | {node: it.reason for node, it in self.quarantine.present(self._clock()).items()}
 
     @property
     def conditions(self) -> Iterator[Condition]:
         """The members whose results failed verification."""
         for node, entry in self.quarantine.present(self._clock()).items():
             removing = f"remove it if you do not trust its owner (ringrift-p2p nodes remove {node})"
-            remedy = f"{entry.why}. The node will not get training or gauntlet jobs for now; {removing}"
+            remedy = f"{entry.reason}. The node will not get training or gauntlet jobs for now; {removing}"
             yield Condition(
                 type=ConditionType.RESULTS_REJECTED,
                 severity=Severity.CRITICAL,

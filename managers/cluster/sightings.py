@@ -145,10 +145,10 @@ class HeartbeatTable:
     def accused(self, state: ClusterState) -> dict[str, str]:
         """The guests that nodes of the cluster's own accuse, and of what."""
         return {
-            guest: why
+            guest: reason
             for node, it in self._latest.items()
             if not state.is_guest(node)
-            for guest, why in it.report.accused.items()
+            for guest, reason in it.report.accused.items()
             if state.is_guest(guest)
         }
 
@@ -163,9 +163,13 @@ class HeartbeatTable:
 
     def unschedulable(self, state: ClusterState) -> dict[str, Condition]:
         """The same as conditions."""
-        return {node: condition for node, member in state.members.items() if (condition := self._why(member))}
+        return {
+            node: condition
+            for node, member in state.members.items()
+            if (condition := self._unschedulable_reason(member))
+        }
 
-    def _why(self, member: Member) -> Condition | None:
+    def _unschedulable_reason(self, member: Member) -> Condition | None:
         if self.twins.runs_twice(member):
             return TWIN
         if not member.is_real:

@@ -110,5 +110,5 @@ def pause_after_failures(state: ClusterState, game: str, kind: str, now: float, 
     if not left_s:
         return None
     times = "" if setback.count == 1 else f" {setback.count} times in a row"
-    why = f"failed{times} ({setback.reason}); next attempt in {left_s:.0f} s"
-    return waiting(game, kind, why, is_stuck=True, lacks_memory=setback.cause is JobCause.OUT_OF_MEMORY)
+    reason = f"failed{times} ({setback.reason}); next attempt in {left_s:.0f} s"
+    return waiting(game, kind, reason, is_stuck=True, lacks_memory=setback.cause is JobCause.OUT_OF_MEMORY)

@@ -228,37 +228,37 @@ class JobPlacer:
                 if capacity.free_cores > 0 and capacity.unschedulable_reason(job) is TOO_LITTLE_MEMORY
             )
             if most < needed:
-                why = (
+                reason = (
                     f"{node} has the most memory for jobs ({most / GB:.2f} GB): free some there, or start a node "
                     "with more"
                 )
             elif capacity := next(short, None):
                 left = f"{capacity.free_cores} free cores and {max(0.0, capacity.memory_bytes) / GB:.2f} GB left"
                 needed = capacity.needs(job)
-                why = f"{capacity.member.node} has {left}: close other programs there, or lower its node.cores"
+                reason = f"{capacity.member.node} has {left}: close other programs there, or lower its node.cores"
             else:
                 if obstacles:
                     yield waiting(game, kind, f"{job.id} {waits_for_node(obstacles)}")
                 continue
-            why = f"{job.id} needs {needed / GB:.2f} GB of memory; {why}"
-            yield waiting(game, kind, why, is_stuck=True, lacks_memory=True)
+            reason = f"{job.id} needs {needed / GB:.2f} GB of memory; {reason}"
+            yield waiting(game, kind, reason, is_stuck=True, lacks_memory=True)
 
     def obstacles(self, job: Job, now: float) -> dict[str, str]:
         """Why each node does not take a job; "" where it has room."""
         if job.pinned_node is not None:
             return {job.pinned_node: self._pinned_reason(job, job.pinned_node, now)}
         found = {node: self._selector.why_unfit(member) for node, member in self._state.members.items()}
-        found |= {node: capacity.why_not(job) for node, capacity in self._rooms.items()}
+        found |= {node: capacity.explain_unschedulable(job) for node, capacity in self._rooms.items()}
         found |= dict.fromkeys(self._without_gpu(job, now), NO_GPU.message)
-        found |= {node: why for node, why in self._selector.refusals(job).items() if node in self._rooms}
+        found |= {node: reason for node, reason in self._selector.refusals(job).items() if node in self._rooms}
         if is_open_ended(job):
             found |= dict.fromkeys(self._assigned_elsewhere(job), "plays other configurations")
-        for node, why in (
+        for node, reason in (
             (self._barred(job, now), "ran out of memory on this job, so another node will try first"),
             (gauntlet_node(job, self._state), "is running that gauntlet itself"),
         ):
             if node is not None and node in self._rooms:
-                found[node] = why
+                found[node] = reason
         if is_child(job.task):  # the nodes that it may use come first, because messages name only a few
             ranked = rank_child_nodes(self._state, self._settings, job, now)
             return {node: found[node] or ranked[node] for node in sorted(ranked, key=lambda node: bool(ranked[node]))}
@@ -281,10 +281,10 @@ class JobPlacer:
         if reason := self._selector.why_unfit(member) or self._selector.refusals(job).get(node):
             return reason
         capacity = self._rooms[node]
-        return NO_GPU.message if nodes_without_gpu(job, {node: capacity}, now) else capacity.why_not(job)
+        return NO_GPU.message if nodes_without_gpu(job, {node: capacity}, now) else capacity.explain_unschedulable(job)
 
     def _place_child(self, job: Job, now: float) -> FreeCapacity | None:
-        return next((self._rooms[node] for node, why in self.obstacles(job, now).items() if not why), None)
+        return next((self._rooms[node] for node, reason in self.obstacles(job, now).items() if not reason), None)
 
     def _place_trial(self, job: Job, exhausted: str | None) -> FreeCapacity | None:
         """The node on which a trial is least in the way; after each failure, the next one."""
@@ -391,7 +391,7 @@ def _open(capacity: FreeCapacity, suited: bool, job: Job) -> bool:  # noqa: FBT0
 
 def waits_for_node(obstacles: Mapping[str, str]) -> str:
     """What a queued job is waiting for, as a message that lists the obstacles on each node."""
-    reasons = [f"{node}: {why or HAS_CAPACITY}" for node, why in islice(obstacles.items(), NODES_MAX)]
+    reasons = [f"{node}: {reason or HAS_CAPACITY}" for node, reason in islice(obstacles.items(), NODES_MAX)]
     return f"waiting for a node ({'; '.join(reasons) or 'none has joined'})"
 
 
@@ -404,8 +404,8 @@ def _in_turn(state: ClusterState, now: float) -> list[Job]:
 def _postponed(state: ClusterState, now: float) -> Iterator[Condition]:
     """Failed jobs that are tried again later."""
     for job in state.jobs.active.values():
-        if job.status is JobStatus.QUEUED and (why := retry_text(job, now)):
-            yield waiting(job.game, job.kind, f"{job.id} is {why}")
+        if job.status is JobStatus.QUEUED and (reason := retry_text(job, now)):
+            yield waiting(job.game, job.kind, f"{job.id} is {reason}")
 
 
 def gauntlet_node(job: Job, state: ClusterState) -> str | None:

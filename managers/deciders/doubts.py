@@ -20,7 +20,7 @@ logger = logging.getLogger(__name__)
 class QuarantineEntry:
     """What a member has done, how often, and until when it is remembered."""
 
-    why: str
+    reason: str
     count: int
     until: float
 
@@ -31,15 +31,15 @@ class Quarantine:
     def __init__(self) -> None:
         self._known: dict[str, QuarantineEntry] = {}
 
-    def note(self, node: str, why: str, now: float) -> None:
+    def note(self, node: str, reason: str, now: float) -> None:
         """Remember a fault of a member."""
         known = self.present(now).get(node)
         count = 1 if known is None else known.count + 1
         self._known = {
             **self._known,
-            node: QuarantineEntry(why, count, now + backoff_s(QUARANTINE_S, count - 1, QUARANTINE_MAX_S)),
+            node: QuarantineEntry(reason, count, now + backoff_s(QUARANTINE_S, count - 1, QUARANTINE_MAX_S)),
         }
-        logger.error("%s is not trusted with training and gauntlets for now: %s", node, why)
+        logger.error("%s is not trusted with training and gauntlets for now: %s", node, reason)
 
     def present(self, now: float) -> Mapping[str, QuarantineEntry]:
         """The members that are doubted now."""

@@ -56,14 +56,14 @@ class FeedbackLoopController:
             return Decision()  # of an earlier net; the newest one follows
         share = share_of_time(state, learner.game, self._settings.evaluation.time_share)
         if (rest := rest_s(state, learner.game, share, now)) > 0:
-            why = f"the next gauntlet starts in {rest:.0f} s, because gauntlets may use only {share:.0%} of the time"
-            return Decision(waits=(waiting(learner.game, "gauntlet", why),))
+            reason = f"the next gauntlet starts in {rest:.0f} s, because gauntlets may use only {share:.0%} of the time"
+            return Decision(waits=(waiting(learner.game, "gauntlet", reason),))
         seed = seed_of(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
         payload = QueueGauntlet(game=learner.game, candidate=net.sha256, seed=seed, form=gate_options(self._settings))
-        why = (
+        reason = (
             "the champion has changed" if stale else "its gauntlet failed verification" if refuted else net_reason(net)
         )
-        return Decision((payload,), (waiting(learner.game, "gauntlet", f"tested again: {why}"),) if why else ())
+        return Decision((payload,), (waiting(learner.game, "gauntlet", f"tested again: {reason}"),) if reason else ())
 
     def _overtaken(self, state: ClusterState, learner: Learner) -> Iterator[CommandPayload]:
         """Cancellations of gauntlets against a former champion, and of queued ones when there is a newer candidate."""

@@ -121,14 +121,14 @@ class NodeSelector:
         if job.kind not in SETTING:
             return {}
         by_origin = {origin: self._trust.refusal(origin, job.kind) for origin in Origin}
-        found = {node: why for node, member in self._state.members.items() if (why := by_origin[member.origin])}
-        for node, why in self._trust.doubted.items():
+        found = {node: reason for node, member in self._state.members.items() if (reason := by_origin[member.origin])}
+        for node, reason in self._trust.doubted.items():
             if self._state.is_guest(node) or self._has_other(node, found):
-                found.setdefault(node, why)
-        party, why = self._party_to(job)
+                found.setdefault(node, reason)
+        party, reason = self._party_to(job)
         is_new = self._state.now - job.queued_at < OTHER_NODE_WAIT_S
         if party is not None and is_new and self._has_other(party, found):
-            found.setdefault(party, why)
+            found.setdefault(party, reason)
         return found
 
     def _party_to(self, job: Job) -> tuple[str | None, str]:

@@ -35,7 +35,7 @@ ReadResult = Callable[[str, str], GauntletResult]  # of a config key and the res
 class Objection:
     """Why a net is not promoted although the state says that it has passed."""
 
-    why: str
+    reason: str
     is_final: bool = False  # False: this is still being found out
 
 
@@ -86,9 +86,9 @@ class PromotionController:
                 return self._without_gauntlet(learner)
             if not passed:
                 return Decision()
-            why = self._restraint(learner, passed[-1], now)
-            if why is not None:
-                return Decision(waits=(waiting(learner.game, "promotion", why, is_stuck=True),))
+            reason = self._restraint(learner, passed[-1], now)
+            if reason is not None:
+                return Decision(waits=(waiting(learner.game, "promotion", reason, is_stuck=True),))
         net = (requested or passed)[-1]
         decision = self._promotion_of(learner, net, now)
         if net.gauntlet is not None and any(wait.type is ConditionType.WORK_STUCK for wait in decision.waits):
@@ -115,13 +115,13 @@ class PromotionController:
             result = self._read(learner.game, stem)
         except StorageError as error:
             is_late = now - self._wanted.setdefault(stem, now) >= FETCH_S
-            why = f"the gauntlet result cannot be read: {error}"
-            return Decision(waits=(waiting(learner.game, "promotion", why, is_stuck=is_late),))
+            reason = f"the gauntlet result cannot be read: {error}"
+            return Decision(waits=(waiting(learner.game, "promotion", reason, is_stuck=is_late),))
         decision = self._policy.decide(result, present_state(learner))
         if not decision.promoted or decision.candidate != net.sha256:
             return Decision(waits=(waiting(learner.game, "promotion", decision.reason, is_stuck=True),))
         if (objection := self._objection(learner, net)) is not None:
-            return Decision(waits=(waiting(learner.game, "promotion", objection.why, is_stuck=objection.is_final),))
+            return Decision(waits=(waiting(learner.game, "promotion", objection.reason, is_stuck=objection.is_final),))
         payload = Promote(
             game=learner.game,
             candidate=net.sha256,
@@ -138,7 +138,7 @@ class PromotionController:
         if net is None or net.status is not NetStatus.UNJUDGED or net.sha256 in learner.blocked:
             return Decision()
         if (objection := self._objection(learner, net)) is not None:
-            return Decision(waits=(waiting(learner.game, "promotion", objection.why, is_stuck=objection.is_final),))
+            return Decision(waits=(waiting(learner.game, "promotion", objection.reason, is_stuck=objection.is_final),))
         payload = Promote(
             game=learner.game,
             candidate=net.sha256,

@@ -81,8 +81,8 @@ class RollbackManager:
         if unconfirmed := self._unconfirmed_reason(state, learner, now):
             return Decision(waits=(waiting(game, "rollback", f"{decision.reason}; {unconfirmed}", is_stuck=True),))
         if not self._settings.rollback.enabled or learner.held:
-            why = learner.held or "rollback.enabled is false"
-            return Decision(waits=(waiting(learner.game, "rollback", f"{decision.reason}; {why}"),))
+            reason = learner.held or "rollback.enabled is false"
+            return Decision(waits=(waiting(learner.game, "rollback", f"{decision.reason}; {reason}"),))
         if decision.action is Action.HALT or decision.trigger is None:
             return Decision((HoldRollbacks(game=learner.game, reason=decision.reason),))
         payload = self.rollback(learner, decision.trigger, decision.reason)

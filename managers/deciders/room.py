@@ -137,7 +137,7 @@ class FreeCapacity:
             return None if self.suits(job) and self.trials < member_slots(self.member, needs_gpu=True) else NO_GPU
         return None
 
-    def why_not(self, job: Job) -> str:
+    def explain_unschedulable(self, job: Job) -> str:
         """Why a job cannot begin here, as a message for people; "" when it can."""
         condition = self.unschedulable_reason(job)
         if condition is TOO_LITTLE_MEMORY:

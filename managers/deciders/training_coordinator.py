@@ -212,11 +212,11 @@ class TrainingCoordinator:
         """Why no training can be queued now; None when one can. `others` are runs that are about to be queued."""
         if game in self._settings.paused_games:
             return waiting(game, "training", f"{game} is paused")
-        why = self._under_way(state, game, others)
-        if why is None and (pause := self._pause(state, game, now)) is not None:
+        reason = self._under_way(state, game, others)
+        if reason is None and (pause := self._pause(state, game, now)) is not None:
             return pause
-        why = why or self._not_due(state, game, now)
-        return None if why is None else waiting(game, "training", why)
+        reason = reason or self._not_due(state, game, now)
+        return None if reason is None else waiting(game, "training", reason)
 
     def _under_way(self, state: ClusterState, game: str, others: int) -> str | None:
         running = [job for job in state.jobs.active.values() if job.kind == "training"]

@@ -53,6 +53,6 @@ def decide_without_gpu(state: ClusterState, settings: Settings, now: float, *, h
         if is_waiting and not (may_recover and now - job.queued_at < GPU_WAIT_S):
             decision += Decision((Cancel(job=job.id, reason=RESIZED),))
         elif (may_recover or had_gpu) and (is_waiting or job.task.sized_for == "cpu"):
-            why = f"{job.id} is {'waiting' if is_waiting else 'sized for CPUs'} because no GPU is usable"
-            decision += Decision(waits=(waiting(job.game, "training", why + advice, is_stuck=may_recover),))
+            reason = f"{job.id} is {'waiting' if is_waiting else 'sized for CPUs'} because no GPU is usable"
+            decision += Decision(waits=(waiting(job.game, "training", reason + advice, is_stuck=may_recover),))
     return decision

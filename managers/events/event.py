@@ -123,10 +123,10 @@ class DataEventType(StrEnum, metaclass=_OpenEnumType):
     @classmethod
     def of(cls, name: str) -> "DataEventType":
         """Look up a public name, alias or dotted topic (training.completed); RulesError suggests the nearest names."""
-        word = name[:50].replace(".", "_").upper()
-        if word in cls.__members__:
-            return cls.__members__[word]
-        near = get_close_matches(word, cls.__members__, n=3)
+        key = name[:50].replace(".", "_").upper()
+        if key in cls.__members__:
+            return cls.__members__[key]
+        near = get_close_matches(key, cls.__members__, n=3)
         hint = f"did you mean {' or '.join(near)}?" if near else "docs/reference/events.md lists them"
         raise InvalidArgumentError(f"unknown event {name[:100]!r}; {hint} (your own events begin with '{CUSTOM}')")
 

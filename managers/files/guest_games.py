@@ -91,17 +91,17 @@ class GuestGames:
         self._read = True
 
     def _note(self, line: str) -> None:
-        words = line.split(" ")
+        fields = line.split(" ")
         if (
             not line.endswith("\n")
-            or len(words) != 7
-            or not STEM.fullmatch(words[1])
-            or not GUEST_NAME.fullmatch(words[2])
+            or len(fields) != 7
+            or not STEM.fullmatch(fields[1])
+            or not GUEST_NAME.fullmatch(fields[2])
         ):
             return
-        game, stem, guest = words[:3]
+        game, stem, guest = fields[:3]
         try:
-            games, rows, evaluations, newest_at = map(int, words[3:])
+            games, rows, evaluations, newest_at = map(int, fields[3:])
         except ValueError:
             return
         self._counts.setdefault(game, {})[guest] = DataCount(

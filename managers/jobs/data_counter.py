@@ -112,8 +112,8 @@ class DataCounter:
         try:
             counted = self.shards.count(learner.game, is_alone=is_alone)
         except (StorageError, OSError) as error:
-            self.error, why = str(error), f"cannot count new games: {error}"
-            return Decision(waits=(waiting(learner.game, "data", why, is_stuck=True),))
+            self.error, reason = str(error), f"cannot count new games: {error}"
+            return Decision(waits=(waiting(learner.game, "data", reason, is_stuck=True),))
         if counted is None:
             self.error = f"{folder} is still being scanned"
             return Decision()
@@ -123,16 +123,16 @@ class DataCounter:
         known = learner.data.get(node, DataCount())
         indexed, count = count, _add_counts(count, self._unindexed.get(learner.game, DataCount()))
         if count.games < known.games and pending:
-            why = f"{pending} shards will be counted once another node has verified a copy"
-            return Decision(waits=(waiting(learner.game, "data", why),))
+            reason = f"{pending} shards will be counted once another node has verified a copy"
+            return Decision(waits=(waiting(learner.game, "data", reason),))
         if count.games < known.games:
             if counted.is_complete and self.counts_own_games(state):
                 self._unindexed[learner.game] = _add_counts(known, indexed, sign=-1)
-            why = (
+            reason = (
                 f"the shard index has {indexed.games} games, but {known.games} were counted before: new games will "
                 "be added to the earlier count"
             )
-            return Decision(waits=(waiting(learner.game, "data", why),))
+            return Decision(waits=(waiting(learner.game, "data", reason),))
         if count.games == known.games:
             return Decision()
         return Decision((CountData(game=learner.game, node=node, count=count),))

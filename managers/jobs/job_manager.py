@@ -257,7 +257,7 @@ class JobManager:
     @property
     def device_mismatch(self) -> str:
         """Which job computes elsewhere than on the device that it was granted, and what to do; "" when none does."""
-        found = (f"job {name}: {why}" for name, it in self._running.items() if (why := it.device_mismatch))
+        found = (f"job {name}: {reason}" for name, it in self._running.items() if (reason := it.device_mismatch))
         return next(found, "")
 
     def usage(self) -> dict[str, Usage]:
@@ -359,10 +359,10 @@ class JobManager:
             waited_s += 1.0
         return tasks
 
-    def _stop(self, running: ActiveJob, why: str, group: asyncio.TaskGroup) -> None:
-        if running.stopping and (why != self.pause or why == running.stopping):
+    def _stop(self, running: ActiveJob, reason: str, group: asyncio.TaskGroup) -> None:
+        if running.stopping and (reason != self.pause or reason == running.stopping):
             return  # only a pause stops it a second time, with a shorter deadline
-        running.stopping = why
+        running.stopping = reason
         if running.fetching is not None:
             running.fetching.cancel()
         if running.child is not None:

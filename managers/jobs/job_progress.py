@@ -10,7 +10,7 @@ from managers.state.record import StateRecord
 from managers.state.tasks import Share
 
 NUMBER_MAX = 1e15  # larger values in reports are ignored
-WORDS_MAX = 200  # characters
+TEXT_CHARS_MAX = 200  # characters
 QUIET_SHARE = 0.25  # share of the hang timeout after which a job's progress text mentions its silence
 SILENT_S_MAX = 1e9
 GAUGE_MAX = 1e8  # of any number in a gauge; as seconds, three years
@@ -40,7 +40,7 @@ class JobGauge(StateRecord):
 class JobProgress(StateRecord):
     """The progress of a job, as its node reports it to the others."""
 
-    progress: Annotated[str, Field(max_length=WORDS_MAX)] = ""
+    progress: Annotated[str, Field(max_length=TEXT_CHARS_MAX)] = ""
     silent_s: Annotated[float, Field(ge=0, le=SILENT_S_MAX)] | None = None  # since its last sign of work
     # Older nodes refuse this field, so it is sent only to those that ask for it (p2p/membership/heartbeat.py)
     gauge: JobGauge | None = Field(default=None, exclude_if=lambda it: it is None)
@@ -54,7 +54,7 @@ def progress_of(
     parts = [progress_text(kind, report) if compiled is None else compiling_text(compiled)]
     if silent_s is not None and silent_s > QUIET_SHARE * hang_s:
         parts.append(f"no activity for {silent_s:.0f} s; the job will be stopped after {hang_s:.0f} s")
-    text = one_line("; ".join(part for part in parts if part), WORDS_MAX)
+    text = one_line("; ".join(part for part in parts if part), TEXT_CHARS_MAX)
     silent_s = None if silent_s is None else min(max(0.0, silent_s), SILENT_S_MAX)
     return JobProgress(progress=text, silent_s=silent_s, gauge=gauge)
 

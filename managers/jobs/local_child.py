@@ -80,10 +80,10 @@ class LocalChild:
         """Memory and CPU time, as last sampled, and the time without a sign of work."""
         return Usage(self._load.rss_bytes, self._load.cpu_s, self._activity.silent_s(self._monotonic()))
 
-    async def end(self, cause: EndCause, why: str, grace_s: float) -> None:
+    async def end(self, cause: EndCause, reason: str, grace_s: float) -> None:
         """Stop the job's processes; the first cause that was given is the one in the job's Ending."""
         if not self.ending:
-            self._end_cause = cause, why
+            self._end_cause = cause, reason
         for number, wait_s in ((signal.SIGTERM, grace_s), (signal.SIGKILL, REAP_S)):
             if wait_s > 0:
                 self.group.signal(number)

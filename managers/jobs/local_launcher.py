@@ -262,8 +262,8 @@ class LocalLauncher:
             return
         usage, max_bytes, hang_s = child.usage(), child.request.memory_bytes_max, self._get_hang_s()
         if max_bytes is not None and usage.rss_bytes > max_bytes:
-            why = too_large(child.request.kind, usage.rss_bytes, max_bytes)
-            self._tasks.create_task(child.end(EndCause.MEMORY, why, 0.0))
+            reason = too_large(child.request.kind, usage.rss_bytes, max_bytes)
+            self._tasks.create_task(child.end(EndCause.MEMORY, reason, 0.0))
         elif usage.silent_s > hang_s:
             self._tasks.create_task(child.end(EndCause.HANG, too_silent(hang_s), self._settings.stop_s))
 

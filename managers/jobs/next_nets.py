@@ -90,8 +90,8 @@ class NextNets:
             self._failed.pop(game, None)
         except (RingriftError, TimeoutError) as error:
             if self._failed.get(game, ("",))[0] != net:
-                why = str(error) or f"it did not arrive within {FETCH_S:g} s"
-                logger.warning("selfplay of %s cannot continue with net %s yet: %s", game, net[:16], why)
+                reason = str(error) or f"it did not arrive within {FETCH_S:g} s"
+                logger.warning("selfplay of %s cannot continue with net %s yet: %s", game, net[:16], reason)
             self._failed[game] = (net, asyncio.get_running_loop().time() + RETRY_S)
         finally:
             del self._tasks[game]

@@ -156,9 +156,9 @@ class OwnSelfplay:
         with suppress(OSError):
             await asyncio.to_thread(shutil.rmtree, self._host.folder.job(name))
 
-    def _failed(self, name: str, why: str) -> None:
+    def _failed(self, name: str, reason: str) -> None:
         self._failed_s = self._monotonic()
-        logger.warning("%s: %s", name, why)
+        logger.warning("%s: %s", name, reason)
 
     def _sweep(self) -> None:
         """Remove the folders of earlier sessions, whose processes have been ended already."""

@@ -151,16 +151,16 @@ class PlayProcess:
                 status, size = map(int, header.split())
                 content = await reader.readexactly(size)
             except (ValueError, asyncio.IncompleteReadError, ConnectionError):
-                why = f"the game server failed, and games in progress are lost; see {self._log}"
-                raise StorageError(why) from None
+                reason = f"the game server failed, and games in progress are lost; see {self._log}"
+                raise StorageError(reason) from None
             self._responded_at = time.monotonic()
             response = self._pending.popleft().response
             if not response.done():  # the one who asked may have gone
                 response.set_result(PlayResponse(status, content))
 
-    def _fail(self, why: str) -> None:
-        logger.warning("PLAY: %s", why)
+    def _fail(self, reason: str) -> None:
+        logger.warning("PLAY: %s", reason)
         while self._pending:
             response = self._pending.popleft().response
             if not response.done():
-                response.set_exception(StorageError(why))
+                response.set_exception(StorageError(reason))

@@ -67,10 +67,10 @@ class ProcessGroup:
                 process_group=0,  # in a session of its own, nice would have no effect (ringrift_core/priority.py)
             )
         except OSError as error:
-            why = f"{arguments[0]}: cannot be started ({error.strerror}); run fewer jobs here"
+            reason = f"{arguments[0]}: cannot be started ({error.strerror}); run fewer jobs here"
             if error.errno == errno.ENOMEM:
-                raise LaunchMemoryError(f"out of memory: {why}") from error
-            raise LaunchError(why) from error
+                raise LaunchMemoryError(f"out of memory: {reason}") from error
+            raise LaunchError(reason) from error
         assert self._popen.stdout is not None and self._popen.stderr is not None  # noqa: PT018
         self.pid = self._popen.pid
         self.stdout, self.stderr = self._popen.stdout, self._popen.stderr

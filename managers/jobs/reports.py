@@ -90,8 +90,8 @@ class ReportLines:
         else:
             plain = {name: it for name, it in report.items() if name != "event" and isinstance(it, str | int | float)}
             text = ", ".join(str(it) if name == event else f"{name} {it}" for name, it in plain.items())
-        words = f"{event}: {text}" if text else event
-        return f"{at:%Y-%m-%d %H:%M:%S} {one_line(words)}\n".encode()
+        message = f"{event}: {text}" if text else event
+        return f"{at:%Y-%m-%d %H:%M:%S} {one_line(message)}\n".encode()
 
 
 class ActivityTracker:

@@ -48,20 +48,20 @@ class SlurmError(Exception):
     """A command of Slurm has failed."""
 
 
-def called(*words: str) -> str:
+def called(*args: str) -> str:
     """The output of a command of Slurm."""
     try:
-        done = subprocess.run(words, capture_output=True, text=True, timeout=CALL_S, check=False)  # noqa: S603
+        done = subprocess.run(args, capture_output=True, text=True, timeout=CALL_S, check=False)  # noqa: S603
     except FileNotFoundError:
-        raise SlurmError(NOT_INSTALLED.format(program=words[0])) from None
+        raise SlurmError(NOT_INSTALLED.format(program=args[0])) from None
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise SlurmError(f"{words[0]}: {error}") from None
+        raise SlurmError(f"{args[0]}: {error}") from None
     if done.returncode != 0:
-        raise SlurmError(f"{words[0]}: {done.stderr.strip() or done.returncode}")
+        raise SlurmError(f"{args[0]}: {done.stderr.strip() or done.returncode}")
     return done.stdout.strip()
 
 
-def why_unusable() -> str:
+def slurm_unavailable_reason() -> str:
     """Why no job can be submitted on this machine; "" if the commands exist and the controller responds."""
     try:
         called("sbatch", "--version")
@@ -88,10 +88,10 @@ class SlurmJob:
     def submit(self) -> None:
         """Put it into the queue, once no earlier attempt is left there."""
         called("scancel", f"--user={os.getuid()}", f"--name={self._name}")
-        words = [f"--job-name={self._name}", "--parsable", "--export=PATH,HOME", "--open-mode=append"]
-        words += [f"--cpus-per-task={self._cores}", f"--output={self.files.errors}", f"--chdir={self._folder}"]
-        words += [*self._options, "--no-requeue"]  # the last option wins
-        self.id = called("sbatch", *words, str(self.files.script)).partition(";")[0]
+        args = [f"--job-name={self._name}", "--parsable", "--export=PATH,HOME", "--open-mode=append"]
+        args += [f"--cpus-per-task={self._cores}", f"--output={self.files.errors}", f"--chdir={self._folder}"]
+        args += [*self._options, "--no-requeue"]  # the last option wins
+        self.id = called("sbatch", *args, str(self.files.script)).partition(";")[0]
 
     @property
     def state(self) -> str:
@@ -178,10 +178,10 @@ def report_end(state: str) -> int:
     """Report that Slurm ended the job in this state without a result; returns the exit code."""
     if state == OUT_OF_MEMORY:  # on a new line, because the job may have been killed in the middle of one
         print(f"\n{json.dumps({'event': OUT_OF_MEMORY_EVENT})}", flush=True)  # noqa: T201
-    return failed(why_ended(state))
+    return failed(describe_end_state(state))
 
 
-def why_ended(state: str) -> str:
+def describe_end_state(state: str) -> str:
     """The reason for a job that has ended without a result."""
     if state == OUT_OF_MEMORY:
         return "out of memory: Slurm stopped the job; request more memory in slurm.options (--mem)"

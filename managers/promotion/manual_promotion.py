@@ -171,8 +171,8 @@ class ManualPromotion:
             return None  # the leader before this one was lost when it had only added the net
         if ticket.result is not None:
             return self._once_installed(ticket, ticket.result, learner)
-        if net.status is NetStatus.PASSED and (why := self._controller.refused.get(net.gauntlet or "")) is not None:
-            return _refused(ticket, net.sha256, why)
+        if net.status is NetStatus.PASSED and (reason := self._controller.refused.get(net.gauntlet or "")) is not None:
+            return _refused(ticket, net.sha256, reason)
         return ticket if net.status is NetStatus.CANDIDATE or self._controller.is_requested(state, net) else None
 
     async def run(self, beat: Beat) -> None:
@@ -195,9 +195,9 @@ class ManualPromotion:
                 is_wanted = (
                     self._here.get(ticket.number) is ticket
                 )  # not after an election, or a forced one for the net
-                why = await self._propose(ticket.request, net) if is_wanted else ""
-            if why:
-                refused = _refused(ticket, net.sha256, why)
+                reason = await self._propose(ticket.request, net) if is_wanted else ""
+            if reason:
+                refused = _refused(ticket, net.sha256, reason)
         except RingriftError as error:
             refused = ticket.model_copy(update={"progress": Progress.DONE, "error": shortened(str(error))})
         finally:
@@ -237,8 +237,8 @@ class ManualPromotion:
         if not request.force and net.sha256 in learner.blocked:
             return f"{short} is blocked ({learner.blocked[net.sha256]}); only a forced promotion can make it champion"
         if request.force or settings.promotion.skip_gauntlet:
-            why, present = request.reason if request.force else SKIPPED, present_state(learner)
-            forced = PromotionPolicy().force(request.key, net.sha256, net.rules_digest, present, why)
+            reason, present = request.reason if request.force else SKIPPED, present_state(learner)
+            forced = PromotionPolicy().force(request.key, net.sha256, net.rules_digest, present, reason)
             if not forced.promoted:
                 return forced.reason
             return Promote(
@@ -279,6 +279,6 @@ class ManualPromotion:
         return ticket.model_copy(update={"result": result.model_copy(update=where)})
 
 
-def _refused(ticket: Ticket, sha256: str, why: str) -> Ticket:
-    result = PromotionResult(game=str(ticket.request.key), promoted=False, sha256=sha256, failure_reason=why)
+def _refused(ticket: Ticket, sha256: str, reason: str) -> Ticket:
+    result = PromotionResult(game=str(ticket.request.key), promoted=False, sha256=sha256, failure_reason=reason)
     return ticket.model_copy(update={"progress": Progress.DONE, "result": result})

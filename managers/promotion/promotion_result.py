@@ -85,10 +85,10 @@ def result_of(state: ClusterState, learner: Learner, net: NetRecord) -> Promotio
     reign = next((it for it in reversed(learner.reigns) if it.sha256 == net.sha256), None)
     if net.status is not NetStatus.PROMOTED or reign is None:
         has_changed = net.status is NetStatus.PASSED and net.against != learner.champion
-        why = (
+        reason = (
             "the champion changed during the gauntlet; request the promotion again" if has_changed else net_reason(net)
         )
-        changes: dict[str, object] = {"promoted": False, "replaces": net.against, "failure_reason": why}
+        changes: dict[str, object] = {"promoted": False, "replaces": net.against, "failure_reason": reason}
     else:
         how = "manual" if reign.kind == "manual" else "gate"
         changes = {"promoted": True, "replaces": reign.replaced, "how": how}

@@ -28,7 +28,7 @@ def list_unrated(folder: NodeFolder, state: ClusterState, guests: Collection[str
             found[job.game] |= dict.fromkeys(_matches_of(job, folder), job.node)
     for game in state.learners:
         listed = read_unrated(folder.results(game))
-        kept = {stem: why for stem, why in listed.items() if why == REFUTED or why in guests}
+        kept = {stem: reason for stem, reason in listed.items() if reason == REFUTED or reason in guests}
         if (unrated := found[game] | kept) != listed:
             write_unrated(folder.results(game), unrated)
 

@@ -45,47 +45,47 @@ class AutoScaling:
     def growth(self, ledger: Ledger, cluster: ClusterView, now: float) -> tuple[int, str]:
         """How many machines to rent now at most, and why not more; call it once for each check."""
         had_work, self._had_work = self._had_work, bool(cluster.work)
-        count, why = self.headroom(ledger, cluster, now)
+        count, message = self.headroom(ledger, cluster, now)
         if count and not had_work and ledger.rentals:
             return 0, "additional machines would have been idle at the last check"
-        return min(self._settings.nodes_per_check, count), why
+        return min(self._settings.nodes_per_check, count), message
 
     def headroom(self, ledger: Ledger, cluster: ClusterView, now: float) -> tuple[int, str]:
         """How many more machines are allowed and useful; if none, why."""
         plan, count, useful = ledger.plan, len(ledger.rentals), useful_machines(ledger, cluster)
         if ledger.end_all_at:
-            why = "all machines are being shut down"
+            message = "all machines are being shut down"
         elif not plan.machines:
-            why = "no machines are wanted"
+            message = "no machines are wanted"
         elif cluster.join_problem:
-            why = cluster.join_problem
+            message = cluster.join_problem
         elif 0 < plan.budget_dollars <= ledger.exhausted_budget:
-            why = "the budget is used up, except for its reserve; raise it to continue"
+            message = "the budget is used up, except for its reserve; raise it to continue"
         elif not cluster.work:
-            why = ": ".join(filter(None, ("additional machines would be idle", cluster.limit_reason)))
+            message = ": ".join(filter(None, ("additional machines would be idle", cluster.limit_reason)))
         elif now < ledger.trusted_from:
-            why = (
+            message = (
                 f"another node may have just rented machines; waiting up to {ledger.trusted_from - now:.0f} s for "
                 "the providers to list them"
             )
         elif pause := _pause(ledger, now):
-            why = pause
+            message = pause
         elif count >= plan.max_nodes:
-            why = f"limit reached: {count} machines are rented (maximum {plan.max_nodes})"
+            message = f"limit reached: {count} machines are rented (maximum {plan.max_nodes})"
         elif count >= useful:
-            why = f"only {useful} of {plan.max_nodes} machines are useful now: {cluster.limit_reason}"
+            message = f"only {useful} of {plan.max_nodes} machines are useful now: {cluster.limit_reason}"
         elif max(ledger.failed_starts, ledger.useless) < FAILURES:
             return useful - count, ""
         elif (probes := PROBES - len(_rented_since_failure(ledger))) > 0:
             return min(probes, useful - count), ""
         else:
-            why = f"several machines in a row have failed; waiting to see whether the next {PROBES} work"
-        return 0, why
+            message = f"several machines in a row have failed; waiting to see whether the next {PROBES} work"
+        return 0, message
 
     def best(self, ledger: Ledger, choices: Iterable["Choice"], now: float) -> tuple["Choice | None", str]:
         """The best choice that the plan allows; if there is none, why the best one is not allowed."""
-        selected, why = self.select(ledger, choices, 1, now)
-        return next(iter(selected), None), why
+        selected, message = self.select(ledger, choices, 1, now)
+        return next(iter(selected), None), message
 
     def foreseen(self, ledger: Ledger, choices: Iterable["Choice"], count: int, now: float) -> list["Choice"]:
         """What would be rented if there were a budget."""
@@ -96,8 +96,10 @@ class AutoScaling:
         selected, totals, reason = list["Choice"](), _Totals(ledger), ""
         for choice in ranked(ledger, choices):
             for _ in range(min(count - len(selected), count if choice.offer.is_pool else 1)):
-                if why := _offer_rejection(ledger, choice, now) or self._plan_violation(ledger.plan, totals, choice):
-                    reason = reason or why
+                if message := _offer_rejection(ledger, choice, now) or self._plan_violation(
+                    ledger.plan, totals, choice
+                ):
+                    reason = reason or message
                     break
                 selected.append(choice)
                 totals.add(choice)

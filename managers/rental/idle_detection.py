@@ -112,14 +112,14 @@ def _started(rental: Rental, settings: RentalSettings, now: float, *, gone: bool
     if rental.heard_at == now:
         return moved(rental, Phase.JOINED, now)
     if rental.status in DEAD:
-        why = f"the provider reported it as {rental.status} before its node joined"
+        reason = f"the provider reported it as {rental.status} before its node joined"
     elif gone:
-        why = "the provider does not list it"
+        reason = "the provider does not list it"
     elif now - rental.since >= MINUTE_S * settings.start_minutes:
-        why = f"its node has not joined within {settings.start_minutes:g} minutes"
+        reason = f"its node has not joined within {settings.start_minutes:g} minutes"
     else:
         return rental
-    return moved(rental, Phase.ENDING, now, why)
+    return moved(rental, Phase.ENDING, now, reason)
 
 
 def _checked(rental: Rental, cluster: ClusterView, settings: RentalSettings, now: float, *, gone: bool) -> Rental:

@@ -116,9 +116,9 @@ def listed(ledger: Ledger, provider: str, machines: Sequence[Machine], requested
     return ledger.model_copy(update={"accounts": {**ledger.accounts, provider: account}})
 
 
-def unlisted(ledger: Ledger, provider: str, why: str) -> Ledger:
+def unlisted(ledger: Ledger, provider: str, reason: str) -> Ledger:
     """The list could not be read, which says nothing about any machine."""
-    account = ledger.account(provider).model_copy(update={"trouble": why})
+    account = ledger.account(provider).model_copy(update={"trouble": reason})
     return ledger.model_copy(update={"accounts": {**ledger.accounts, provider: account}})
 
 
@@ -150,9 +150,11 @@ def _add_costs(rental: Rental, machine_dollars: float, traffic_dollars: float) -
     return rental.model_copy(update=changes)
 
 
-def moved(rental: Rental, phase: Phase, now: float, why: str = "") -> Rental:
+def moved(rental: Rental, phase: Phase, now: float, reason: str = "") -> Rental:
     """The rental at the beginning of a phase; only later lists prove that its machine is gone."""
-    return rental.model_copy(update={"phase": phase, "since": now, "why": why, "may_return": False, "absent_at": 0.0})
+    return rental.model_copy(
+        update={"phase": phase, "since": now, "why": reason, "may_return": False, "absent_at": 0.0}
+    )
 
 
 def is_gone(rental: Rental, account: Account, proof_s: float) -> bool:

@@ -68,11 +68,11 @@ def _is_too_expensive(rental: Rental) -> bool:
     return 0 < rental.dollars_per_hour_max < rental.full_rate
 
 
-def _send_away(ledger: Ledger, rentals: list[Rental], now: float, why: str) -> Ledger:
+def _send_away(ledger: Ledger, rentals: list[Rental], now: float, reason: str) -> Ledger:
     """Drain machines that work, and end those that have not begun."""
     ends = {Phase.JOINED: Phase.DRAINING, Phase.STARTING: Phase.ENDING}
-    return ledger.having(*(moved(it, ends[it.phase], now, why) for it in rentals if it.phase in ends))
+    return ledger.having(*(moved(it, ends[it.phase], now, reason) for it in rentals if it.phase in ends))
 
 
-def _end(ledger: Ledger, now: float, why: str) -> Ledger:
-    return ledger.having(*(moved(it, Phase.ENDING, now, why) for it in ledger.rentals.values() if it.phase in ALIVE))
+def _end(ledger: Ledger, now: float, reason: str) -> Ledger:
+    return ledger.having(*(moved(it, Phase.ENDING, now, reason) for it in ledger.rentals.values() if it.phase in ALIVE))

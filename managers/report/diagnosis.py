@@ -167,7 +167,7 @@ def _machines(status: Status) -> Iterator[Condition]:
 
 
 def _idle_reasons(status: Status) -> str:
-    return join_reasons([f"{node}: {why}" for node, why in idle_machines(status).items()])
+    return join_reasons([f"{node}: {reason}" for node, reason in idle_machines(status).items()])
 
 
 def _services(status: Status) -> Iterator[Condition]:

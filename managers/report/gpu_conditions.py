@@ -49,7 +49,7 @@ def _degraded(node: str, subject: str, message: str) -> Condition:
     return Condition(type=ConditionType.GPU_DEGRADED, message=message, remedy=remedy, node=node, subject=subject)
 
 
-def gpu_words(gpu: GpuReport) -> str:
+def describe_gpu(gpu: GpuReport) -> str:
     """A short text about a GPU; figures that its driver does not give are "unknown"."""
     if gpu.trouble:
         return f"GPU {gpu.index} {gpu.name}: {gpu.trouble}"
@@ -80,15 +80,15 @@ def _idle(node: str, idle: list[GpuReport], beside: Job | None, queued: Job | No
     does = "is running on CPU cores there" if job is beside else "is waiting"
     free_bytes = max((device.memory_free_bytes or 0 for device in idle), default=0)
     if all(it.memory_free_bytes is not None for it in idle) and free_bytes < needed_bytes(job.process_kind):
-        why = (
+        reason = (
             f"only {free_bytes / GB:.1f} GB of its memory is free: stop other programs that use it (nvidia-smi "
             "lists them)"
         )
     elif job is beside:
-        why = (
+        reason = (
             "the GPU had failed or was in use when the job started; the next job will use it. See the node's log "
             "for the failure"
         )
     else:
-        why = f"`ringrift-p2p jobs {job.id}` shows what it is waiting for"
-    return f"GPU {names} of {node} is idle while {job.id} {does}; {why}"
+        reason = f"`ringrift-p2p jobs {job.id}` shows what it is waiting for"
+    return f"GPU {names} of {node} is idle while {job.id} {does}; {reason}"

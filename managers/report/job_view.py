@@ -99,16 +99,16 @@ def job_detail(job: Job, work: JobActivity | None, around: Surroundings, entries
         spec=job.task.model_dump(mode="json"),
         outcome=None if job.outcome is None else job.outcome.model_dump(mode="json"),
         history=tuple(of_it[-HISTORY_MAX:]),
-        why=why_of(job, around),
+        why=explain_job_status(job, around),
         cause=job.cause,
     )
 
 
-def why_of(job: Job, around: Surroundings) -> str:
+def explain_job_status(job: Job, around: Surroundings) -> str:
     """Why a job has its present status."""
     match job.status:
         case JobStatus.QUEUED:
-            return _why_queued(job, around)
+            return _explain_queued(job, around)
         case JobStatus.LEASED:
             return f"assigned to {job.node}, not confirmed yet"
         case JobStatus.RUNNING:
@@ -152,7 +152,7 @@ def after_cancelling(job: Job) -> str:
             return "the cluster may start another one"
 
 
-def _why_queued(job: Job, around: Surroundings) -> str:
+def _explain_queued(job: Job, around: Surroundings) -> str:
     """Why a job is still queued: as in the waits of the status, but with the reason of every node."""
     state, now, settings = around.state, around.now, around.settings
     if state.halt is not None:

@@ -82,8 +82,8 @@ class CauseFinder:
         self._beside = neighbours(state.members, machines)
         self._callers: dict[str, list[tuple[str, str]]] = defaultdict(list)  # by node: who cannot call it, and why
         for caller, machine in machines.items():
-            for node, why in machine.unreached.items():
-                self._callers[node].append((caller, why))
+            for node, detail in machine.unreached.items():
+                self._callers[node].append((caller, detail))
         self.shares = {node: self._share(member) for node, member in state.members.items()}
 
     def hardware(self, row: NodeRow) -> str:
@@ -169,17 +169,17 @@ class CauseFinder:
         reason = "NoJobs"
         selfplay = next((it for it in self._place.waits if it.subject == "selfplay"), None)
         if state.halt is not None:
-            why = f"the cluster was halted by {state.halt.by}: {state.halt.reason}"
+            detail = f"the cluster was halted by {state.halt.by}: {state.halt.reason}"
             reason, since = ConditionType.HALTED.value, state.halt.at
         elif selfplay is not None:
-            why = f"selfplay of {selfplay.game} is paused: {selfplay.message}"
+            detail = f"selfplay of {selfplay.game} is paused: {selfplay.message}"
         elif self._queued:
-            why = f"{counted(self._queued, 'job')} waiting, but none can run on this machine"
+            detail = f"{counted(self._queued, 'job')} waiting, but none can run on this machine"
         else:
-            why = "the queue is empty"
+            detail = "the queue is empty"
         yield Condition(
             type=ConditionType.NODE_IDLE,
-            message=f"no work is available: {had}; {why}",
+            message=f"no work is available: {had}; {detail}",
             value=idle,
             since=since,
             reason=reason,

@@ -168,7 +168,7 @@ def _check_compute(view: Connectivity, down: Mapping[str, Absence]) -> Iterator[
         failed[node] = "down" if node in down else view.unschedulable[node]
     if failed:
         reason, severity = "WorkersFailed", Severity.CRITICAL
-        remedy = f"Check {listed([f'{node} ({why})' for node, why in failed.items()])}."
+        remedy = f"Check {listed([f'{node} ({cause})' for node, cause in failed.items()])}."
     elif workers:
         reason, severity = "Drained", Severity.INFO
         remedy = "All workers are drained or paused. Run `ringrift-p2p nodes resume NODE`, or add a machine."

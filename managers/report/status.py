@@ -150,10 +150,10 @@ def work_of(pipeline: Pipeline) -> Mapping[str, JobActivity]:
     """The running jobs of all nodes, as far as this node knows."""
     usage, running = pipeline.node.jobs.usage(), pipeline.node.jobs.running
     return {
-        name: JobActivity(dict(it.progress), usage.get(name), word, it.gpus, it.device)
+        name: JobActivity(dict(it.progress), usage.get(name), progress, it.gpus, it.device)
         if (it := running.get(name)) is not None
-        else JobActivity(job_progress=word)
-        for name, word in pipeline.node.membership.job_progress(pipeline.consensus.state).items()
+        else JobActivity(job_progress=progress)
+        for name, progress in pipeline.node.membership.job_progress(pipeline.consensus.state).items()
     }
 
 

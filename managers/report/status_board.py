@@ -272,7 +272,7 @@ def ailing_nodes(silent: Mapping[str, str], unfit: Mapping[str, str]) -> tuple[s
     """The nodes that are silent or get no jobs, each with the reason and what to do."""
     remedy = "restart it, or remove it from the cluster (ringrift-p2p nodes remove)"
     found = {**{node: f"{how}: {remedy}" for node, how in silent.items()}, **unfit}
-    return tuple(f"{node}: {why}" for node, why in sorted(found.items())[:AILING_MAX])
+    return tuple(f"{node}: {reason}" for node, reason in sorted(found.items())[:AILING_MAX])
 
 
 def _made(inputs: StatusInputs) -> tuple[Status, bytes, tuple[Condition, ...]]:

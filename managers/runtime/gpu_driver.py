@@ -32,7 +32,7 @@ def upgraded(library: str, root: Path = SLASH) -> str:
     )
 
 
-def why_unusable(root: Path = SLASH) -> str:
+def explain_unusable_gpus(root: Path = SLASH) -> str:
     """Why no GPU can be used where NVML finds no driver; "" if the machine has no NVIDIA GPU."""
     known = minors(root)
     if known:
@@ -58,7 +58,7 @@ def missing_files(root: Path, known: Sequence[int]) -> str:
     return _not_given(len(known)) if _is_container(root) else _not_made(known)
 
 
-def why_cuda_fails(root: Path = SLASH) -> str:
+def explain_cuda_failure(root: Path = SLASH) -> str:
     """Why new processes cannot compute on GPUs that NVML still shows; "" if no reason is known."""
     running, library = running_version(root), installed_version(root)
     if running and library and running != library:  # this process loaded the library before the upgrade

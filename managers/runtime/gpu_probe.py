@@ -18,7 +18,7 @@ from typing import Any, Protocol
 import pynvml
 
 from config.environment import visible_gpus
-from managers.runtime.gpu_driver import upgraded, why_cuda_fails, why_unusable
+from managers.runtime.gpu_driver import explain_cuda_failure, explain_unusable_gpus, upgraded
 from ringrift_core.cgroups import SLASH
 
 GPUS_MAX = 64  # of one machine; further ones are ignored
@@ -149,22 +149,22 @@ class GpuProbe:
         try:
             devices = self._devices()
             if self._monotonic() >= self._files_at:
-                self._cuda_problem, self._files_at = why_cuda_fails(self._root), self._monotonic() + RETRY_S
+                self._cuda_problem, self._files_at = explain_cuda_failure(self._root), self._monotonic() + RETRY_S
             programs = self._programs(devices) if self._with_programs else ()
             self._found = Gpus(devices, self._cuda_problem if devices else "", programs)
         except FAILURES as error:
             self._reset()
-            self._found = Gpus(trouble=self._why(error))
+            self._found = Gpus(trouble=self._explain_error(error))
             self._retry_at = self._monotonic() + RETRY_S
 
-    def _why(self, error: Exception) -> str:
+    def _explain_error(self, error: Exception) -> str:
         """Why no GPUs are available; "" if none are expected."""
         if self.visible is not None and not self.visible.strip():  # the user wants none
             return ""
         value = error.value if isinstance(error, pynvml.NVMLError) else None
         if value == pynvml.NVML_ERROR_LIB_RM_VERSION_MISMATCH:
             return upgraded(self._library_version(), self._root)
-        return why_unusable(self._root) or ("" if value in NO_DRIVER else f"NVML: {error}")
+        return explain_unusable_gpus(self._root) or ("" if value in NO_DRIVER else f"NVML: {error}")
 
     def _library_version(self) -> str:
         """The version of the installed driver, such as 550.107.02; "" if its library does not tell."""

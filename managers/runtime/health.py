@@ -24,8 +24,8 @@ class Health(StateRecord):
     def summary(self) -> str:
         """The health in one line."""
         causes = "; ".join(self.reasons or self.degraded)
-        word = "degraded" if self.degraded and self.status != "failing" else self.status
-        return f"{word}: {causes}" if causes else word
+        label = "degraded" if self.degraded and self.status != "failing" else self.status
+        return f"{label}: {causes}" if causes else label
 
 
 def health_of(

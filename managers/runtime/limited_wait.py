@@ -24,8 +24,8 @@ async def wait_while_possible(work: Coroutine[None, None, T], why_impossible: Ca
             await asyncio.wait({working}, timeout=min(pause_s, max(0.0, left_s)))
             if working.done():
                 return working.result()
-            if (why := why_impossible()) or loop.time() >= end_s:
-                raise TimeoutError(why or f"no answer in {limit_s:g} s")
+            if (reason := why_impossible()) or loop.time() >= end_s:
+                raise TimeoutError(reason or f"no answer in {limit_s:g} s")
             pause_s = CHECK_S
     finally:
         working.cancel()

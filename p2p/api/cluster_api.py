@@ -80,13 +80,13 @@ def game_of(request: web.Request) -> str | None:
     return None if text is None else str(ConfigKey.parse_typed(text))
 
 
-def one_of(request: web.Request, name: str, words: tuple[str, ...]) -> str | None:
-    """A query parameter, None if it is absent; RequestError if it is not one of `words`."""
+def one_of(request: web.Request, name: str, choices: tuple[str, ...]) -> str | None:
+    """A query parameter, None if it is absent; RequestError if it is not one of `choices`."""
     if (text := get_query(request, name)) is None:
         return None
-    if (word := match_choice(text, words)) is None:
-        raise RequestError(f"query parameter {name} is {text[:40]!r}; use one of {', '.join(words)}")
-    return word
+    if (choice := match_choice(text, choices)) is None:
+        raise RequestError(f"query parameter {name} is {text[:40]!r}; use one of {', '.join(choices)}")
+    return choice
 
 
 def digits_of(text: str) -> str:

@@ -69,20 +69,20 @@ def wanted_by(request: web.Request) -> EventFilter:
 
 def weights_of(request: web.Request) -> frozenset[Weight]:
     """The weights in a query; an empty set means all. RequestError for an unknown one."""
-    words = [word.lower() for word in words_of(request, "weight")]
-    if unknown := sorted(set(words) - set(get_args(Weight))):
+    values = [value.lower() for value in parse_list_param(request, "weight")]
+    if unknown := sorted(set(values) - set(get_args(Weight))):
         raise RequestError(f"unknown weight {unknown[0][:20]!r}; use one or more of {', '.join(get_args(Weight))}")
-    return frozenset(weight for weight in get_args(Weight) if weight in words)
+    return frozenset(weight for weight in get_args(Weight) if weight in values)
 
 
-def words_of(request: web.Request, name: str) -> list[str]:
+def parse_list_param(request: web.Request, name: str) -> list[str]:
     """The words of a query parameter, which are separated by commas."""
-    return [word.strip() for word in (get_query(request, name) or "").split(",") if word.strip()]
+    return [value.strip() for value in (get_query(request, name) or "").split(",") if value.strip()]
 
 
 def types_of(request: web.Request) -> frozenset[EventType]:
     """The event types in the query; an empty set means all. RulesError for an unknown type, with similar names."""
-    names = words_of(request, "types")
+    names = parse_list_param(request, "types")
     if len(names) > TYPES_MAX:
         raise RequestError(f"at most {TYPES_MAX} event types can be requested at once")
     return frozenset(parse_event_type(name) for name in names)

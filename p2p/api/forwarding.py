@@ -162,25 +162,27 @@ class Forwarder:
         )
         try:
             return await wait_while_possible(
-                self._send_request(call, address), lambda: self._why_useless(leader), RESPONSE_S
+                self._send_request(call, address), lambda: self._give_up_reason(leader), RESPONSE_S
             )
         except aiohttp.ClientConnectorError as error:
-            why = f"{one_line(str(error))}{_also(self._local.consensus.write_problem)}"
-            text = f"the leader {leader.node} at {address} cannot be reached: {why}"
+            reason = f"{one_line(str(error))}{_also(self._local.consensus.write_problem)}"
+            text = f"the leader {leader.node} at {address} cannot be reached: {reason}"
             raise RequestError(text, 503, code="leader_unreachable") from error
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
-            why = one_line(str(error)) or f"no answer in {RESPONSE_S:g} s"
-            text = f"the leader {leader.node} did not respond ({why}); the request may or may not have been carried out"
+            reason = one_line(str(error)) or f"no answer in {RESPONSE_S:g} s"
+            text = (
+                f"the leader {leader.node} did not respond ({reason}); the request may or may not have been carried out"
+            )
             raise RequestError(text, 503, code="leader_unreachable") from error
         finally:
             doubting.cancel()
 
-    def _why_useless(self, leader: Member) -> str:
+    def _give_up_reason(self, leader: Member) -> str:
         """Why it is useless to wait longer for this leader's response; "" if it may still come."""
         present = self._voters.leader
         if present is not None and present.node != leader.node:
             return f"{present.node} is now the leader"
-        return self._voters.why_nobody_can_write
+        return self._voters.cluster_write_problem
 
     async def _send_request(self, call: "_ForwardedRequest", address: str) -> HttpResponse:
         return await self._http.request(
@@ -232,7 +234,7 @@ def _no_token(node: str) -> str:
     return f"{node} has no token for the leader"
 
 
-def _not_leader(leader: Member, why: str) -> RequestError:
+def _not_leader(leader: Member, reason: str) -> RequestError:
     where = leader.addresses[0] if leader.addresses else ""
-    text = f"{leader.node} is the leader, at {where}; {why}: {ADVICE}"
+    text = f"{leader.node} is the leader, at {where}; {reason}: {ADVICE}"
     return RequestError(text, 409, {"leader": leader.node, "address": where}, code="not_leader")

@@ -30,15 +30,15 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
             raise RequestError(f"another process is running as {node}, with a copy of its data folder", 409, code=TWIN)
         if known:
             membership.hear_report(node, report, at)
-        word = trim_summary(membership.summary(state, at), node, len(state.members), is_guest=state.is_guest(node))
+        summary = trim_summary(membership.summary(state, at), node, len(state.members), is_guest=state.is_guest(node))
         wants_gauges, is_extended = GAUGES in request.query, EXTENDED_QUERY in request.query
         if not is_extended:
-            word = word.model_copy(update={"unfit_reasons": {}})
+            summary = summary.model_copy(update={"unfit_reasons": {}})
         response = HeartbeatResponse(
             epoch=state.epoch,
             wall=clocks.wall(),
             known=known,
-            word=word,
+            word=summary,
             reads_gauges=wants_gauges,
             reads_extended=is_extended,
         )

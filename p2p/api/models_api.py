@@ -97,7 +97,7 @@ class ModelHistory:
         net = state.learner(game).nets.get(row.sha256)
         stem = None if net is None else net.gauntlet
         if stem is None:
-            raise RequestError(why_no_gate(row), 404)
+            raise RequestError(explain_missing_gauntlet(row), 404)
         with suppress(StorageError):
             return await in_thread(lambda: gate_of_file(self._source.folder, game, stem))
         found_file = self._files.find_by_stem("gauntlet", game, stem) if may_ask else None
@@ -130,7 +130,7 @@ class ModelHistory:
         return {}
 
 
-def why_no_gate(row: ModelRow) -> str:
+def explain_missing_gauntlet(row: ModelRow) -> str:
     """Why a net has no gauntlet result."""
     if row.status == NetStatus.CANDIDATE:
         return "its gauntlet has not finished yet: GET /jobs?kind=gauntlet shows the progress"

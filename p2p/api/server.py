@@ -141,13 +141,13 @@ async def _own_port(
     try:
         listener = await bound(node.host, node.port)
     except OSError as error:
-        why = f"{_address(node.host, node.port)} cannot be used ({why_not_bound(error)})"
+        reason = f"{_address(node.host, node.port)} cannot be used ({describe_bind_error(error)})"
         if must_listen:
             raise StorageError(
-                f"{why}: another node or `ringrift loop` may be using it (check with `ringrift-p2p status`); stop "
+                f"{reason}: another node or `ringrift loop` may be using it (check with `ringrift-p2p status`); stop "
                 "it, or choose another --port (node.port)"
             ) from error
-        note(f"{why}: set node.port; the training loop works without this port")
+        note(f"{reason}: set node.port; the training loop works without this port")
         return None
     allow_many_connections()
     await stack.enter_async_context(_tcp(answering, listener, LIMITS, aliased=False))
@@ -169,7 +169,7 @@ async def _alias(
         listener = await bound(node.host, port)
     except OSError as error:
         note(
-            f"port {port} cannot be used ({why_not_bound(error)}): set node.{name}; the training loop works "
+            f"port {port} cannot be used ({describe_bind_error(error)}): set node.{name}; the training loop works "
             "without this port"
         )
         return None
@@ -211,7 +211,7 @@ async def bound(host: str, port: int) -> socket.socket:
     return socket.create_server(address[:2], family=family, backlog=BACKLOG)
 
 
-def why_not_bound(error: OSError) -> str:
+def describe_bind_error(error: OSError) -> str:
     """A short reason why a socket could not be opened; asyncio and socket sometimes add more to `strerror`."""
     known = os.strerror(error.errno) if error.errno is not None and error.errno > 0 else ""
     return known or error.strerror or str(error) or "it is already in use"

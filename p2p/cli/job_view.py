@@ -7,7 +7,7 @@ from managers.jobs.log_tail_store import LogTail
 from managers.report.job_view import JobDetail
 from managers.report.milestones import span
 from managers.state.line import one_line
-from p2p.cli.node_view import DIGEST_CHARS, MIB, WORDS_CHARS_MAX, format_time
+from p2p.cli.node_view import DIGEST_CHARS, LINE_CHARS_MAX, MIB, format_time
 
 DIGEST = re.compile("[0-9a-f]{64}")
 INDENT = "  "
@@ -101,4 +101,4 @@ def _format_value(value: object) -> str:
             return ", ".join(f"{name} {_format_value(item)}" for name, item in _drop_empty(value).items())
         case _:
             text = str(value)
-            return text[:DIGEST_CHARS] if DIGEST.fullmatch(text) else one_line(text, WORDS_CHARS_MAX)
+            return text[:DIGEST_CHARS] if DIGEST.fullmatch(text) else one_line(text, LINE_CHARS_MAX)

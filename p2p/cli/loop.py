@@ -239,11 +239,11 @@ def print_halt_or_resume(
     """Halt or resume through a node, or in its folder if none runs, and print the result."""
     import json
 
-    changed, why = ordered(settings, name, reason, url)
+    changed, message = ordered(settings, name, reason, url)
     if as_json:
-        typer.echo(json.dumps({"changed": changed, "reason": why}))
+        typer.echo(json.dumps({"changed": changed, "reason": message}))
     else:
-        typer.echo(DONE_MESSAGES[name] if changed else why)
+        typer.echo(DONE_MESSAGES[name] if changed else message)
 
 
 def ordered(settings: "Settings", name: str, reason: str, url: str | None = None) -> tuple[bool, str]:

@@ -23,7 +23,7 @@ MIB = 1 << 20
 PAYLOAD_CHARS_MAX = 200
 LISTED_MAX = 30  # nodes that get a line each
 CAUSES_MAX = 50  # lines; the dashboard has all
-WORDS_CHARS_MAX = 1000  # of a line
+LINE_CHARS_MAX = 1000  # of a line
 USAGE_HEADINGS = ("CPU", "memory", "disk", "GPU")
 NUMBERS = ("cores", *USAGE_HEADINGS)
 
@@ -159,7 +159,7 @@ def voters_lines(response: VotersResponse) -> list[str]:
     term = "" if response.term is None else f"term {response.term}, "
     numbers = f"{term}epoch {response.epoch}, seq {response.seq}, version {response.version}"
     first = f"{leader}, {numbers}, cluster {response.cluster_id or 'none'}, as seen by {response.node_id}"
-    lines = [one_line(first, WORDS_CHARS_MAX)]
+    lines = [one_line(first, LINE_CHARS_MAX)]
     if not response.voters:
         lines.append("single-node cluster: no voting needed")
     if response.trouble:
@@ -204,8 +204,8 @@ def event_line(event: EventRow) -> str:
     if event.type in INCIDENT_TYPES:
         return f"{event.seq} {time} {event.type} {event.text}"
     payload = value_text(dict(event.payload)) if event.payload else ""
-    words = payload if len(payload) <= PAYLOAD_CHARS_MAX else f"{payload[: PAYLOAD_CHARS_MAX - 1]}…"
-    return one_line(f"{event.seq} {time} {event.type} {event.source} {words}", WORDS_CHARS_MAX)
+    text = payload if len(payload) <= PAYLOAD_CHARS_MAX else f"{payload[: PAYLOAD_CHARS_MAX - 1]}…"
+    return one_line(f"{event.seq} {time} {event.type} {event.source} {text}", LINE_CHARS_MAX)
 
 
 def value_text(value: object) -> str:

@@ -36,7 +36,7 @@ def old_names(
             f"{str(name)[:100]!r} is not a documented name; see docs/guide/migration.md for the list"
         )
 
-    def words(row: Documented) -> str:
+    def describe(row: Documented) -> str:
         where = f" ({row.target.partition(':')[0]})" if row.target else ""
         return (
             f"{row.replacement.replace('`', '')}{where}"
@@ -45,15 +45,15 @@ def old_names(
         )
 
     if as_json:
-        rows = [{"name": row.documented_name, "now": row.available, "use": words(row)} for row in found]
+        rows = [{"name": row.documented_name, "now": row.available, "use": describe(row)} for row in found]
         typer.echo(json.dumps({"names": rows}))
         return
     width = max(len(row.documented_name) for row in found)
     for row in found:
-        typer.echo(f"{row.documented_name:<{width}}  {words(row)}")
+        typer.echo(f"{row.documented_name:<{width}}  {describe(row)}")
 
 
-def matches_name(word: str, text: str) -> bool:
+def matches_name(query: str, text: str) -> bool:
     """Whether a string contains a name or a part of it; case, `/` or `.`, and a final `.py` do not matter."""
-    plain = word.strip().lower().replace("/", ".")
+    plain = query.strip().lower().replace("/", ".")
     return bool(plain) and plain.removesuffix(".py") in text.lower().replace("/", ".")

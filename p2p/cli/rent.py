@@ -147,10 +147,10 @@ def show_forecast(loaded: "Loaded", costs: "Costs", *, as_json: bool, to_stderr:
     typer.echo(forecast.model_dump_json() if as_json else "\n".join(forecast_lines(forecast)), err=to_stderr)
 
 
-def warn_of_sleep(loaded: "Loaded", why: str) -> None:
+def warn_of_sleep(loaded: "Loaded", reason: str) -> None:
     """Tell the user to keep the node's machine awake."""
     typer.echo(
-        f"warning: {why}. Keep the node's machine awake: while it sleeps, rented machines are still billed, and they "
+        f"warning: {reason}. Keep the node's machine awake: while it sleeps, rented machines are still billed, and they "
         f"shut down after {loaded.settings.rental.lost_minutes} minutes.",
         err=True,
     )

@@ -119,7 +119,7 @@ def refuse_taken(plans: "tuple[NodePlan, ...]") -> None:
     """RingriftError if a port that a node needs is not free."""
     import socket
 
-    from p2p.api.server import why_not_bound
+    from p2p.api.server import describe_bind_error
     from ringrift_core.errors import RingriftError
 
     taken = []
@@ -127,7 +127,7 @@ def refuse_taken(plans: "tuple[NodePlan, ...]") -> None:
         try:
             socket.create_server((plan.host, plan.port)).close()
         except OSError as error:
-            taken.append(f"{plan.address} ({why_not_bound(error)})")
+            taken.append(f"{plan.address} ({describe_bind_error(error)})")
     if taken:
         raise RingriftError(
             f"cannot listen on {', '.join(taken)}: another node or cluster may be using the port, or one that was "
@@ -226,7 +226,7 @@ def run(spec: "LocalClusterSpec", folder: Path, *, plain: bool, as_json: bool) -
         line = EndLine(code=ending.code, reached=ending.reached, seconds=ending.seconds, cpu_s=cpu_s, files=files)
         typer.echo(line.model_dump_json())
     else:
-        typer.echo("\n".join(last_words(ending, cpu_s, files)))
+        typer.echo("\n".join(format_final_summary(ending, cpu_s, files)))
     return ending.code
 
 
@@ -247,7 +247,7 @@ def canonical_files(spec: "LocalClusterSpec", ending: "ClusterResult") -> dict[s
     }
 
 
-def last_words(ending: "ClusterResult", cpu_s: float, files: Mapping[str, tuple[str, ...]]) -> list[str]:
+def format_final_summary(ending: "ClusterResult", cpu_s: float, files: Mapping[str, tuple[str, ...]]) -> list[str]:
     """The final lines: how long it took, where the champions are, and how to play against one."""
     from managers.report.milestones import span
 

@@ -107,11 +107,11 @@ def _has_terminal() -> bool:
     return sys.stdin.isatty()
 
 
-def _confirm(word: str, *, yes: bool, what: str) -> None:
+def _confirm(expected: str, *, yes: bool, what: str) -> None:
     """Ask the user to confirm by typing a word; RingriftError if they type anything else."""
     from ringrift_core.errors import RingriftError
 
     if yes:
         return
-    if typer.prompt(f"type {what} ({word}) to continue", default="", show_default=False) != word:
+    if typer.prompt(f"type {what} ({expected}) to continue", default="", show_default=False) != expected:
         raise RingriftError("nothing was changed")

@@ -13,7 +13,7 @@ from p2p.client.node_http import node_http
 from ringrift_core.errors import InvalidArgumentError
 
 HealthWord = Literal["healthy", "degraded", "unhealthy", "unknown"]
-WORDS: Mapping[str, HealthWord] = {"ok": "healthy", "failing": "unhealthy"}
+HEALTH_LABELS: Mapping[str, HealthWord] = {"ok": "healthy", "failing": "unhealthy"}
 
 
 class NodeHealth(StateRecord):
@@ -64,9 +64,9 @@ def _seen(row: NodeRow) -> NodeHealth:
         return NodeHealth(
             node=row.node_id, status="unknown", reasons=("alive; query that node directly for its health",)
         )
-    word, _, cause = row.health.partition(": ")
-    status = WORDS.get(word, "degraded")
-    return NodeHealth(node=row.node_id, status=status, reasons=(cause or word,) if status != "healthy" else ())
+    label, _, cause = row.health.partition(": ")
+    status = HEALTH_LABELS.get(label, "degraded")
+    return NodeHealth(node=row.node_id, status=status, reasons=(cause or label,) if status != "healthy" else ())
 
 
 def _in_process(node: str, health: Health) -> NodeHealth:

@@ -20,7 +20,7 @@ from config.environment import ConfigError, p2p_url, process_environment, secret
 from managers.state.line import one_line
 from p2p.client.attached import attached
 from p2p.net.blocking_http import RequestBody, open_response, whole
-from p2p.net.node_errors import NodeRefusal, NodeUnreachable, fault_in, why_no_connection
+from p2p.net.node_errors import NodeRefusal, NodeUnreachable, describe_connect_error, fault_in
 from p2p.net.tls import is_loopback
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 
@@ -29,7 +29,7 @@ SILENCE_S = 45.0  # longest pause in a stream of events: three heartbeats
 LINE_BYTES_MAX = 1 << 20  # of a stream
 UNKNOWN_FIELD = "Extra inputs are not permitted"  # pydantic's words, which nodes of every version pass on
 OLDER_NODE = "if the node runs an older version of RingRift, update it"
-WORDS_MAX = 1000  # characters of an error message
+MESSAGE_CHARS_MAX = 1000  # characters of an error message
 TOKEN = "RINGRIFT_ADMIN_TOKEN"  # noqa: S105 - the name of the variable
 
 
@@ -134,11 +134,11 @@ class NodeHttp:
             ) as response:
                 yield response
         except (OSError, HTTPException, ValueError) as error:
-            words = why_no_connection(error)
+            message = describe_connect_error(error)
             if isinstance(error, RemoteDisconnected) and parts.scheme == "http":
-                words = "it closed the connection; it may expect https"
+                message = "it closed the connection; it may expect https"
             raise NodeUnreachable(
-                f"no node is responding at {self.url} ({words}); start one with `ringrift-p2p`, or {self.url_advice}"
+                f"no node is responding at {self.url} ({message}); start one with `ringrift-p2p`, or {self.url_advice}"
             ) from error
 
     def _read(self, content: bytes, schema: type[ResponseT]) -> ResponseT:
@@ -156,14 +156,14 @@ class NodeHttp:
         fault = fault_in(content)
         if fault is None:
             return self._not_a_node(status)
-        words = one_line(fault.text, WORDS_MAX)
+        message = one_line(fault.text, MESSAGE_CHARS_MAX)
         if status == 400:
-            return InvalidArgumentError(f"{words}; {OLDER_NODE}" if UNKNOWN_FIELD in words else words)
+            return InvalidArgumentError(f"{message}; {OLDER_NODE}" if UNKNOWN_FIELD in message else message)
         if status == 401:
-            words += f"; {f'set {TOKEN} to' if self.token is None else f'{TOKEN} is not'} the node's token"
+            message += f"; {f'set {TOKEN} to' if self.token is None else f'{TOKEN} is not'} the node's token"
         elif status == 403:
-            words += f"; {TOKEN} must be a token with permission for this action"
-        return NodeRefusal(words, status, fault.code)
+            message += f"; {TOKEN} must be a token with permission for this action"
+        return NodeRefusal(message, status, fault.code)
 
     def _not_a_node(self, status: int) -> NodeUnreachable:
         where = f"{self.url} is not a RingRift node, or a proxy in front of it answered (status {status})"

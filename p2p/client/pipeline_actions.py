@@ -101,11 +101,11 @@ async def trigger_evaluation(
     """
     del iteration
     began, node = monotonic(), attached()
-    words = ["--model", model_path, "--board-type", board_type, "--num-players", str(num_players)]
-    words += [] if gauntlet_games is None else ["--games", str(gauntlet_games)]
-    words += [] if node is None else ["--data-dir", str(node.folder)]
+    args = ["--model", model_path, "--board-type", board_type, "--num-players", str(num_players)]
+    args += [] if gauntlet_games is None else ["--games", str(gauntlet_games)]
+    args += [] if node is None else ["--data-dir", str(node.folder)]
     process = await asyncio.create_subprocess_exec(
-        *PROMOTE, *words, stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE,
+        *PROMOTE, *args, stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
     )  # fmt: skip
     try:

@@ -162,7 +162,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         silent_s = asyncio.get_running_loop().time() - self._reach.since_s
         if silent_s < SILENT_S or not self._reach.missed:  # a long poll without news alone takes longer than SILENT_S
             return ""
-        missed = [f"{node} ({why})" for node, why in self._reach.missed.items()]
+        missed = [f"{node} ({reason})" for node, reason in self._reach.missed.items()]
         shown = ", ".join(missed[:NAMED_MAX]) or ", ".join(self.voters[:NAMED_MAX]) or "none is known"
         return f"no voter has responded for {silent_s:.0f} s: {shown}"
 
@@ -259,7 +259,9 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             self._working[0].cancel()
             await leave_group(self._tasks, None)
             if isinstance(error, TimeoutError):
-                missed = "; ".join(f"{node}: {why}" for node, why in self._reach.missed.items()) or "nobody is known"
+                missed = (
+                    "; ".join(f"{node}: {reason}" for node, reason in self._reach.missed.items()) or "nobody is known"
+                )
                 raise NoVoterError(f"no voter is sending the cluster's state: {missed}", self._reach.codes) from None
             raise
         self._serving = True
@@ -358,10 +360,10 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         path += "&zlib=1"  # voters of earlier releases ignore it
         return decode(await self._calls.request(voter, "GET", path, timeout_s=timeout_s, bytes_max=WHOLE_BYTES_MAX))
 
-    def _note_failure(self, voter: str, why: str) -> None:
+    def _note_failure(self, voter: str, reason: str) -> None:
         if voter not in self._reach.missed:
-            logger.warning("cannot follow %s: %s", voter, why)
-        self._reach.missed[voter] = why
+            logger.warning("cannot follow %s: %s", voter, reason)
+        self._reach.missed[voter] = reason
 
     async def _take(self, news: Records) -> None:
         """Apply records; other tasks get their turn in between. ValueError unless they continue the state here."""

@@ -71,7 +71,7 @@ READ_BYTES = 1 << 18
 # By the control process. Beyond this it gets no updates; once it has read everything, the state is sent again.
 UNREAD_BYTES_MAX = 64 << 20
 UNREAD_BYTES_FEW = 1 << 20  # beyond this, log lines and `RaftAlive` messages are dropped
-LAST_WORDS_S = 2.0  # for the control process to read the last messages
+DRAIN_S = 2.0  # for the control process to read the last messages
 
 logger = logging.getLogger(__name__)
 
@@ -101,10 +101,10 @@ class ControlPipe:
             self._writer.write(encode(message))
 
     async def close(self) -> None:
-        """Close the pipe after giving the control process up to LAST_WORDS_S to read the rest."""
+        """Close the pipe after giving the control process up to DRAIN_S to read the rest."""
         self._writer.close()
         with suppress(OSError):  # TimeoutError is one
-            async with asyncio.timeout(LAST_WORDS_S):
+            async with asyncio.timeout(DRAIN_S):
                 await self._writer.wait_closed()
 
 

@@ -98,7 +98,7 @@ class Raft:
         self._changing = False  # a change of the voters waits for the next tick
         self._from_the_start = False
         self._status: VoterStatus | None = None
-        self._proposals = Proposals(self._effects.append, self._why_no_leader)
+        self._proposals = Proposals(self._effects.append, self._explain_no_leader)
         self._heartbeats = Heartbeats(timing.idle_s)
         self._dumps = Snapshots(store, lambda: self._version, self._request_snapshot)
         callbacks = LibraryCallbacks(self._send, self._apply)
@@ -528,7 +528,7 @@ class Raft:
             first = wanted + 1
         return story + ([Applied(first, tuple(bodies))] if bodies else [])
 
-    def _why_no_leader(self) -> str:
+    def _explain_no_leader(self) -> str:
         core = self._core
         missing, voters = core.missing, core.voters
         if self._store.blank:

@@ -51,7 +51,7 @@ from p2p.consensus.pipe import (
     parts,
 )
 from p2p.consensus.raft_child import RaftChild
-from p2p.consensus.requests import LIFE_BYTES, Requests
+from p2p.consensus.requests import TAG_PREFIX_BYTES, Requests
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import PreconditionError, RulesError, StorageError
 
@@ -128,7 +128,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         self._reports: _RaftReports | None = None
         self._ended = ""  # how the previous raft process ended, until the next one has reported its status
         self._status_listeners: list[StatusListener] = []
-        self._requests = Requests[R](self._send, lambda: self.write_problem, secrets.token_bytes(LIFE_BYTES))
+        self._requests = Requests[R](self._send, lambda: self.write_problem, secrets.token_bytes(TAG_PREFIX_BYTES))
         self._serving = False
         self._closing = asyncio.Event()
         self._tasks = asyncio.TaskGroup()

@@ -19,8 +19,8 @@ from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 
 R = TypeVar("R")
-LIFE_BYTES = 8  # the random part of a tag
-COUNT_BYTES = TAG_BYTES - LIFE_BYTES
+TAG_PREFIX_BYTES = 8  # the random part of a tag
+COUNT_BYTES = TAG_BYTES - TAG_PREFIX_BYTES
 WAITING_MAX = 4096  # proposals
 WAITING_BYTES_MAX = 64 << 20
 AGAIN_MIN_S, AGAIN_MAX_S = 0.02, 0.5  # before a proposal that reached no log is tried again; doubles
@@ -46,7 +46,7 @@ class Requests(Generic[R]):
 
     def __init__(self, send: Callable[[ToRaft], bool], trouble: Callable[[], str], tag_prefix: bytes) -> None:
         """`send` sends a message, False when it cannot; `trouble` returns why nothing can be written, "" if unknown."""
-        assert len(tag_prefix) == LIFE_BYTES
+        assert len(tag_prefix) == TAG_PREFIX_BYTES
         self._send = send
         self._get_problem = trouble
         self._tag_prefix = tag_prefix
@@ -75,8 +75,8 @@ class Requests(Generic[R]):
             async with asyncio.timeout(timeout_s):
                 return await self._pursue(proposal)
         except TimeoutError:
-            why = self._get_problem() or proposal.reason or f"no answer in {timeout_s:g} s"
-            raise TimeoutError(f"{why}; {MAYBE}") from None
+            reason = self._get_problem() or proposal.reason or f"no answer in {timeout_s:g} s"
+            raise TimeoutError(f"{reason}; {MAYBE}") from None
         finally:
             del self._waiting[tag]
             self._waiting_bytes -= len(payload)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from config.changes import explicit_values
 from config.environment import ConfigError
 from config.schema import Settings
-from managers.jobs.slurm_job import why_unusable
+from managers.jobs.slurm_job import slurm_unavailable_reason
 from managers.runtime.condition import Condition
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.resource_watch import memory_refusal
@@ -59,7 +59,7 @@ def collect_facts(
         files=machine_probe.files_found(),
         learner=machine_probe.learner_found(),
         gpus=machine_probe.gpus_found(folder),
-        slurm=why_unusable() if settings.uses_slurm else None,
+        slurm=slurm_unavailable_reason() if settings.uses_slurm else None,
         listening=listening,
         ports=node_probe.ports_found(settings, None if running is None else running.pid),
         tokens=node_probe.tokens_found(settings, environment),

@@ -19,7 +19,7 @@ from managers.runtime.gpu_probe import GpuProbe, own_probe
 from managers.runtime.known_gpus import missing_text, read_list, updated
 from managers.runtime.node_folder import NodeFolder
 from p2p.doctor.facts import DiskFacts, Fact, FileLimitFacts, FolderFacts, GpuFacts, LearnerFacts, MemoryFacts
-from p2p.net.private_file import why_no_secrets
+from p2p.net.private_file import check_permission_support
 from ringrift_core.capacity import usable_memory
 from ringrift_core.cgroups import SLASH
 from ringrift_core.storage import ADVICE, TEMPORARY, sync_file
@@ -56,7 +56,7 @@ def disk_found(folder: Path, floor_gb: float, clock: Callable[[], float] = perf_
         floor_bytes=int(floor_gb * GB),
         inodes=counted.f_files,
         inodes_free=counted.f_favail,
-        write_trouble=problem or why_no_secrets(standing),
+        write_trouble=problem or check_permission_support(standing),
         sync_ms=sync_ms,
     )
 

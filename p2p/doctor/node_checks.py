@@ -156,7 +156,7 @@ def check_log(facts: FolderFacts) -> Condition:
     if facts.damaged:
         return warn("log", "; ".join(facts.damaged), "an older snapshot is used instead: check the disk")
     if facts.untrue:
-        text = "; ".join(f"{node} has reported implausible data, {why}" for node, why in facts.untrue.items())
+        text = "; ".join(f"{node} has reported implausible data, {reason}" for node, reason in facts.untrue.items())
         return warn("log", text, f"start the node and {remedy_for(next(iter(facts.untrue)))}")
     if facts.held:
         return ok("log", "in use by a running node")

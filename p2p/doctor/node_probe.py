@@ -17,7 +17,7 @@ from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.log.log_files import LOCK
 from managers.report.condition_rows import FINDING_KINDS
-from managers.report.gpu_conditions import gpu_words
+from managers.report.gpu_conditions import describe_gpu
 from managers.report.status_records import Status
 from managers.runtime.condition_type import ConditionType
 from managers.state.schema import SCHEMA_NEWEST
@@ -107,7 +107,7 @@ def gpu_use(status: Mapping[str, object]) -> Mapping[str, object]:
         return {}
     devices = {known.node_id: known.self.gpus, **{it.node_id: it.gpu_devices for it in known.peers}}
     return {
-        "gpus": {node: tuple(map(gpu_words, found)) for node, found in devices.items() if found},
+        "gpus": {node: tuple(map(describe_gpu, found)) for node, found in devices.items() if found},
         "gpu_conditions": tuple(it.text for it in known.findings if it.what == "gpu"),
     }
 

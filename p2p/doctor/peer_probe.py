@@ -14,7 +14,7 @@ from managers.state.line import one_line
 from p2p.doctor.facts import PeerFacts
 from p2p.membership.bootstrap import NodeInfo
 from p2p.net.http_client import HttpClient
-from p2p.net.node_errors import fault_in, why_no_connection
+from p2p.net.node_errors import describe_connect_error, fault_in
 from p2p.net.path_probe import PathProbe
 from p2p.node.settings_conflicts import parse_config
 
@@ -82,19 +82,19 @@ async def peer_found(http: HttpClient, address: str, now_s: Callable[[], float])
             date = response.headers.get("Date", "")
             content = await response.content.read(RESPONSE_BYTES_MAX)
     except aiohttp.ClientConnectorCertificateError as error:
-        return facts.model_copy(update={"connects": True, "trouble": why_no_connection(error.certificate_error)})
+        return facts.model_copy(update={"connects": True, "trouble": describe_connect_error(error.certificate_error)})
     except aiohttp.ClientConnectorError as error:
         tls = isinstance(error.os_error, ssl.SSLError)
-        return facts.model_copy(update={"connects": tls, "trouble": why_no_connection(error.os_error)})
+        return facts.model_copy(update={"connects": tls, "trouble": describe_connect_error(error.os_error)})
     except ValueError:
         return facts.model_copy(update={"trouble": "it is not in the form HOST:PORT"})
     except TimeoutError:
         return facts.model_copy(update={"trouble": SILENT})
     except (aiohttp.ClientError, OSError) as error:
-        words = str(error) or type(error).__name__
+        message = str(error) or type(error).__name__
         if isinstance(error, aiohttp.ServerDisconnectedError) and http.tls is None:
-            words = "it closed the connection; it may expect https"
-        return facts.model_copy(update={"connects": True, "trouble": words})
+            message = "it closed the connection; it may expect https"
+        return facts.model_copy(update={"connects": True, "trouble": message})
     health = _health(content)
     problem = (
         ""

@@ -67,12 +67,12 @@ class ShardSource:
     @property
     def conditions(self) -> Iterator[Condition]:
         """The guests whose games are being rejected, or cannot be searched again."""
-        for guest, why in tuple(self._rejections.items()):
+        for guest, reason in tuple(self._rejections.items()):
             if guest in self._node.state.members:
                 yield Condition(
                     type=ConditionType.GAMES_UNVERIFIED,
                     message=f"games of {guest} are not being used",
-                    detail=f"its latest shard cannot be verified: {why}",
+                    detail=f"its latest shard cannot be verified: {reason}",
                     remedy="upgrade the machine, or remove it",
                     node=guest,
                     subject="rejected",
@@ -208,13 +208,13 @@ class ShardSource:
             return ShardReadResponse(problem="it is missing games from the shards that it was merged from")
         return result
 
-    def _reject(self, guest: str, sha256: str, why: str) -> NoReturn:
+    def _reject(self, guest: str, sha256: str, reason: str) -> NoReturn:
         """Never fetch a shard again. An honest guest may have such shards after a long absence."""
         rejected = self._files.table.rejected
-        rejected[sha256], self._rejections[guest] = None, why
+        rejected[sha256], self._rejections[guest] = None, reason
         if len(rejected) > REJECTED_MAX:
             del rejected[next(iter(rejected))]
-        raise FetchError(f"shard {sha256[:16]} of {guest} was discarded: {why}")
+        raise FetchError(f"shard {sha256[:16]} of {guest} was discarded: {reason}")
 
     def _difference(self, ref: Ref, manifest: Manifest) -> str:
         """What is wrong with the manifest of a guest's shard; "" if nothing."""

@@ -49,11 +49,11 @@ class WithdrawnGuests:
         members = self._node.state.members
         return {guest: it.why for guest, it in self.known.items() if it.why and guest in members}
 
-    def add(self, guest: str, why: str) -> None:
+    def add(self, guest: str, reason: str) -> None:
         """Withdraw the games of a guest; with an empty reason they are used again."""
         known = self.known.get(guest)
         at = self._node.clock() if known is None else max(self._node.clock(), known.at + 1)
-        self.take({guest: Withdrawal(at=at, why=why)})
+        self.take({guest: Withdrawal(at=at, why=reason)})
 
     def take(self, told: Mapping[str, Withdrawal]) -> None:
         """Take what another node knows; it must not be a guest."""

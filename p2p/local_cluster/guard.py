@@ -41,10 +41,10 @@ async def guard(
     """Run `ringrift-p2p ARGUMENTS` until a signal arrives or the node exits cleanly; returns the exit code."""
     stop, failures = Stop(), 0
     with signals(stop, screen), tempfile.TemporaryDirectory(prefix="ringrift-guard-") as folder:
-        life = NodeLife(arguments, environment, Path(folder) / "notify", patience or Patience())
+        process = WatchedNodeProcess(arguments, environment, Path(folder) / "notify", patience or Patience())
         while True:
             began = monotonic()
-            code = await life.run(stop, screen)
+            code = await process.run(stop, screen)
             if stop.requested.is_set() or code == 0:
                 return code
             failures = 1 if monotonic() - began >= SETTLED_S else failures + 1
@@ -56,7 +56,7 @@ async def guard(
                     return stop.code
 
 
-class NodeLife:
+class WatchedNodeProcess:
     """Runs the process of a node, once per call of `run`."""
 
     def __init__(

@@ -35,7 +35,7 @@ KERNELS_GRACE_S = 1.0  # the compiler can be killed without loss
 KILL_S = 10.0  # for killed processes to disappear
 POLL_TIMEOUT_S = 2 * TIMEOUT_S
 NOT_REACHED = 1  # exit code
-WORDS = {  # values of `process` in the JSON output, which programs read
+STATE_LABELS = {  # values of `process` in the JSON output, which programs read
     State.WAITING: "starting",
     State.BACKOFF: "starts again",
     State.FAILED: "given up",
@@ -123,7 +123,7 @@ class LocalCluster:
                 await self._until(stop.requested, self._hopeless)
             view, reached = self.view(), self._reached.is_set()
             if not stop.requested.is_set():
-                self._screen.show_message(self._why_it_ends(view))
+                self._screen.show_message(self._describe_stop_reason(view))
         code = stop.code if stop.requested.is_set() and not (self._spec.stays and reached) else 0
         if self._spec.until_champion and not reached and not stop.requested.is_set():
             code = NOT_REACHED
@@ -211,7 +211,7 @@ class LocalCluster:
             for task in tasks:
                 task.cancel()
 
-    def _why_it_ends(self, view: LocalClusterView) -> str:
+    def _describe_stop_reason(self, view: LocalClusterView) -> str:
         if self._hopeless.is_set():
             return "all nodes have failed too many times; stopping"
         if self._reached.is_set():
@@ -226,7 +226,11 @@ class LocalCluster:
         running = service is not None and service.state is State.RUNNING and child.pid is not None
         return NodeView(
             plan=plan,
-            process="running" if running else "starting" if service is None else WORDS.get(service.state, "starting"),
+            process="running"
+            if running
+            else "starting"
+            if service is None
+            else STATE_LABELS.get(service.state, "starting"),
             pid=child.pid,
             restarts=0 if service is None else service.restarts,
             status=poller.status,

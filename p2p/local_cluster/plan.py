@@ -134,8 +134,8 @@ def arguments_of(plan: NodePlan, options_of_all: SharedOptions) -> list[str]:
     sets = {**threads, **(options_of_all.assignments or {}), **own}
     if not plan.cores:
         sets.pop("node.cores", None)
-    words = [word for name, value in options.items() if value is not None for word in (name, value)]
-    return words + [word for path, value in sets.items() for word in ("--set", f"{path}={value}")]
+    argv = [arg for name, value in options.items() if value is not None for arg in (name, value)]
+    return argv + [arg for path, value in sets.items() for arg in ("--set", f"{path}={value}")]
 
 
 def assigned(texts: Sequence[str]) -> dict[str, str]:

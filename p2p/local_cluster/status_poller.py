@@ -8,7 +8,7 @@ from pydantic import ValidationError
 from managers.report.status_records import Status
 from p2p.local_cluster.plan import NodePlan
 from p2p.net.http_client import HttpClient, TooLargeError
-from p2p.net.unreached import why_unreached
+from p2p.net.unreached import describe_client_error
 
 POLL_S = 1.0  # between two polls
 TIMEOUT_S = 2.0  # for an answer
@@ -34,7 +34,7 @@ class StatusPoller:
         except TimeoutError:
             self.status, self.silence_reason = None, f"no answer in {TIMEOUT_S:g} s"
         except (aiohttp.ClientError, OSError) as error:
-            self.status, self.silence_reason = None, f"is not responding ({why_unreached(error)})"
+            self.status, self.silence_reason = None, f"is not responding ({describe_client_error(error)})"
         except ValueError as error:  # a ValidationError is one
             kind = "of another version" if isinstance(error, ValidationError) else str(error)
             self.status, self.silence_reason = None, f"its response is unusable ({kind})"
@@ -45,9 +45,9 @@ class StatusPoller:
                 (f"a different node ({status.node_id}) is responding at this address") if stranger else ""
             )
 
-    def forget(self, why: str) -> None:
-        """Drop the status because the process does not run; `why` becomes the reason in `silence_reason`."""
-        self.status, self.silence_reason = None, why
+    def forget(self, reason: str) -> None:
+        """Drop the status because the process does not run; `reason` becomes the reason in `silence_reason`."""
+        self.status, self.silence_reason = None, reason
 
     async def _get(self) -> bytes:
         try:

@@ -20,7 +20,7 @@ from managers.state.commands import Join
 from managers.state.members import MEMBERS_MAX, Member
 from managers.state.record import Address, ClusterId, Count, PublicKey, StateRecord, Text
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.membership.bootstrap import LIFE_BYTES, NodeInfo, NodeName, admitting_nodes, contacts_in
+from p2p.membership.bootstrap import PROCESS_ID_BYTES, NodeInfo, NodeName, admitting_nodes, contacts_in
 from p2p.membership.budget import Rate, SiteBudget
 from p2p.net.envelope import NONCE_BYTES, TIMESTAMP
 from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify
@@ -112,14 +112,16 @@ class Admission:
         self._voters = voters
         self._wall = wall
         self._monotonic = monotonic
-        self._life = secrets.token_hex(LIFE_BYTES)
+        self._process_id = secrets.token_hex(PROCESS_ID_BYTES)
         self._nonces: OrderedDict[str, float] = OrderedDict()
         self._budget = SiteBudget(SITE, ALL, monotonic())
 
     def node_info(self) -> NodeInfo:
         """This node's name and cluster id, and the members that admit nodes, with addresses."""
         name, state = self._node.name, self._node.state
-        return NodeInfo(node=name, life=self._life, cluster_id=state.cluster_id or None, contacts=contacts_in(state))
+        return NodeInfo(
+            node=name, life=self._process_id, cluster_id=state.cluster_id or None, contacts=contacts_in(state)
+        )
 
     async def admit(self, request: JoinRequest, address: str, schema: int = SCHEMA_NEWEST) -> Admitted:
         """Check a request that came from `address` and add the node to the cluster; AdmissionRefused if that fails.

@@ -29,7 +29,7 @@ from managers.state.record import Address, ClusterId, StateRecord
 
 NodeName = Annotated[str, Field(pattern=f"^{NODE_NAME}$")]
 CONTACTS_MAX = 64
-LIFE_BYTES = 8  # of the random name that a process shows on its card
+PROCESS_ID_BYTES = 8  # of the random name that a process shows on its card
 NOBODY_REACHED = (
     "start the other nodes; if they are running, open the port on one of them, or start that node with "
     "--advertise HOST:PORT"
@@ -98,7 +98,7 @@ class Missed:
     """A peer has not answered an `QueryPeer`; `why` is a message with its address."""
 
     address: str
-    why: str
+    reason: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,7 +182,7 @@ class BootstrapInput:
     """The input of the bootstrap: the node, its peers, and how many nodes must agree."""
 
     node: str
-    life: str
+    process_id: str
     peers: tuple[str, ...]  # addresses; its own may be among them
     expect: int | None  # nodes that must adopt an id to found it, itself included; None: a majority; 0: only joins
     new_id: str  # random: what it would propose
@@ -252,19 +252,19 @@ class Bootstrap:
     @property
     def node_info(self) -> NodeInfo:
         """This node's card; an adoption is on it only once it is on the disk."""
-        return NodeInfo(node=self.inputs.node, life=self.inputs.life, adopted=self.adopted)
+        return NodeInfo(node=self.inputs.node, life=self.inputs.process_id, adopted=self.adopted)
 
     def step(self, now: float, event: Event) -> list[Effect]:
         """Process an event; return the effects to carry out."""
         effects: list[Effect] = []
         match event:
-            case Heard(address, info) if (info.node, info.life) == (self.inputs.node, self.inputs.life):
+            case Heard(address, info) if (info.node, info.life) == (self.inputs.node, self.inputs.process_id):
                 self.own.add(address)
                 self._peers.pop(address, None)
             case Heard(address, info) if (peer := self._peers.get(address)) is not None:
                 peer.info, peer.heard_s, peer.missed = info, now, ""
-            case Missed(address, why) if (peer := self._peers.get(address)) is not None:
-                peer.missed = why
+            case Missed(address, reason) if (peer := self._peers.get(address)) is not None:
+                peer.missed = reason
             case ProposalReceived(adoption, ticket, address):
                 if adoption == self.adopted and address in self.inputs.peers:
                     self._adopters.add(address)
@@ -336,7 +336,9 @@ class Bootstrap:
             (
                 address
                 for address, peer in self._peers.items()
-                if peer.info is not None and peer.info.node == self.inputs.node and peer.info.life != self.inputs.life
+                if peer.info is not None
+                and peer.info.node == self.inputs.node
+                and peer.info.life != self.inputs.process_id
             ),
             None,
         )
@@ -364,8 +366,8 @@ class Bootstrap:
         wanted = sorted(clusters) if free or self.adopted is None else [self.adopted.cluster_id]
         if len(wanted) > 1 or wanted[0] not in clusters:
             found = ", ".join(sorted(clusters))
-            why = "this one has adopted " + wanted[0] if self.adopted is not None else "they are never merged"
-            self.waits_for = f"for you to choose a cluster: the peers are in {found}; {why} (ringrift-p2p doctor)"
+            reason = "this one has adopted " + wanted[0] if self.adopted is not None else "they are never merged"
+            self.waits_for = f"for you to choose a cluster: the peers are in {found}; {reason} (ringrift-p2p doctor)"
             return []
         if free and self._unasked:  # who has not answered yet may be in another cluster
             self.waits_for = "for its peers to respond"

@@ -178,22 +178,22 @@ class Heartbeat:
 
     async def _send_with_fallback(self, leader: RoleLease) -> HeartbeatResponse:
         """Send the whole report, or one without the optional fields, which an older leader refuses."""
-        life = (leader.node, leader.session)
-        if self._reads_less != life:
+        session = (leader.node, leader.session)
+        if self._reads_less != session:
             try:
-                return await self._called(life)
+                return await self._called(session)
             except CallRefused as error:
                 if error.status != BAD_BODY:
                     raise
                 if error.code != OUT_OF_BOUNDS:  # that may be a transient driver glitch
-                    self._reads_less = life
-        return await self._called(life, OPTIONAL)
+                    self._reads_less = session
+        return await self._called(session, OPTIONAL)
 
-    async def _called(self, life: tuple[str, int], without: Collection[str] = ()) -> HeartbeatResponse:
-        leader, report = life[0], self._report(self._measured)
-        if self._reads_extended != life or without:
+    async def _called(self, session: tuple[str, int], without: Collection[str] = ()) -> HeartbeatResponse:
+        leader, report = session[0], self._report(self._measured)
+        if self._reads_extended != session or without:
             without = (*without, *EXTENDED)
-        left_out = {**dict.fromkeys(without, True), **({} if self._reads_gauges == life else NO_GAUGES)}
+        left_out = {**dict.fromkeys(without, True), **({} if self._reads_gauges == session else NO_GAUGES)}
         body = report.model_dump_json(exclude=left_out, exclude_defaults=True).encode()
         wall, began = self._clocks.wall(), self._clocks.monotonic()
         content = await self._calls.request(
@@ -203,19 +203,19 @@ class Heartbeat:
         if excess := excess_of(response):
             raise CallError(leader, excess)
         if response.reads_gauges:
-            self._reads_gauges = life
+            self._reads_gauges = session
         if response.reads_extended:
-            self._reads_extended = life
+            self._reads_extended = session
         round_trip_s = self._clocks.monotonic() - began
         ahead_s = wall + round_trip_s / 2 - response.wall  # more than a report can say where a clock has no battery
         self._measured = HeartbeatTimes(round_trip_s, max(-SECONDS_MAX, min(SECONDS_MAX, ahead_s)))
         return response
 
-    def _failed(self, why: str) -> None:
+    def _failed(self, reason: str) -> None:
         self._pause = 0
         if not self.trouble:
-            logger.warning("%s: %s", UNHEARD, why)
-        self.trouble = why
+            logger.warning("%s: %s", UNHEARD, reason)
+        self.trouble = reason
 
     def _jumped(self, _version: int, before: ClusterState, after: ClusterState) -> None:
         if before.epoch != after.epoch or before.settings != after.settings:

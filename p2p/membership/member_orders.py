@@ -92,8 +92,8 @@ class MemberAdmin:
         member = self._member(node)
         if member.draining:
             await self._do(Drain(node=node, draining=False))
-        if (why := self._local.silent.get(node)) is not None:
-            text = f"{node} is {why}; it will get jobs again when it is back, unless it is paused"
+        if (reason := self._local.silent.get(node)) is not None:
+            text = f"{node} is {reason}; it will get jobs again when it is back, unless it is paused"
             return MemberResponse(node=node, done=True, text=text)
         return await self._send_pause_request(node, SetPausedRequest(paused=False))
 
@@ -196,8 +196,8 @@ class MemberAdmin:
         return f"; it keeps its vote, so {' and '.join(heard)} must stay online in the meantime" if is_needed else ""
 
     async def _files(self, node: str) -> list[str]:
-        if (why := self._local.silent.get(node)) is not None:
-            return [f"{node} is {why}: cannot copy the files that exist only on that node"]
+        if (reason := self._local.silent.get(node)) is not None:
+            return [f"{node} is {reason}: cannot copy the files that exist only on that node"]
         files = await self._exchange.handover.only_at(node)
         if files is None:
             return [f"cannot fetch the file list from {node} yet"]

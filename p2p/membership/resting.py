@@ -61,9 +61,9 @@ def write_node_facts(
     asyncio.run(write())
 
 
-def set_aside(path: Path, word: str, at: datetime) -> Path:
+def set_aside(path: Path, label: str, at: datetime) -> Path:
     """Rename a folder so that it is kept with a word and a date in its name; return the new path."""
-    archived = path.with_name(f"{path.name}.{word}-{at:%Y%m%dT%H%M%SZ}")
+    archived = path.with_name(f"{path.name}.{label}-{at:%Y%m%dT%H%M%SZ}")
     path.rename(archived)
     sync_folder(path.parent)
     return archived

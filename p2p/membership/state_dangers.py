@@ -42,9 +42,9 @@ def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Seque
         remedy = "open its port to the other nodes, or start a reachable node, which will take over after a minute"
         yield Condition(type=ConditionType.LEADER_UNREACHABLE, message=text, remedy=remedy)
     yield from near_limits(state)
-    for it, why in find_implausible_records(state).items():
+    for it, reason in find_implausible_records(state).items():
         if members[it].is_real:  # else it is unfit
-            text = f"{it} has reported implausible data, {why}"
+            text = f"{it} has reported implausible data, {reason}"
             yield Condition(type=ConditionType.IMPLAUSIBLE_DATA, message=text, remedy=remedy_for(it), node=it)
 
 

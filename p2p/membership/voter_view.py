@@ -67,7 +67,7 @@ class VoterView:
         return None if leadership is None else state.members.get(leadership.node)
 
     @property
-    def why_nobody_can_write(self) -> str:
+    def cluster_write_problem(self) -> str:
         """Why no node can write to the replicated state, as far as this one knows; "" if one may."""
         engine = self._seat.engine
         is_local_problem = isinstance(engine, RaftConsensus) and engine.voter_status is None  # others may still work

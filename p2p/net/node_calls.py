@@ -44,7 +44,7 @@ from p2p.net.key_pins import FindPin, no_pin
 from p2p.net.lanes import Lane
 from p2p.net.node_errors import fault_in
 from p2p.net.node_key import NodeKey
-from p2p.net.unreached import TlsFault, code_of, why_unreached
+from p2p.net.unreached import TlsFault, code_of, describe_client_error
 from ringrift_core.errors import RingriftError
 
 CONNECTIONS_PER_NODE_MAX = 6
@@ -261,8 +261,8 @@ class NodeCalls:
         """A response whose body the caller reads within the block and the call's timeout; CallError also inside it."""
         node, limit = call.node, asyncio.timeout(call.timeout_s)
         if not self._breaker.can_execute(node):
-            why = self._breaker.reason(node).removeprefix(f"{node}: ")
-            text = f"it failed to respond several times and is temporarily skipped ({why})"
+            reason = self._breaker.reason(node).removeprefix(f"{node}: ")
+            text = f"it failed to respond several times and is temporarily skipped ({reason})"
             raise Unreachable(node, text, self._met.get(node, frozenset()))
         try:
             async with limit, _released(await self._dated(call)) as response:
@@ -282,8 +282,8 @@ class NodeCalls:
             raise
         self._breaker.record_success(node)
 
-    def _record_failure(self, node: str, why: str) -> None:
-        self._breaker.record_failure(node, why)
+    def _record_failure(self, node: str, reason: str) -> None:
+        self._breaker.record_failure(node, reason)
         _remember(self._failed, node, None)
 
     def _counts(self, error: CallError) -> bool:
@@ -343,7 +343,7 @@ class NodeCalls:
                 reasons += _reason(address, error, reasons)
                 codes.add(code_of(error))
             except (aiohttp.ClientError, OSError) as error:
-                reasons.append(f"{address}: {why_unreached(error)}")
+                reasons.append(f"{address}: {describe_client_error(error)}")
                 if call.method not in IDEMPOTENT_METHODS:
                     break  # the node may have carried it out
             except CallRefused as error:
@@ -433,8 +433,8 @@ def _is_relayed(address: str) -> bool:
 def _reason(address: str, error: Exception, others: Sequence[str]) -> list[str]:
     """Why the connection failed; failed relays are mentioned only for a node without an address."""
     if _is_relayed(address):
-        return [] if others else [f"through other nodes: {why_unreached(error)}"]
-    return [f"{address}: {why_unreached(error)}"]
+        return [] if others else [f"through other nodes: {describe_client_error(error)}"]
+    return [f"{address}: {describe_client_error(error)}"]
 
 
 def _remember(known: OrderedDict[str, T], node: str, value: T) -> None:

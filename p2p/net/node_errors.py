@@ -52,7 +52,7 @@ def fault_in(content: bytes) -> Fault | None:
     return Fault(str(error.get("code", "")), message, named, "; ".join((message, *more)))
 
 
-def why_no_connection(error: BaseException) -> str:
+def describe_connect_error(error: BaseException) -> str:
     """A short reason why a connection failed; messages of the libraries would name their internal calls."""
     if isinstance(error, ssl.SSLCertVerificationError):
         if error.verify_code == HAS_EXPIRED:

@@ -119,15 +119,17 @@ def make_private_folder(folder: Path) -> None:
         raise StorageError(f"{folder}: cannot be created ({error.strerror}); {advice}") from error
     if not stat.S_ISDIR(found.st_mode):
         raise StorageError(f"{folder} is a file, not a folder; move it aside")
-    if (found.st_uid != os.getuid() or stat.S_IMODE(found.st_mode) & OTHERS) and (why := why_no_secrets(folder.parent)):
-        raise StorageError(why)
+    if (found.st_uid != os.getuid() or stat.S_IMODE(found.st_mode) & OTHERS) and (
+        reason := check_permission_support(folder.parent)
+    ):
+        raise StorageError(reason)
     if found.st_uid != os.getuid():
         raise StorageError(f"{folder} belongs to another user; choose another folder")
     if stat.S_IMODE(found.st_mode) & OTHERS:
         raise StorageError(f"{folder}: other users can access it; run chmod 700 on it")
 
 
-def why_no_secrets(folder: Path) -> str:
+def check_permission_support(folder: Path) -> str:
     """Why the disk of a folder cannot keep files private; "" if it can, or if that cannot be tested."""
     probe = folder / f"{TEMPORARY}private-{secrets.token_hex(4)}"
     try:

@@ -7,7 +7,7 @@ import aiohttp
 
 from managers.state.line import one_line
 from p2p.net.http_client import TooLargeError
-from p2p.net.node_errors import HAS_EXPIRED, why_no_connection
+from p2p.net.node_errors import HAS_EXPIRED, describe_connect_error
 from p2p.net.plain_http import CODE as TLS_THERE
 
 NO_TLS = "no_tls"  # the other node speaks plain HTTP, this one TLS
@@ -30,14 +30,14 @@ def what_happened(error: Exception, timeout_s: float) -> str:
         return f"responded with {error}"
     if isinstance(error, TimeoutError):
         return f"has not responded within {timeout_s:g} s"
-    return f"cannot be reached: {why_unreached(error)}"
+    return f"cannot be reached: {describe_client_error(error)}"
 
 
-def why_unreached(error: Exception) -> str:
+def describe_client_error(error: Exception) -> str:
     """The reason, from an error of aiohttp or the operating system."""
     if not isinstance(error, aiohttp.ClientConnectorError):
         return one_line(str(error) or type(error).__name__)
-    reason = why_no_connection(error.os_error)
+    reason = describe_connect_error(error.os_error)
     return f"{reason}; {ADVICE}" if code_of(error) == NO_TLS else reason
 
 

@@ -107,7 +107,7 @@ class IncidentMonitor:
         if not self._is_guest:  # a guest sees only a part of the cluster
             self._outages = self._detector.update(now, self._observe())
         self._record_leader()
-        has_quorum = not self._voters.why_nobody_can_write
+        has_quorum = not self._voters.cluster_write_problem
         members, unreachable = local.state.members, self._reachability.unreachable
         observer = Observer(local.name, local.leads, has_quorum, members, unreachable, local.duties.statuses)
         changes = self._tracker.update(now, self._collect(), observer)
@@ -131,7 +131,7 @@ class IncidentMonitor:
         lease_s = local.settings.jobs.lease_seconds
         contact.update(local.state, time.monotonic(), lease_s, is_leader=local.leads, disconnected=disconnected)
         self._paused &= contact.unreachable  # a silent node no longer says that it is paused
-        self._paused |= {node for node, why in unfit.items() if resolve_reason("", why) in INTENDED}
+        self._paused |= {node for node, reason in unfit.items() if resolve_reason("", reason) in INTENDED}
         return Connectivity(
             local.state,
             reachable=contact.reachable,

@@ -32,7 +32,7 @@ from p2p.api.upgrade_api import schema_handlers
 from p2p.consensus.following import NoVoterError
 from p2p.membership.addresses import chosen, names_of, own_addresses, published, raft_address, strangers
 from p2p.membership.adoption import FACT
-from p2p.membership.bootstrap import LIFE_BYTES, Adoption, Bootstrap, BootstrapInput, Contact, Entry, EntryKind
+from p2p.membership.bootstrap import PROCESS_ID_BYTES, Adoption, Bootstrap, BootstrapInput, Contact, Entry, EntryKind
 from p2p.membership.join_service import JoinService, Newcomer
 from p2p.membership.kept import (
     Facts,
@@ -192,7 +192,7 @@ async def _inputs_of(arrival: Arrival) -> BootstrapInput:
     own = own_addresses(node)
     return BootstrapInput(
         node=node.node_id,
-        life=secrets.token_hex(LIFE_BYTES),
+        process_id=secrets.token_hex(PROCESS_ID_BYTES),
         peers=tuple(strangers(node.peers, own)),
         expect=0 if node.non_voter else node.bootstrap_expect,
         new_id=secrets.token_hex(ID_BYTES),

@@ -1,4 +1,4 @@
-"""MemberLife: this node pauses, hands over its work, or leaves its cluster; as the leader it does the same to others.
+"""MemberLifecycle: this node pauses, hands over its work, or leaves its cluster; as the leader it does the same to others.
 
 It connects p2p/membership/membership_watch.py with the parts of a node.
 """
@@ -41,7 +41,7 @@ SILENCES = "silences"  # facts of the StateManager: seconds by node
 logger = logging.getLogger(__name__)
 
 
-class MemberLife:
+class MemberLifecycle:
     """The life of one node as a member of its cluster."""
 
     def __init__(
@@ -67,7 +67,7 @@ class MemberLife:
         if basics.is_guest and self._local.state.find_node(self.node) is not None:
             self._watch.record_contact()  # it may be removed before the first check
         self._out = asyncio.Event()
-        self._why_out = ""
+        self._exit_reason = ""
 
     @property
     def service(self) -> Service:
@@ -120,7 +120,7 @@ class MemberLife:
     async def removed(self) -> None:
         """Wait until a person has removed this node, or it turns out to be a copy; then raise a RingriftError."""
         await self._out.wait()
-        raise RingriftError(self._why_out)
+        raise RingriftError(self._exit_reason)
 
     def _busy(self) -> tuple[str, ...]:
         """The jobs that have a process on this machine."""
@@ -188,8 +188,8 @@ class MemberLife:
         elif member is not None and membership.is_replaced(member, self._local.session):
             self._whereabouts.moved.set()  # it joins again, in a new session
 
-    def _end(self, why: str) -> None:
-        self._why_out = why
+    def _end(self, reason: str) -> None:
+        self._exit_reason = reason
         self._out.set()
 
     # ---- as the leader ----

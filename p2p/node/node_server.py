@@ -181,7 +181,7 @@ class NodeServer:
             **upgrade_translations(self.node.upgrade),
             **settings_translations(self._facade),
         }
-        return own_first(forwarded(handlers, self._forwarder, translations), self.node.life)
+        return own_first(forwarded(handlers, self._forwarder, translations), self.node.lifecycle)
 
     def _for_users(self, gate: Gate, metrics: RequestMetrics) -> Handlers:
         node, facade = self.node, self._facade
@@ -216,7 +216,7 @@ class NodeServer:
             **NodeChampions(facade).handlers(self.moves),
             **games.handlers,
             **LearningApi(self.play, games).handlers,
-            **member_handlers(node.member_admin, node.life),
+            **member_handlers(node.member_admin, node.lifecycle),
             **upgrade_handlers(node.upgrade, self._forwarder.wrap, node.settings_sync.reconcile),
             **sync_handlers(node.exchange),
             **costs_handlers(node.renting, elsewhere),

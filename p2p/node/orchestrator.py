@@ -73,7 +73,7 @@ from p2p.node.data_folder import (
     owned,
 )
 from p2p.node.joining import ID_BYTES, Arrive, linked, own_record
-from p2p.node.member_life import MemberLife
+from p2p.node.member_life import MemberLifecycle
 from p2p.node.own_report import OwnReport
 from p2p.node.path_watch import PathWatch
 from p2p.node.settings_conflicts import SettingsConflicts
@@ -218,7 +218,7 @@ class Node:
         self.admission = Admission(local, self.voters, wall, time.monotonic)
         keep = partial(add_reached, basics.store)
         self.whereabouts = Whereabouts(settings.node, basics.key.text, calls, local, keep, link.relays)
-        self.life = MemberLife(link, pipeline, exchange, self._heartbeat, self.whereabouts)
+        self.lifecycle = MemberLifecycle(link, pipeline, exchange, self._heartbeat, self.whereabouts)
         self.member_admin = MemberAdmin(local, self.voters, exchange, calls)
         self.upgrade = ClusterUpgrade(local, calls)
         self._peers = strangers(settings.node.peers, own_addresses(settings.node))
@@ -274,12 +274,12 @@ class Node:
             Service(name="RELAYS", run=lambda _: self.link.relays.run(self.whereabouts.needs_relays)),
             *([gossip] if self.local.settings.node.swim_enabled else []),
             Service(name="EVENT_SPREAD", run=self.event_broadcast.run),
-            self.life.service,
+            self.lifecycle.service,
             self.settings_sync.service,
             self._settings_conflicts.service,
             *self.exchange.services,
             *self.renting.services,
-            *lost_cluster_services(process_environment(), self.local, self.life.hand_over),
+            *lost_cluster_services(process_environment(), self.local, self.lifecycle.hand_over),
             *(it.service for it in self._backups),
         )
 

@@ -151,7 +151,7 @@ async def serve(server: NodeServer, limits: NodeWish, stop: Stop) -> bool:
     async with server.serving(settings, must_listen=limits.must_listen):
         goes_on = await _until(node, limits, stop)
         if stop.taken_away(spot=settings.spot):
-            await node.life.hand_over(stop.at_once)
+            await node.lifecycle.hand_over(stop.at_once)
         return goes_on
 
 
@@ -164,7 +164,7 @@ async def _until(node: Node, limits: NodeWish, stop: Stop) -> bool:
     ends = [
         stop.requested.wait(),
         node.pipeline.supervisor.ended(),
-        node.life.removed(),
+        node.lifecycle.removed(),
         node.upgrade.raise_when_outdated(),
         folder_lost(node.local.folder),
     ]

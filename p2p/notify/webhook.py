@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import aiohttp
 
-from p2p.net.node_errors import why_no_connection
+from p2p.net.node_errors import describe_connect_error
 from p2p.net.tls import client_context
 from p2p.notify.records import Delivery
 
@@ -38,7 +38,7 @@ class Webhook:
         except aiohttp.ClientSSLError:
             detail = "failed the TLS handshake, or has a certificate that this machine does not trust"
         except aiohttp.ClientConnectorError as error:
-            detail = f"cannot be reached: {why_no_connection(error.os_error)}"
+            detail = f"cannot be reached: {describe_connect_error(error.os_error)}"
         except (aiohttp.ClientError, OSError, ValueError) as error:  # their messages may quote the URL
             detail = f"did not send a valid HTTP response ({type(error).__name__})"
         return Delivery(receiver=self.name, delivered=delivered, detail=detail)

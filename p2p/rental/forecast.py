@@ -66,7 +66,7 @@ async def fetch_forecast(settings: RentalSettings, games: int, keys: Mapping[str
     """The forecast at current offers; an entry whose offers cannot be read counts at its maximum price."""
     choices, notes, urls = list[Choice](), list[str](), settings.urls
     for name in dict.fromkeys(request.provider for request in settings.machines):
-        pending, why = [request for request in settings.machines if request.provider == name], "no API key is set"
+        pending, reason = [request for request in settings.machines if request.provider == name], "no API key is set"
         if name in keys:
             try:
                 async with open_account(name, keys[name], SteadyClock(), urls[name]) as provider:
@@ -75,10 +75,10 @@ async def fetch_forecast(settings: RentalSettings, games: int, keys: Mapping[str
                             choices += await fetch_choices(provider, pending[0])
                         pending.pop(0)
             except (ProviderError, TimeoutError) as error:
-                why = str(error) or f"no response within {OFFERS_S:g} s"
+                reason = str(error) or f"no response within {OFFERS_S:g} s"
         if pending:
             choices += map(_assume_choice, pending)
-            notes.append(f"cannot read the offers of {name} ({why}); assuming your maximum prices")
+            notes.append(f"cannot read the offers of {name} ({reason}); assuming your maximum prices")
     listed = Counter(choice.request for choice in choices if choice.request.provider == vast.NAME)
     if cut := [request for request, count in listed.items() if vast.OFFERS_MAX <= count < settings.max_nodes]:
         choices += map(_assume_choice, cut)
@@ -101,7 +101,7 @@ def build_forecast(
     """The forecast for a cluster that trains this many games and has `spent` dollars so far. Pure."""
     plan, accounts = settings.plan, dict.fromkeys(ORDER_S, Account())
     ledger = Ledger(cluster="0" * 8, node="forecast", plan=plan, past_dollars=spent, accounts=accounts)
-    selected, why = AutoScaling(settings).select(ledger, choices, plan.max_nodes, now=0.0)
+    selected, reason = AutoScaling(settings).select(ledger, choices, plan.max_nodes, now=0.0)
     offers, remaining = [choice.offer for choice in selected], max(0.0, plan.budget_dollars - spent)
     rate = sum(choice.price for choice in selected)
     traffic_rate = sum(offer.traffic_price.expected_dollars_per_hour for offer in offers)
@@ -112,8 +112,8 @@ def build_forecast(
         hours = (dollars - sum(offer.traffic_price.install_dollars for offer in offers)) / (rate + traffic_rate)
     if not plan.machines:
         notes = (*notes, "rental.machines has no entries")
-    elif why:
-        notes = (*notes, f"only {len(offers)} of {plan.max_nodes} machines can be rented: {why}")
+    elif reason:
+        notes = (*notes, f"only {len(offers)} of {plan.max_nodes} machines can be rented: {reason}")
     if (wanted := sum(request.max_nodes or 0 for request in plan.machines)) > plan.max_nodes:
         notes = (*notes, f"the entries allow {wanted} machines, but rental.max_nodes is {plan.max_nodes}")
     checks_s = (len(offers) - 1) // settings.nodes_per_check * settings.check_seconds

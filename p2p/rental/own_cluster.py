@@ -55,8 +55,8 @@ class OwnCluster:
 
     async def invite(self, for_s: float) -> tuple[str, str]:
         """The name of a new node, and the token with which it can join."""
-        if why := self._find_join_problem():
-            raise RingriftError(why)
+        if problem := self._find_join_problem():
+            raise RingriftError(problem)
         tls = self._node.settings.node.tls_cert is not None
         record, token = invite(self._node.state, self._contacts(), self._node.clock() + for_s, rented=True, tls=tls)
         await self._do(record)

@@ -27,7 +27,7 @@ from managers.rental.provider import OrderRefusedError, ProviderError
 from managers.state.line import one_line
 from p2p.net.credentials import Token
 from p2p.net.http_client import HttpClient, bounded
-from p2p.net.node_errors import why_no_connection
+from p2p.net.node_errors import describe_connect_error
 
 RESPONSE_BYTES_MAX = 8 << 20
 PASSING = frozenset({429, 500, 502, 503, 504})  # statuses after which the same question may be answered
@@ -190,7 +190,7 @@ class ProviderCalls:
             return ProviderError(f"{what}: no response within {endpoint.limit_s:g} s")
         except (aiohttp.ClientError, OSError, ValueError) as error:
             cause = error.os_error if isinstance(error, aiohttp.ClientConnectorError) else error
-            return ProviderError(f"{what}: {one_line(why_no_connection(cause)).replace(secret, '(key)')}")
+            return ProviderError(f"{what}: {one_line(describe_connect_error(cause)).replace(secret, '(key)')}")
 
 
 def _once() -> aiohttp.ClientMiddlewareType:

@@ -187,8 +187,8 @@ class Renting:
 
     async def _rent(self) -> None:
         before = self._role.lease
-        if why := await self._role.take():
-            logger.warning("this node is not allowed to rent machines right now: %s", why)
+        if reason := await self._role.take():
+            logger.warning("this node is not allowed to rent machines right now: %s", reason)
             return
         role = self._node.state.roles[RENTER]
         if self.renter is None or self.renter.ledger.grant != role.seq:  # a renewal keeps it

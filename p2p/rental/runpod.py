@@ -295,8 +295,8 @@ def _checked(reply: Reply, status: int = 200) -> Reply:
     if reply.status == status:
         return reply
     problem = _problem(reply) or _Problem()
-    words = " ".join(map(str, filter(None, (problem.title, problem.detail, *problem.errors))))
-    text = f"{NAME} responded with status {reply.status}: {one_line(words) or reply.text}"
+    message = " ".join(map(str, filter(None, (problem.title, problem.detail, *problem.errors))))
+    text = f"{NAME} responded with status {reply.status}: {one_line(message) or reply.text}"
     if reply.status in {401, 402, 403}:
         raise ProviderClosedError(text)
     if reply.status == 400:  # no capacity is available; the same status as for some mistakes

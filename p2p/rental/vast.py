@@ -139,7 +139,7 @@ class _Result(BaseModel):
     detail: str | None = None
 
     @property
-    def words(self) -> str:
+    def error_text(self) -> str:
         """The code and the text of a refusal."""
         return " ".join(filter(None, (self.error, self.msg, self.detail)))
 
@@ -224,7 +224,7 @@ class Vast:
         """End a machine and all its costs."""
         reply = await self._calls.request(DESTROY, machine_id)
         result = _result(reply)
-        if not result.success and "no_such_instance" not in result.words:
+        if not result.success and "no_such_instance" not in result.error_text:
             raise _error(reply, result)
 
     async def destroy_many(self, machine_ids: Sequence[str]) -> None:
@@ -342,10 +342,10 @@ def _result(reply: Reply) -> _Result:
 
 def _error(reply: Reply, result: _Result) -> ProviderError:
     """The error for an answer that is not the expected one; it says whether a machine may have been made."""
-    text = f"{NAME} responded with status {reply.status}: {one_line(result.words) or reply.text}"
-    if reply.status in {401, 402, 403} or any(it in result.words for it in CLOSED_CODES):
+    text = f"{NAME} responded with status {reply.status}: {one_line(result.error_text) or reply.text}"
+    if reply.status in {401, 402, 403} or any(it in result.error_text for it in CLOSED_CODES):
         return ProviderClosedError(text)
-    if "no_such_ask" in result.words:
+    if "no_such_ask" in result.error_text:
         return OfferGoneError(text)
     is_refusal = reply.status in REFUSALS or (reply.status == 200 and result.success is False)
     return OrderRefusedError(text) if is_refusal else ProviderError(text)

@@ -86,8 +86,8 @@ class SshMachine:
         """Run what ran before `start`."""
         await self._do("back", limit_s=START_S)
 
-    async def _do(self, *words: str, limit_s: int = 60) -> str:
+    async def _do(self, *args: str, limit_s: int = 60) -> str:
         values = {**self.secrets, "RINGRIFT_PROGRAMS": self.release.programs or f"{RELEASES}/{self.release.id}"}
         lines = [f"export {name}={shlex.quote(value)}" for name, value in values.items()]
-        script = shlex.join(["sh", f"{RELEASES}/{self.release.id}/source/deploy/release.sh", *words])
+        script = shlex.join(["sh", f"{RELEASES}/{self.release.id}/source/deploy/release.sh", *args])
         return await run_as_root(self.host, "sh -s", "\n".join([*lines, script, ""]).encode(), limit_s)

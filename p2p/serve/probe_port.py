@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from aiohttp import web
 
 from p2p.api.node_api import mounted
-from p2p.api.server import ALIAS_LIMITS, bound, why_not_bound
+from p2p.api.server import ALIAS_LIMITS, bound, describe_bind_error
 from p2p.net.connection_limits import Acceptor, limited_runner
 from p2p.net.errors import error_middleware
 from p2p.net.json_answer import Handlers
@@ -28,7 +28,9 @@ async def serve_probes(handlers: Handlers, host: str, port: int | None) -> Async
             try:
                 listener = stack.enter_context(await bound(host, port))
             except OSError as error:
-                logger.warning("port %d cannot be used (%s); choose another --probe-port", port, why_not_bound(error))
+                logger.warning(
+                    "port %d cannot be used (%s); choose another --probe-port", port, describe_bind_error(error)
+                )
             else:
                 app, refusals = web.Application(middlewares=[error_middleware]), RefusalLog(time.monotonic)
                 app.add_routes(mounted(handlers))

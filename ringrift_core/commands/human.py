@@ -96,9 +96,9 @@ class Human:
 
     def _handle_command(self, game: Game, line: str, hint: str) -> str:
         first, rest = [*line.split(maxsplit=1), "", ""][:2]
-        word = keyword(first)
+        command = keyword(first)
         try:
-            match word:
+            match command:
                 case "?":
                     return explain_phase(game, normalise_ply(rest))
                 case "" | "help":
@@ -108,8 +108,8 @@ class Human:
                 case "hint":
                     return hint or hint_in(game, self._engine, EXPERT).says
                 case "svg" | "save":
-                    return write_file(Path(rest or f"game.{'svg' if word == 'svg' else 'json'}"), word, game)
-            if word.lstrip("-")[:1].isdigit():
+                    return write_file(Path(rest or f"game.{'svg' if command == 'svg' else 'json'}"), command, game)
+            if command.lstrip("-")[:1].isdigit():
                 return f"No legal move matches {line!r}. Type ? to see the rule and the legal moves."
             game.play(line)
         except (RulesError, StorageError) as error:

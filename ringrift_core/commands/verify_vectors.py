@@ -86,7 +86,7 @@ def verify_vectors(paths: list[Path], write: Callable[[str], None]) -> int:
     total = VectorCounts()
     for path in files_below(paths, (".vectors.json",)):
         tally, first = verify_file(path)
-        notes = "".join(f"; skipped {count}: {why}" for why, count in tally.skips.items())
+        notes = "".join(f"; skipped {count}: {reason}" for reason, count in tally.skips.items())
         if tally.effects:
             notes = f"; {tally.effects} of those that passed test the effects of illegal moves{notes}"
         if tally.unchecked:

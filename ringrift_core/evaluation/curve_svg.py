@@ -175,11 +175,11 @@ def _strip(curve: Curve, across: Scale) -> list[str]:
     ]
     places = [across.at(point.x) for point in points]
     parts = []
-    for line, (label, words, css) in enumerate(rows):
+    for line, (label, labels, css) in enumerate(rows):
         y = STRIP_PX + LINE_PX * line
         own = "own" if css in CLASSES else css
-        shown = _fitting(places, [LETTER_PX * len(word) for word in words])
-        numbers = [_text(places[point], y, words[point], own, anchor="middle", size=11) for point in shown]
+        shown = _fitting(places, [LETTER_PX * len(word) for word in labels])
+        numbers = [_text(places[point], y, labels[point], own, anchor="middle", size=11) for point in shown]
         heading = _text(LEFT_PX - 8, y, label, own, anchor="end", size=11)
         parts.append(f"<g class='strip {css if css in CLASSES else ''}'>{heading}{''.join(numbers)}</g>")
     return parts

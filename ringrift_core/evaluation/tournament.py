@@ -99,5 +99,5 @@ def _play(
 
 def _luck(seed: int, name: str, openings: Sequence[Opening]) -> np.random.Generator:
     """Random generator of an agent for one match; playing the match again gives the same generator."""
-    words = f"{seed} {name} {openings[0].number}".encode()
-    return np.random.default_rng(list(hashlib.sha256(words).digest()))
+    seed_text = f"{seed} {name} {openings[0].number}".encode()
+    return np.random.default_rng(list(hashlib.sha256(seed_text).digest()))

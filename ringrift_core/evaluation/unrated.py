@@ -17,11 +17,11 @@ def read_unrated(folder: Path) -> dict[str, str]:
     lines = read_bounded(path, BYTES_MAX).decode("ascii", "replace").splitlines() if exists(path) else []
     if lines and lines[0].startswith("# ringrift.") and lines[0] != f"# {FORMAT}":
         raise StorageError(f"{path} has the unknown format {lines[0][2:42]}: upgrade RingRift")
-    return {stem: why for stem, _, why in (line.partition(" ") for line in lines) if stem != "#"}
+    return {stem: reason for stem, _, reason in (line.partition(" ") for line in lines) if stem != "#"}
 
 
 def write_unrated(folder: Path, unrated: Mapping[str, str]) -> None:
     """Replace the list; StorageError if it cannot be written."""
     make_folder(folder)
-    entries = "".join(f"{stem} {why}\n" for stem, why in unrated.items())
+    entries = "".join(f"{stem} {reason}\n" for stem, reason in unrated.items())
     write_whole(folder / UNRATED, f"# {FORMAT}\n{entries}".encode())

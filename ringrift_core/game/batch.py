@@ -17,7 +17,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.game import Game
 from ringrift_core.game.rules import drivers, jit, observation, playout
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import REASONS, Variant, scratch_words, state_length
+from ringrift_core.game.state import REASONS, Variant, scratch_length, state_length
 
 IntArray = npt.NDArray[np.int64]
 Uint16Array = npt.NDArray[np.uint16]
@@ -114,7 +114,7 @@ class GameBatch:
         self._lists: Uint16Array = np.zeros((len(states), board.actions.size), np.uint16)
         self._counts = np.full(len(states), -1, np.int64)  # length of each list; -1: not computed for this state
         chunks = max(1, min(len(states), CHUNKS_PER_THREAD * threads_max()))
-        self._scratch = np.zeros((chunks, scratch_words(board)), np.int16)
+        self._scratch = np.zeros((chunks, scratch_length(board)), np.int16)
         self._out: Uint16Array = np.zeros((chunks, board.actions.size), np.uint16)
 
     @classmethod

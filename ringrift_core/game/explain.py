@@ -56,7 +56,7 @@ MEANINGS = {
 }
 
 
-def why_illegal(position: Position, legal: Collection[str], text: str) -> str:
+def explain_illegal_ply(position: Position, legal: Collection[str], text: str) -> str:
     """Error message for a ply that is not in the legal list."""
     return f"{text!r} is not legal: {_reason(position, legal, text)}.{_alternatives(legal, text)}"
 
@@ -120,10 +120,10 @@ def _source(position: Position, cell: int) -> str:
     if code != at.STACK + player:
         name = position.board.cell_text[cell]
         return f"{name} holds {_content(position, cell)}, not a stack that seat {player} controls (R090)"
-    for field, why in ((at.MUST_MOVE, "after its placement"), (at.ACTIVE, "now")):
+    for field, reason in ((at.MUST_MOVE, "after its placement"), (at.ACTIVE, "now")):
         only = position.read[field]
         if only not in {at.NONE, cell}:
-            return f"only the stack on {position.board.cell_text[only]} may act {why} (R080, R103)"
+            return f"only the stack on {position.board.cell_text[only]} may act {reason} (R080, R103)"
     return ""
 
 
@@ -136,8 +136,8 @@ def _ray(position: Position, source: int, landing: int) -> list[int] | None:
 
 def _movement(position: Position, cells: list[int], _rest: str) -> str:
     source, landing = cells
-    if why := _source(position, source):
-        return why
+    if reason := _source(position, source):
+        return reason
     between = _ray(position, source, landing)
     if between is None:
         return "the two cells are not in a straight line (R091)"
@@ -159,8 +159,8 @@ def _blocked(position: Position, path: list[int]) -> str:
 
 def _capture(position: Position, cells: list[int], _rest: str) -> str:
     source, target, landing = cells
-    if why := _source(position, source):
-        return why
+    if reason := _source(position, source):
+        return reason
     between = _ray(position, source, landing)
     if between is None or target not in between:
         return "the three cells must be in a straight line, in the order from, over, to (R101)"

@@ -6,7 +6,7 @@ from typing import Any
 from ringrift_core.errors import RulesError
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.explain import why_illegal
+from ringrift_core.game.explain import explain_illegal_ply
 from ringrift_core.game.game_view import GameOutcome, GameView
 from ringrift_core.game.notation import Ids, Position, legal_sequences, likely_id, ply_text
 from ringrift_core.game.record import RECORD_VERSION, GameRecord, as_number, parse_header, plies_of
@@ -278,7 +278,7 @@ class Game:
         legal = self.legal()
         ids = legal.get(text)
         if ids is None:
-            raise RulesError(why_illegal(self._before_ply(), legal, text))
+            raise RulesError(explain_illegal_ply(self._before_ply(), legal, text))
         return ids[len(self._open) :]
 
     def decide(self, action_id: int) -> None:

@@ -15,7 +15,7 @@ from ringrift_core.game.actions import ActionKind, GameAction, Special
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import entries, jit
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import StateVector, scratch_words
+from ringrift_core.game.state import StateVector, scratch_length
 
 Ids = tuple[int, ...]
 Uint16Array = npt.NDArray[np.uint16]
@@ -44,7 +44,7 @@ class Position:
         self.read = memoryview(state.data)  # the same memory; its items are Python ints, not numpy's int16
         self.g = jit.for_kernel(board.flat)
         self.s = jit.for_kernel(state)
-        self.w = jit.for_kernel(np.zeros(scratch_words(board), np.int16))
+        self.w = jit.for_kernel(np.zeros(scratch_length(board), np.int16))
         self._list: Uint16Array = np.zeros(board.actions.size, np.uint16)
         self.out = jit.for_kernel(self._list)
 

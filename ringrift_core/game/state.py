@@ -56,7 +56,7 @@ def state_length(board: Board, players: int) -> int:
     return at.CODE + 1 + CELL_FIELDS * board.cell_count + 2 * players * board.shape.rings_per_player
 
 
-def scratch_words(board: Board) -> int:
+def scratch_length(board: Board) -> int:
     """Length of the scratch array `w`: a queue and five label blocks (rules/territory.py)."""
     return 6 * (board.cell_count + 1)
 

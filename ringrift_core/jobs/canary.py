@@ -21,7 +21,7 @@ from ringrift_core.players.roster import Agent, agent_of
 from ringrift_core.storage import prepare_folder
 
 PURPOSE = "canary"  # recorded in the stored matches
-WORD_BITS = 64  # leading bits of an opponent's digest that go into the seed
+DIGEST_SEED_BITS = 64  # leading bits of an opponent's digest that go into the seed
 
 
 def run_canary(spec: CanarySpec, emit: Emit, stopped: Callable[[], bool]) -> None:
@@ -57,9 +57,9 @@ def meet(spec: CanarySpec, model: Agent, opponent: Agent, watch: SeriesHooks) ->
     """Play against one opponent and store the match; `wins` in the report has the games won in each block."""
     book = Book.of(spec.game, BOOK_BY_SEARCH[spec.search])
     players = book.key.players
-    word = int(opponent.identity.sha256, 16) >> (256 - WORD_BITS)
-    seed = [spec.seed, spec.number, word]
-    openings = openings_of(book, -(-spec.games // players), spec.number, [spec.seed, word])
+    salt = int(opponent.identity.sha256, 16) >> (256 - DIGEST_SEED_BITS)
+    seed = [spec.seed, spec.number, salt]
+    openings = openings_of(book, -(-spec.games // players), spec.number, [spec.seed, salt])
     series = Series(PURPOSE, model, opponent, book, openings, seed, watch)
     games = series.play_all(CHUNK_GAMES)
     ended_at = datetime.now(UTC)

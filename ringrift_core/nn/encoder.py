@@ -10,7 +10,7 @@ from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
-from ringrift_core.game.state import scratch_words
+from ringrift_core.game.state import scratch_length
 from ringrift_core.nn.features import CELL_INPUTS
 from ringrift_core.nn.kernels import encode
 from ringrift_core.nn.tactics.kernels.observe import SCRATCH_ROWS, observe_tactics
@@ -27,7 +27,7 @@ class Encoder:
         self._fields = len(CELL_INPUTS[version].fields)
         self._board = board
         self._g = jit.for_kernel(board.flat)
-        self._w = np.zeros((1, scratch_words(board)), np.int16)
+        self._w = np.zeros((1, scratch_length(board)), np.int16)
         self._capacity = MEMBERS_CAPACITY
         self._tactics_scratch = [
             np.zeros((rows, board.cell_count + 1), np.int64) for rows in (len(board.directions), SCRATCH_ROWS)

@@ -14,7 +14,7 @@ import numpy.typing as npt
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import scratch_words
+from ringrift_core.game.state import scratch_length
 from ringrift_core.players.kernels import features, heuristic
 from ringrift_core.search.evaluator import Evaluation, Positions
 
@@ -98,7 +98,7 @@ def score_positions(weights: Weights, positions: Positions) -> HeuristicScores:
         jit.for_kernel(states),
         jit.for_kernel(positions.rows),
         jit.for_kernel(table),
-        jit.for_kernel(np.zeros(scratch_words(board), np.int16)),
+        jit.for_kernel(np.zeros(scratch_length(board), np.int16)),
         jit.for_kernel(np.zeros(states.shape[1], np.int16)),
         jit.for_kernel(np.zeros(board.actions.size, np.uint16)),
         jit.for_kernel(ids),

@@ -22,7 +22,7 @@ from ringrift_core.game.batch import Int16Array, IntArray, Ragged, Uint16Array
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
-from ringrift_core.game.state import scratch_words, state_length
+from ringrift_core.game.state import scratch_length, state_length
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Float32Array, Positions
 from ringrift_core.search.kernels import simulate, tree
 from ringrift_core.search.kernels.cache import Cache
@@ -67,7 +67,7 @@ class BatchedSearch(ABC):
         self.players = players
         self.slots = slots
         self._g = jit.for_kernel(board.flat)
-        self._w = np.zeros((1, scratch_words(board)), np.int16)
+        self._w = np.zeros((1, scratch_length(board)), np.int16)
         self._out: Uint16Array = np.zeros(board.actions.size, np.uint16)
         self._counters = np.zeros(tree.COUNTERS, np.int64)
         self._batches = 0

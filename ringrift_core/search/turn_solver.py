@@ -11,7 +11,7 @@ from ringrift_core.game import geometry
 from ringrift_core.game.batch import Int16Array, IntArray
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
-from ringrift_core.game.state import scratch_words, state_length
+from ringrift_core.game.state import scratch_length, state_length
 from ringrift_core.search.kernels import bitboard, turn_claims, turn_frames
 from ringrift_core.search.kernels.turn_solver import WIN, SolverArrays, solve_turns
 
@@ -48,7 +48,7 @@ def allocate_solver(board: Board, players: int, effort_max: int) -> SolverArrays
         np.empty((DEPTH_MAX, state_length(board, players)), np.int16),
         np.empty((DEPTH_MAX, board.actions.size), np.uint16),
         np.empty(DEPTH_MAX, np.int64),
-        np.zeros(scratch_words(board), np.int16),
+        np.zeros(scratch_length(board), np.int16),
     )
     return SolverArrays(*(jit.for_kernel(array) for array in arrays))
 

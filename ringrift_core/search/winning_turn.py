@@ -13,7 +13,7 @@ from ringrift_core.game import Board, GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
-from ringrift_core.game.state import scratch_words
+from ringrift_core.game.state import scratch_length
 from ringrift_core.search.gumbel import Roots
 from ringrift_core.search.kernels.winning_turn import mark_wins
 
@@ -38,7 +38,7 @@ def winning_decisions(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.bool_]
         jit.for_kernel(legal.offsets),
         jit.for_kernel(legal.ids),
         TRIES_MAX,
-        jit.for_kernel(np.zeros(scratch_words(board), np.int16)),
+        jit.for_kernel(np.zeros(scratch_length(board), np.int16)),
         jit.for_kernel(np.empty((DEPTH_MAX, states.shape[1]), np.int16)),
         jit.for_kernel(np.empty((DEPTH_MAX, board.actions.size), np.uint16)),
         jit.for_kernel(np.empty(DEPTH_MAX, np.int64)),

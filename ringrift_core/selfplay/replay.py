@@ -9,7 +9,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
-from ringrift_core.game.state import REASONS, StateVector, scratch_words
+from ringrift_core.game.state import REASONS, StateVector, scratch_length
 from ringrift_core.selfplay.columns import Columns, IntArray, offsets_of
 from ringrift_core.selfplay.kernels import replay as kernels
 from ringrift_core.selfplay.played_game import Uint16Array
@@ -66,7 +66,7 @@ class Replayer:
         endings = np.zeros((games, kernels.RANKS + self.seats), np.int64)
         problems = np.zeros((games, 2), np.int64)
         arrays = (
-            *(self.board.flat, self._start, np.zeros(scratch_words(self.board), np.int16)),
+            *(self.board.flat, self._start, np.zeros(scratch_length(self.board), np.int16)),
             *(np.zeros(self.board.actions.size, np.uint16), columns.choices[choices]),
             *(columns.flags[choices].view(np.int8), self.choice_offsets[first : last + 1] - choices.start),
             *(columns.policy_counts[samples], self.sample_offsets[first:last] - samples.start, id_offsets),

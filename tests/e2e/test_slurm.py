@@ -10,7 +10,7 @@ from time import monotonic, sleep
 
 import psutil
 
-from managers.jobs.slurm_job import why_unusable
+from managers.jobs.slurm_job import slurm_unavailable_reason
 from ringrift_core.selfplay.shard import read_shard
 from tests.slurm import SlurmCluster, call
 from tests.tidy import ROOT
@@ -52,7 +52,7 @@ def test_a_job_runs_through_slurm_and_ends_when_it_is_told_to(tmp_path: Path):
         assert sum(len(shard.game_ids()) for shard in shards) == reports[-1]["written_games"] == 20
         assert [path.name for path in spec.parent.iterdir() if path.is_file()] == ["spec.json"]
 
-        assert why_unusable() == ""
+        assert slurm_unavailable_reason() == ""
         refused = subprocess.run([*COMMAND, "--partition=none", str(spec)], capture_output=True, text=True, check=False)
         assert refused.returncode == 2
         assert "invalid partition" in refused.stderr

@@ -60,7 +60,7 @@ class Wish:
 
 
 @dataclass(slots=True)
-class Life:
+class LoopProcess:
     """One fork that is a loop."""
 
     number: int
@@ -115,7 +115,7 @@ class Killer:
 
     # ---- lives ----
 
-    def born(self) -> Life:
+    def born(self) -> LoopProcess:
         """A new life, once it is up; processes of earlier ones must be gone then."""
         number = self._lives = self._lives + 1
         modes = [self._planted, *(["ungated"] if number % 2 == 0 else []), *(["busy"] if number % 3 == 0 else [])]
@@ -132,13 +132,13 @@ class Killer:
         pid = self._pid = fork(live)
         os.close(here[0])
         os.close(there[1])
-        life = Life(number, pid, here[1], there[0])
+        life = LoopProcess(number, pid, here[1], there[0])
         self.await_(life, lambda names: "up" in names, UP_S, "the loop did not begin")
         if old := self._marks.left(but=[str(number)]):
             self.faults.append(f"life {number}: processes of earlier lives are still there: {old}")
         return life
 
-    def await_(self, life: Life, done: Callable[[set[str]], bool], timeout_s: float, fault: str = "") -> bool:
+    def await_(self, life: LoopProcess, done: Callable[[set[str]], bool], timeout_s: float, fault: str = "") -> bool:
         """Listen until something has happened; whether it did. A fault where it had to, and when the loop ends."""
         until = time.monotonic() + timeout_s
         while (left_s := until - time.monotonic()) > 0:
@@ -163,7 +163,7 @@ class Killer:
 
     # ---- kills ----
 
-    def kill(self, life: Life, number: int, asked: Wish) -> Life:
+    def kill(self, life: LoopProcess, number: int, asked: Wish) -> LoopProcess:
         """Kill something at an instant; the life that goes on."""
         began, rng = time.monotonic(), self._rng
         instant, victim = asked.instant or str(rng.choice(INSTANTS)), asked.victim or str(rng.choice(VICTIMS))
@@ -196,7 +196,7 @@ class Killer:
         say(report)
         return life
 
-    def _instant(self, life: Life, instant: str, patience_s: float) -> bool:
+    def _instant(self, life: LoopProcess, instant: str, patience_s: float) -> bool:
         """Wait for an instant; whether it came."""
         if instant == TIME:
             return True
@@ -211,13 +211,13 @@ class Killer:
             life.ask(order)
         return instant == "up" or self.await_(life, lambda names: instant in names, patience_s)
 
-    def ordered(self, life: Life, order: str) -> None:
+    def ordered(self, life: LoopProcess, order: str) -> None:
         """Give an order and wait for the answer."""
         self.ledger.asked = order
         life.ask(order)
         self.await_(life, lambda names: "answer" in names, UP_S, f"no answer to {order}")
 
-    def _kill_child(self, life: Life, child: psutil.Process) -> None:
+    def _kill_child(self, life: LoopProcess, child: psutil.Process) -> None:
         job = job_of(child)
         counted = job in self.ledger.running
         slay(child)
@@ -230,7 +230,7 @@ class Killer:
                 f"nothing was said of {job}, whose process was killed,",
             )
 
-    def _kill_loop(self, life: Life, child: psutil.Process | None, victim: str) -> None:
+    def _kill_loop(self, life: LoopProcess, child: psutil.Process | None, victim: str) -> None:
         if child is not None and victim in {"both", "frozen"}:
             slay(child, signal.SIGSTOP if victim == "frozen" else signal.SIGKILL)
         if child is not None and victim == "frozen":
@@ -247,7 +247,7 @@ class Killer:
         if victim != "frozen" and self._rng.random() < 0.5 and (left := self._marks.left(within_s=END_S)):
             self.faults.append(f"life {life.number}: {left} did not end by themselves within {END_S:g} s")
 
-    def _restarted(self) -> Life:
+    def _restarted(self) -> LoopProcess:
         """The next life; whether a halt was in force is known from the disk, where its answer did not come."""
         if self.ledger.asked in {"halt", "resume"}:
             self.ledger.halted = state_on_disk(self.folder, self._folder / "aside").halt is not None
@@ -256,7 +256,7 @@ class Killer:
 
     # ---- the end ----
 
-    def settled(self, life: Life) -> None:
+    def settled(self, life: LoopProcess) -> None:
         """Let the last life go on, come to rest and end in good order; compare everything."""
         if self.ledger.halted:
             self.ordered(life, "resume")
@@ -285,7 +285,7 @@ class Killer:
             time.sleep(0.2)
         time.sleep(QUIET_S)  # the stages in the index follow the file
 
-    def _ended(self, life: Life) -> int:
+    def _ended(self, life: LoopProcess) -> int:
         self._pid = None
         return life.ended()
 

@@ -316,7 +316,7 @@ class Control:
 
     def __init__(self, sim: Loop) -> None:
         self._sim = sim
-        self._life = 0
+        self._process_id = 0
         self._due: dict[str, float] = {}
         self._machines: Mapping[str, NodeCapacity] = {}  # as their heartbeats say
         self._settled: dict[str, tuple[object, float]] = {}
@@ -325,7 +325,7 @@ class Control:
     def restart(self) -> None:
         """All that it remembers is gone; what was asked for may or may not arrive."""
         sim, settings = self._sim, self._sim.settings
-        self._life += 1
+        self._process_id += 1
         for client in getattr(self, "_clients", {}).values():
             client.ended = True
         scheduler = SelfplayScheduler(settings)
@@ -351,9 +351,9 @@ class Control:
         }
         for name in sim.plan.without:
             self._deciders.pop(name, None)
-        self._clients = {name: Client(sim, f"{name}/{self._life}") for name in self._deciders}
+        self._clients = {name: Client(sim, f"{name}/{self._process_id}") for name in self._deciders}
         for name in self._deciders:
-            self._look_by(name, self._life, float(sim.rng.uniform(0, sim.plan.wake_s)))
+            self._look_by(name, self._process_id, float(sim.rng.uniform(0, sim.plan.wake_s)))
 
     def wake(self, result: Result) -> None:
         """Something has changed: the deciders that it may concern run soon, each at its own pace."""
@@ -370,14 +370,14 @@ class Control:
             names = WOKEN_BY_SELFPLAY.get(first.what, names)
         for name in names:
             if self._due.get(name, 0.0) > self._sim.t + wake_s and name not in self._sim.plan.polled_s:
-                self._look_by(name, self._life, float(self._sim.rng.uniform(0.05, wake_s)))
+                self._look_by(name, self._process_id, float(self._sim.rng.uniform(0.05, wake_s)))
 
     def _look_by(self, name: str, life: int, delay_s: float) -> None:
         due = self._due[name] = self._sim.t + delay_s
         self._sim.after(delay_s, lambda: self._look(name, life, due))
 
     def _look(self, name: str, life: int, due: float) -> None:
-        if life != self._life or self._due[name] != due:
+        if life != self._process_id or self._due[name] != due:
             return  # another life, or another look comes sooner
         self._look_by(name, life, self._sim.plan.polled_s.get(name, LOOK_S))
         if self._clients[name].busy:

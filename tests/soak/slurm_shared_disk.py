@@ -19,7 +19,7 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from managers.jobs.local_launcher import LauncherSettings
-from tests.killer.loop import Killer, Life
+from tests.killer.loop import Killer, LoopProcess
 from tests.slurm import CONFIGURATION, START_S, call
 from tests.soak.servers import hosts
 
@@ -101,7 +101,7 @@ def inside(folder: Path, minutes: float) -> int:
     return 1 if faults else 0
 
 
-def learn(killer: Killer, life: Life, seconds: float) -> None:
+def learn(killer: Killer, life: LoopProcess, seconds: float) -> None:
     """Let the loop run while Slurm prefers each machine in turn; suspend one job after a third of the time."""
     began, turn, crowned_at, was_suspended = monotonic(), 0, monotonic(), False
     while (now := monotonic()) < began + seconds:

@@ -69,7 +69,7 @@ def make_net(spec: NetSpec) -> str:
 def measured(spec: NetSpec) -> BareNet:
     """Everything about the net on the GPU; what PyTorch refuses is in `trouble`."""
     if not cards.count():
-        return BareNet(trouble=why_no_gpu())
+        return BareNet(trouble=explain_missing_gpu())
     key, device = ConfigKey.parse(spec.game), choose_device("cuda")
     try:
         net = load_checkpoint(spec.net, key).net
@@ -87,7 +87,7 @@ def measured(spec: NetSpec) -> BareNet:
         return BareNet(trouble=refusal(str(error)))
 
 
-def why_no_gpu() -> str:
+def explain_missing_gpu() -> str:
     """Why PyTorch finds no GPU."""
     if torch.version.cuda is None:
         return f"PyTorch {torch.__version__} is built without CUDA; reinstall it: pip install --force-reinstall torch"

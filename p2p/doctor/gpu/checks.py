@@ -46,7 +46,7 @@ def check_gpu(gpu: MeasuredGpu, found: Measured) -> Iterator[Condition]:
     busy = busy_share(gpu.selfplay, gpu.net.best_positions_per_s)
     yield check_selfplay(f"{name} selfplay", gpu, busy)
     if busy < SELFPLAY_BUSY and not gpu.selfplay.trouble:
-        yield why_selfplay_idles(f"{name} cause", gpu, busy, found)
+        yield explain_idle_selfplay(f"{name} cause", gpu, busy, found)
     yield check_training(f"{name} training", gpu, found)
     yield from check_sharing(name, gpu)
     if gpu.heat.slowed_share >= HOT_SHARE:
@@ -81,7 +81,7 @@ def check_selfplay(name: str, gpu: MeasuredGpu, busy: float) -> Condition:
     if work.trouble:
         return fail(name, work.trouble, "selfplay could not be measured; fix this error and rerun the test")
     text = (
-        f"{busy_words(work, busy)} with {jobs(work.jobs)}: {work.per_s:,.0f} positions/s, {work.games_per_h or 0:,.0f} "
+        f"{format_utilization(work, busy)} with {jobs(work.jobs)}: {work.per_s:,.0f} positions/s, {work.games_per_h or 0:,.0f} "
         f"games/h (the net alone: {gpu.net.best_positions_per_s:,.0f} positions/s)"
     )
     if busy < SELFPLAY_BUSY:
@@ -89,12 +89,12 @@ def check_selfplay(name: str, gpu: MeasuredGpu, busy: float) -> Condition:
     return ok(name, text)
 
 
-def why_selfplay_idles(name: str, gpu: MeasuredGpu, busy: float, found: Measured) -> Condition:
+def explain_idle_selfplay(name: str, gpu: MeasuredGpu, busy: float, found: Measured) -> Condition:
     """The cause for a GPU that waits for selfplay."""
     work, possible = gpu.selfplay, max(1, found.cores // sum(not it.net.trouble for it in found.gpus))
     wanted = possible if found.slots is None else min(found.slots, possible)
     if work.jobs < wanted and work.limit != "load":
-        return why_few_jobs(name, gpu, wanted)
+        return explain_few_jobs(name, gpu, wanted)
     if wanted < possible:
         limit = f"only {jobs(work.jobs)} may use the GPU (jobs.gpu_slots_per_device is {found.slots})"
         text = f"{limit}, but {possible} cores are free"
@@ -118,7 +118,7 @@ def why_selfplay_idles(name: str, gpu: MeasuredGpu, busy: float, found: Measured
     return fail(name, text, "use more cores per GPU, or a larger net: `ringrift net new` can grow your current one")
 
 
-def why_few_jobs(name: str, gpu: MeasuredGpu, wanted: int) -> Condition:
+def explain_few_jobs(name: str, gpu: MeasuredGpu, wanted: int) -> Condition:
     """The cause for fewer selfplay jobs than the cores and the settings allow."""
     enough = f"is enough for {jobs(gpu.selfplay.jobs)}, not for {wanted}"
     if gpu.selfplay.limit == "exclusive":
@@ -136,7 +136,7 @@ def check_training(name: str, gpu: MeasuredGpu, found: Measured) -> Condition:
     if work.trouble:
         return fail(name, work.trouble, "training could not be measured; fix this error and rerun the test")
     busy = busy_share(work, bare)
-    text = f"{busy_words(work, busy)}: {work.per_s:,.0f} samples/s (the net alone: {bare:,.0f} samples/s)"
+    text = f"{format_utilization(work, busy)}: {work.per_s:,.0f} samples/s (the net alone: {bare:,.0f} samples/s)"
     if busy < TRAINING_BUSY:
         advice = f"raise training.batch_size (it is {found.batch})"
         if work.cores_busy >= CORES_BUSY * found.threads:  # it waits for samples, which its cores prepare
@@ -184,7 +184,7 @@ def check_programs(name: str, gpu: MeasuredGpu) -> Iterator[Condition]:
     yield fail(name, text, "stop the program; to pause a RingRift node: ringrift-p2p nodes pause NODE --for 15m")
 
 
-def busy_words(work: Work, busy: float) -> str:
+def format_utilization(work: Work, busy: float) -> str:
     """How busy the GPU was, and how that is known."""
     return f"{busy:.0%} busy" if work.busy_share is not None else f"about {busy:.0%} busy, judging by its speed,"
 

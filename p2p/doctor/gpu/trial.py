@@ -97,7 +97,7 @@ class Trial:
         before = [await asyncio.to_thread(self._probe.look)]
         working = [gpu for gpu in before[0].devices if not gpu.trouble]
         if not working:
-            return self._measured((), why_none(before[0], self._probe.visible))
+            return self._measured((), explain_no_usable_gpu(before[0], self._probe.visible))
         for _ in range(IDLE_PROBES):
             await asyncio.sleep(IDLE_PROBE_S)
             before.append(await asyncio.to_thread(self._probe.look))
@@ -300,7 +300,7 @@ class Trial:
         }
 
 
-def why_none(found: Gpus, visible: str | None) -> str:
+def explain_no_usable_gpu(found: Gpus, visible: str | None) -> str:
     """Why no GPU can be measured; "" if the machine has none."""
     broken = [f"GPU {gpu.index} cannot be used ({gpu.trouble}); see dmesg" for gpu in found.devices]
     if found.trouble or broken:

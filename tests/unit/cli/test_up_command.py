@@ -8,7 +8,15 @@ from cryptography import x509
 
 from config.environment import ConfigError
 from config.node_section import NodeSettings
-from p2p.cli.up import last_words, left_over, locked_for_cluster, make_token, prepare_tls, refuse_taken, refuse_tls
+from p2p.cli.up import (
+    format_final_summary,
+    left_over,
+    locked_for_cluster,
+    make_token,
+    prepare_tls,
+    refuse_taken,
+    refuse_tls,
+)
 from p2p.local_cluster.cluster_view import LocalClusterView
 from p2p.local_cluster.nodes import ClusterResult
 from p2p.local_cluster.plan import NodePlan, plan_of
@@ -69,7 +77,7 @@ def test_certificates_are_refused(tmp_path: Path):
 
 def test_the_last_words_name_the_files_and_how_to_play(tmp_path: Path):
     ending = ClusterResult(0, True, 600.0, LocalClusterView((), ("hex8_2p",), 600.0))
-    words = last_words(ending, 900.0, {"hex8_2p": ("/a/canonical_hex8_2p.pth", "/b/canonical_hex8_2p.pth")})
+    words = format_final_summary(ending, 900.0, {"hex8_2p": ("/a/canonical_hex8_2p.pth", "/b/canonical_hex8_2p.pth")})
     assert words[0] == "took 10 min, and 15 min of CPU time across all processes"
     assert words[1:3] == [
         "champion of hex8_2p: /a/canonical_hex8_2p.pth",

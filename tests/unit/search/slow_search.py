@@ -13,7 +13,7 @@ from ringrift_core.game import Board
 from ringrift_core.game.batch import Int16Array
 from ringrift_core.game.rules import entries, jit
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import scratch_words
+from ringrift_core.game.state import scratch_length
 from tests.unit.search.judges import Judgement
 
 LEHMER_FACTOR, LEHMER_MODULUS = 48271, 2147483647
@@ -195,4 +195,4 @@ class SlowSearch:
         )
 
     def scratch(self) -> tuple[Int16Array, np.ndarray[tuple[int], np.dtype[np.uint16]]]:
-        return np.zeros(scratch_words(self.board), np.int16), np.zeros(self.board.actions.size, np.uint16)
+        return np.zeros(scratch_length(self.board), np.int16), np.zeros(self.board.actions.size, np.uint16)

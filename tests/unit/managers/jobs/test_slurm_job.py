@@ -73,7 +73,7 @@ def test_options_are_those_of_old_versions_and_never_allow_a_requeue(monkeypatch
 
 def test_a_machine_without_slurm_says_so(monkeypatch, tmp_path: Path):
     monkeypatch.setenv("PATH", str(tmp_path))
-    assert slurm_job.why_unusable().startswith("Slurm is not installed here")
+    assert slurm_job.slurm_unavailable_reason().startswith("Slurm is not installed here")
 
 
 def test_a_job_has_ended_when_all_it_left_is_visible_and_its_net_is_registered_here(tmp_path: Path, capfd):

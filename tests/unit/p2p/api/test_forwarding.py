@@ -47,7 +47,7 @@ class Node:
     leads: bool
     leader: LeaderInfo | None = None
     trouble: str = ""
-    why_nobody_can_write: str = ""
+    cluster_write_problem: str = ""
     silent: bool = False  # it answers nothing
     doubted: list[str] = field(default_factory=list)  # leaders that may have vanished
     asked: asyncio.Event = field(default_factory=asyncio.Event)
@@ -283,7 +283,7 @@ def test_a_leader_that_answers_nothing_is_given_up_when_it_is_known_to_lead_no_m
             if "leads" in why:
                 first.leader = LeaderInfo("n", ("127.0.0.1:1",))
             else:
-                first.why_nobody_can_write = why
+                first.cluster_write_problem = why
             status, code, message = await asked
             assert (status, code) == (503, "leader_unreachable")
             assert f"l did not respond ({why}); the request may or may not have been carried out" in message

@@ -53,7 +53,7 @@ class World:
         """A new life."""
         wish = BootstrapInput(
             node=name,
-            life=self.rng.bytes(8).hex(),
+            process_id=self.rng.bytes(8).hex(),
             peers=tuple(f"{peer}:1" for peer in self.lists[name]),
             expect=self.expect[name],
             new_id=self.rng.bytes(16).hex(),

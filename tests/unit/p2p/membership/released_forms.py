@@ -26,7 +26,7 @@ class Resources(Released):
     unfit: str = ""
 
 
-class Word(Released):
+class ReleasedProgress(Released):
     progress: str = ""
     silent_s: float | None = None
 
@@ -41,7 +41,7 @@ class RunningJob(Released):
     job: str
     fence: int
     ahead: tuple[Chunk, ...] = ()
-    word: Word = Word()
+    word: ReleasedProgress = ReleasedProgress()
 
 
 class Report(Released):
@@ -57,10 +57,10 @@ class Report(Released):
     clock_ahead_s: float | None = None
 
 
-class LeaderWord(Released):
+class ReleasedLeaderInfo(Released):
     silent_s: dict[str, float] = {}
     unfit: dict[str, str] = {}
-    jobs: dict[str, Word] = {}
+    jobs: dict[str, ReleasedProgress] = {}
 
 
 class ReleasedResponse(Released):
@@ -69,4 +69,4 @@ class ReleasedResponse(Released):
     epoch: int
     wall: float
     known: bool
-    word: LeaderWord = LeaderWord()
+    word: ReleasedLeaderInfo = ReleasedLeaderInfo()
