@@ -80,7 +80,7 @@ class ShardMaker:
         manifest = Manifest(BlobRef.of(content), head, RULES_DIGEST, counts, parts)
         path = self._folder / manifest.stem
         path.with_suffix(ARRAYS).write_bytes(content)
-        path.with_suffix(MANIFEST).write_bytes(manifest.dump())
+        path.with_suffix(MANIFEST).write_bytes(manifest.to_json())
         return manifest
 
 

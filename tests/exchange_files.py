@@ -55,7 +55,7 @@ def put_shard(folder: Path, content: bytes, *, hour: float = 0, rows: int = 10, 
     manifest = Manifest(BlobRef.of(content), head, RULES_DIGEST, Counts(2, 60, 40, rows))
     folder.mkdir(parents=True, exist_ok=True)
     (folder / f"{manifest.stem}{ARRAYS}").write_bytes(content)
-    (folder / f"{manifest.stem}{MANIFEST}").write_bytes(manifest.dump())
+    (folder / f"{manifest.stem}{MANIFEST}").write_bytes(manifest.to_json())
     return manifest
 
 

@@ -28,5 +28,5 @@ def put(folder: Path, made: Manifest, name: str = "") -> Path:
     """Write a manifest where a shard's would be."""
     folder.mkdir(parents=True, exist_ok=True)
     path = folder / f"{name or made.stem}.json"
-    path.write_bytes(made.dump())
+    path.write_bytes(made.to_json())
     return path

@@ -107,10 +107,10 @@ class Membership:
         """Whether a later process of a member, as the leader knows it, is gone, while this `session` is alive."""
         return member.session > session and member.node in self._summary.silent_s
 
-    def expired(self, state: ClusterState, at: float, accused: Mapping[str, str] | None = None) -> Decision:
+    def expired(self, state: ClusterState, at: float, suspects: Mapping[str, str] | None = None) -> Decision:
         """The leases that end now, because nodes are silent or jobs are stuck; nothing while another node leads.
 
-        Members that this node has `accused`, or that others have, get no more jobs.
+        Members that this node has `suspects`, or that others have, get no more jobs.
         """
         if not self._leadership.leads:
             return Decision()
@@ -118,7 +118,7 @@ class Membership:
         reporting = {node for node, heartbeat in self.sightings.latest.items() if at - heartbeat.at <= self._lease_s}
         late = self.reliability.take_back(state, progress, listened)
         late += self._stalled.decide(state, progress, reporting, listened)
-        false = self.reliability.stop(state, {**self.sightings.accused(state), **(accused or {})})
+        false = self.reliability.stop(state, {**self.sightings.accused(state), **(suspects or {})})
         return expired_leases(state, self.silent_s(state, at)) + late + false
 
     # ---- who gets jobs ----

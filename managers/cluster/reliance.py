@@ -57,12 +57,12 @@ class MemberReliability:
         """Take back the jobs that did not start in time; `named` are those that their nodes say they have."""
         return self._unstarted.decide(state, named, at)
 
-    def stop(self, state: ClusterState, accused: Mapping[str, str]) -> Decision:
+    def stop(self, state: ClusterState, suspects: Mapping[str, str]) -> Decision:
         """Give members no more jobs whose games are not by the player that they name."""
-        found = [node for node in accused if node in state.members and node not in self._stopped]
-        self._stopped = set(accused)
+        found = [node for node in suspects if node in state.members and node not in self._stopped]
+        self._stopped = set(suspects)
         for node in found:
-            self.quarantine.note(node, f"its games failed verification: {accused[node]}", self._clock())
+            self.quarantine.note(node, f"its games failed verification: {suspects[node]}", self._clock())
         return Decision(tuple(Drain(node=node) for node in found if not state.members[node].draining))
 
     def note_lost(self, state: ClusterState, lost: Mapping[str, str], silent: Collection[str]) -> None:

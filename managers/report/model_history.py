@@ -123,11 +123,11 @@ def lineage(state: ClusterState, registry: ModelRegistry, game: str, sha256: str
     present = registry.files.root.exists()
     known = {it.sha256: it for it in registry.versions(ConfigKey.parse(game))} if present else {}
     learner, found = state.learner(game), dict[str, Ancestor]()
-    following: str | None = sha256
-    while following is not None and following not in found and len(found) < ANCESTORS_MAX:
-        net, version = learner.nets.get(following), known.get(following)
-        found[following] = _ancestor(game, following, version, net, _training(state, net))
-        following = net.parent if net is not None else version.parent if version is not None else None
+    next_digest: str | None = sha256
+    while next_digest is not None and next_digest not in found and len(found) < ANCESTORS_MAX:
+        net, version = learner.nets.get(next_digest), known.get(next_digest)
+        found[next_digest] = _ancestor(game, next_digest, version, net, _training(state, net))
+        next_digest = net.parent if net is not None else version.parent if version is not None else None
     return tuple(found.values())
 
 

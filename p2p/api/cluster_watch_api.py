@@ -50,11 +50,11 @@ def cluster_watch_handlers(
         _must_vote(voters)
         if number_of(request, "copied"):
             voters.copies.add(request[SENDER])
-        dump = number_of(request, "dump", -1)
+        snapshot = number_of(request, "dump", -1)
         wanted = WatchRequest(
             number_of(request, "since"),
             min(WAIT_MAX_S, float(number_of(request, "wait"))),
-            None if dump < 0 else (dump, number_of(request, "offset")),
+            None if snapshot < 0 else (snapshot, number_of(request, "offset")),
         )
         wants_zlib, content = number_of(request, "zlib"), await feed.answer(wanted)
         if wants_zlib:

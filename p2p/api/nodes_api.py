@@ -124,16 +124,16 @@ def build_nodes_page(rows: Sequence[NodeRow], selection: Selection) -> NodesResp
     fitting = [
         row for row in rows if selection.cause is None or any(selection.cause in {ANY, it.kind} for it in row.causes)
     ]
-    page, following = fitting, None
+    page, next_cursor = fitting, None
     if selection.limit is not None:
         later = sorted((row for row in fitting if row.node_id > selection.cursor), key=lambda row: row.node_id)
         page = later[: selection.limit]
-        following = page[-1].node_id if len(later) > selection.limit else None
+        next_cursor = page[-1].node_id if len(later) > selection.limit else None
     expected = [row.expected_per_h for row in rows]
     rates = [row.games_per_h for row in rows if row.games_per_h is not None]
     return NodesResponse(
         nodes=tuple(page),
-        next=following,
+        next=next_cursor,
         total=len(fitting),
         causes=Counter(kind for row in rows for kind in {it.kind for it in row.causes}),
         expected_per_h=None if None in expected else sum(it for it in expected if it is not None),

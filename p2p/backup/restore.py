@@ -116,7 +116,7 @@ def _copy_missing(files: list[DataFile], root: Path) -> int:
     return len(missing)
 
 
-def _write_log(folder: NodeFolder, dump: bytes) -> None:
+def _write_log(folder: NodeFolder, snapshot: bytes) -> None:
     """Write the log of a single-node cluster that starts from a state; the write is atomic."""
     aside = folder.log.with_name(f"{folder.log.name}.new")
     shutil.rmtree(aside, ignore_errors=True)  # of a restore that was interrupted
@@ -124,10 +124,10 @@ def _write_log(folder: NodeFolder, dump: bytes) -> None:
     log = DurableLog(DiskFiles(aside))
     log.recover()
     try:
-        log.raise_schema(read_snapshot_schema(dump))
+        log.raise_schema(read_snapshot_schema(snapshot))
         while log.last < SNAPSHOTS:
             log.append([EMPTY_RECORD])
-            log.compact(dump)
+            log.compact(snapshot)
     finally:
         log.close()
     aside.rename(folder.log)

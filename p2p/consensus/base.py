@@ -5,7 +5,7 @@ from hashlib import blake2b
 
 from p2p.consensus.codec import NO_OP, LogEntry, entry, integer, listed, node_ids, octets, pack, unpack
 
-DUMP_BYTES_MAX = 128 << 20  # half of what a snapshot of the log may hold; entries need the rest
+STATE_BYTES_MAX = 128 << 20  # half of what a snapshot of the log may hold; entries need the rest
 DIGEST_BYTES = 16
 FORMAT = 1
 
@@ -15,23 +15,23 @@ class Base:
     """A snapshot of the state after a log entry."""
 
     version: int  # number of bodies applied to reach this state
-    dump: bytes
+    content: bytes
     before: LogEntry  # the second-to-last entry that the dump includes; PySyncObj keeps two
     last: LogEntry
     voters: tuple[str, ...]  # after `last`, sorted
 
     @classmethod
-    def founding(cls, version: int, dump: bytes, voters: tuple[str, ...]) -> "Base":
+    def founding(cls, version: int, content: bytes, voters: tuple[str, ...]) -> "Base":
         """Return the base of a new group.
 
         A node that joins has only entry 1. This base begins after it, so the leader's log does not reach back to entry
         1 and the leader sends the snapshot.
         """
-        return cls(version, dump, (NO_OP, 2, 0), (NO_OP, 3, 0), voters)
+        return cls(version, content, (NO_OP, 2, 0), (NO_OP, 3, 0), voters)
 
     def as_values(self) -> list[object]:
         """Return the fields as plain values, for msgpack."""
-        return [FORMAT, self.version, self.dump, self.before, self.last, self.voters]
+        return [FORMAT, self.version, self.content, self.before, self.last, self.voters]
 
     def encode(self) -> bytes:
         """Encode the base, with a digest, for another voter."""
@@ -41,13 +41,13 @@ class Base:
 
 def base_of(values: object) -> Base:
     """Build a base from plain values; ValueError when they are invalid."""
-    format_version, version, dump, before, last, voters = listed(values, 6)
+    format_version, version, content, before, last, voters = listed(values, 6)
     if format_version != FORMAT:
         raise ValueError("the Raft log's base snapshot has an unknown format")
     first, second = entry(before), entry(last)
     if second[1] != first[1] + 1 or second[2] < first[2]:
         raise ValueError("the entries in the Raft log's base snapshot are not consecutive")
-    return Base(integer(version), octets(dump, DUMP_BYTES_MAX), first, second, node_ids(voters))
+    return Base(integer(version), octets(content, STATE_BYTES_MAX), first, second, node_ids(voters))
 
 
 def decode_base(content: bytes) -> Base:

@@ -33,7 +33,7 @@ class SnapshotInstalled:
     """A snapshot that replaces the whole applied state."""
 
     version: int  # number of bodies applied to reach this state
-    dump: bytes
+    content: bytes
     takes_back: bool = False  # a leader sent it: a state of a higher version that was applied before does not count
 
 

@@ -1,6 +1,6 @@
-"""FollowingConsensus: the replicated state at a node that does not vote, copied from a voter.
+"""NonVoterConsensus: the replicated state at a node that does not vote, copied from a voter.
 
-    async with FollowingConsensus(machine, calls, contacts, node, ...) as consensus: ...
+    async with NonVoterConsensus(machine, calls, contacts, node, ...) as consensus: ...
 
 It sends long polls to one voter, one at a time, and moves on to the next voter when that fails. A proposal is sent to
 one voter after the other while there is time; commands are numbered, so a repeated one takes effect once. After a lost
@@ -32,7 +32,7 @@ from managers.state.schema import SCHEMA_NEWEST
 from p2p.consensus.effects import Outdated
 from p2p.consensus.outdated import OutdatedNodes
 from p2p.consensus.state_copy import write_copy
-from p2p.consensus.watch_form import DUMP_BYTES_MAX, WHOLE_BYTES_MAX, DumpPiece, Records, decode
+from p2p.consensus.watch_form import STATE_BYTES_MAX, WHOLE_BYTES_MAX, Records, WatchSnapshotChunk, decode
 from p2p.net.node_calls import CallError, CallRefused
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvalidArgumentError, StorageError
@@ -75,7 +75,7 @@ class FollowTiming:
     wait_s: float = 15.0  # of a long poll without news
     first_wait_s: float = 2.0  # the same at a voter that may have been locked out, and would never catch up
     slack_s: float = 5.0  # for its answer beyond that
-    dump_s: float = 60.0  # for a further part of a snapshot
+    snapshot_s: float = 60.0  # for a further part of a snapshot
     least_s: float = 0.1  # between two requests: a voter accepts 34 calls per second from a node
     polls_per_s: float = 100.0  # of all followers together, as long as each can ask every `most_s`
     most_s: float = 5.0
@@ -106,7 +106,7 @@ class _Reach:
     behind_s: float | None = None  # since when all voters that answer have an older state
 
 
-class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterState, Result]):
+class NonVoterConsensus(Replica[ClusterState, Result], LedConsensus[ClusterState, Result]):
     """The replicated state as copied from voters; `async with`, once only, loads the state and follows it."""
 
     def __init__(
@@ -356,7 +356,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         self._loaded.set()
         return True
 
-    async def _fetch_updates(self, voter: str, path: str, timeout_s: float) -> Records | DumpPiece:
+    async def _fetch_updates(self, voter: str, path: str, timeout_s: float) -> Records | WatchSnapshotChunk:
         path += "&zlib=1"  # voters of earlier releases ignore it
         return decode(await self._calls.request(voter, "GET", path, timeout_s=timeout_s, bytes_max=WHOLE_BYTES_MAX))
 
@@ -379,7 +379,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         if news.bodies:
             self._wake()
 
-    async def _replace(self, voter: str, piece: DumpPiece) -> None:
+    async def _replace(self, voter: str, piece: WatchSnapshotChunk) -> None:
         """Fetch the remaining parts of a snapshot and load it; ValueError when it is older than the state here.
 
         An older one is still loaded once `_must_roll_back` allows it.
@@ -389,7 +389,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         content = bytearray()
         version, total = piece.version, piece.total
         while True:
-            if (piece.version, piece.total, piece.offset) != (version, total, len(content)) or total > DUMP_BYTES_MAX:
+            if (piece.version, piece.total, piece.offset) != (version, total, len(content)) or total > STATE_BYTES_MAX:
                 raise ValueError("it sent snapshot parts that do not fit together")
             content += piece.content
             if self._limit is not None and not self._loaded.is_set() and not self._limit.expired():
@@ -399,8 +399,8 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             if not piece.content:
                 raise ValueError("it sent an incomplete snapshot: one part is empty")
             path = f"/cluster/watch?since={self._version}&wait=0&dump={version}&offset={len(content)}"
-            response = await self._fetch_updates(voter, path, self._timing.dump_s)
-            if not isinstance(response, DumpPiece):
+            response = await self._fetch_updates(voter, path, self._timing.snapshot_s)
+            if not isinstance(response, WatchSnapshotChunk):
                 raise ValueError("the voter no longer has the snapshot")  # noqa: TRY004 - one exception for all that is malformed
             piece = response
         state = await asyncio.to_thread(self._machine.load, bytes(content))

@@ -13,7 +13,7 @@ from typing import Generic, TypeVar, get_args, get_origin, get_type_hints
 
 import msgpack
 
-from p2p.consensus.base import DUMP_BYTES_MAX
+from p2p.consensus.base import STATE_BYTES_MAX
 from p2p.consensus.effects import Applied, ProposalFailed, SnapshotRequested, VoterOutdated, VoterStatus
 from ringrift_core.errors import RingriftError
 
@@ -234,7 +234,7 @@ class SnapshotJoiner:
         if not self._parts:
             self._version = part.version
         self._size += len(part.part)
-        if part.version != self._version or self._size > DUMP_BYTES_MAX:
+        if part.version != self._version or self._size > STATE_BYTES_MAX:
             raise PipeError("invalid snapshot between the control and raft processes: the snapshot parts do not match")
         self._parts.append(part.part)
         if not part.last:
@@ -267,11 +267,11 @@ def decode(content: bytes, table: Sequence[type[M]]) -> M:
         ) from None
 
 
-def parts(make: Callable[[int, bytes, bool], P], version: int, dump: bytes) -> Iterator[P]:
+def parts(make: Callable[[int, bytes, bool], P], version: int, snapshot: bytes) -> Iterator[P]:
     """Split a snapshot into parts, at least one."""
-    starts = range(0, max(1, len(dump)), PART_BYTES)
+    starts = range(0, max(1, len(snapshot)), PART_BYTES)
     for start in starts:
-        yield make(version, dump[start : start + PART_BYTES], start == starts[-1])
+        yield make(version, snapshot[start : start + PART_BYTES], start == starts[-1])
 
 
 def applied_parts(applied: Applied) -> Iterator[Applied]:

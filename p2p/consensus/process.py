@@ -130,7 +130,7 @@ class VoterRunner:
         self._pipe = pipe
         self._timing = LAN
         self._due = asyncio.Event()
-        self._dump = SnapshotJoiner()
+        self._assembler = SnapshotJoiner()
         self._status: VoterStatus | None = None
         self._behind = False  # the control process has stopped reading and gets no updates
         self._unanswered = 0  # `RaftAlive` messages since the latest answer of the control process
@@ -167,7 +167,7 @@ class VoterRunner:
             case GroupChangeRequest():
                 self._pipe.send(VoterChangeResponse(message.number, self._change(message)))
             case SnapshotPart(version):
-                if (whole := self._dump.feed(message)) is not None:
+                if (whole := self._assembler.feed(message)) is not None:
                     self._raft.provide_snapshot(version, whole)
             case NoSnapshot(version):
                 self._raft.provide_snapshot(version, None)
@@ -273,7 +273,7 @@ class VoterRunner:
             for part in applied_parts(effect):
                 self._pipe.send(part)
         elif isinstance(effect, SnapshotInstalled):
-            for whole in parts(InstalledPart, effect.version, effect.dump):
+            for whole in parts(InstalledPart, effect.version, effect.content):
                 self._pipe.send(replace(whole, takes_back=effect.takes_back))
         else:
             self._pipe.send(effect)

@@ -473,7 +473,7 @@ class Raft:
         assert base is not None
         self._flush()
         self._version = base.version
-        self._effects.append(SnapshotInstalled(base.version, base.dump, takes_back))
+        self._effects.append(SnapshotInstalled(base.version, base.content, takes_back))
         self._applied_entries = self._applied_bytes = 0
 
     def _flush(self) -> None:
@@ -519,7 +519,7 @@ class Raft:
             if base.last[1] < index <= self._core.applied_index
             for payload in bodies_of(command)
         ]
-        story: list[Effect] = [SnapshotInstalled(base.version, base.dump, self._store.must_not_vote)]
+        story: list[Effect] = [SnapshotInstalled(base.version, base.content, self._store.must_not_vote)]
         first, wanted = base.version + 1, self._dumps.awaited_version
         if wanted is not None:
             before, bodies = bodies[: wanted - base.version], bodies[wanted - base.version :]

@@ -18,7 +18,7 @@ from typing import Self, TypeVar, assert_never
 from managers.log.replica import Listener, Machine, Replica
 from managers.runtime.task_group import leave_group
 from managers.state.ports import Consensus
-from p2p.consensus.base import DUMP_BYTES_MAX
+from p2p.consensus.base import STATE_BYTES_MAX
 from p2p.consensus.codec import TAG_BYTES
 from p2p.consensus.effects import (
     Applied,
@@ -309,8 +309,8 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         paths = str(it.key_path.absolute()), str(it.store.absolute())
         child.send(Begin(it.cluster_id, it.node, *paths, it.voters, it.profile, founded=founded))
         if self._base is not None:
-            version, dump = self._base
-            for part in parts(BasePart, version, await asyncio.to_thread(dump)):
+            version, snapshot = self._base
+            for part in parts(BasePart, version, await asyncio.to_thread(snapshot)):
                 await child.send_large(part)
         child.send(self._peers)
 
@@ -324,9 +324,9 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
             case Applied():
                 await self._apply_all(message)
             case InstalledPart(version):
-                dump = reports.installing.feed(message)
-                if dump is not None and (version > self._version or message.takes_back):
-                    await self._replace(version, dump)
+                snapshot = reports.installing.feed(message)
+                if snapshot is not None and (version > self._version or message.takes_back):
+                    await self._replace(version, snapshot)
             case VoterStatus():
                 self._take_status(message, reports)
             case ProposalFailed():
@@ -334,7 +334,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
             case VoterChangeResponse():
                 self._requests.on_change_response(message)
             case SnapshotRequested(version):
-                self._begin_dump(version)
+                self._start_snapshot(version)
             case RaftAlive(connected):
                 reports.connected = connected
                 self._send(ControlAlive(self.may_lead))
@@ -361,12 +361,12 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
                 await asyncio.sleep(0)
         self._wake()
 
-    async def _replace(self, version: int, dump: bytes) -> None:
+    async def _replace(self, version: int, snapshot: bytes) -> None:
         """Load a snapshot as the new state.
 
         Pending proposals may be part of it, but their results are lost, so their outcome is reported as unknown.
         """
-        state = await asyncio.to_thread(self._machine.load, dump)
+        state = await asyncio.to_thread(self._machine.load, snapshot)
         if self._reading_back:
             self._install(state, version)
         else:
@@ -389,27 +389,27 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         for listener in self._status_listeners:
             listener(status)
 
-    def _begin_dump(self, version: int) -> None:
+    def _start_snapshot(self, version: int) -> None:
         """Make a snapshot if the state is still at this version; older states are not kept."""
         child = self._child
         assert child is not None
         if version != self._version or (self._dumping is not None and not self._dumping.done()):
             child.send(NoSnapshot(version))
             return
-        self._dumping = self._tasks.create_task(self._dump(child, version, self._state), name="raft dump")
+        self._dumping = self._tasks.create_task(self._send_snapshot(child, version, self._state), name="raft dump")
 
-    async def _dump(self, child: RaftChild, version: int, state: S) -> None:
+    async def _send_snapshot(self, child: RaftChild, version: int, state: S) -> None:
         try:
-            dump = await asyncio.to_thread(self._machine.dump, state)
+            snapshot = await asyncio.to_thread(self._machine.dump, state)
         except (StorageError, RulesError):
             logger.exception("could not create a snapshot; the voters' log will keep growing")
             child.send(NoSnapshot(version))
             return
-        if len(dump) > DUMP_BYTES_MAX:
+        if len(snapshot) > STATE_BYTES_MAX:
             logger.error(
-                "a state of %d bytes is too large for a snapshot; the maximum is %d", len(dump), DUMP_BYTES_MAX
+                "a state of %d bytes is too large for a snapshot; the maximum is %d", len(snapshot), STATE_BYTES_MAX
             )
             child.send(NoSnapshot(version))
             return
-        for part in parts(SnapshotPart, version, dump):
+        for part in parts(SnapshotPart, version, snapshot):
             await child.send_large(part)

@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from pysyncobj.config import SERIALIZER_STATE
 from pysyncobj.node import Node
 
-from p2p.consensus.base import DUMP_BYTES_MAX, Base, decode_base
+from p2p.consensus.base import STATE_BYTES_MAX, Base, decode_base
 from p2p.consensus.codec import LogEntry
 from p2p.consensus.store import RaftStore
 from ringrift_core.errors import PreconditionError
 
 PART_BYTES = 512 << 10
-RECEIVED_BYTES_MAX = DUMP_BYTES_MAX + (16 << 20)  # a base: the dump and two entries
+RECEIVED_BYTES_MAX = STATE_BYTES_MAX + (16 << 20)  # a base: the dump and two entries
 
 Part = tuple[bytes, int, bool]  # content, offset, whether it is the last; PySyncObj reads the third
 
@@ -65,8 +65,10 @@ class Snapshots:
 
         PreconditionError when it is too large.
         """
-        if content is not None and len(content) > DUMP_BYTES_MAX:
-            raise PreconditionError(f"a snapshot of {len(content)} bytes is too large; the maximum is {DUMP_BYTES_MAX}")
+        if content is not None and len(content) > STATE_BYTES_MAX:
+            raise PreconditionError(
+                f"a snapshot of {len(content)} bytes is too large; the maximum is {STATE_BYTES_MAX}"
+            )
         if version == self.awaited_version:
             self._content, self._failed = content, content is None
 

@@ -5,18 +5,18 @@ One file, replaced as a whole: a snapshot with its version, its voters and a dig
 
 from pathlib import Path
 
-from p2p.consensus.base import DUMP_BYTES_MAX, Base, decode_base
+from p2p.consensus.base import STATE_BYTES_MAX, Base, decode_base
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, make_folder, read_bounded, sync_folder, write_whole
 
 
-def write_copy(path: Path, version: int, dump: bytes, voters: tuple[str, ...]) -> int:
+def write_copy(path: Path, version: int, snapshot: bytes, voters: tuple[str, ...]) -> int:
     """Write a copy durably and return its size in bytes; StorageError if that fails."""
-    if len(dump) > DUMP_BYTES_MAX:
+    if len(snapshot) > STATE_BYTES_MAX:
         raise StorageError(
-            f"{path}: a state of {len(dump)} bytes is too large for a copy; the maximum is {DUMP_BYTES_MAX}"
+            f"{path}: a state of {len(snapshot)} bytes is too large for a copy; the maximum is {STATE_BYTES_MAX}"
         )
-    content = Base.founding(version, dump, voters).encode()
+    content = Base.founding(version, snapshot, voters).encode()
     make_folder(path.parent)
     write_whole(path, content)
     sync_folder(path.parent)
@@ -28,6 +28,6 @@ def read_copy(path: Path) -> Base | None:
     if not exists(path):
         return None
     try:
-        return decode_base(read_bounded(path, 2 * DUMP_BYTES_MAX))
+        return decode_base(read_bounded(path, 2 * STATE_BYTES_MAX))
     except ValueError as error:
         raise StorageError(f"{path} is damaged ({error}); run the recovery on another node") from error

@@ -150,13 +150,13 @@ class RaftStore:
         """Return whether an entry after this index changes the voters."""
         return any(at > index for at, _ in self._changes)
 
-    def found(self, version: int, dump: bytes, voters: Collection[str]) -> None:
+    def found(self, version: int, content: bytes, voters: Collection[str]) -> None:
         """Start a group from a snapshot, durably; RulesError when the store has one already, StorageError as `sync`."""
         if not self.blank:
             raise PreconditionError(f"{self._where} already holds the state of a Raft group; use an empty folder")
         if len(self._entries) > 1:
             raise PreconditionError(f"{self._where} already holds log entries of a Raft group; use an empty folder")
-        base = Base.founding(version, dump, tuple(sorted(voters)))
+        base = Base.founding(version, content, tuple(sorted(voters)))
         self.clear()
         self.add(*base.before)
         self.add(*base.last)
@@ -167,7 +167,7 @@ class RaftStore:
     def replace_base(self, base: Base) -> None:
         """Set a new base; the entries must begin with the two of the base by the next `sync`."""
         self._base = base
-        self._added_schema = max(self._added_schema, read_snapshot_schema(base.dump))
+        self._added_schema = max(self._added_schema, read_snapshot_schema(base.content))
         self._whole = True
         self.setRaftCommitIndex(max(self._meta.commit_index, base.last[1]))
 

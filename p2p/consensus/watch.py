@@ -13,7 +13,7 @@ from typing import Generic, Protocol, TypeVar
 
 from managers.log.replica import RecordListener
 from managers.state.ports import BusyError
-from p2p.consensus.watch_form import DumpPiece, Records, encode
+from p2p.consensus.watch_form import Records, WatchSnapshotChunk, encode
 
 S_co = TypeVar("S_co", covariant=True)
 S = TypeVar("S")
@@ -55,7 +55,9 @@ class WatchRequest:
 
     since: int
     wait_s: float = 0.0
-    dump: tuple[int, int] | None = None  # the version of a snapshot that is being fetched, and the next offset in it
+    snapshot: tuple[int, int] | None = (
+        None  # the version of a snapshot that is being fetched, and the next offset in it
+    )
 
 
 class WatchFeed(Generic[S]):
@@ -64,7 +66,7 @@ class WatchFeed(Generic[S]):
     def __init__(self, replica: Watched[S], dump: Callable[[S], bytes], settings: FeedSettings | None = None) -> None:
         """`dump` makes a snapshot of a state; it runs in a thread."""
         self._replica = replica
-        self._dump = dump
+        self._serialize = dump
         self._settings = settings or FeedSettings()
         self._records: deque[bytes] = deque()
         self._bytes = 0
@@ -78,8 +80,8 @@ class WatchFeed(Generic[S]):
 
     async def answer(self, wanted: WatchRequest) -> bytes:
         """Answer a follower; BusyError when too many wait already."""
-        if wanted.dump is not None and (content := self._dumps.get(wanted.dump[0])) is not None:
-            return self._piece(wanted.dump[0], content, wanted.dump[1])
+        if wanted.snapshot is not None and (content := self._dumps.get(wanted.snapshot[0])) is not None:
+            return self._piece(wanted.snapshot[0], content, wanted.snapshot[1])
         if self.waiters >= self._settings.waiters_max:
             raise BusyError(f"{self.waiters} nodes are already following this voter; ask another voter")
         self.waiters += 1
@@ -91,7 +93,7 @@ class WatchFeed(Generic[S]):
             self._align()
             if wanted.since and self._first <= wanted.since + 1 and wanted.since <= self._last:
                 return self._records_since(wanted.since)
-            return self._piece(*await self._newest_dump(), 0)
+            return self._piece(*await self._get_snapshot(), 0)
         finally:
             self.waiters -= 1
 
@@ -133,7 +135,7 @@ class WatchFeed(Generic[S]):
             self._frames.popitem(last=False)
         return frame
 
-    async def _newest_dump(self) -> tuple[int, bytes]:
+    async def _get_snapshot(self) -> tuple[int, bytes]:
         """Return a snapshot that the kept records continue; one is made at a time."""
         async with self._dumping:
             if self._dumps:
@@ -141,7 +143,7 @@ class WatchFeed(Generic[S]):
                 if self._first <= version + 1 and version <= self._replica.version:
                     return version, self._dumps[version]
             version, state = self._replica.version, self._replica.state
-            content = await asyncio.to_thread(self._dump, state)
+            content = await asyncio.to_thread(self._serialize, state)
             self._dumps[version] = content
             while len(self._dumps) > DUMPS_MAX:
                 self._dumps.popitem(last=False)
@@ -149,4 +151,4 @@ class WatchFeed(Generic[S]):
 
     def _piece(self, version: int, content: bytes, offset: int) -> bytes:
         part = content[offset : offset + self._settings.response_bytes_max]
-        return encode(DumpPiece(version, len(content), min(offset, len(content)), part))
+        return encode(WatchSnapshotChunk(version, len(content), min(offset, len(content)), part))

@@ -15,10 +15,10 @@ from managers.log.log_format import RECORD_BYTES_MAX, SNAPSHOT_BYTES_MAX
 CONTENT_BYTES_MAX = 4 << 20  # of records, or of a part of a snapshot
 SPARE_BYTES = RECORD_BYTES_MAX + (64 << 10)  # room for one record beyond the limit, and the encoding
 WHOLE_BYTES_MAX = CONTENT_BYTES_MAX + SPARE_BYTES  # longest answer that a follower accepts
-DUMP_BYTES_MAX = SNAPSHOT_BYTES_MAX
+STATE_BYTES_MAX = SNAPSHOT_BYTES_MAX
 RECORDS_MAX = 100_000  # in an answer: the smallest record has some bytes
 VERSION_MAX = (1 << 62) - 1
-RECORDS, DUMP, COMPRESSED = 1, 2, 3
+RECORDS, SNAPSHOT, COMPRESSED = 1, 2, 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class Records:
 
 
 @dataclass(frozen=True, slots=True)
-class DumpPiece:
+class WatchSnapshotChunk:
     """A part of a snapshot of the state at a version."""
 
     version: int
@@ -39,11 +39,11 @@ class DumpPiece:
     content: bytes
 
 
-def encode(response: Records | DumpPiece) -> bytes:
+def encode(response: Records | WatchSnapshotChunk) -> bytes:
     """Encode an answer."""
     if isinstance(response, Records):
         return bytes(msgpack.packb([RECORDS, response.first, list(response.bodies)]))
-    return bytes(msgpack.packb([DUMP, response.version, response.total, response.offset, response.content]))
+    return bytes(msgpack.packb([SNAPSHOT, response.version, response.total, response.offset, response.content]))
 
 
 def compress(content: bytes) -> bytes:
@@ -51,7 +51,7 @@ def compress(content: bytes) -> bytes:
     return min(content, bytes(msgpack.packb([COMPRESSED, zlib.compress(content)])), key=len)
 
 
-def decode(content: bytes) -> Records | DumpPiece:
+def decode(content: bytes) -> Records | WatchSnapshotChunk:
     """Decode an answer."""
     if len(content) > WHOLE_BYTES_MAX:
         raise ValueError("the voter's response exceeds the size limit")
@@ -63,8 +63,10 @@ def decode(content: bytes) -> Records | DumpPiece:
         case [1, first, list() as bodies] if len(bodies) <= RECORDS_MAX:
             return Records(_number(first), tuple(_octets(payload, RECORD_BYTES_MAX) for payload in bodies))
         case [2, version, total, offset, piece]:
-            found = DumpPiece(_number(version), _number(total), _number(offset), _octets(piece, CONTENT_BYTES_MAX))
-            if found.total > DUMP_BYTES_MAX or found.offset + len(found.content) > found.total:
+            found = WatchSnapshotChunk(
+                _number(version), _number(total), _number(offset), _octets(piece, CONTENT_BYTES_MAX)
+            )
+            if found.total > STATE_BYTES_MAX or found.offset + len(found.content) > found.total:
                 raise ValueError("invalid response: the snapshot is too large, or a part extends past its end")
             return found
         case _:

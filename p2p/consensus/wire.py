@@ -174,15 +174,15 @@ def _append_entries(fields: list[object]) -> AppendEntries:
     return AppendEntries(integer(term), integer(commit), integer(index), integer(before), found)
 
 
-def _dump_part(fields: list[object]) -> InstallSnapshot:
+def _decode_install_snapshot(fields: list[object]) -> InstallSnapshot:
     term, offset, last, content = listed(fields, 4)
     part = octets(content, PART_BYTES_MAX)
     return InstallSnapshot(integer(term), integer(offset), flag(last), part)
 
 
 def _next_index(fields: list[object]) -> NextIndex:
-    term, following, reset, success = listed(fields, 4)
-    return NextIndex(integer(term), integer(following), flag(reset), flag(success))
+    term, next_index, reset, success = listed(fields, 4)
+    return NextIndex(integer(term), integer(next_index), flag(reset), flag(success))
 
 
 def _command(fields: list[object]) -> ForwardedCommand:
@@ -205,7 +205,7 @@ def _numbers(make: Callable[..., Message], count: int) -> Callable[[list[object]
 
 DECODERS: tuple[Callable[[list[object]], Message], ...] = (
     _append_entries,
-    _dump_part,
+    _decode_install_snapshot,
     _next_index,
     _numbers(RequestVote, 3),
     _numbers(Vote, 1),

@@ -119,7 +119,7 @@ def state_found(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[str, ...
     found = read_back(DiskFiles(paths.log))
     if found is None:
         copy = read_copy(paths.state_copy)
-        return (machine.initial(), 0, ()) if copy is None else (machine.load(copy.dump), copy.version, ())
+        return (machine.initial(), 0, ()) if copy is None else (machine.load(copy.content), copy.version, ())
     state = machine.initial() if found.snapshot is None else machine.load(found.snapshot)
     for body in found.records:
         state, _ = machine.apply(state, body)

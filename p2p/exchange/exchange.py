@@ -104,7 +104,7 @@ class Exchange(NodeFiles):
     @property
     def accused(self) -> Mapping[str, str]:
         """Guests that have not played as they say, and what is wrong."""
-        return self.withdrawn.accused
+        return self.withdrawn.member_reasons
 
     @property
     def champions(self) -> Mapping[str, Mapping[str, str]]:

@@ -61,7 +61,7 @@ class ShardSource:
         now = self._node.clock()
         return (
             frozenset(guest for guest, until in self._until.items() if until > now)
-            | self._files.withdrawn.accused.keys()
+            | self._files.withdrawn.member_reasons.keys()
         )
 
     @property
@@ -159,7 +159,7 @@ class ShardSource:
         if not result.problem:
             result = await (self._check_merged(guest, ref, path) if ref.parts else self._check(guest, said, path))
         if result.is_false:
-            await self._accuse(guest, ref, result.problem)
+            await self._withdraw_guest(guest, ref, result.problem)
         if result.problem:
             self._leave_alone(guest, FALSE_S)
             raise FetchError(
@@ -170,7 +170,7 @@ class ShardSource:
         if not ref.parts:
             found = self._compared[guest] + result.compared
             if wrong := Suspicion().accuses(found):
-                await self._accuse(guest, ref, wrong)
+                await self._withdraw_guest(guest, ref, wrong)
             self._compared[guest] = Suspicion().remembered(found)
             newest_at = min(ref.at, self._node.clock())
             made = DataCount(games=result.games, rows=result.rows, evaluations=result.evaluations, newest_at=newest_at)
@@ -178,7 +178,7 @@ class ShardSource:
         known = self._node.state.learner(ref.game).data.get(guest, DataCount())
         await asyncio.to_thread(self._files.table.guests.add, ref, guest, made, known)
 
-    async def _accuse(self, guest: str, ref: Ref, wrong: str) -> NoReturn:
+    async def _withdraw_guest(self, guest: str, ref: Ref, wrong: str) -> NoReturn:
         self._compared.pop(guest, None)
         await asyncio.to_thread(self._files.withdrawn.add, guest, wrong)
         raise FetchError(f"discarded shard {ref.stem} and all other shards from {guest}: {wrong}")

@@ -44,7 +44,7 @@ class WithdrawnGuests:
         return {guest: it.at for guest, it in self.known.items() if it.why}
 
     @property
-    def accused(self) -> dict[str, str]:
+    def member_reasons(self) -> dict[str, str]:
         """The withdrawn guests that are still members, and why."""
         members = self._node.state.members
         return {guest: it.why for guest, it in self.known.items() if it.why and guest in members}
@@ -75,7 +75,7 @@ class WithdrawnGuests:
     def restore(self) -> None:
         """Use the games of accused guests again once a person has restored them."""
         now, members = self._node.clock(), self._node.state.members
-        for guest in self.accused:
+        for guest in self.member_reasons:
             if not members[guest].draining and now - self.known[guest].at > LET_GO_S:
                 self.add(guest, "")
 

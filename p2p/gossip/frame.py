@@ -58,7 +58,7 @@ class PingReqResult(NamedTuple):
     reached: bool
 
 
-class Rumour(NamedTuple):
+class MemberUpdate(NamedTuple):
     """A member's status and record, as the sender knows them."""
 
     node: str
@@ -69,10 +69,10 @@ class Rumour(NamedTuple):
     record: bytes  # empty where the receiver should have it
 
 
-class Rumours(NamedTuple):
+class UpdateBatch(NamedTuple):
     """Changes of members: new ones, or older ones that the receiver was found to lack."""
 
-    rumours: tuple[Rumour, ...]
+    updates: tuple[MemberUpdate, ...]
 
 
 class Summary(NamedTuple):
@@ -97,9 +97,9 @@ class VersionRange(NamedTuple):
     versions: tuple[Version, ...]
 
 
-Message: TypeAlias = Ping | Ack | PingReq | PingReqResult | Rumours | Summary | VersionRange
+Message: TypeAlias = Ping | Ack | PingReq | PingReqResult | UpdateBatch | Summary | VersionRange
 CODES: dict[type, int] = {Ping: 0, Ack: 1, PingReq: 2, PingReqResult: 3}  # as in `decode`
-RUMOURS, SUMMARY, VERSIONS = 4, 5, 6
+UPDATES, SUMMARY, VERSIONS = 4, 5, 6
 SHORT_ARRAY, LONG_ARRAY = 0x90, b"\xdc"  # of msgpack: up to 15 items, and up to 65,535 with the number in 2 bytes
 
 
@@ -115,10 +115,10 @@ def encode_summary(buckets: Iterable[int]) -> bytes:
     return packed
 
 
-def encode_rumours(rumours: Iterable[Rumour]) -> Iterator[bytes]:
-    """Encode `Rumours` in as many frames as it takes."""
-    for items in _grouped(msgpack.packb((it.node, *it.identity, *it[2:])) for it in rumours):
-        yield _listed(RUMOURS, (), items)
+def encode_updates(updates: Iterable[MemberUpdate]) -> Iterator[bytes]:
+    """Encode `UpdateBatch` in as many frames as it takes."""
+    for items in _grouped(msgpack.packb((it.node, *it.identity, *it[2:])) for it in updates):
+        yield _listed(UPDATES, (), items)
 
 
 def encode_versions(low: int, high: int, versions: Sequence[Version]) -> Iterator[bytes]:
@@ -166,8 +166,8 @@ def decode(frame: bytes) -> Message:
             return PingReq(natural(number), text(target, NODE_BYTES_MAX))
         case (3, number, reached):
             return PingReqResult(natural(number), flag(reached))
-        case (4, tuple(rumours)):
-            return Rumours(tuple(map(_rumour, rumours)))
+        case (4, tuple(updates)):
+            return UpdateBatch(tuple(map(_decode_update, updates)))
         case (5, bytes(packed)) if len(packed) == BUCKETS * BUCKET_BYTES:
             return Summary(
                 tuple(int.from_bytes(packed[at : at + BUCKET_BYTES]) for at in range(0, len(packed), BUCKET_BYTES))
@@ -177,10 +177,10 @@ def decode(frame: bytes) -> Message:
     raise FrameError("unknown message kind")
 
 
-def _rumour(found: object) -> Rumour:
+def _decode_update(found: object) -> MemberUpdate:
     match found:
         case (node, epoch, incarnation, status, tuple(accusers), age_s, record) if len(accusers) <= ACCUSERS_MAX:
-            return Rumour(
+            return MemberUpdate(
                 text(node, NODE_BYTES_MAX),
                 Identity(natural(epoch), natural(incarnation)),
                 choice(Status, status),

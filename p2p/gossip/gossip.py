@@ -28,13 +28,13 @@ from p2p.gossip.events import (
 )
 from p2p.gossip.frame import (
     Ack,
+    MemberUpdate,
     Message,
     Ping,
     PingReq,
     PingReqResult,
-    Rumour,
-    Rumours,
     Summary,
+    UpdateBatch,
     VersionRange,
     decode,
     encode,
@@ -61,7 +61,7 @@ from p2p.gossip.timetable import Timetable
 from p2p.gossip.view import MEMBERS_MAX, RETENTION_S, Member, View
 from ringrift_core.backoff import backoff_s
 
-ACCUSED = {Status.SUSPECT, Status.DEAD}
+SUSPECT_OR_DEAD = {Status.SUSPECT, Status.DEAD}
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,7 +175,7 @@ class Gossip:
             self._revive()
         self._take(peer, link, message)
         member = self._view.members.get(peer)
-        if member is not None and member.status in ACCUSED:  # so it can refute that
+        if member is not None and member.status in SUSPECT_OR_DEAD:  # so it can refute that
             self._links.queue_update(peer, peer, with_record=False)
 
     def _take(self, peer: str, link: Link, message: Message) -> None:
@@ -185,9 +185,9 @@ class Gossip:
             case Ack(_, digest):
                 self._prober.acked(peer, message)
                 self._comparison.digest(peer, link, digest)
-            case Rumours(rumours):
-                for rumour in rumours:
-                    self._hear(peer, link, rumour)
+            case UpdateBatch(updates):
+                for update in updates:
+                    self._hear(peer, link, update)
             case PingReq():
                 self._prober.handle_ping_req(peer, message)
             case PingReqResult():
@@ -199,39 +199,39 @@ class Gossip:
 
     # -- what others say
 
-    def _hear(self, peer: str, link: Link, rumour: Rumour) -> None:
+    def _hear(self, peer: str, link: Link, update: MemberUpdate) -> None:
         """Take what a peer thinks of a member."""
-        known, own = self._view.members.get(rumour.node), rumour.node == self._own.node
-        if known is None or rumour.identity > known.record.identity:
-            if not rumour.record:
+        known, own = self._view.members.get(update.node), update.node == self._own.node
+        if known is None or update.identity > known.record.identity:
+            if not update.record:
                 return  # only what the member has signed counts; its record comes with the next comparison
             try:
-                record = self._read(rumour)
+                record = self._read(update)
             except FrameError as error:
                 self._out.append(Rejected(peer, str(error)))
                 return
             if own:
                 self._out.append(Superseded(record.identity.epoch))
                 return
-            self._learn(record, rumour, but=peer)
-        elif rumour.identity < known.record.identity:
-            if rumour.status in ACCUSED:  # the peer has missed the refutation
-                self._links.queue_update(peer, rumour.node, with_record=True)
+            self._learn(record, update, but=peer)
+        elif update.identity < known.record.identity:
+            if update.status in SUSPECT_OR_DEAD:  # the peer has missed the refutation
+                self._links.queue_update(peer, update.node, with_record=True)
             return
-        if rumour.status in ACCUSED:
+        if update.status in SUSPECT_OR_DEAD:
             if own:
                 self._refute()
             else:
-                self._accuse(rumour.node, rumour.accusers, condemned=rumour.status is Status.DEAD, but=peer)
-        suspicion = self._view.suspicions.get(rumour.node)
-        if suspicion is None or set(suspicion.accusers) <= set(rumour.accusers):
-            link.news.pop(rumour.node, None)  # the peer knows all that this node knows
+                self._suspect_member(update.node, update.accusers, condemned=update.status is Status.DEAD, but=peer)
+        suspicion = self._view.suspicions.get(update.node)
+        if suspicion is None or set(suspicion.accusers) <= set(update.accusers):
+            link.news.pop(update.node, None)  # the peer knows all that this node knows
 
-    def _read(self, rumour: Rumour) -> Record:
+    def _read(self, update: MemberUpdate) -> Record:
         """The record in a rumour; FrameError unless the member has signed it."""
-        record = read_record(rumour.record)
-        if (record.node, record.identity) != (rumour.node, rumour.identity):
-            raise FrameError(f"invalid gossip about {rumour.node}: its member record has a different name or identity")
+        record = read_record(update.record)
+        if (record.node, record.identity) != (update.node, update.identity):
+            raise FrameError(f"invalid gossip about {update.node}: its member record has a different name or identity")
         if not verified(record, self._keys.verify):
             raise FrameError(
                 f"cannot verify the member record of {record.node}: its signature is invalid, or its key is not "
@@ -241,12 +241,12 @@ class Gossip:
             raise FrameError(f"the cluster already has the maximum of {MEMBERS_MAX} members")
         return record
 
-    def _learn(self, record: Record, rumour: Rumour, but: str) -> None:
+    def _learn(self, record: Record, update: MemberUpdate, but: str) -> None:
         """Take over a newer record."""
         status = Status.LEFT if record.left else Status.ALIVE
-        if rumour.status is Status.DEAD and record.node not in self._view.members:
+        if update.status is Status.DEAD and record.node not in self._view.members:
             status = Status.DEAD  # long before this node heard of it
-        self._set(Member(record, status, self._table.driver_now - rumour.age_s))
+        self._set(Member(record, status, self._table.driver_now - update.age_s))
         self._links.broadcast(record.node, with_record=True, but=but)
 
     def _set(self, member: Member) -> None:
@@ -259,9 +259,9 @@ class Gossip:
 
     def _unreached(self, node: str, helpers: list[str]) -> None:
         """This node and these helpers have probed a neighbour without success."""
-        self._accuse(node, tuple(key_of(it) for it in (self._own.node, *helpers)))
+        self._suspect_member(node, tuple(key_of(it) for it in (self._own.node, *helpers)))
 
-    def _accuse(self, node: str, accusers: tuple[int, ...], *, condemned: bool = False, but: str = "") -> None:
+    def _suspect_member(self, node: str, accusers: tuple[int, ...], *, condemned: bool = False, but: str = "") -> None:
         """Suspect a member, or take further evidence against it."""
         member = self._view.members.get(node)
         if member is None or not member.present:
@@ -273,7 +273,7 @@ class Gossip:
             self._set(member._replace(status=Status.SUSPECT, since=self._table.driver_now))
             self._table.after(suspicion.shortest_s / 2, self._remind, suspicion, node, suspicion.shortest_s)
         before = suspicion.ends_at
-        new |= suspicion.accuse(accusers)
+        new |= suspicion.add_confirmations(accusers)
         if new and but and node in self._links.neighbours and not suspicion.confirmed:
             self._prober.probe(node)  # it takes more witnesses
         if condemned and not suspicion.condemned:

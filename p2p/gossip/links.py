@@ -10,7 +10,7 @@ from math import inf
 from random import Random  # noqa: TID251 - as a type; the driver gives a seeded one
 
 from p2p.gossip.events import Dial, Effect, HangUp, Send
-from p2p.gossip.frame import encode_rumours
+from p2p.gossip.frame import encode_updates
 from p2p.gossip.member import Reach
 from p2p.gossip.profile import Profile, choose_profile
 from p2p.gossip.timetable import Timetable
@@ -205,8 +205,10 @@ class Links:
             for node, _ in batch:
                 del link.news[node]
             if batch not in encoded:
-                found = (self.view.rumour(node, self.table.driver_now, with_record=whole) for node, whole in batch)
-                encoded[batch] = tuple(encode_rumours(it for it in found if it is not None))
+                found = (
+                    self.view.build_update(node, self.table.driver_now, with_record=whole) for node, whole in batch
+                )
+                encoded[batch] = tuple(encode_updates(it for it in found if it is not None))
             self.out.extend(Send(peer, frame) for frame in encoded[batch])
             if link.news and not self._flushing:
                 self._flushing = True

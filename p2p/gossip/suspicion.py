@@ -16,7 +16,7 @@ class Suspicion:
         self.condemned = False  # another member has judged already
         self.shortest_s, self._longest_s, self._expected = shortest_s, longest_s, expected
 
-    def accuse(self, accusers: Iterable[int]) -> bool:
+    def add_confirmations(self, accusers: Iterable[int]) -> bool:
         """Add members that share the suspicion, as many as can matter; return whether any was added."""
         capacity = self._expected + 1 - len(self.accusers)
         new = tuple(dict.fromkeys(it for it in accusers if it not in self.accusers))[: max(0, capacity)]

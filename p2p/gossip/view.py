@@ -8,7 +8,7 @@ from hashlib import blake2b
 from itertools import groupby
 from typing import NamedTuple
 
-from p2p.gossip.frame import BUCKET_BYTES, BUCKETS, Rumour, Version
+from p2p.gossip.frame import BUCKET_BYTES, BUCKETS, MemberUpdate, Version
 from p2p.gossip.member import Identity, Record, Status
 from p2p.gossip.neighbours import PLACE_MAX, Rings, key_of
 from p2p.gossip.suspicion import Suspicion
@@ -74,7 +74,7 @@ class View:
         """Remove a member that is gone."""
         self._count(self.members.pop(node))
 
-    def rumour(self, node: str, now: float, *, with_record: bool) -> Rumour | None:
+    def build_update(self, node: str, now: float, *, with_record: bool) -> MemberUpdate | None:
         """The news to send about a member; None if it is unknown, or dead for too long."""
         member = self.members.get(node)
         if member is None:
@@ -85,7 +85,7 @@ class View:
         suspicion = self.suspicions.get(node)
         accusers = () if suspicion is None else suspicion.accusers
         record = member.record
-        return Rumour(node, record.identity, member.status, accusers, age_s, record.wire if with_record else b"")
+        return MemberUpdate(node, record.identity, member.status, accusers, age_s, record.wire if with_record else b"")
 
     def version(self, node: str) -> Version:
         """The version of a member's record, for comparison with other nodes."""

@@ -121,7 +121,7 @@ def recoverable(root: Path) -> Iterator[Recoverable]:
             mute, voters = store.must_not_vote, store.voters or ()
             yield Recoverable(folder, node, state, version, voters, uncertain, mute, interrupted)
         elif (copy := read_copy(folder.state_copy)) is not None:
-            state = StateMachine().load(copy.dump)
+            state = StateMachine().load(copy.content)
             yield Recoverable(
                 folder, node, state, copy.version, copy.voters, uncertain=0, mute=False, interrupted=False, copied=True
             )
@@ -136,7 +136,7 @@ def state_of(store: RaftStore) -> tuple[ClusterState, int, int]:
     """Apply all commands of a voter's log: the state, its version, and how many were not known to be agreed on."""
     machine, base = StateMachine(), store.base
     assert base is not None
-    state, version, uncertain = machine.load(base.dump), base.version, 0
+    state, version, uncertain = machine.load(base.content), base.version, 0
     for command, index, _term in store[2:]:  # the first two are in the dump
         for payload in bodies_of(command):
             state, _ = machine.apply(state, payload[TAG_BYTES:])

@@ -18,7 +18,7 @@ from pydantic import Field, ValidationError
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.record import Count, Digest, Name, StateRecord
 from p2p.consensus.consensus_switch import ConsensusSwitch
-from p2p.consensus.following import Calls, FollowingConsensus
+from p2p.consensus.following import Calls, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.net.node_calls import CallError
 
@@ -48,14 +48,14 @@ class StateCheck:
         node: str,
         consensus: ConsensusSwitch[ClusterState, Result],
         calls: Calls,
-        dump: Callable[[ClusterState], bytes],
+        serialize: Callable[[ClusterState], bytes],
         monotonic: Callable[[], float],
     ) -> None:
-        """`dump` makes a snapshot of a state; it runs in a thread."""
+        """`serialize` makes a snapshot of a state; it runs in a thread."""
         self._node = node
         self._consensus = consensus
         self._calls = calls
-        self._dump = dump
+        self._serialize = serialize
         self._size_bytes = 0  # of the latest snapshot
         self._monotonic = monotonic
         self._waiting: deque[tuple[int, ClusterState]] = deque(maxlen=DIGESTS_MAX)  # states without a digest yet
@@ -126,7 +126,7 @@ class StateCheck:
             at, queued = self._waiting.popleft()
             digests = self._digests
             if at not in digests:
-                content = await asyncio.to_thread(self._dump, queued)
+                content = await asyncio.to_thread(self._serialize, queued)
                 digests[at], self._size_bytes = sha256(content).hexdigest(), len(content)
                 if len(digests) > DIGESTS_MAX:
                     del digests[min(digests)]
@@ -144,7 +144,7 @@ class StateCheck:
 
     def _renew(self, now: float) -> None:
         engine = self._consensus.engine
-        if now >= self._renewed_at + RENEWED_S and isinstance(engine, RaftConsensus | FollowingConsensus):
+        if now >= self._renewed_at + RENEWED_S and isinstance(engine, RaftConsensus | NonVoterConsensus):
             self._renewed_at = now
             engine.renew()
 

@@ -13,7 +13,7 @@ from managers.state.cluster_state import ClusterState, Result
 from managers.state.line import one_line
 from managers.state.members import LEADER, Member
 from p2p.consensus.consensus_switch import ConsensusSwitch
-from p2p.consensus.following import Calls, FollowingConsensus
+from p2p.consensus.following import Calls, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.bootstrap import contacts_in
 from p2p.membership.voter_report import VOTERS_MAX, VoterReport, VotersResponse, put_together
@@ -49,7 +49,7 @@ class VoterView:
     @property
     def is_voter(self) -> bool:
         """Whether this node votes now, so that it may admit nodes and serve the state to followers."""
-        return not isinstance(self._seat.engine, FollowingConsensus) and votes(self._seat.state, self._node.name)
+        return not isinstance(self._seat.engine, NonVoterConsensus) and votes(self._seat.state, self._node.name)
 
     @property
     def voting(self) -> tuple[str, ...]:
@@ -57,7 +57,7 @@ class VoterView:
         engine = self._seat.engine
         if isinstance(engine, RaftConsensus):
             return () if engine.voter_status is None else engine.voter_status.voters
-        return self._seat.state.voters if isinstance(engine, FollowingConsensus) else ()
+        return self._seat.state.voters if isinstance(engine, NonVoterConsensus) else ()
 
     @property
     def leader(self) -> Member | None:
@@ -75,7 +75,7 @@ class VoterView:
 
     def on_leader_unresponsive(self, leader: str) -> None:
         """The leader is not responding: ask another voter who the leader is now, if there is another."""
-        if isinstance(self._seat.engine, FollowingConsensus) and len(self._seat.state.voters) > 1:
+        if isinstance(self._seat.engine, NonVoterConsensus) and len(self._seat.state.voters) > 1:
             self._seat.engine.leave_voter(leader)
 
     @property
@@ -160,4 +160,4 @@ async def _fetch_report(calls: Calls, node: str) -> VoterReport | CallError:
 def _runs(engine: object) -> Literal["alone", "voter", "follower"]:
     if isinstance(engine, RaftConsensus):
         return "voter"
-    return "follower" if isinstance(engine, FollowingConsensus) else "alone"
+    return "follower" if isinstance(engine, NonVoterConsensus) else "alone"

@@ -17,7 +17,7 @@ from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.machine import StateMachine
 from p2p.consensus.consensus_switch import ConsensusEngine, ConsensusSwitch
-from p2p.consensus.following import FollowingConsensus
+from p2p.consensus.following import NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus, Voter
 from p2p.exchange.rate_limiter import MBIT_BYTES, RateLimiter
 from p2p.membership.bootstrap import CONTACTS_MAX, Contact
@@ -192,12 +192,12 @@ class ClusterLink:
         """Create a Raft voter with an empty log, which the leader adds to its group."""
         return self._raft(state.cluster_id, tuple(sorted({*state.voters, self._node.node_id})))
 
-    def follower(self, _version: int = 0, state: ClusterState | None = None) -> ClusterEngine:
+    def create_non_voter(self, _version: int = 0, state: ClusterState | None = None) -> ClusterEngine:
         """Create a follower, which copies the state from the voters in `state` or from nodes with learned addresses."""
         contacts = (*(() if state is None else state.voters), *self._learned)
         copy = None if self.basics.is_guest else self.basics.folder.state_copy
         schema = self.basics.last_schema if state is None else state.schema_version
-        return FollowingConsensus(
+        return NonVoterConsensus(
             StateMachine(), self.calls, contacts, self._node.node_id, CHANCE.random, copy=copy, schema_min=schema
         )
 

@@ -65,7 +65,7 @@ Arrive = Callable[[NodeSettings, StateManager, NodeKey, Callable[[int], Awaitabl
 BEGINNINGS: dict[ConsensusMode, Callable[[ClusterLink], ClusterEngine]] = {
     ConsensusMode.ALONE: ClusterLink.alone,
     ConsensusMode.VOTER: ClusterLink.voter,
-    ConsensusMode.FOLLOWER: ClusterLink.follower,
+    ConsensusMode.FOLLOWER: ClusterLink.create_non_voter,
 }
 
 

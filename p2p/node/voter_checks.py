@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Sequence, Set
 from managers.local_node import LocalNode
 from managers.state.cluster_state import ClusterState, Result
 from p2p.consensus.consensus_switch import ConsensusSwitch
-from p2p.consensus.following import Calls, FollowingConsensus
+from p2p.consensus.following import Calls, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.heartbeat import BEATS_PER_LEASE, Heartbeat
 from p2p.membership.voter_report import VoterReport
@@ -107,7 +107,7 @@ class VoterChecks:
     def _outdated_nodes(self) -> dict[str, str]:
         """Nodes that had to be brought up to date recently, and why."""
         engine = self._consensus.engine
-        return engine.outdated.reasons if isinstance(engine, RaftConsensus | FollowingConsensus) else {}
+        return engine.outdated.reasons if isinstance(engine, RaftConsensus | NonVoterConsensus) else {}
 
     async def _find_voter_problems(self) -> dict[str, str]:
         state, engine = self._consensus.state, self._consensus.engine

@@ -119,7 +119,7 @@ class VoterSync:
             await self._link.basics.store.save_state({FOLLOWS_FACT: True})  # for the next start
             await asyncio.to_thread(remove_group, self._folder)
 
-        await self._consensus.change(self._link.follower, ready)
+        await self._consensus.change(self._link.create_non_voter, ready)
         self._consensus.problem_hint = ""
         logger.info("voters: this node is no longer a voter; it now gets the cluster state from the voters")
 

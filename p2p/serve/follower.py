@@ -1,4 +1,4 @@
-"""Follower: keeps the champions up to date from the first of several sources that works; the duty "following".
+"""ChampionUpdater: keeps the champions up to date from the first of several sources that works; the duty "following".
 
 Whatever goes wrong, the last good champions keep playing. Another cluster is followed only if it has the same
 champions, as after a restore: a node that has lost its data must not replace them with its first weak nets.
@@ -32,7 +32,7 @@ class LoadError(FollowError):
     """A champion has arrived but cannot be loaded, so another source would not help."""
 
 
-class Follower:
+class ChampionUpdater:
     """Call `refresh` regularly."""
 
     def __init__(self, sources: Sequence[Source], champions: ChampionFolder, duties: DutyRegistry) -> None:

@@ -46,7 +46,7 @@ from p2p.notify.notifier import Sender, standalone_service
 from p2p.serve.access import ServeAccess
 from p2p.serve.champion_folder import ChampionFolder
 from p2p.serve.door import Door
-from p2p.serve.follower import FOLLOWING, Follower
+from p2p.serve.follower import FOLLOWING, ChampionUpdater
 from p2p.serve.metrics import ServeMetrics
 from p2p.serve.options import ServeOptions
 from p2p.serve.probe_port import serve_probes
@@ -104,7 +104,7 @@ class MoveServer:
         self.access = ServeAccess(options, environment)
         self._conditions.add_source(lambda: self.access.conditions(self._clock()))
         sources = _build_sources(options, self.access)
-        self._follower = Follower(sources, self._champions, self._duties) if sources else None
+        self._updater = ChampionUpdater(sources, self._champions, self._duties) if sources else None
         self._metrics = ServeMetrics(self._workers, self._champions, self._problems, self._conditions, self._duties)
         self._notifiers = _build_notifiers(options, environment, self._conditions, self._clock)
         self._web_game = WebGameApi(self._workers, self._champions, self._metrics, self._clock)
@@ -203,7 +203,7 @@ class MoveServer:
 
     def _problems(self) -> list[str]:
         """The conditions as text. A failure to follow is listed at once, before its duty is overdue."""
-        following = "" if self._follower is None else self._follower.problem
+        following = "" if self._updater is None else self._updater.problem
         conditions = (
             condition.summary
             for condition in self._conditions.active
@@ -221,20 +221,20 @@ class MoveServer:
 
     async def _load_champions(self) -> None:
         """Load the saved champions, then the current ones; a source that hangs delays the start only for a while."""
-        if self._follower is None:
+        if self._updater is None:
             return
         await self._champions.restore()
         try:
             async with asyncio.timeout(WARM_START_S if self._champions.digests else DOWNLOAD_S):
-                await self._follower.refresh()
+                await self._updater.refresh()
         except TimeoutError:
             logger.warning("%s is slow to respond; starting without its latest champions", self._options.follow[0])
         if not self._champions.digests:
             logger.warning("no champion from %s yet; using the expert until there is one", self._options.follow[0])
 
     async def _follow(self) -> None:
-        if self._follower is not None:
-            await self._follower.refresh()
+        if self._updater is not None:
+            await self._updater.refresh()
 
 
 async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:

@@ -71,7 +71,7 @@ def _row(path: Path) -> dict[str, Any]:
 
 
 def _manifest_to_dict(manifest: Manifest) -> dict[str, Any]:
-    fields: dict[str, Any] = json.loads(manifest.dump())
+    fields: dict[str, Any] = json.loads(manifest.to_json())
     return fields
 
 

@@ -299,7 +299,7 @@ class Run:
             self._steps_on(window)
             next(self._stream_of(window).batches())
             make_folder(self._spec.out)
-            write_whole(path, window.dump())
+            write_whole(path, window.to_json())
         self._wait()
         window = read_window(path)
         if window.config_key != str(self._key) or window.rules_digest != Game.RULES_DIGEST:

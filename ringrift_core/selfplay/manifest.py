@@ -110,7 +110,7 @@ class Manifest:
         """Whether any of its samples may come from an earlier net, as in the shards of releases before 0.4.0."""
         return self.takeovers is None and self.searched_by_net
 
-    def dump(self) -> bytes:
+    def to_json(self) -> bytes:
         """The JSON form; InvariantError when `parse` would refuse it."""
         header = self.header
         if header.created_at.tzinfo is None:

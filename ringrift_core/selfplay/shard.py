@@ -106,7 +106,7 @@ def write_columns(
     """Write columns without checking them: first the arrays, then the manifest. `parts`: of a merged shard."""
     content = columns.pack()
     manifest = Manifest(BlobRef.of(content), header, RULES_DIGEST, columns.count(), parts, takeovers)
-    manifest_json = manifest.dump()
+    manifest_json = manifest.to_json()
     make_folder(folder)
     path = folder / f"{manifest.stem}{ARRAYS}"
     if _stands(path, manifest):

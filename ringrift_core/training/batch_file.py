@@ -28,7 +28,7 @@ class BatchFile:
     def write(self, slot: int, arrays: Mapping[str, npt.NDArray[Any]]) -> int:
         """Write a batch; returns its size in bytes."""
         layout, first = BlockLayout.of(arrays), slot * SLOT_BYTES
-        self._write(first, layout.dump().ljust(HEADER_BYTES))
+        self._write(first, layout.to_json().ljust(HEADER_BYTES))
         for name, place in layout.places.items():
             content = np.ascontiguousarray(arrays[name]).reshape(-1).view(np.uint8)
             self._write(first + HEADER_BYTES + place.first, content.data)

@@ -56,7 +56,7 @@ class BlockLayout:
         """The arrays in a block, sharing its memory."""
         return {name: block[it.first : it.end].view(it.dtype).reshape(it.shape) for name, it in self.places.items()}
 
-    def dump(self) -> bytes:
+    def to_json(self) -> bytes:
         """The JSON form."""
         return json.dumps({name: (it.dtype, it.shape) for name, it in self.places.items()}).encode()
 

@@ -108,7 +108,7 @@ class Survey:
             manifest = replace(manifest, parts=())
             it = self._found.setdefault(stem, FoundShard(manifest, parts))
             if it.paths:
-                it.manifest = min(it.manifest, manifest, key=lambda it: (it.header.created_at, it.dump()))
+                it.manifest = min(it.manifest, manifest, key=lambda it: (it.header.created_at, it.to_json()))
             it.paths.append(path)
         return self._found.get(stem)
 

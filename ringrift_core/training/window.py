@@ -97,14 +97,14 @@ class Window(WindowRecord):
         """Games in the window, duplicates included."""
         return sum(shard.games for shard in self.shards)
 
-    def dump(self) -> bytes:
+    def to_json(self) -> bytes:
         """The JSON form."""
         return self.model_dump_json(indent=1).encode()
 
     @property
     def sha256(self) -> str:
         """The digest of the JSON form, which identifies the window."""
-        return hashlib.sha256(self.dump()).hexdigest()
+        return hashlib.sha256(self.to_json()).hexdigest()
 
 
 def read_window(path: Path) -> Window:

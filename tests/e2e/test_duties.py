@@ -33,7 +33,7 @@ from p2p.node.node_server import NodeServer
 from p2p.node.orchestrator import whole_node
 from p2p.node.screen import NoScreen
 from p2p.serve.champion_folder import ChampionFolder
-from p2p.serve.follower import Follower
+from p2p.serve.follower import ChampionUpdater
 from p2p.serve.sources import FollowError, NodeSource
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.manifest import PARTS_MAX
@@ -211,7 +211,7 @@ async def backup(harness):
 
 async def following(harness):
     source = NodeSource(harness.http._base_url, None)
-    follower = Follower([source], ChampionFolder(harness.folder / "serve", Workers()), harness.local.duties)
+    follower = ChampionUpdater([source], ChampionFolder(harness.folder / "serve", Workers()), harness.local.duties)
     harness.break_method("following", source, "list_champions", FollowError)
     await harness.check("following", work=follower.refresh)
 

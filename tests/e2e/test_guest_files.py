@@ -91,7 +91,7 @@ def test_a_text_that_calls_itself_a_merged_shard_of_others_is_not_even_kept(tmp_
         manifest = put_shard(world[GUEST].folder.shards(GAME), b"no games" * 14)
         parts = tuple(ShardPart(stem, 1, 5, 0) for stem in stems)
         lie = replace(manifest, parts=parts)
-        (world[GUEST].folder.shards(GAME) / f"{manifest.stem}.json").write_bytes(lie.dump())
+        (world[GUEST].folder.shards(GAME) / f"{manifest.stem}.json").write_bytes(lie.to_json())
         await rounds(world)
         assert set(stems) <= world["n1"].shards()
         assert [manifest.stem in world[name].shards() for name in ("n1", "n2", GUEST)] == [False, False, True]

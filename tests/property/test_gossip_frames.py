@@ -11,18 +11,18 @@ from p2p.gossip.events import Received, Rejected
 from p2p.gossip.frame import (
     FRAME_BYTES_MAX,
     Ack,
+    MemberUpdate,
     Ping,
     PingReq,
     PingReqResult,
-    Rumour,
-    Rumours,
     Summary,
+    UpdateBatch,
     Version,
     VersionRange,
     decode,
     encode,
-    encode_rumours,
     encode_summary,
+    encode_updates,
     encode_versions,
 )
 from p2p.gossip.member import (
@@ -46,7 +46,7 @@ digests = st.integers(0, PLACE_MAX)
 names = st.integers(0, 1 << 200).map(hex)
 identities = st.builds(Identity, numbers, numbers)
 rumours = st.builds(
-    Rumour,
+    MemberUpdate,
     names,
     identities,
     st.sampled_from(Status),
@@ -87,11 +87,11 @@ def test_short_messages_come_back(message):
 @settings(max_examples=50 * SCALE)
 @given(st.lists(rumours, max_size=12))
 def test_rumours_come_back_in_frames_that_are_short_enough(told):
-    frames = list(encode_rumours(told))
+    frames = list(encode_updates(told))
     assert all(len(frame) <= FRAME_BYTES_MAX for frame in frames)
     messages = [decode(frame) for frame in frames]
-    assert [it for message in messages for it in message.rumours] == told
-    assert all(isinstance(message, Rumours) for message in messages)
+    assert [it for message in messages for it in message.updates] == told
+    assert all(isinstance(message, UpdateBatch) for message in messages)
 
 
 @settings(max_examples=50 * SCALE)
@@ -171,7 +171,7 @@ def test_no_values_do_harm(code, fields):
 @settings(max_examples=100 * SCALE)
 @given(st.lists(rumours, min_size=1, max_size=3), st.integers(0, 2000), st.integers(0, 255))
 def test_no_damaged_rumour_does_harm(told, at, byte):
-    for frame in encode_rumours(told):
+    for frame in encode_updates(told):
         damaged = bytearray(frame)
         damaged[at % len(frame)] = byte
         harmless(bytes(damaged))

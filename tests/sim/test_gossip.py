@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 
 from benchmarks.gossip_world import World
-from p2p.gossip.frame import Rumour
+from p2p.gossip.frame import MemberUpdate
 from p2p.gossip.gossip import Gossip
 from p2p.gossip.isolation import Isolation
 from p2p.gossip.links import Link
@@ -49,10 +49,10 @@ def test_traffic_calms_down_after_most_machines_vanish():
     assert last < first / 2
 
 
-HEAR, ACCUSE = Gossip._hear, Gossip._accuse
+HEAR, ACCUSE = Gossip._hear, Gossip._suspect_member
 
 
-def believe_the_old(core: Gossip, peer: str, link: Link, rumour: Rumour) -> None:
+def believe_the_old(core: Gossip, peer: str, link: Link, rumour: MemberUpdate) -> None:
     """An old incarnation replaces a newer one."""
     known = core._view.members.get(rumour.node)
     if rumour.record and known and rumour.identity < known.record.identity and rumour.node != core._own.node:
@@ -76,7 +76,7 @@ BUGS = {
     "an isolated node spreads its verdicts": (
         "cut",
         {
-            (Gossip, "_accuse"): obey,
+            (Gossip, "_suspect_member"): obey,
             (Isolation, "judges"): property(lambda it: True),
             (Isolation, "died"): lambda it, node, suspected_at: True,
         },

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 from benchmarks.gossip_world import signature
 from p2p.gossip.events import Changed, Connected, Effect, Event, Received, Send, Tick
-from p2p.gossip.frame import Message, Rumour, Rumours, decode, encode_rumours
+from p2p.gossip.frame import MemberUpdate, Message, UpdateBatch, decode, encode_updates
 from p2p.gossip.gossip import Gossip, Keys
 from p2p.gossip.member import Description, Identity, Reach, Record, Status, sign_record
 from p2p.gossip.profile import LAN
@@ -18,8 +18,10 @@ def record(node: str, epoch: int = 1, incarnation: int = 0, *, left: bool = Fals
     return sign_record(node, Identity(epoch, incarnation), described, lambda it: signature(node, it), left=left)
 
 
-def rumour(it: Record, status: Status = Status.ALIVE, *accusers: int, whole: bool = True, age_s: int = 0) -> Rumour:
-    return Rumour(it.node, it.identity, status, accusers, age_s, it.wire if whole else b"")
+def rumour(
+    it: Record, status: Status = Status.ALIVE, *accusers: int, whole: bool = True, age_s: int = 0
+) -> MemberUpdate:
+    return MemberUpdate(it.node, it.identity, status, accusers, age_s, it.wire if whole else b"")
 
 
 class Table:
@@ -42,9 +44,9 @@ class Table:
     def step(self, event: Event) -> list[Effect]:
         return self.core.step(self.now, event)
 
-    def tell(self, peer: str, *rumours: Rumour) -> list[Effect]:
+    def tell(self, peer: str, *rumours: MemberUpdate) -> list[Effect]:
         """A peer sends rumours."""
-        return [effect for frame in encode_rumours(rumours) for effect in self.step(Received(peer, frame))]
+        return [effect for frame in encode_updates(rumours) for effect in self.step(Received(peer, frame))]
 
     def wait(self, seconds: float) -> list[Effect]:
         """Tick whenever it is due; all effects."""
@@ -65,9 +67,9 @@ def sent(effects: Iterable[Effect], kind: type[Message] | None = None) -> list[t
     return [(peer, it) for peer, it in messages if kind is None or isinstance(it, kind)]
 
 
-def told(effects: Iterable[Effect], node: str) -> list[Rumour]:
+def told(effects: Iterable[Effect], node: str) -> list[MemberUpdate]:
     """What others are told of a member."""
-    return [it for _, message in sent(effects, Rumours) for it in message.rumours if it.node == node]
+    return [it for _, message in sent(effects, UpdateBatch) for it in message.updates if it.node == node]
 
 
 def changes(effects: Iterable[Effect]) -> list[tuple[str, Status | None]]:

@@ -14,7 +14,7 @@ def test_confirmations_shorten_a_suspicion():
     suspicion = Suspicion(100.0, 10.0, 60.0, expected=3)
     ends = []
     for accuser in (1, 2, 2, 3, 4, 5):
-        suspicion.accuse([accuser])
+        suspicion.add_confirmations([accuser])
         ends.append(suspicion.ends_at - 100)
     assert ends == pytest.approx([60, 35, 35, 60 - 50 * 0.79248, 10, 10], abs=0.01)
     assert suspicion.accusers == (1, 2, 3, 4)

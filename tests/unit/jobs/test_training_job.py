@@ -511,7 +511,7 @@ def test_another_window_in_the_folder_is_refused(tmp_path, data):
     asked = spec(data, tmp_path / "run", steps=2)
     train(asked, stop_at=1)
     path = asked.out / "window.json"
-    path.write_bytes(read_window(path).model_copy(update={"games_total": 41}).dump())
+    path.write_bytes(read_window(path).model_copy(update={"games_total": 41}).to_json())
     with pytest.raises(StorageError, match="a different parent or a different data window"):
         train(asked)
 

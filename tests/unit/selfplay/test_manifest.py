@@ -19,10 +19,10 @@ def manifest(**head) -> Manifest:
 
 
 def test_what_is_written_is_read_again():
-    assert Manifest.parse(manifest().dump()) == manifest()
+    assert Manifest.parse(manifest().to_json()) == manifest()
     assert manifest().stem == BlobRef.of(b"x").sha256[:16]
     elsewhere = datetime(2026, 1, 31, 14, tzinfo=timezone(timedelta(hours=2)))
-    assert Manifest.parse(manifest(created_at=elsewhere).dump()).header.created_at == datetime(
+    assert Manifest.parse(manifest(created_at=elsewhere).to_json()).header.created_at == datetime(
         2026, 1, 31, 12, tzinfo=UTC
     )
 
@@ -76,13 +76,13 @@ def test_what_is_no_manifest_is_refused(content, message):
     ],
 )
 def test_a_refusal_names_the_key(change, message):
-    form = {**json.loads(manifest().dump()), **change}
+    form = {**json.loads(manifest().to_json()), **change}
     with pytest.raises(StorageError, match=message):
         Manifest.parse(json.dumps(form).encode())
 
 
 def test_no_key_may_be_missing():
-    form = json.loads(manifest().dump())
+    form = json.loads(manifest().to_json())
     for key in form:
         with pytest.raises(StorageError):
             Manifest.parse(json.dumps({name: value for name, value in form.items() if name != key}).encode())

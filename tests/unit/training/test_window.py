@@ -361,14 +361,14 @@ def test_a_window_is_read_as_it_was_written(tmp_path):
     shard(tmp_path, [*games(count=4), games(seed=2)[0]], hour=-2)
     damaged(tmp_path)
     window = window_of(tmp_path)
-    (tmp_path / "w.json").write_bytes(window.dump())
+    (tmp_path / "w.json").write_bytes(window.to_json())
     again = read_window(tmp_path / "w.json")
     assert again == window
     assert again.sha256 == window.sha256
 
 
 def garbage(window: Window) -> dict[str, str]:
-    form = json.loads(window.dump())
+    form = json.loads(window.to_json())
     entry = form["shards"][0]
     entries: dict[str, dict[str, object]] = {
         "no_games": {"games": 0},
@@ -399,7 +399,7 @@ def test_what_is_no_window_is_refused(tmp_path):
         path.write_text(text)
         with pytest.raises(StorageError, match=r"window\.json: not a valid window"):
             print(name, read_window(path))  # which one was taken, if any
-    path.write_bytes(b"\xff\x00" + window.dump())
+    path.write_bytes(b"\xff\x00" + window.to_json())
     with pytest.raises(StorageError, match="not a valid window"):
         read_window(path)
     with pytest.raises(StorageError, match="this file does not exist"):

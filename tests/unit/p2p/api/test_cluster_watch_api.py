@@ -15,9 +15,9 @@ from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Command, CommandPayload, HaltAll, Join, Leave, encode
 from managers.state.machine import StateMachine
 from p2p.api.cluster_watch_api import cluster_watch_handlers
-from p2p.consensus.following import FollowingConsensus, FollowTiming
+from p2p.consensus.following import FollowTiming, NonVoterConsensus
 from p2p.consensus.watch import WatchFeed
-from p2p.consensus.watch_form import COMPRESSED, DUMP, decode
+from p2p.consensus.watch_form import COMPRESSED, SNAPSHOT, decode
 from p2p.net.node_calls import CallRefused, NodeCalls
 from tests.mesh_nodes import WALL, Mesh
 
@@ -51,7 +51,7 @@ def test_a_worker_follows_and_writes_about_itself_over_http():
     async def run() -> None:
         async with (
             voter() as (consensus, calls),
-            FollowingConsensus(StateMachine(), calls, ("v",), "w", lambda: 0.0, TIMING) as follower,
+            NonVoterConsensus(StateMachine(), calls, ("v",), "w", lambda: 0.0, TIMING) as follower,
         ):
             key = consensus.state.members["w"].public_key
             join = Join(node="w", session=2, cores=3, public_key=key)
@@ -129,7 +129,7 @@ def test_only_followers_that_ask_for_it_get_compressed_responses():
             return [await calls.request("v", "GET", path, timeout_s=SOON_S, bytes_max=1 << 20) for path in paths]
 
     plain, compressed = asyncio.run(body())
-    assert (msgpack.unpackb(plain)[0], msgpack.unpackb(compressed)[0]) == (DUMP, COMPRESSED)
+    assert (msgpack.unpackb(plain)[0], msgpack.unpackb(compressed)[0]) == (SNAPSHOT, COMPRESSED)
     assert decode(compressed) == decode(plain)
 
 

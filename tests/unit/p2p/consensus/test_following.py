@@ -29,10 +29,10 @@ from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from managers.state.ports import BusyError
 from p2p.consensus import following as following_module
-from p2p.consensus.following import FollowingConsensus, FollowTiming, NoVoterError, Proposed
+from p2p.consensus.following import FollowTiming, NonVoterConsensus, NoVoterError, Proposed
 from p2p.consensus.state_copy import read_copy
 from p2p.consensus.watch import FeedSettings, WatchFeed, WatchRequest
-from p2p.consensus.watch_form import DumpPiece, Records, decode
+from p2p.consensus.watch_form import Records, WatchSnapshotChunk, decode
 from p2p.consensus.watch_form import encode as form_of
 from p2p.membership.voter_view import VoterView
 from p2p.net.node_calls import CallRefused, Unreachable
@@ -106,10 +106,10 @@ async def voters(*names: str, settings: FeedSettings | None = None) -> AsyncIter
 def following(
     found: Voters, timing: FollowTiming = TIMING, *, node: str = "w", chance: float = 0.0, copy: Path | None = None
 ):
-    return FollowingConsensus(StateMachine(), found, tuple(found.feeds), node, lambda: chance, timing, copy)
+    return NonVoterConsensus(StateMachine(), found, tuple(found.feeds), node, lambda: chance, timing, copy)
 
 
-async def caught_up(follower: FollowingConsensus, found: Voters) -> None:
+async def caught_up(follower: NonVoterConsensus, found: Voters) -> None:
     while follower.version < found.consensus.version:
         assert await follower.changed(follower.version, SOON_S) > 0
     machine = StateMachine()
@@ -218,7 +218,7 @@ def test_a_follower_keeps_a_copy_on_its_disk_and_tells_the_voters(tmp_path: Path
             await until(lambda: f"copied={follower.version}" in found.paths[-1])
             copy = read_copy(path)
             assert copy is not None
-            assert StateMachine().load(copy.dump) == follower.state
+            assert StateMachine().load(copy.content) == follower.state
             assert copy.version == follower.version
             monkeypatch.setattr(following_module, "write_copy", full)
             await found.do(joining(2))
@@ -261,9 +261,9 @@ def test_who_has_fallen_behind_what_is_kept_gets_a_dump():
                 await found.do(joining(number))
             feed = found.feeds["v1"]
             assert isinstance(decode(await feed.answer(WatchRequest(since))), Records)
-            assert isinstance(decode(await feed.answer(WatchRequest(since - 1))), DumpPiece)
-            assert isinstance(decode(await feed.answer(WatchRequest(0))), DumpPiece)
-            assert isinstance(decode(await feed.answer(WatchRequest(found.consensus.version + 9))), DumpPiece)
+            assert isinstance(decode(await feed.answer(WatchRequest(since - 1))), WatchSnapshotChunk)
+            assert isinstance(decode(await feed.answer(WatchRequest(0))), WatchSnapshotChunk)
+            assert isinstance(decode(await feed.answer(WatchRequest(found.consensus.version + 9))), WatchSnapshotChunk)
 
     asyncio.run(run())
 
@@ -304,10 +304,10 @@ def test_a_state_that_was_installed_ends_what_was_kept():
         async with voters("v1") as found:
             feed, version = found.feeds["v1"], found.consensus.version
             found.consensus._install(found.consensus.state, version + 100)
-            assert isinstance(decode(await feed.answer(WatchRequest(version))), DumpPiece)
-            assert isinstance(decode(await feed.answer(WatchRequest(version + 50))), DumpPiece)
+            assert isinstance(decode(await feed.answer(WatchRequest(version))), WatchSnapshotChunk)
+            assert isinstance(decode(await feed.answer(WatchRequest(version + 50))), WatchSnapshotChunk)
             await found.do(joining(1))
-            assert isinstance(decode(await feed.answer(WatchRequest(version + 99))), DumpPiece)
+            assert isinstance(decode(await feed.answer(WatchRequest(version + 99))), WatchSnapshotChunk)
             news = decode(await feed.answer(WatchRequest(version + 100)))
             assert isinstance(news, Records)
             assert (news.first, len(news.bodies)) == (version + 101, 1)
@@ -504,8 +504,8 @@ def test_a_state_that_is_not_the_voters_is_loaded_anew_also_if_theirs_is_older()
     "wrong",
     [
         lambda version: form_of(Records(version + 2, (b"x",))),
-        lambda version: form_of(DumpPiece(version + 5, 10, 3, b"abc")),
-        lambda version: form_of(DumpPiece(version + 5, 3, 0, b"{}}")),
+        lambda version: form_of(WatchSnapshotChunk(version + 5, 10, 3, b"abc")),
+        lambda version: form_of(WatchSnapshotChunk(version + 5, 3, 0, b"{}}")),
         lambda _: b"\xc1",
         lambda _: b"",
     ],
@@ -568,7 +568,7 @@ def test_a_follower_does_not_stay_with_a_voter_that_missed_the_finalization(last
             )
             current.feeds |= stale.feeds
             timing = replace(TIMING, wait_s=0.0)
-            async with FollowingConsensus(
+            async with NonVoterConsensus(
                 StateMachine(), current, ("old", "new"), "w", lambda: 0.0, timing, schema_min=last_schema
             ) as follower:
                 assert follower.state.schema_version >= last_schema

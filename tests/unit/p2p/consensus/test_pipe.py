@@ -152,7 +152,7 @@ def test_parts_of_two_dumps_do_not_mix_and_end_somewhere(monkeypatch):
     together.feed(SnapshotPart(4, b"a", last=False))
     with pytest.raises(PipeError, match="snapshot parts do not match"):
         together.feed(SnapshotPart(5, b"b", last=True))
-    monkeypatch.setattr(pipe, "DUMP_BYTES_MAX", 10)
+    monkeypatch.setattr(pipe, "STATE_BYTES_MAX", 10)
     with pytest.raises(PipeError):
         SnapshotJoiner().feed(SnapshotPart(4, bytes(11), last=False))
 

@@ -42,7 +42,7 @@ def test_a_group_begins_behind_what_a_blank_node_has():
     store = opened(disk)
     assert store[:] == [(NO_OP, 2, 0), (NO_OP, 3, 0)]
     assert store.base is not None
-    assert (store.base.version, store.base.dump, store.voters) == (5, b"dump", ("a", "b"))
+    assert (store.base.version, store.base.content, store.voters) == (5, b"dump", ("a", "b"))
     assert store.getRaftCommitIndex() == 3
     assert not store.must_not_vote
     with pytest.raises(RulesError, match="already holds the state of a Raft group"):

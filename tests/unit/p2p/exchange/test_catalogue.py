@@ -58,15 +58,15 @@ def test_the_manifest_of_a_shard_is_a_blob_of_its_own(holder: Holder):
     manifest = put_shard(holder.folder.shards(GAME), b"games")
     contents = holder.catalogue.read_contents()
     (ref,) = contents.refs
-    assert ref.manifest == hashlib.sha256(manifest.dump()).hexdigest()
-    assert holder.catalogue.path(ref.manifest).read_bytes() == manifest.dump()
+    assert ref.manifest == hashlib.sha256(manifest.to_json()).hexdigest()
+    assert holder.catalogue.path(ref.manifest).read_bytes() == manifest.to_json()
     assert holder.catalogue.path(ref.sha256).read_bytes() == b"games"
 
 
 def test_what_is_not_what_its_name_says_is_not_held(holder: Holder):
     shards = holder.folder.shards(GAME)
     right = put_shard(shards, b"games")
-    (shards / f"{'0' * 16}.json").write_bytes(right.dump())
+    (shards / f"{'0' * 16}.json").write_bytes(right.to_json())
     (shards / f"{'0' * 16}.npz").write_bytes(b"games")
     short = put_shard(shards, b"cut off")
     (shards / f"{short.stem}.npz").write_bytes(b"cut")

@@ -7,14 +7,14 @@ import pytest
 
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
-from p2p.consensus.following import FollowingConsensus
+from p2p.consensus.following import NonVoterConsensus
 from p2p.membership.state_check import PERIOD_S, RENEWED_S, StateCheck, differs_from_most
 from p2p.net.node_calls import CallTimedOut
 
 A, B = "a" * 64, "b" * 64
 
 
-class Renewed(FollowingConsensus):
+class Renewed(NonVoterConsensus):
     """Counts how often the state is to be loaded anew."""
 
     def __init__(self) -> None:

@@ -82,7 +82,7 @@ class Made:
     def joiner(self, version: int, state: ClusterState) -> Any:
         return f"joiner of {version} {len(state.members)}"
 
-    def follower(self, version: int, state: ClusterState) -> Any:
+    def create_non_voter(self, version: int, state: ClusterState) -> Any:
         return f"follower of {version} {','.join(state.voters)}"
 
 

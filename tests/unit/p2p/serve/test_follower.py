@@ -22,7 +22,7 @@ from p2p.net.credentials import Credentials, Token
 from p2p.node.settings_sync import StartedSettings
 from p2p.serve import champion_folder, sources
 from p2p.serve.champion_folder import ChampionFolder
-from p2p.serve.follower import DEADLINE_S, Follower
+from p2p.serve.follower import DEADLINE_S, ChampionUpdater
 from p2p.serve.sources import FolderSource, NodeSource, Source
 from ringrift_core.commands.net import new_net
 from ringrift_core.game.config_key import ConfigKey
@@ -54,10 +54,12 @@ class Server:
         self.conditions = ConditionRegistry(lambda: self.now)
         self.champions = ChampionFolder(cache, Workers())
         self.conditions.add_source(self.champions.conditions)
-        self.follower = Follower([source], self.champions, DutyRegistry(self.conditions, lambda: self.now))
+        self.create_non_voter = ChampionUpdater(
+            [source], self.champions, DutyRegistry(self.conditions, lambda: self.now)
+        )
 
     async def poll(self, game: str = GAME) -> bytes | None:
-        await self.follower.refresh()
+        await self.create_non_voter.refresh()
         champion = await self.champions.champion(game)
         return champion and champion.file.content
 
@@ -109,7 +111,7 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
             await node.server.moves.started()
             champions = ChampionFolder(tmp_path / "copies", node.server.moves)
             urls = [URL(f"http://127.0.0.1:{free_ports(1)[0]}"), URL(node.url)]
-            follower = Follower(
+            follower = ChampionUpdater(
                 [NodeSource(url, None) for url in urls], champions, DutyRegistry(ConditionRegistry(float), float)
             )
 
@@ -138,7 +140,7 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
             monkeypatch.setattr(LocalConsensus, "write_problem", "no majority")
             fresh = Server(NodeSource(urls[1], None), tmp_path / "fresh")
             assert await fresh.poll() == nets[second]
-            assert "cut off from its cluster" in fresh.follower.problem
+            assert "cut off from its cluster" in fresh.create_non_voter.problem
 
     asyncio.run(run())
 
@@ -163,7 +165,7 @@ def test_what_a_node_sends_is_checked(tmp_path: Path, rules: str, sha256: str, p
         app = web.Application()
         app.add_routes([web.get("/players", players), web.get("/champions/{sha256}", net)])
         async with TestServer(app) as server:
-            follower = Server(NodeSource(server.make_url(""), None), tmp_path).follower
+            follower = Server(NodeSource(server.make_url(""), None), tmp_path).create_non_voter
             await follower.refresh()
             return follower.problem
 
@@ -207,7 +209,11 @@ def test_the_last_good_champion_survives_a_fault_and_a_restart(
             assert node.downloads <= 3, "each server downloads a bad net once"
             monkeypatch.undo()
             node.become(net=b"better")
-            assert (await running.poll(), running.conditions.refresh(), running.follower.problem) == (b"better", (), "")
+            assert (await running.poll(), running.conditions.refresh(), running.create_non_voter.problem) == (
+                b"better",
+                (),
+                "",
+            )
 
     asyncio.run(run())
 
@@ -219,7 +225,7 @@ def test_a_restored_cluster_is_followed_and_another_one_after_the_copies_are_del
             server, restarted = (Server(NodeSource(node.server.make_url(""), None), tmp_path) for _ in range(2))
             for cluster, net in (("a", b"good"), ("restored", b"good"), ("restored", b"better")):
                 node.become(cluster, net)
-                assert (await server.poll(), server.follower.problem) == (net, "")
+                assert (await server.poll(), server.create_non_voter.problem) == (net, "")
             node.become("new", b"weak")
             shutil.rmtree(tmp_path)
             assert await server.poll() == b"better"
@@ -250,7 +256,7 @@ def test_a_folder_that_is_deleted_or_taken_over_by_another_cluster_is_reported(t
     ):
         change()
         assert asyncio.run(server.poll()) == b"good"
-        assert cause in server.follower.problem
+        assert cause in server.create_non_voter.problem
     assert asyncio.run(server.poll("hex8_4p")) == b"new"
 
 
