@@ -25,8 +25,8 @@ def as_address(text: str, default_port: int | None = None) -> str:
     scheme, is_url, rest = text.partition("://")
     if is_url and scheme.lower() not in SCHEMES:
         raise ValueError(f"{for_message(text)} is not a node address; use http://HOST:PORT or HOST:PORT")
-    place = re.split("[/?#]", rest)[0] if is_url else text.removesuffix("/")
-    host, port = _ipv6_parts(place) if place.startswith("[") or place.count(":") > 1 else _parts(place)
+    netloc = re.split("[/?#]", rest)[0] if is_url else text.removesuffix("/")
+    host, port = _ipv6_parts(netloc) if netloc.startswith("[") or netloc.count(":") > 1 else _parts(netloc)
     number = str(default_port) if port is None and default_port is not None else port
     if not (host and number is not None and PORT_TEXT.fullmatch(number) and int(number) <= PORT_MAX):
         raise ValueError(f"{for_message(text)} is not an address; use HOST:PORT, for example 10.0.0.1:{NODE_PORT}")
@@ -92,28 +92,28 @@ def _refuse_user(text: str) -> None:
         )
 
 
-def _parts(place: str) -> tuple[str, str | None]:
-    host, colon, port = place.partition(":")
+def _parts(netloc: str) -> tuple[str, str | None]:
+    host, colon, port = netloc.partition(":")
     return host, port if colon else None
 
 
-def _ipv6_parts(place: str) -> tuple[str, str | None]:
+def _ipv6_parts(netloc: str) -> tuple[str, str | None]:
     """Split forms such as `[::1]:8770`, `[::1]` and `::1` into host and port, None without a port."""
-    if place.startswith("["):
-        host, _, after = place[1:].partition("]")
+    if netloc.startswith("["):
+        host, _, after = netloc[1:].partition("]")
         if not _is_ipv6(host) or (after and not after.startswith(":")):
             raise ValueError(
-                f"{for_message(place)} is not an address; put IPv6 addresses in brackets, for example [::1]:{NODE_PORT}"
+                f"{for_message(netloc)} is not an address; put IPv6 addresses in brackets, for example [::1]:{NODE_PORT}"
             )
         return host, after[1:] if after else None
-    front, _, last = place.rpartition(":")
+    front, _, last = netloc.rpartition(":")
     has_port = _is_ipv6(front) and PORT_TEXT.fullmatch(last) is not None
-    if has_port and _is_ipv6(place):
+    if has_port and _is_ipv6(netloc):
         raise ValueError(
-            f"{for_message(place)} is ambiguous, because it may end in a port; put the IPv6 address in brackets: "
-            f"[{front}]:{last} or [{place}]"
+            f"{for_message(netloc)} is ambiguous, because it may end in a port; put the IPv6 address in brackets: "
+            f"[{front}]:{last} or [{netloc}]"
         )
-    return (front, last) if has_port else (place, None)
+    return (front, last) if has_port else (netloc, None)
 
 
 def _is_ipv6(text: str) -> bool:

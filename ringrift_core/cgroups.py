@@ -112,8 +112,8 @@ def group_of(found: Mapping[str, str]) -> Group:
 
 def _mounts(mountinfo: str) -> Iterator[Mount]:
     for line in mountinfo.splitlines():
-        place, _, kind = line.partition(" - ")
-        match place.split(), kind.split():
+        mount_part, _, kind = line.partition(" - ")
+        match mount_part.split(), kind.split():
             case [_, _, _, top, folder, *_], ["cgroup2", *_]:
                 yield Mount(folder, top)
             case [_, _, _, top, folder, *_], ["cgroup", _, options] if wanted := CONTROLLERS & {*options.split(",")}:

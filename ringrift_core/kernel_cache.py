@@ -186,9 +186,9 @@ def compiling() -> Iterator[bool]:
 
 def take_compile_lock(stack: ExitStack) -> bool:
     """Lock the cache folder, or the spare one where that disk has no locks; False when another process has the lock."""
-    for place in (lambda: folders()[0].parents[1], spare_cache_dir):
+    for get_folder in (lambda: folders()[0].parents[1], spare_cache_dir):
         try:
-            if (folder := place()) is not None:
+            if (folder := get_folder()) is not None:
                 fcntl.flock(stack.enter_context((folder / LOCK).open("a")), fcntl.LOCK_EX | fcntl.LOCK_NB)
                 return True
         except BlockingIOError:

@@ -48,14 +48,14 @@ class DialledConsensus(RaftConsensus[S, R], Generic[S, R]):
     port = 0
 
     async def __aenter__(self) -> Self:
-        self._door = accepting(self.port, self.accept)
-        await self._door.__aenter__()
+        self._guard = accepting(self.port, self.accept)
+        await self._guard.__aenter__()
         try:
             return await super().__aenter__()
         except BaseException:
-            await self._door.__aexit__(None, None, None)
+            await self._guard.__aexit__(None, None, None)
             raise
 
     async def __aexit__(self, *error: object) -> None:
-        await self._door.__aexit__(None, None, None)
+        await self._guard.__aexit__(None, None, None)
         await super().__aexit__(*error)

@@ -19,7 +19,7 @@ from p2p.api.request_metrics import RequestMetrics
 from p2p.net.credentials import ADMIN_VARIABLE
 from p2p.node.node_server import NodeServer
 from tests.node_parts import resting_node
-from tests.unit.p2p.node.test_node import FakeScreen
+from tests.unit.p2p.node.test_node import FakeDisplay
 
 Json = dict[str, Any]
 ADMIN_TOKEN = "an-admin-token-of-a-test"
@@ -61,7 +61,7 @@ async def games_node(folder: Path, name: str = "n1", *, as_admin: bool = False) 
     settings = Settings(node=NodeSettings(node_id=name, data_dir=folder))
     async with resting_node(settings) as found:
         access = access_of(settings.node, {ADMIN_VARIABLE: ADMIN_TOKEN} if as_admin else {})
-        server = NodeServer(found, access, FakeScreen(), {})
+        server = NodeServer(found, access, FakeDisplay(), {})
         gate = access.gate(time.time, time.monotonic)
         metrics = RequestMetrics({})
         running = asyncio.gather(

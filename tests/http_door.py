@@ -55,7 +55,7 @@ Client = TestClient[web.Request, web.Application]
 SETTINGS = Settings(node=NodeSettings(node_id=NODE), games=(GAME,))
 
 
-class FakeDoor:
+class FakeFacade:
     """A NodeFacade, with its LocalNode and its StatusBoard, that remembers its orders."""
 
     def __init__(
@@ -162,7 +162,7 @@ class FakeDoor:
 
 
 def answering(
-    door: FakeDoor, more: Handlers | None = None, credentials: Credentials | None = None, *, heartbeat_s: float = 0.05
+    door: FakeFacade, more: Handlers | None = None, credentials: Credentials | None = None, *, heartbeat_s: float = 0.05
 ) -> ServerParts:
     """What listeners need, with as much of a node behind it as the door has."""
     access = Access(credentials or Credentials(), None, frozenset({NODE}), None)

@@ -83,10 +83,10 @@ class Dispatcher:
         bodies: list[CommandPayload] = [*_drained(state), *self._move_to_gpus(state, now, unfit)]
         if not (queued := _in_turn(state, now)):
             return Decision(tuple(bodies), tuple(_postponed(state, now)))
-        places = self._places(state, now, unfit, machines)
+        placer = self._build_placer(state, now, unfit, machines)
         for job in queued:
-            bodies += places.place(job, now)
-        return Decision(tuple(bodies), (*_postponed(state, now), *places.waits()))
+            bodies += placer.place(job, now)
+        return Decision(tuple(bodies), (*_postponed(state, now), *placer.waits()))
 
     def obstacles(
         self,
@@ -97,10 +97,10 @@ class Dispatcher:
         machines: Mapping[str, NodeCapacity] = UNHEARD,
     ) -> dict[str, str]:
         """Why each node does not take a queued job after the jobs before it are placed; "" where it has room."""
-        places = self._places(state, now, unfit, machines)
+        placer = self._build_placer(state, now, unfit, machines)
         for earlier in takewhile(lambda it: it.id != job.id, _in_turn(state, now)):
-            places.place(earlier, now)
-        return places.obstacles(job, now)
+            placer.place(earlier, now)
+        return placer.obstacles(job, now)
 
     def _move_to_gpus(self, state: ClusterState, now: float, unfit: Mapping[str, str]) -> Iterator[Release]:
         """Requeue long runs that began on CPU cores before any rented GPU had joined: paid machines wait for them."""
@@ -114,7 +114,7 @@ class Dispatcher:
             if joined and min(joined) > job.started_at:
                 yield Release(job=job.id, fence=job.fence, reason="moving to a rented GPU")
 
-    def _places(
+    def _build_placer(
         self, state: ClusterState, now: float, unfit: Mapping[str, str], machines: Mapping[str, NodeCapacity]
     ) -> "JobPlacer":
         selector = NodeSelector(state, unfit, Trust.of(self._settings, self._quarantined()))
@@ -181,7 +181,7 @@ class JobPlacer:
         self._assigned = assigned
         self._nowhere: set[tuple[str, int, int, tuple[str, ...]]] = set()  # kind, cores, bytes, barred nodes
         self._ranked: dict[tuple[str, tuple[str, ...], bool], list[FreeCapacity]] = {}  # for selfplay, by what it plays
-        self._ways: dict[tuple[str, tuple[str, ...], bool, int], SelfplayNodeQueue] = {}  # the same, and by cores
+        self._queues: dict[tuple[str, tuple[str, ...], bool, int], SelfplayNodeQueue] = {}  # the same, and by cores
         # by game and kind: the first job that found no room, and its obstacles
         self._waiting: dict[tuple[str, str], tuple[Job, Mapping[str, str]]] = {}
         self._largest = sorted((capacity.memory_max_bytes, node) for node, capacity in rooms.items())[-2:]
@@ -196,7 +196,7 @@ class JobPlacer:
             return self._place_pinned(job, job.pinned_node, now)
         exhausted = self._barred(job, now)
         if job.kind == "selfplay":
-            capacity = self._way(job).next(job, exhausted)
+            capacity = self._selfplay_queue(job).next(job, exhausted)
         elif job.kind == "trial":
             capacity = self._place_trial(job, exhausted)
         else:
@@ -369,7 +369,7 @@ class JobPlacer:
         """The rented machines that play other configurations than a job's."""
         return {node for node, games in self._assigned.items() if job.game not in games}
 
-    def _way(self, job: Job) -> SelfplayNodeQueue:
+    def _selfplay_queue(self, job: Job) -> SelfplayNodeQueue:
         """The rooms for selfplay jobs like this one, ranked once at the start of the decision."""
         work = (job.game, nets_of(job.task), is_open_ended(job))
         key = (*work, job.cores)
@@ -378,11 +378,11 @@ class JobPlacer:
             free = [node for node, capacity in self._rooms.items() if capacity.free_cores > 0 and node not in foreign]
             ranked = sorted(self._selector.rank_nodes(job, among=free), key=lambda it: it.node not in self._assigned)
             self._ranked[work] = [self._rooms[it.node] for it in ranked]
-        if key not in self._ways:
-            self._ways[key] = SelfplayNodeQueue(
+        if key not in self._queues:
+            self._queues[key] = SelfplayNodeQueue(
                 deque((capacity, suited) for suited in (True, False) for capacity in self._ranked[work])
             )
-        return self._ways[key]
+        return self._queues[key]
 
 
 def _open(capacity: FreeCapacity, suited: bool, job: Job) -> bool:  # noqa: FBT001 - an item of a SelfplayNodeQueue

@@ -55,19 +55,19 @@ class GauntletSplitter:
         parts = parts_of(state, job)
         useless = tuple(_useless(job, parts, ahead))
         gone = {payload.job for payload in useless}
-        places = self._places(state, job, unfit)
-        if not ahead or not places:
+        parts_max = self._parts_max(state, job, unfit)
+        if not ahead or not parts_max:
             return Decision(useless)
         pause = pause_after_failures(state, job.game, "part", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
             return Decision(useless, (pause,))
         active = sum(part.id in state.jobs.active and part.id not in gone for part in parts)
         tried = {chunk_of(part) for part in parts}
-        new = [chunk for chunk in ahead if chunk not in tried][: max(0, places - active)]
+        new = [chunk for chunk in ahead if chunk not in tried][: max(0, parts_max - active)]
         tasks = (PartTask(gauntlet=job.id, of=task, row=it.row, first=it.first, last=it.last) for it in new)
         return Decision((*useless, *(Enqueue(task=it, priority=job.priority, attempts_max=1) for it in tasks)))
 
-    def _places(self, state: ClusterState, job: Job, unfit: Mapping[str, str]) -> int:
+    def _parts_max(self, state: ClusterState, job: Job, unfit: Mapping[str, str]) -> int:
         """How many parts may be active: one per other node with room, at most `evaluation.split_max`."""
         running = state.jobs.by_node()
         helpers = (

@@ -212,13 +212,13 @@ class TrainingCoordinator:
         """Why no training can be queued now; None when one can. `others` are runs that are about to be queued."""
         if game in self._settings.paused_games:
             return waiting(game, "training", f"{game} is paused")
-        reason = self._under_way(state, game, others)
+        reason = self._busy_reason(state, game, others)
         if reason is None and (pause := self._pause(state, game, now)) is not None:
             return pause
         reason = reason or self._not_due(state, game, now)
         return None if reason is None else waiting(game, "training", reason)
 
-    def _under_way(self, state: ClusterState, game: str, others: int) -> str | None:
+    def _busy_reason(self, state: ClusterState, game: str, others: int) -> str | None:
         running = [job for job in state.jobs.active.values() if job.kind == "training"]
         own = next((job for job in running if job.game == game), None)
         if own is not None:

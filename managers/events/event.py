@@ -242,7 +242,7 @@ class GameEvent(Event):
 def refusal(name: str, error: ValidationError) -> RulesError:
     """Make a RulesError that names the first invalid field of an event."""
     found = error.errors(include_url=False, include_input=False)[0]
-    place = ".".join(map(str, found["loc"]))
+    field_path = ".".join(map(str, found["loc"]))
     return InvalidArgumentError(
-        f"{name}: {f'{place}: ' if place else ''}{found['msg'].removeprefix('Value error, ')}"[:500]
+        f"{name}: {f'{field_path}: ' if field_path else ''}{found['msg'].removeprefix('Value error, ')}"[:500]
     )

@@ -199,9 +199,9 @@ class EventJournal:
 
     def keep_latest(self, node: str, count: int) -> None:
         """Drop all but the latest events that programs have published in another node."""
-        own = [place for place, it in enumerate(self._entries) if it.event.event_id.startswith(f"{node}/")]
-        for place in reversed(own[:-count]):
-            del self._entries[place]
+        own = [index for index, it in enumerate(self._entries) if it.event.event_id.startswith(f"{node}/")]
+        for index in reversed(own[:-count]):
+            del self._entries[index]
 
     def after(self, cursor: Cursor | None, limit: int, wanted: EventFilter = EVERY_EVENT) -> JournalPage:
         """The first `limit` wanted events after a cursor (None: from the earliest).

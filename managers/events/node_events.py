@@ -75,10 +75,10 @@ class NodeEvents:
     def publish_damaged(self, condition: Condition, expected: str) -> None:
         """Publish that a canonical file does not contain the `expected` net."""
         payload = {"expected_sha256": expected, "found_sha256": condition.subject or None}
-        place = f"models/canonical_{condition.game}.pth"
+        path = f"models/canonical_{condition.game}.pth"
         self._publish(
             DataEventType.CANONICAL_DAMAGED,
-            {"config_key": condition.game, "node_id": self._node, "path": place, **payload},
+            {"config_key": condition.game, "node_id": self._node, "path": path, **payload},
         )
 
     def publish_copied(self, game: str, games: int) -> None:

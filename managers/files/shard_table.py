@@ -96,7 +96,7 @@ class ShardTable:
         ref = self._by_digest.get(sha256)
         if ref is None:
             return None
-        return self._place(ref.game, own=ref.own) / f"{ref.stem}{ARRAYS if sha256 == ref.sha256 else MANIFEST}"
+        return self._shard_folder(ref.game, own=ref.own) / f"{ref.stem}{ARRAYS if sha256 == ref.sha256 else MANIFEST}"
 
     def announce(self, stems: Iterable[str]) -> None:
         """Let the games of own shards count, for good."""
@@ -110,14 +110,14 @@ class ShardTable:
 
         A node that `is_alone` announces all. StorageError or OSError when the folder or the index cannot be used.
         """
-        scan, place = self._thread.submit(self._scan, at_once=True), self._folder.shards(game)
+        scan, folder = self._thread.submit(self._scan, at_once=True), self._folder.shards(game)
         if not wait([scan], WAIT_S).done:
             return None
         refs, known = scan.result(), self._counted.get(game)
         if self._own[game].problem:
             raise StorageError(self._own[game].problem)
         if known is None:
-            self.announce(self._index.names_in(place))
+            self.announce(self._index.names_in(folder))
             # Earlier releases list their announced shards there. They would trust an outdated list, but make a new one.
             self._folder.announced.unlink(missing_ok=True)
         elif known[0] == (refs, self.announced, is_alone):
@@ -125,7 +125,7 @@ class ShardTable:
         here = {ref.stem for ref in refs if ref.own and ref.game == game}
         self.announce(here if is_alone else ())
         announced = self.announced
-        found = self._index.scan(place, INDEXED_MAX, here & announced)
+        found = self._index.scan(folder, INDEXED_MAX, here & announced)
         counted = Counted(found.of(ConfigKey.parse(game)), len(here - announced), found.whole)
         self._counted[game] = (refs, announced, is_alone) if found.whole else None, counted
         return counted
@@ -184,12 +184,12 @@ class ShardTable:
         self._scanned_at = self._monotonic()
         return self._refs
 
-    def _place(self, game: str, *, own: bool) -> Path:
+    def _shard_folder(self, game: str, *, own: bool) -> Path:
         return self._folder.shards(game) if own else self._folder.fetched_shards(game)
 
     def _scanned(self, game: str, *, own: bool) -> ScannedFolder:
         read = partial(self._read, game, own=own)
-        return ScannedFolder(self._place(game, own=own), read, MANIFEST, never_change=True)
+        return ScannedFolder(self._shard_folder(game, own=own), read, MANIFEST, never_change=True)
 
     def _read(self, game: str, path: Path, *, own: bool) -> Ref | None:
         """A shard as its manifest at `path` describes it; None when it is invalid."""

@@ -187,16 +187,16 @@ class PooledProcess:
                     counts = {key: value + earlier.get(key, 0) for key, value in report.items() if type(value) is int}
                     self._totals = earlier | counts
                     yield {**report, **counts, "event": "progress" if self._is_moving else event, "standby": 0}
-                elif event != "device" or self._is_in_place():  # else it would be compared with the next grant
+                elif event != "device" or self._has_same_placement():  # else it would be compared with the next grant
                     yield report
         finally:
             watching.cancel()
 
-    def _is_in_place(self) -> bool:
+    def _has_same_placement(self) -> bool:
         return self._pool.placement(self.name) == self._gpu
 
     async def _stop_when_moved(self, child: Child) -> None:
-        while self._is_in_place():  # noqa: ASYNC110 - placements follow probes and the clock, which have no event
+        while self._has_same_placement():  # noqa: ASYNC110 - placements follow probes and the clock, which have no event
             await asyncio.sleep(POLL_S)
         if not self._is_stopped:
             logger.info("job %s is saving its games to %s", self.name, "free its GPU" if self._gpu else "move to a GPU")

@@ -29,7 +29,7 @@ LOG_BYTES_MAX = 1 << 28  # of one log file; it is read into memory as a whole
 SNAPSHOT_BYTES_MAX = 1 << 28
 HEADER_BYTES = HEADER.size + CHECK_BYTES
 FRAME_HEADER_BYTES = FRAME.size + CHECK_BYTES
-MEND = "restore the folder from a backup, or move it aside to start without its contents"
+REPAIR_HINT = "restore the folder from a backup, or move it aside to start without its contents"
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +107,7 @@ def decode_snapshot(content: bytes, number: int, name: str) -> bytes:
     start = HEADER_BYTES + SIZE.size
     state = content[start:]
     if len(content) < start or SIZE.unpack_from(content, HEADER_BYTES) != (len(state), _check(salt, state)):
-        raise StorageError(f"{name}: damaged; {MEND}")
+        raise StorageError(f"{name}: damaged; {REPAIR_HINT}")
     return state
 
 
@@ -118,7 +118,7 @@ def decode_log(content: bytes, first: int, name: str) -> LogContent:
     number, at = first, HEADER_BYTES
     while frame := _frame(content, salt, at):
         if frame.first != number:
-            raise StorageError(f"{name}: record {number} is missing, found record {frame.first} instead; {MEND}")
+            raise StorageError(f"{name}: record {number} is missing, found record {frame.first} instead; {REPAIR_HINT}")
         frames.append(frame)
         number, at = frame.last + 1, frame.end
     return LogContent(first, salt, tuple(frames), next(_find_frame_headers(content, salt, at + 1), None), version)
@@ -128,7 +128,7 @@ def _decode_header(content: bytes, magic: bytes, number: int, name: str) -> tupl
     """Check a file's head, which must contain `number`, and return its salt and version."""
     fields, check = content[: HEADER.size], content[HEADER.size : HEADER_BYTES]
     if len(content) < HEADER_BYTES or not content.startswith(magic) or check != _check(b"", fields):
-        raise StorageError(f"{name}: damaged, or not a file of this log; {MEND}")
+        raise StorageError(f"{name}: damaged, or not a file of this log; {REPAIR_HINT}")
     _, version, salt, found = HEADER.unpack(fields)
     newest = SCHEMA_NEWEST if magic == LOG_MAGIC else VERSION
     if not 1 <= version <= newest:
@@ -138,7 +138,7 @@ def _decode_header(content: bytes, magic: bytes, number: int, name: str) -> tupl
         )
     if found != number:
         raise StorageError(
-            f"{name} was written for record {found} of the log, but its name gives another number; {MEND}"
+            f"{name} was written for record {found} of the log, but its name gives another number; {REPAIR_HINT}"
         )
     return bytes(salt), version
 

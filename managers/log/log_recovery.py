@@ -12,7 +12,7 @@ from itertools import pairwise
 from managers.log.log_files import LogFiles
 from managers.log.log_format import (
     LOG_BYTES_MAX,
-    MEND,
+    REPAIR_HINT,
     SNAPSHOT_BYTES_MAX,
     LogContent,
     decode_log,
@@ -70,7 +70,7 @@ def read_back(files: LogFiles) -> LogFolderContent | None:
     number, snapshot, damaged = _newest_snapshot(files, snapshots)
     start = max((first for first in firsts if first <= number + 1), default=None)
     if start is None:
-        missing = "; ".join([f"{files.where}: no log file contains record {number + 1}", *damaged, MEND])
+        missing = "; ".join([f"{files.where}: no log file contains record {number + 1}", *damaged, REPAIR_HINT])
         raise StorageError(missing)
     records: list[bytes] = []
     chain = [first for first in firsts if first >= start]
@@ -80,7 +80,7 @@ def read_back(files: LogFiles) -> LogFolderContent | None:
     records += _after(number, tail)
     if tail.content.last < number:
         raise StorageError(
-            f"{files.where}: the log ends at record {tail.content.last}, before the snapshot at record {number}; {MEND}"
+            f"{files.where}: the log ends at record {tail.content.last}, before the snapshot at record {number}; {REPAIR_HINT}"
         )
     return LogFolderContent(number, snapshot, tuple(records), tuple(damaged), tuple(firsts), tail)
 
@@ -92,7 +92,7 @@ def _newest_snapshot(files: LogFiles, snapshots: list[int]) -> tuple[int, bytes 
         try:
             return number, read_snapshot(files, number), damaged
         except StorageError as error:
-            damaged.append(str(error).removesuffix(f"; {MEND}"))
+            damaged.append(str(error).removesuffix(f"; {REPAIR_HINT}"))
     return 0, None, damaged
 
 
@@ -102,7 +102,7 @@ def _read_log(files: LogFiles, first: int, following: int | None) -> Tail:
     content = _read(files, name, LOG_BYTES_MAX)
     log = decode_log(content, first, f"{files.where}/{name}")
     if log.later is not None or (following is not None and log.last != following - 1):
-        raise StorageError(f"{files.where}/{name}: damaged after record {log.last}; {MEND}")
+        raise StorageError(f"{files.where}/{name}: damaged after record {log.last}; {REPAIR_HINT}")
     last_frame = content[log.frames[-1].start : log.frames[-1].end] if log.frames else b""
     return Tail(log, last_frame, len(content))
 
@@ -116,7 +116,7 @@ def _read(files: LogFiles, name: str, size_max: int) -> bytes:
     try:
         content = files.read(name, size_max)
     except OSError as error:
-        raise StorageError(f"{files.where}/{name}: cannot be read ({error.strerror}); {MEND}") from error
+        raise StorageError(f"{files.where}/{name}: cannot be read ({error.strerror}); {REPAIR_HINT}") from error
     if len(content) > size_max:
-        raise StorageError(f"{files.where}/{name}: larger than the maximum of {size_max} bytes; {MEND}")
+        raise StorageError(f"{files.where}/{name}: larger than the maximum of {size_max} bytes; {REPAIR_HINT}")
     return content

@@ -46,7 +46,7 @@ POLL_TIMEOUT_S = 4 * CHECK_S  # for all that wait
 AGAIN_S = 60.0  # before a check that could not be made is tried again
 KNOWN_MAX = 1000  # gauntlets whose findings are remembered
 BLOCKS_MAX = 1 << 30  # beyond the last block of any row
-UNDER_WAY = Objection("verifying the gauntlet games that other machines played")
+VERIFYING = Objection("verifying the gauntlet games that other machines played")
 
 Blocks = tuple[int, int, int]  # index of a row, its first block, and the one after the last
 logger = logging.getLogger(__name__)
@@ -106,7 +106,7 @@ class GauntletVerifier:
                 "the machine that played its gauntlet is no longer known: request another gauntlet", is_final=True
             )
         if not (fault := self._fault_of(job)):
-            return UNDER_WAY if fault is None else None
+            return VERIFYING if fault is None else None
         return Objection(f"the gauntlet from {job.node} failed verification: {fault}", is_final=True)
 
     def _fault_of(self, job: Job) -> str | None:

@@ -123,7 +123,7 @@ def explain_job_status(job: Job, around: Surroundings) -> str:
             return f"{job.status}: {job_reason(job) or 'no reason given'}"
 
 
-def place_of(job: Job, entries: Iterable[Entry]) -> str | None:
+def find_job_node(job: Job, entries: Iterable[Entry]) -> str | None:
     """The node that has a job, or had it last by the events that are still kept; None if none is known."""
     if job.node is not None:
         return job.node

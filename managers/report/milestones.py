@@ -117,7 +117,7 @@ def milestones_of(
 
 def _milestones(outlook: Outlook, game: str, missing: int, rate: GamesRate, *, held: bool) -> Iterator[Milestone]:
     learner = outlook.state.learner(game)
-    first, chance = "next candidate" if learner.has_started else "first candidate", chance_of(learner)
+    first, chance = "next candidate" if learner.has_started else "first candidate", pass_probability(learner)
     gauntlet_time = outlook.duration(game, "gauntlet")
     training = next(iter(outlook.state.jobs.of_game(game, "training")), None)
     gauntlet = next((job for job in outlook.state.jobs.of_game(game, "gauntlet") if not is_dry_run(job.task)), None)
@@ -141,7 +141,7 @@ def _milestones(outlook: Outlook, game: str, missing: int, rate: GamesRate, *, h
         yield _milestone("verdict", "gauntlet result", trained.then(gauntlet_time), chance)
 
 
-def chance_of(learner: Learner) -> float | None:
+def pass_probability(learner: Learner) -> float | None:
     """The chance that a candidate passes, by the latest that were judged; None while those are few."""
     evaluated = [
         it.status in GOOD for it in reversed(learner.nets.values()) if it.status in GOOD | {NetStatus.NOT_PASSED}

@@ -40,7 +40,7 @@ MAKERS = ("NVIDIA ", "GeForce ", "Tesla ")  # uninformative words in GPU names
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class SlowdownInputs:
     """What the causes depend on, apart from the nodes' rows."""
 
     state: ClusterState
@@ -49,10 +49,10 @@ class Place:
     waits: Sequence[Condition] = ()  # of the deciders; only the leader has them
 
 
-def explained(rows: Iterable[NodeRow], place: Place) -> tuple[NodeRow, ...]:
+def explained(rows: Iterable[NodeRow], inputs: SlowdownInputs) -> tuple[NodeRow, ...]:
     """The rows of all members with their hardware, the expected games per hour and the causes of a lack."""
     rows = tuple(rows)
-    finder = CauseFinder(place, {row.node_id for row in rows if row.alive})
+    finder = CauseFinder(inputs, {row.node_id for row in rows if row.alive})
     known = [
         row.model_copy(
             update={"hardware": finder.hardware(row), "causes": tuple(render_causes(finder.causes(row), row.node_id))}
@@ -66,10 +66,10 @@ def explained(rows: Iterable[NodeRow], place: Place) -> tuple[NodeRow, ...]:
 class CauseFinder:
     """Finds the causes of single machines; the constructor looks through the jobs of the cluster once."""
 
-    def __init__(self, place: Place, alive: Collection[str]) -> None:
+    def __init__(self, inputs: SlowdownInputs, alive: Collection[str]) -> None:
         """`alive` are the nodes whose latest words still hold."""
-        state = place.state
-        self._place = place
+        state = inputs.state
+        self._inputs = inputs
         self._jobs: dict[str, list[Job]] = defaultdict(list)  # by node, those that it has now
         self._queued = 0
         for job in state.jobs.active.values():
@@ -78,7 +78,7 @@ class CauseFinder:
             else:
                 self._jobs[job.node].append(job)
         self._rests_since = {it.node: it.ended_at for it in state.jobs.finished.values() if it.node is not None}
-        machines = {node: machine for node, machine in place.seen.machines.items() if node in alive}
+        machines = {node: machine for node, machine in inputs.seen.machines.items() if node in alive}
         self._beside = neighbours(state.members, machines)
         self._callers: dict[str, list[tuple[str, str]]] = defaultdict(list)  # by node: who cannot call it, and why
         for caller, machine in machines.items():
@@ -88,7 +88,7 @@ class CauseFinder:
 
     def hardware(self, row: NodeRow) -> str:
         """A short description of a machine; comparable machines have the same one."""
-        machine = self._place.seen.machines.get(row.node_id)
+        machine = self._inputs.seen.machines.get(row.node_id)
         cores = f"{row.cores} core{'' if row.cores == 1 else 's'}" if row.cores else "no cores for jobs"
         gpus = gpu_names(row.gpu_devices) or ([f"{row.gpus} GPUs"] if row.gpus else [])
         return ", ".join([*([machine.processor] if machine is not None and machine.processor else []), cores, *gpus])
@@ -111,20 +111,20 @@ class CauseFinder:
         return max(0.0, 1 - others / member.cores)
 
     def _silent(self, row: NodeRow) -> Condition:
-        for_s, probed = row.heard_ago_s, self._place.seen.probed.get(row.node_id, "")
+        for_s, probed = row.heard_ago_s, self._inputs.seen.probed.get(row.node_id, "")
         how = "no contact" if for_s is None else f"no contact for {lasting(for_s)}"
         return Condition(
             type=ConditionType.NODE_UNSCHEDULABLE,
             reason=SILENT,
             message=f"{how}; {probed}" if probed else how,
             value=for_s,
-            since=None if for_s is None else max(0.0, self._place.now - for_s),
+            since=None if for_s is None else max(0.0, self._inputs.now - for_s),
         )
 
     def _refused(self, row: NodeRow) -> Iterator[Condition]:
         """Why a machine gets no jobs, whatever it has room for."""
         reason, crowd = resolve_reason(row.unfit_reason, row.unfit), self._beside.get(row.node_id, ())
-        machine = self._place.seen.machines.get(row.node_id)
+        machine = self._inputs.seen.machines.get(row.node_id)
         if reason and not (reason in MEASURED and machine is not None):
             yield Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=row.unfit)
         if crowd and machine is not None and reason != DUPLICATE_KEY:
@@ -144,10 +144,10 @@ class CauseFinder:
 
     def _reported(self, row: NodeRow) -> Iterator[Condition]:
         """What the machine itself has noticed."""
-        machine = self._place.seen.machines.get(row.node_id)
+        machine = self._inputs.seen.machines.get(row.node_id)
         for condition in () if machine is None else machine.lacks:
             if condition.kind in CAUSE_KINDS.values():
-                yield condition.decode(self._place.now)
+                yield condition.decode(self._inputs.now)
 
     def _connection(self, row: NodeRow) -> Iterator[Condition]:
         if callers := self._callers.get(row.node_id):
@@ -158,7 +158,7 @@ class CauseFinder:
             yield Condition(type=ConditionType.NETWORK_DEGRADED, message=text, value=row.round_trip_s)
 
     def _without_work(self, row: NodeRow) -> Iterator[Condition]:
-        state, now = self._place.state, self._place.now
+        state, now = self._inputs.state, self._inputs.now
         jobs, member = self._jobs.get(row.node_id, []), state.members[row.node_id]
         idle = row.cores - sum(job.cores for job in jobs)
         latest = [job.started_at or now for job in jobs]
@@ -167,7 +167,7 @@ class CauseFinder:
             return
         had = f"{idle} of {counted(row.cores, 'core')} {'is' if idle == 1 else 'are'} idle"
         reason = "NoJobs"
-        selfplay = next((it for it in self._place.waits if it.subject == "selfplay"), None)
+        selfplay = next((it for it in self._inputs.waits if it.subject == "selfplay"), None)
         if state.halt is not None:
             detail = f"the cluster was halted by {state.halt.by}: {state.halt.reason}"
             reason, since = ConditionType.HALTED.value, state.halt.at

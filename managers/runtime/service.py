@@ -42,9 +42,9 @@ class RestartBudget:
         """The times of restarts that are still within the window."""
         return [at for at in restarts if now - at < self.window_s]
 
-    def delay_s(self, restarts: int, chance: float) -> float:
-        """The wait before a restart when `restarts` others are in the window; `chance` is a random number in [0, 1)."""
-        return backoff_s(self.first_s, restarts, self.delay_max_s) * (1 - self.jitter * chance)
+    def delay_s(self, restarts: int, draw: float) -> float:
+        """The wait before a restart when `restarts` others are in the window; `draw` is a random number in [0, 1)."""
+        return backoff_s(self.first_s, restarts, self.delay_max_s) * (1 - self.jitter * draw)
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from functools import partial
 from aiohttp import web
 
 from managers.events.event_journal import KEPT_MAX
-from managers.report.job_view import JobFilter, Surroundings, after_cancelling, job_detail, job_rows, place_of
+from managers.report.job_view import JobFilter, Surroundings, after_cancelling, find_job_node, job_detail, job_rows
 from managers.report.status import JobActivity, outlook_of
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Cancel
@@ -54,7 +54,7 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere) -> Handlers:
         found = known_job(source, request)
         if not isinstance(found.task, TrainingTask):
             raise RequestError(f"{found.id} is not a training job, so it has no loss curve", 404)
-        node = place(source, found)
+        node = require_job_node(source, found)
         try:
             if elsewhere.should_query(request, node):
                 return json_response(await elsewhere.read(node, f"/jobs/{found.id}/curve", LossCurveResponse))
@@ -98,9 +98,9 @@ def known_job(source: NodeFacade, request: web.Request) -> Job:
     return found
 
 
-def place(source: NodeFacade, job: Job) -> str:
+def require_job_node(source: NodeFacade, job: Job) -> str:
     """The node that has a job, or had it last; RequestError if none had."""
-    node = place_of(job, source.journal.latest(KEPT_MAX))
+    node = find_job_node(job, source.journal.latest(KEPT_MAX))
     if node is None:
         raise RequestError(f"{job.id} has not started yet; GET /jobs/{job.id} shows what it is waiting for", 404)
     return node

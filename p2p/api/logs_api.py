@@ -11,7 +11,7 @@ from aiohttp import web
 from managers.events.event_journal import KEPT_MAX
 from managers.jobs.job_log import read_log, read_tail
 from managers.jobs.log_tail_store import ATTEMPTS_MAX, LogTail, LogTailStore, LogTailUpload, TailKey
-from managers.report.job_view import ENDED, place_of
+from managers.report.job_view import ENDED, find_job_node
 from managers.runtime.redaction import redact_lines
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from p2p.api.answers import JobLogResponse, LogTailsResponse, NodeLogResponse
@@ -20,7 +20,7 @@ from p2p.api.elsewhere import Elsewhere
 from p2p.api.event_stream import EventStreams, write_part
 from p2p.api.events_api import LAST_ID, STREAM
 from p2p.api.guard import SENDER
-from p2p.api.jobs_api import known_job, place
+from p2p.api.jobs_api import known_job, require_job_node
 from p2p.api.node_facade import NodeFacade
 from p2p.api.nodes_api import require_member
 from p2p.exchange.log_shipper import rank_holders
@@ -92,7 +92,7 @@ class LogsApi:
         return page.model_copy(update={"lines": await self._redact(page.lines)})
 
     async def _read_live_page(self, request: web.Request, job: Job, first: int) -> JobLogResponse:
-        source, node = self._source, place(self._source, job)
+        source, node = self._source, require_job_node(self._source, job)
         if self._elsewhere.should_query(request, node):
             remote = await self._elsewhere.read(node, f"/jobs/{job.id}/log?from={first}", JobLogResponse)
             return remote.model_copy(update={"node": node, "note": ""})
@@ -191,7 +191,7 @@ class LogsApi:
         return await in_thread(lambda: self._store.contains(TailKey(job.id, fence, node)))
 
     def _find_node(self, job: Job) -> str | None:
-        return job.node or place_of(job, self._source.journal.latest(KEPT_MAX))
+        return job.node or find_job_node(job, self._source.journal.latest(KEPT_MAX))
 
     # ---- the log of a node ----
 

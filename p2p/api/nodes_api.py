@@ -17,7 +17,7 @@ from aiohttp import web
 from managers.cluster.versions import PRESENT
 from managers.report.cluster_rows import node_rows
 from managers.report.condition_rows import CauseKind
-from managers.report.node_causes import Place, explained
+from managers.report.node_causes import SlowdownInputs, explained
 from managers.report.status_records import NodeRow
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER, Member
@@ -76,7 +76,7 @@ class NodeTable:
     def _maker(self, state: ClusterState) -> Callable[[], tuple[NodeRow, ...]]:
         source = self._source
         own, silent = source.settings.node.node_id, source.local.silent
-        place = Place(state, source.board.known_nodes(), source.clock(), source.local.waits)
+        place = SlowdownInputs(state, source.board.known_nodes(), source.clock(), source.local.waits)
         return lambda: explained(node_rows(state, own, silent, PRESENT, place.seen), place)
 
 

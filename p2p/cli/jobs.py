@@ -124,24 +124,24 @@ def _print_log(node: NodeTarget, job_id: str, *, follow: bool, as_json: bool) ->
     """Fetch page by page; a job that has moved continues with the log of its new node."""
     from p2p.api.answers import JobLogResponse
 
-    path, at, place, away_s = f"/jobs/{checked(job_id)}/log", 0, "", 0.0
+    path, at, log_node, away_s = f"/jobs/{checked(job_id)}/log", 0, "", 0.0
     note = ""
     while True:
         try:
             content = call_node(node, f"{path}?{urlencode({'from': at})}")
         except NodeUnreachable:
-            if not follow or not place or away_s >= PATIENCE_S:
+            if not follow or not log_node or away_s >= PATIENCE_S:
                 raise
             away_s += POLL_S
             time.sleep(POLL_S)
             continue
         away_s = 0.0
         page = read(JobLogResponse, content)
-        if place and page.node != place:
+        if log_node and page.node != log_node:
             typer.echo(f"note: {job_id} is on {page.node} now", err=True)
-            at, place = 0, page.node
+            at, log_node = 0, page.node
             continue
-        at, place = page.next, page.node
+        at, log_node = page.next, page.node
         if as_json:
             typer.echo(content)
         else:

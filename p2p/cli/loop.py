@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from managers.report.status_records import Status
     from managers.state.cluster_state import Result
     from managers.state.commands import CommandPayload
-    from p2p.node.running import NodeWish
+    from p2p.node.running import NodeRunOptions
 
 DONE_MESSAGES = {"halt": "halted", "resume": "resumed"}
 T = TypeVar("T")
@@ -73,9 +73,9 @@ def loop(
     elif watch:
         raise typer.Exit(watch_loop(loaded.settings, plain=plain, as_json=as_json))
     else:
-        from p2p.node.running import NodeWish
+        from p2p.node.running import NodeRunOptions
 
-        limits = NodeWish(minutes, champions)
+        limits = NodeRunOptions(minutes, champions)
         raise typer.Exit(run(loaded, limits, plain=plain, as_json=as_json, prepare=prepare))
 
 
@@ -119,7 +119,7 @@ def settings_of(
 
 
 def run(
-    loaded: "Loaded", limits: "NodeWish", *, plain: bool, as_json: bool, prepare: Callable[[], None] | None = None
+    loaded: "Loaded", limits: "NodeRunOptions", *, plain: bool, as_json: bool, prepare: Callable[[], None] | None = None
 ) -> int:
     """Run a node in the foreground; returns the exit code. Without `prepare` the first job compiles the kernels."""
     settings = loaded.settings
@@ -129,7 +129,7 @@ def run(
     from managers.runtime.node_folder import NodeFolder
     from managers.runtime.resource_watch import memory_refusal
     from managers.runtime.supervisor import ServiceFailedError
-    from p2p.cli.loop_screen import JsonScreen, screen_of
+    from p2p.cli.loop_screen import JsonLinesDisplay, choose_display
     from p2p.cli.loop_view import LOOP
     from p2p.net.credentials import load_credentials
     from p2p.node.coordination_log import logging_to
@@ -145,9 +145,9 @@ def run(
     try:
         with ExitStack() as stack:
             stack.enter_context(logging_to(logs, debug=settings.monitoring.debug, secrets=secrets))
-            screen = screen_of(stack, LOOP, JsonScreen if as_json else None, plain=plain)
+            display = choose_display(stack, LOOP, JsonLinesDisplay if as_json else None, plain=plain)
             gc.freeze()  # a full collection would stop the node for 0.1 s to look at modules, which stay anyway
-            return run_coroutine(run_node(settings, limits, screen, loaded.provenance))
+            return run_coroutine(run_node(settings, limits, display, loaded.provenance))
     except InUseError:
         refuse_second(settings)
         raise

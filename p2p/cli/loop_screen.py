@@ -28,7 +28,7 @@ WAITING_MAX = 256  # pieces of output in the queue
 CLOSE_S = 2.0  # to write the last of them
 
 
-class ScreenWriter:
+class BackgroundWriter:
     """Writes pieces of output in order, in its own thread, which runs within the `with` block."""
 
     def __init__(self) -> None:
@@ -74,12 +74,12 @@ class ScreenWriter:
                 silence(sys.stdout)
 
 
-class PlainScreen(Generic[Shown]):
+class PlainTextDisplay(Generic[Shown]):
     """Prints outcomes and messages as lines, and the progress when it has changed."""
 
     live = False
 
-    def __init__(self, writer: ScreenWriter, out: TextIO, display: Display[Shown]) -> None:
+    def __init__(self, writer: BackgroundWriter, out: TextIO, display: Display[Shown]) -> None:
         self._writer = writer
         self._out = out
         self._display: Display[Shown] = display
@@ -104,12 +104,12 @@ class PlainScreen(Generic[Shown]):
         self._writer.put(lambda: print(one_line(text), file=self._out, flush=True))
 
 
-class JsonScreen(Generic[Shown]):
+class JsonLinesDisplay(Generic[Shown]):
     """Prints every outcome as a JSON object on its own line."""
 
     live = False
 
-    def __init__(self, writer: ScreenWriter, out: TextIO, wall: Callable[[], float]) -> None:
+    def __init__(self, writer: BackgroundWriter, out: TextIO, wall: Callable[[], float]) -> None:
         self._writer = writer
         self._out = out
         self._wall = wall
@@ -130,12 +130,12 @@ class JsonScreen(Generic[Shown]):
         self._writer.put(lambda: print(line, file=self._out, flush=True))
 
 
-class LiveScreen(Generic[Shown]):
+class LiveDisplay(Generic[Shown]):
     """A live display that is redrawn in place, with messages above it."""
 
     live = True
 
-    def __init__(self, writer: ScreenWriter, console: Console, view: Callable[[Shown], RenderableType]) -> None:
+    def __init__(self, writer: BackgroundWriter, console: Console, view: Callable[[Shown], RenderableType]) -> None:
         self._writer = writer
         self._view: Callable[[Shown], RenderableType] = view
         self._live = Live(Text("starting"), console=console, auto_refresh=False, transient=True)
@@ -169,16 +169,16 @@ class LiveScreen(Generic[Shown]):
             self._live.console.print(self._view(self._last))
 
 
-def screen_of(
-    stack: ExitStack, display: Display[Shown], json: type[JsonScreen[Shown]] | None, *, plain: bool
-) -> LiveScreen[Shown] | PlainScreen[Shown] | JsonScreen[Shown]:
+def choose_display(
+    stack: ExitStack, display: Display[Shown], json: type[JsonLinesDisplay[Shown]] | None, *, plain: bool
+) -> LiveDisplay[Shown] | PlainTextDisplay[Shown] | JsonLinesDisplay[Shown]:
     """Choose the screen: the one for `json` if it is given, a live one in a terminal, else plain lines."""
-    writer, console = stack.enter_context(ScreenWriter()), Console()
+    writer, console = stack.enter_context(BackgroundWriter()), Console()
     if json is not None:
         return json(writer, sys.stdout, lambda: datetime.now(UTC).timestamp())
     if plain or not console.is_terminal:
-        return PlainScreen(writer, sys.stdout, display)
-    return stack.enter_context(LiveScreen(writer, console, display.view))
+        return PlainTextDisplay(writer, sys.stdout, display)
+    return stack.enter_context(LiveDisplay(writer, console, display.view))
 
 
 def silence(out: TextIO) -> None:

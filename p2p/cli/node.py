@@ -101,7 +101,7 @@ def ringrift_p2p(
         return
     with quick_imports():
         from p2p.cli.loop import games_of, run, settings_of
-        from p2p.node.running import NodeWish
+        from p2p.node.running import NodeRunOptions
 
     flags = {
         "node.node_id": node_id,
@@ -120,7 +120,7 @@ def ringrift_p2p(
     loaded = settings_of(config, profile, assignments or [], overrides, games_of(game, None, None), node_conf)
     for warning in loaded.remarks:
         typer.echo(f"note: {warning}", err=True)
-    raise typer.Exit(run(loaded, NodeWish(must_listen=True), plain=True, as_json=as_json))
+    raise typer.Exit(run(loaded, NodeRunOptions(must_listen=True), plain=True, as_json=as_json))
 
 
 def main() -> NoReturn:

@@ -40,10 +40,10 @@ def status_view(content: bytes) -> "RenderableType":
 
     from managers.report.status_records import Status
     from p2p.cli.loop_view import details, first_line, sentences
-    from p2p.cli.node_view import place_line
+    from p2p.cli.node_view import format_node_role
 
     status = read(Status, content)
-    return Group(*sentences(status), Text(place_line(status)), first_line(status), details(status))
+    return Group(*sentences(status), Text(format_node_role(status)), first_line(status), details(status))
 
 
 def console() -> "Console":

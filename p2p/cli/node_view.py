@@ -28,7 +28,7 @@ USAGE_HEADINGS = ("CPU", "memory", "disk", "GPU")
 NUMBERS = ("cores", *USAGE_HEADINGS)
 
 
-def place_line(status: Status) -> str:
+def format_node_role(status: Status) -> str:
     """Describe the role of a node in its cluster."""
     parts = [f"role {status.role}"]
     if status.leader_id is not None and status.role != "leader":

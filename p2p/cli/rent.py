@@ -161,7 +161,7 @@ def start(loaded: "Loaded", *, as_json: bool) -> int:
     import asyncio
 
     from p2p.cli.loop import run
-    from p2p.node.running import NodeWish
+    from p2p.node.running import NodeRunOptions
     from p2p.rental.sleep_inhibitor import inhibit_sleep, inhibitor_command
     from p2p.rental.without_node import give_plan
 
@@ -174,7 +174,7 @@ def start(loaded: "Loaded", *, as_json: bool) -> int:
             warn_of_sleep(loaded, f"cannot prevent sleep ({problem})")
         else:
             typer.echo("keeping this machine awake; leave a laptop plugged in with its lid open", err=True)
-        return run(loaded, NodeWish(must_listen=True), plain=True, as_json=as_json)
+        return run(loaded, NodeRunOptions(must_listen=True), plain=True, as_json=as_json)
 
 
 def make_token(path: Path) -> None:

@@ -29,7 +29,7 @@ def report(
     from ringrift_core.storage import write_whole
 
     refuse_file(file, force=force)
-    fetch = door_of(choose_node(url, data_dir))
+    fetch = choose_data_source(choose_node(url, data_dir))
     first = fetch("/status")
     status = read(Status, first)
     recorder = Recorder(fetch, BYTES_MAX - len(page_of(status.at, {})))
@@ -45,7 +45,7 @@ def report(
         typer.echo(f"left out: {recorder.left_out} older games and logs, because of the size or time limit")
 
 
-def door_of(node: NodeTarget) -> Callable[[str], bytes]:
+def choose_data_source(node: NodeTarget) -> Callable[[str], bytes]:
     """Sends GET requests to a node; if none runs in its data folder, the folder answers what it can."""
     from p2p.net.node_errors import NodeUnreachable
 

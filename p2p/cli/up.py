@@ -203,22 +203,22 @@ def run(spec: "LocalClusterSpec", folder: Path, *, plain: bool, as_json: bool) -
     import asyncio
     import resource
 
-    from p2p.cli.loop_screen import screen_of
-    from p2p.cli.up_screen import EndLine, JsonClusterScreen
+    from p2p.cli.loop_screen import choose_display
+    from p2p.cli.up_screen import EndLine, JsonClusterDisplay
     from p2p.cli.up_view import CLUSTER
     from p2p.local_cluster.nodes import run_cluster
     from p2p.node.coordination_log import logging_to
 
     with ExitStack() as stack:
         stack.enter_context(logging_to(folder / "logs", debug=False))
-        screen = screen_of(stack, CLUSTER, JsonClusterScreen if as_json else None, plain=plain)
-        screen.show_message(f"dashboard: {spec.plans[0].url}/dashboard (available as soon as the nodes have started)")
-        screen.show_message(
+        display = choose_display(stack, CLUSTER, JsonClusterDisplay if as_json else None, plain=plain)
+        display.show_message(f"dashboard: {spec.plans[0].url}/dashboard (available as soon as the nodes have started)")
+        display.show_message(
             f"{len(spec.plans)} nodes are training {', '.join(spec.games)} in {folder}; press Ctrl-C to stop"
         )
         if (first := spec.plans[0]).tls is not None:
-            screen.show_message(f"to query a node: SSL_CERT_FILE={first.tls[0]} ringrift-p2p status --url {first.url}")
-        ending = asyncio.run(run_cluster(spec, screen))
+            display.show_message(f"to query a node: SSL_CERT_FILE={first.tls[0]} ringrift-p2p status --url {first.url}")
+        ending = asyncio.run(run_cluster(spec, display))
     used = resource.getrusage(resource.RUSAGE_CHILDREN)
     files = canonical_files(spec, ending)
     cpu_s = used.ru_utime + used.ru_stime

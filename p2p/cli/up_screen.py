@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import TextIO
 
 from managers.state.record import StateRecord
-from p2p.cli.loop_screen import JsonScreen, ScreenWriter
+from p2p.cli.loop_screen import BackgroundWriter, JsonLinesDisplay
 from p2p.cli.up_view import alive_text
 from p2p.local_cluster.cluster_view import LocalClusterView, installed, missing_champions, own_jobs
 
@@ -43,10 +43,10 @@ class ClusterLine(StateRecord):
     nodes: tuple[NodeLine, ...]
 
 
-class JsonClusterScreen(JsonScreen[LocalClusterView]):
+class JsonClusterDisplay(JsonLinesDisplay[LocalClusterView]):
     """Prints the state of the cluster between the outcomes and messages."""
 
-    def __init__(self, writer: ScreenWriter, out: TextIO, wall: Callable[[], float]) -> None:
+    def __init__(self, writer: BackgroundWriter, out: TextIO, wall: Callable[[], float]) -> None:
         super().__init__(writer, out, wall)
         self._shown: tuple[object, ...] = ()
         self._shown_at = 0.0

@@ -90,8 +90,8 @@ def entry(value: object) -> LogEntry:
 def entries(values: object, after: int, term_before: int) -> tuple[LogEntry, ...]:
     """Check entries: they follow the index `after` without a gap, and their terms never fall."""
     found = tuple(entry(value) for value in listed(values))
-    for place, (_, index, term) in enumerate(found):
-        if index != after + 1 + place or term < term_before:
+    for offset, (_, index, term) in enumerate(found):
+        if index != after + 1 + offset or term < term_before:
             raise ValueError("the entries are out of order")
         term_before = term
     return found

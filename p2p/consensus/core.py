@@ -61,7 +61,7 @@ class Core(SyncObj):  # type: ignore[misc]  # the library has no types
         super().__init__(Node(node), others, _conf(store, dumps, timing), nodeClass=Node, transport=self._links)
         self._poller = _Silence()
         self._SyncObj__needLoadDumpFile = False  # otherwise PySyncObj looks for a dump file
-        self._SyncObj__commandsLocalCounter = int(substitutes.chance() * REQUEST_NUMBERS)
+        self._SyncObj__commandsLocalCounter = int(substitutes.random_unit() * REQUEST_NUMBERS)
         if store.base is not None:
             self._SyncObj__loadDumpFile(False)  # noqa: FBT003 - clearJournal: keep the entries after the base
             self._check_loaded()

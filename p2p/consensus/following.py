@@ -130,7 +130,7 @@ class NonVoterConsensus(Replica[ClusterState, Result], LedConsensus[ClusterState
         self._calls = calls
         self._contacts = tuple(dict.fromkeys(contacts))
         self._node = node
-        self._chance = chance
+        self._random = chance
         self._timing = timing or FollowTiming()
         self._copy = copy
         self._schema_min = schema_min
@@ -209,8 +209,8 @@ class NonVoterConsensus(Replica[ClusterState, Result], LedConsensus[ClusterState
             raise StorageError("no voter is known")
         missed: list[str] = []
         busy = 0
-        for place in range(len(voters)):
-            voter = voters[(turn + place) % len(voters)]
+        for offset in range(len(voters)):
+            voter = voters[(turn + offset) % len(voters)]
             left_s = max(0.0, min(TRY_S, end_s - loop.time()))
             try:
                 return await self._propose_to(voter, body, left_s)
@@ -286,7 +286,7 @@ class NonVoterConsensus(Replica[ClusterState, Result], LedConsensus[ClusterState
         while True:
             voters = self.voters
             if failed >= max(1, len(voters)):
-                await asyncio.sleep(pause_s * (0.5 + self._chance()))
+                await asyncio.sleep(pause_s * (0.5 + self._random()))
                 pause_s, failed = backoff_s(pause_s, 1, timing.pause_max_s), 0
                 continue
             if not voters:
@@ -349,7 +349,7 @@ class NonVoterConsensus(Replica[ClusterState, Result], LedConsensus[ClusterState
             self._note_failure(voter, "it is not responding")
             return False
         # Contacts are asked in order, since voters come first among them. Then followers spread over the voters.
-        turn = self._reach.turn + (0 if self._loaded.is_set() else int(self._chance() * len(self.voters)))
+        turn = self._reach.turn + (0 if self._loaded.is_set() else int(self._random() * len(self.voters)))
         self._reach = _Reach(asyncio.get_running_loop().time(), turn=turn, voter=voter)
         if self._state.schema_version < SCHEMA_NEWEST and isinstance(response, Records) and not response.bodies:
             self._reach.turn += 1  # a voter that was locked out by a finalization never has news

@@ -104,7 +104,7 @@ class Raft:
         callbacks = LibraryCallbacks(self._send, self._apply)
         self._core = Core(node, voters, store, self._dumps, timing, callbacks)
         now = substitutes.now()
-        self._election = PreElection(node, int(substitutes.chance() * ROUNDS), now, timing.leader_lease_s)
+        self._election = PreElection(node, int(substitutes.random_unit() * ROUNDS), now, timing.leader_lease_s)
         drawn = self._core.take_deadline()
         self._due = now if drawn is None or self._core.voters == (node,) else drawn  # a single voter need not wait
         self._leadership_offered = False  # the leader is transferring the leadership to this node
@@ -429,7 +429,7 @@ class Raft:
     def _draw(self) -> float:
         timing = self._timing
         spread_s = timing.timeout_max_s - timing.timeout_min_s
-        return substitutes.now() + timing.timeout_min_s + spread_s * substitutes.chance()
+        return substitutes.now() + timing.timeout_min_s + spread_s * substitutes.random_unit()
 
     def _check_changeable(self) -> None:
         """Raise RulesError unless the voters may be changed now.

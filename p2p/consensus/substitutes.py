@@ -22,20 +22,20 @@ from p2p.consensus import codec
 from ringrift_core.errors import InvariantError
 
 
-class Chance(Protocol):
+class RandomSource(Protocol):
     """The source of random election timeouts: `secrets.SystemRandom()` in a process, seeded in tests."""
 
     def random(self) -> float:
         """A number in [0, 1)."""
 
 
-def install(clock: Callable[[], float], chance: Chance) -> None:
+def install(clock: Callable[[], float], rng: RandomSource) -> None:
     """Replace the names in the table above, for the whole process; `clock` is monotonic, in seconds."""
     syncobj.pickle = SimpleNamespace(dumps=codec.dumps, loads=codec.loads)
     syncobj.createJournal = _journal
     syncobj.Serializer = _serializer
     syncobj.monotonicTime = clock
-    syncobj.random = chance
+    syncobj.random = rng
     syncobj.PIPE_NOTIFIER_ENABLED = False
 
 
@@ -50,7 +50,7 @@ def now() -> float:
     return float(syncobj.monotonicTime())
 
 
-def chance() -> float:
+def random_unit() -> float:
     """Return a number in [0, 1) from the installed source of randomness."""
     return float(syncobj.random.random())
 

@@ -51,10 +51,10 @@ async def _all(
     token: str | None,
     explicit: Values | None,
 ) -> tuple[PeerFacts, ...]:
-    places = asyncio.Semaphore(TOGETHER_MAX)
+    slots = asyncio.Semaphore(TOGETHER_MAX)
 
     async def one(http: HttpClient, address: str) -> PeerFacts:
-        async with places:
+        async with slots:
             facts = await peer_found(http, address, now_s)
             probe = await PathProbe.of(address, tls) if facts.health or facts.trouble == SILENT else None
             if probe is not None and await probe.drops_large_packets() and (loss := await probe.measure()):

@@ -170,7 +170,7 @@ class Fetcher:
 
         async def pace(size: int) -> None:
             await throttle(size)
-            await self._slots.give_way(kind)
+            await self._slots.yield_to_urgent(kind)
 
         return pace
 

@@ -55,13 +55,13 @@ class Handover:
         mine = {ref.sha256 for ref in (await self._files.catalogue.contents()).refs} | unneeded_nets(self._node.state)
         wanted = list[tuple[Ref, list[str]]]()
         for kind in (it for it in KINDS if it != "shard"):
-            places = self._files.peers.holders_by_digest(kind, among=alive.neighbours)
+            holders = self._files.peers.holders_by_digest(kind, among=alive.neighbours)
             at_risk = {
                 sha256: found
-                for sha256, found in places.items()
+                for sha256, found in holders.items()
                 if leaving.issuperset(nodes_of(found)) and any(self._expected(*it) for it in found)
             }
-            wanted += ((ref, nodes_of(places[ref.sha256])) for ref in wanted_here(at_risk, mine, alive))
+            wanted += ((ref, nodes_of(holders[ref.sha256])) for ref in wanted_here(at_risk, mine, alive))
         return wanted
 
     async def only_at(self, node: str) -> tuple[Ref, ...] | None:

@@ -116,10 +116,10 @@ class ExchangeInputs:
         if not missing:
             return
         await self._refresh([host])
-        places: Holders = self._files.peers.holders_by_digest("shard", job.game, among={host})
-        if not places.keys() >= {*missing}:
-            places = {**await self._find_holders(job.game, job.id), **places}
-        if errors := await self._fetch_shards(job.game, missing, places):
+        locations: Holders = self._files.peers.holders_by_digest("shard", job.game, among={host})
+        if not locations.keys() >= {*missing}:
+            locations = {**await self._find_holders(job.game, job.id), **locations}
+        if errors := await self._fetch_shards(job.game, missing, locations):
             raise FetchError(errors[0])
 
     def _missing_in(self, run: Path, game: str) -> list[str] | None:
@@ -140,23 +140,23 @@ class ExchangeInputs:
             return read
         return read | await self._guest_shards.list_window(game)  # from the players rather than from the archive
 
-    async def _choose_shards(self, task: TrainingTask, places: Holders) -> None:
+    async def _choose_shards(self, task: TrainingTask, locations: Holders) -> None:
         """Fetch the shards that a new training will choose and that are not here."""
-        _, errors = await self._fetch_choice(task.game, ShardChoice.of(task), places)
+        _, errors = await self._fetch_choice(task.game, ShardChoice.of(task), locations)
         for error in errors:
             logger.warning("skipping a shard and continuing training: %s", error)
 
     async def fetch_window(self, game: str) -> tuple[list[Ref], list[str]]:
         """Fetch a configuration's whole replay window; return its shards, and the errors of those that did not come."""
-        places = await self._find_holders(game) if self._files.others() else {}
-        return await self._fetch_choice(game, ShardChoice(self._node.state.learner(game).total.rows), places)
+        locations = await self._find_holders(game) if self._files.others() else {}
+        return await self._fetch_choice(game, ShardChoice(self._node.state.learner(game).total.rows), locations)
 
-    async def _fetch_choice(self, game: str, choice: ShardChoice, places: Holders) -> tuple[list[Ref], list[str]]:
+    async def _fetch_choice(self, game: str, choice: ShardChoice, locations: Holders) -> tuple[list[Ref], list[str]]:
         mine = {ref.sha256: ref for ref in await self._files.delete_withdrawn() if ref.game == game}
-        known = {**{sha256: found[0][1] for sha256, found in places.items()}, **mine}
+        known = {**{sha256: found[0][1] for sha256, found in locations.items()}, **mine}
         chosen = await asyncio.to_thread(lambda: choice.choose(choice.in_order(known.values())))  # of 100,000 or more
         wanted = [it.sha256 for it in chosen if it.sha256 not in mine]
-        return chosen, await self._fetch_shards(game, wanted, places)
+        return chosen, await self._fetch_shards(game, wanted, locations)
 
     async def _require_games(self, job: Job, task: TrainingTask) -> None:
         """Raise GamesLostError if too few of the games that a new run was queued for are here."""
@@ -182,13 +182,13 @@ class ExchangeInputs:
             async with asyncio.timeout(REFRESH_S + REFRESH_EACH_S * len(nodes)):
                 await self._files.peers.refresh(nodes)
 
-    async def _fetch_shards(self, game: str, wanted: Iterable[str], places: Holders) -> list[str]:
+    async def _fetch_shards(self, game: str, wanted: Iterable[str], locations: Holders) -> list[str]:
         """Fetch shards by their digests; return what was wrong with those that do not come."""
         gate, failures = asyncio.Semaphore(AT_ONCE), list[str]()
         by_holder = defaultdict[str, asyncio.Semaphore](lambda: asyncio.Semaphore(AT_ONCE_EACH))
 
         async def fetch(sha256: str) -> None:
-            found = places.get(sha256, [])
+            found = locations.get(sha256, [])
             holders, ref = nodes_of(found), found[0][1] if found else None
             async with by_holder[holders[0] if holders else ""], gate:
                 try:

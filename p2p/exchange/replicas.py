@@ -93,9 +93,9 @@ class LivingNodes:
         return bool(chosen - self.spot) or self.keeping <= self.spot
 
 
-def nodes_of(places: Iterable[tuple[str, Ref]]) -> list[str]:
+def nodes_of(holdings: Iterable[tuple[str, Ref]]) -> list[str]:
     """Return the nodes among the holders of a file."""
-    return [node for node, _ in places]
+    return [node for node, _ in holdings]
 
 
 def keepers(key: str, makers: Collection[str], alive: LivingNodes) -> tuple[str, ...]:
@@ -117,21 +117,21 @@ def keepers(key: str, makers: Collection[str], alive: LivingNodes) -> tuple[str,
     return tuple(chosen)
 
 
-def takers(ref: Ref, places: Sequence[tuple[str, Ref]], alive: LivingNodes) -> tuple[str, ...]:
-    """Return the nodes that should hold a shard, of which `places` are the present holders.
+def takers(ref: Ref, holdings: Sequence[tuple[str, Ref]], alive: LivingNodes) -> tuple[str, ...]:
+    """Return the nodes that should hold a shard, of which `holdings` are the present holders.
 
     Of a shard that only guests hold one other node takes the first copy.
     """
     if alive.ring is not None:
-        found = alive.ring.keepers_of(nodes_of(places))
-        is_unread = alive.guests.issuperset(nodes_of(places))
+        found = alive.ring.keepers_of(nodes_of(holdings))
+        is_unread = alive.guests.issuperset(nodes_of(holdings))
         return tuple(found - alive.guests if is_unread and alive.trusted else found)
-    makers = [node for node, it in places if it.own]
+    makers = [node for node, it in holdings if it.own]
     if own := [node for node in makers if node not in alive.guests]:
         key = f"{min(own)} {ref.at // DAY_S}"
     else:  # one node counts all games of a guest, whatever it says of them
         key = min(makers, default=ref.sha256)
-    if alive.trusted and alive.guests.issuperset(nodes_of(places)):
+    if alive.trusted and alive.guests.issuperset(nodes_of(holdings)):
         return (max(alive.trusted, key=lambda node: _weight(key, node)),)
     return keepers(key, makers, alive)
 
@@ -142,11 +142,11 @@ def wanted_here(known: Holders, mine: Collection[str], alive: LivingNodes) -> li
     `known`: the living nodes that hold a shard, without this one, by digest; `mine`: the digests that are here.
     """
     found = []
-    for sha256, places in known.items():
-        if sha256 in mine or alive.enough(nodes_of(places)):
+    for sha256, holdings in known.items():
+        if sha256 in mine or alive.enough(nodes_of(holdings)):
             continue
-        ref = places[0][1]
-        if alive.me in takers(ref, places, alive):
+        ref = holdings[0][1]
+        if alive.me in takers(ref, holdings, alive):
             found.append(ref)
     return sorted(found, key=lambda ref: ref.sort_key)
 
@@ -160,9 +160,9 @@ def merged_shards(
     are left out: they lack games of the shards that they name.
     """
     merged = {ref.sha256: (ref, [alive.me]) for ref in mine if ref.parts}
-    for sha256, places in others.items():
-        if sha256 in merged or places[0][1].parts:
-            merged.setdefault(sha256, (places[0][1], []))[1].extend(nodes_of(places))
+    for sha256, holdings in others.items():
+        if sha256 in merged or holdings[0][1].parts:
+            merged.setdefault(sha256, (holdings[0][1], []))[1].extend(nodes_of(holdings))
     return [(ref, nodes) for ref, nodes in merged.values() if ref.sha256 not in wrong and alive.safe(nodes)]
 
 

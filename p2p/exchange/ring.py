@@ -19,13 +19,13 @@ class Ring:
 
         The keeper of a `spot` node is not one itself, where possible.
         """
-        places = {node: hashlib.sha256(node.encode()).digest() for node in nodes}
-        rings = [sorted((places[node], node) for node in choice) for choice in choices]
+        positions = {node: hashlib.sha256(node.encode()).digest() for node in nodes}
+        rings = [sorted((positions[node], node) for node in choice) for choice in choices]
         steady = [it for it in rings[0] if it[1] not in spot]
         self._keepers: dict[str, str] = {}
-        for node, place in places.items():
+        for node, position in positions.items():
             for ring in [steady, *rings] if node in spot else rings:
-                if ring and (successor := ring[bisect_right(ring, (place, node)) % len(ring)][1]) != node:
+                if ring and (successor := ring[bisect_right(ring, (position, node)) % len(ring)][1]) != node:
                     self._keepers[node] = successor
                     break
 

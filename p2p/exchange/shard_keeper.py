@@ -134,14 +134,14 @@ class ShardReplicator:
         """Fetch a shard that another node has just written; return whether it is here."""
         if self._files.policy.is_audited(holder):
             return await self._guest_shards.accept_offer(ref, holder)
-        places, alive = [(holder, ref)], self._files.alive().without_audited
+        holdings, alive = [(holder, ref)], self._files.alive().without_audited
         if holder in self._files.withdrawn:
             return False
         if holder in alive.guests:
             is_known = ref.stem in self._replaced or not alive.guests.issuperset(self._files.peers.holders(ref.sha256))
-            if is_known or alive.me not in takers(ref, places, alive):
+            if is_known or alive.me not in takers(ref, holdings, alive):
                 return False  # its games have counted, or another node takes it and counts them
-        return await self._fetch_all([ref], {ref.sha256: places}) == 1
+        return await self._fetch_all([ref], {ref.sha256: holdings}) == 1
 
     def planned(self) -> Iterator[PlannedFile]:
         """Yield the shards that the next passes will fetch, as of the last look at other nodes."""
@@ -164,8 +164,8 @@ class ShardReplicator:
         alone = self._source.left_alone
         if not alone:
             return holders
-        believed = ((sha256, [it for it in places if it[0] not in alone]) for sha256, places in holders.items())
-        return {sha256: places for sha256, places in believed if places}
+        believed = ((sha256, [it for it in holdings if it[0] not in alone]) for sha256, holdings in holders.items())
+        return {sha256: holdings for sha256, holdings in believed if holdings}
 
     def _merged(self, mine: Collection[Ref], holders: Holders, alive: LivingNodes) -> frozenset[str]:
         return replaced(mine, holders, alive, self._table.false_merges)

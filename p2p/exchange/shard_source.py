@@ -91,7 +91,7 @@ class ShardSource:
         """The same without the shards of withdrawn guests, as far as this node knows them; reads the disk."""
         if not self._files.withdrawn.known:
             return holders
-        makers = ((sha256, self._maker_of(places)) for sha256, places in holders.items())
+        makers = ((sha256, self._maker_of(holdings)) for sha256, holdings in holders.items())
         return {sha256: holders[sha256] for sha256, maker in makers if maker not in self._files.withdrawn}
 
     def without_counted(self, holders: Holders, guests: Collection[str]) -> Holders:
@@ -113,21 +113,23 @@ class ShardSource:
         def has_counted(node: str, ref: Ref) -> bool:
             return node in counted and ref.at <= counted[node].get(ref.game, -1)
 
-        return {sha256: places for sha256, places in holders.items() if not has_counted(*places[0])}  # guests come last
+        return {
+            sha256: holdings for sha256, holdings in holders.items() if not has_counted(*holdings[0])
+        }  # guests come last
 
-    def _maker_of(self, places: Sequence[tuple[str, Ref]]) -> str | None:
+    def _maker_of(self, holdings: Sequence[tuple[str, Ref]]) -> str | None:
         """The guest that made a shard, if one did."""
-        node, ref = places[0]  # guests come last
+        node, ref = holdings[0]  # guests come last
         own = node if ref.own and self._node.state.is_guest(node) else None
         return ref.guest or own or self._files.table.guests.maker_of(ref.game, ref.stem)
 
     async def fetch(self, ref: Ref, holders: Holders, guests: Collection[str], throttle: Throttle = unpaced) -> Path:
         """Fetch a shard from its holders; FetchError or StorageError if it is not here after that."""
-        places = holders[ref.sha256]
-        nodes = [node for node, _ in places]
+        holdings = holders[ref.sha256]
+        nodes = [node for node, _ in holdings]
         if not set(guests).issuperset(nodes):
             return await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, nodes, ref, throttle)
-        guest, ref = next(((node, it) for node, it in places if it.own), places[0])
+        guest, ref = next(((node, it) for node, it in holdings if it.own), holdings[0])
         try:
             await self._fetch_parts(ref, holders, guests)
             read = partial(self._read, guest, ref)

@@ -14,7 +14,7 @@ from managers.files.ref import Kind
 
 # The lowest comes first.
 URGENCY: dict[Kind, int] = {"net": 0, "gauntlet": 1, "part": 1, "match": 2, "weights": 2, "shard": 3, "run": 3}
-GIVES_WAY_S = 0.5  # longest pause after each piece of data, while a more urgent file is fetched
+YIELD_S = 0.5  # longest pause after each piece of data, while a more urgent file is fetched
 
 
 class TransferSlots:
@@ -53,11 +53,11 @@ class TransferSlots:
             self._changed.set()
             self._changed = asyncio.Event()
 
-    async def give_way(self, kind: Kind) -> None:
+    async def yield_to_urgent(self, kind: Kind) -> None:
         """Pause briefly while a more urgent file is fetched."""
         if any(count and urgency < URGENCY[kind] for urgency, count in self._active.items()):
             with suppress(TimeoutError):
-                async with asyncio.timeout(GIVES_WAY_S):
+                async with asyncio.timeout(YIELD_S):
                     await self._changed.wait()
 
     async def _wait(self, urgency: int) -> None:

@@ -21,7 +21,7 @@ from p2p.gossip.member import (
     text,
     unpack,
 )
-from p2p.gossip.neighbours import PLACE_MAX, key_of
+from p2p.gossip.neighbours import POSITION_MAX, key_of
 
 FRAME_BYTES_MAX = 1200
 HEADER_BYTES = 32  # of a frame with a list: its number, its other fields and the headers
@@ -159,9 +159,9 @@ def decode(frame: bytes) -> Message:
         raise FrameError(f"a gossip frame of {len(frame)} bytes exceeds the size limit")
     match unpack(frame):
         case (0, number, digest):
-            return Ping(natural(number), natural(digest, PLACE_MAX))
+            return Ping(natural(number), natural(digest, POSITION_MAX))
         case (1, number, digest):
-            return Ack(natural(number), natural(digest, PLACE_MAX))
+            return Ack(natural(number), natural(digest, POSITION_MAX))
         case (2, number, target):
             return PingReq(natural(number), text(target, NODE_BYTES_MAX))
         case (3, number, reached):
@@ -173,7 +173,7 @@ def decode(frame: bytes) -> Message:
                 tuple(int.from_bytes(packed[at : at + BUCKET_BYTES]) for at in range(0, len(packed), BUCKET_BYTES))
             )
         case (6, low, high, tuple(versions)):
-            return VersionRange(natural(low, PLACE_MAX), natural(high, PLACE_MAX), tuple(map(_version, versions)))
+            return VersionRange(natural(low, POSITION_MAX), natural(high, POSITION_MAX), tuple(map(_version, versions)))
     raise FrameError("unknown message kind")
 
 
@@ -184,7 +184,7 @@ def _decode_update(found: object) -> MemberUpdate:
                 text(node, NODE_BYTES_MAX),
                 Identity(natural(epoch), natural(incarnation)),
                 choice(Status, status),
-                tuple(natural(it, PLACE_MAX) for it in accusers),
+                tuple(natural(it, POSITION_MAX) for it in accusers),
                 natural(age_s),
                 octets(record, RECORD_BYTES_MAX),
             )

@@ -13,21 +13,21 @@ from p2p.gossip.member import Reach
 
 RINGS = 3
 ANCHORS = 3
-PLACE_BYTES = 8
-PLACE_MAX = (1 << 8 * PLACE_BYTES) - 1
+POSITION_BYTES = 8
+POSITION_MAX = (1 << 8 * POSITION_BYTES) - 1
 CACHED = 20_000  # twice the members that there may be
 
 
 @lru_cache(maxsize=CACHED)
-def places(node: str) -> tuple[int, ...]:
+def ring_positions(node: str) -> tuple[int, ...]:
     """The place of a node on each ring."""
-    hashed = blake2b(node.encode(), digest_size=RINGS * PLACE_BYTES).digest()
-    return tuple(int.from_bytes(hashed[at : at + PLACE_BYTES]) for at in range(0, len(hashed), PLACE_BYTES))
+    hashed = blake2b(node.encode(), digest_size=RINGS * POSITION_BYTES).digest()
+    return tuple(int.from_bytes(hashed[at : at + POSITION_BYTES]) for at in range(0, len(hashed), POSITION_BYTES))
 
 
 def key_of(node: str) -> int:
     """A short name for a node: its place on the first ring."""
-    return places(node)[0]
+    return ring_positions(node)[0]
 
 
 class Rings:
@@ -49,18 +49,18 @@ class Rings:
 
     def add(self, node: str, reach: Reach) -> None:
         """Add a node that is not on the rings."""
-        for ring, place in self._rings_of(node, reach):
-            insort(ring, (place, node))
+        for ring, position in self._rings_of(node, reach):
+            insort(ring, (position, node))
 
     def remove(self, node: str, reach: Reach) -> None:
         """Remove a node that was added with this reach."""
-        for ring, place in self._rings_of(node, reach):
-            del ring[bisect_left(ring, (place, node))]
+        for ring, position in self._rings_of(node, reach):
+            del ring[bisect_left(ring, (position, node))]
 
     def _rings_of(self, node: str, reach: Reach) -> list[tuple[list[tuple[int, str]], int]]:
         if reach is Reach.OUTBOUND:
             return [(self._outbound, key_of(node))]
-        return list(zip(self._dialable, places(node), strict=True))
+        return list(zip(self._dialable, ring_positions(node), strict=True))
 
     def neighbours(self, node: str, reach: Reach) -> tuple[str, ...]:
         """The neighbours of a node, sorted by name; the node itself need not be on the rings."""
@@ -70,10 +70,10 @@ class Rings:
             found = {first[(start + step) % len(first)][1] for step in range(min(ANCHORS, len(first)))}
         else:
             found = set(self._anchored(node))
-            for ring, place in zip(self._dialable, places(node), strict=True):
+            for ring, position in zip(self._dialable, ring_positions(node), strict=True):
                 if ring:
-                    found.add(ring[bisect_left(ring, (place, node)) - 1][1])
-                    found.add(ring[bisect_right(ring, (place, node)) % len(ring)][1])
+                    found.add(ring[bisect_left(ring, (position, node)) - 1][1])
+                    found.add(ring[bisect_right(ring, (position, node)) % len(ring)][1])
         return tuple(sorted(found - {node}))
 
     def _anchored(self, node: str) -> list[str]:

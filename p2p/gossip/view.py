@@ -10,12 +10,12 @@ from typing import NamedTuple
 
 from p2p.gossip.frame import BUCKET_BYTES, BUCKETS, MemberUpdate, Version
 from p2p.gossip.member import Identity, Record, Status
-from p2p.gossip.neighbours import PLACE_MAX, Rings, key_of
+from p2p.gossip.neighbours import POSITION_MAX, Rings, key_of
 from p2p.gossip.suspicion import Suspicion
 
 MEMBERS_MAX = 10_000
 RETENTION_S = {Status.DEAD: 24 * 3600.0, Status.LEFT: 3600.0}  # how long members that are gone are remembered
-BUCKET_WIDTH = (PLACE_MAX + 1) // BUCKETS
+BUCKET_WIDTH = (POSITION_MAX + 1) // BUCKETS
 UNKNOWN = Identity(0, 0)
 
 

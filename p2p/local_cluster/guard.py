@@ -18,7 +18,7 @@ from pathlib import Path
 from time import monotonic
 
 from p2p.local_cluster.child import TETHER, exit_text, kill_all
-from p2p.node.stop import MessageScreen, Stop, signals
+from p2p.node.stop import MessageDisplay, Stop, signals
 from ringrift_core.backoff import backoff_s
 
 REPORT_BYTES = 4096
@@ -36,20 +36,20 @@ class Patience:
 
 
 async def guard(
-    arguments: Sequence[str], environment: Mapping[str, str], screen: MessageScreen, patience: Patience | None = None
+    arguments: Sequence[str], environment: Mapping[str, str], display: MessageDisplay, patience: Patience | None = None
 ) -> int:
     """Run `ringrift-p2p ARGUMENTS` until a signal arrives or the node exits cleanly; returns the exit code."""
     stop, failures = Stop(), 0
-    with signals(stop, screen), tempfile.TemporaryDirectory(prefix="ringrift-guard-") as folder:
+    with signals(stop, display), tempfile.TemporaryDirectory(prefix="ringrift-guard-") as folder:
         process = WatchedNodeProcess(arguments, environment, Path(folder) / "notify", patience or Patience())
         while True:
             began = monotonic()
-            code = await process.run(stop, screen)
+            code = await process.run(stop, display)
             if stop.requested.is_set() or code == 0:
                 return code
             failures = 1 if monotonic() - began >= SETTLED_S else failures + 1
             pause_s = backoff_s(1.0, failures - 1, PAUSE_MAX_S)
-            screen.show_message(f"the node exited with {exit_text(code)}; restarting it in {pause_s:g} s")
+            display.show_message(f"the node exited with {exit_text(code)}; restarting it in {pause_s:g} s")
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
                     await stop.requested.wait()
@@ -69,7 +69,7 @@ class WatchedNodeProcess:
         self._address = address
         self._patience = patience
 
-    async def run(self, stop: Stop, screen: MessageScreen) -> int:
+    async def run(self, stop: Stop, display: MessageDisplay) -> int:
         """Run it until it ends, stops working, or should stop; returns its exit code."""
         self._address.unlink(missing_ok=True)
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as reports:
@@ -86,7 +86,7 @@ class WatchedNodeProcess:
                 if stopping.done() and not ended.done():
                     await self._end(process, stop)
                 elif not ended.done():
-                    screen.show_message(
+                    display.show_message(
                         f"the node has not reported for {silent.result():g} s: it is hung and will be killed"
                     )
             finally:

@@ -46,7 +46,7 @@ STATE_LABELS = {  # values of `process` in the JSON output, which programs read
 }
 
 
-class ClusterScreen(Protocol):
+class ClusterDisplay(Protocol):
     """Shows people how a cluster works. No method may block, however slowly they read."""
 
     def show_outcome(self, outcome: OutcomeLine) -> None:
@@ -85,20 +85,20 @@ class ClusterResult:
     view: LocalClusterView
 
 
-async def run_cluster(spec: LocalClusterSpec, screen: ClusterScreen) -> ClusterResult:
+async def run_cluster(spec: LocalClusterSpec, display: ClusterDisplay) -> ClusterResult:
     """Run until a signal arrives, time is up, every node has the champions, or every node has failed too often."""
     stop = Stop()
-    with signals(stop, screen):
+    with signals(stop, display):
         async with HttpClient(spec.trust) as http:
-            return await LocalCluster(spec, screen, http).run(stop)
+            return await LocalCluster(spec, display, http).run(stop)
 
 
 class LocalCluster:
     """The node processes of one order, and what is known of them."""
 
-    def __init__(self, spec: LocalClusterSpec, screen: ClusterScreen, http: HttpClient) -> None:
+    def __init__(self, spec: LocalClusterSpec, display: ClusterDisplay, http: HttpClient) -> None:
         self._spec = spec
-        self._screen = screen
+        self._display = display
         self._began = time.monotonic()
         self._kill_now = asyncio.Event()
         self._reached = asyncio.Event()
@@ -119,11 +119,11 @@ class LocalCluster:
         ) as self._supervisor:
             await self._until(stop.requested, self._reached, self._hopeless, minutes=self._spec.minutes)
             if self._spec.stays and self._reached.is_set() and not stop.requested.is_set():
-                self._screen.show_message(self._ready_text)
+                self._display.show_message(self._ready_text)
                 await self._until(stop.requested, self._hopeless)
             view, reached = self.view(), self._reached.is_set()
             if not stop.requested.is_set():
-                self._screen.show_message(self._describe_stop_reason(view))
+                self._display.show_message(self._describe_stop_reason(view))
         code = stop.code if stop.requested.is_set() and not (self._spec.stays and reached) else 0
         if self._spec.until_champion and not reached and not stop.requested.is_set():
             code = NOT_REACHED
@@ -183,8 +183,8 @@ class LocalCluster:
             view = self.view()
             self._has_started = not view.is_starting
             for outcome in self._news.of(view.leading):
-                self._screen.show_outcome(outcome)
-            self._screen.show(view)
+                self._display.show_outcome(outcome)
+            self._display.show(view)
             if self._spec.until_champion and self._has_started and next(missing_champions(view), None) is None:
                 self._reached.set()
 
@@ -241,17 +241,17 @@ class LocalCluster:
         """Show messages about nodes that died or were given up on; stop the cluster when all were."""
         if status.name not in self._children:
             if status.state in {State.FAILED, State.BACKOFF}:
-                self._screen.show_message(f"{status.name}: {status.last_error}")
+                self._display.show_message(f"{status.name}: {status.last_error}")
             return
         error = (status.last_error or "").removeprefix(f"{EndedError.__name__}: ")
         if status.state is State.BACKOFF:
-            self._screen.show_message(f"{status.name} {error}; restarting it")
+            self._display.show_message(f"{status.name} {error}; restarting it")
         elif status.state is State.FAILED:
-            self._screen.show_message(
+            self._display.show_message(
                 f"{status.name} {error}; it will not be restarted for {BUDGET.cooldown_s / 60:.0f} minutes"
             )
         elif status.state is State.ABANDONED:
-            self._screen.show_message(f"{status.name} is not stopping")
+            self._display.show_message(f"{status.name} is not stopping")
         (self._given_up.add if status.state is State.FAILED else self._given_up.discard)(status.name)
         if len(self._given_up) == len(self._children):
             self._hopeless.set()

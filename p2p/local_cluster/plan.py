@@ -80,16 +80,16 @@ def plan_of(node: NodeSettings, nodes: int, cores: int, *, many_hosts: bool, tls
     port `node.port`. Otherwise they have different ports from `node.port` on. ConfigError if that is 0 or too high.
     """
     folder = node.data_dir.absolute()
-    places = [
+    addresses = [
         (f"127.0.0.{it + 1}", node.port) if many_hosts else ("127.0.0.1", node.port + PORT_STEP * it)
         for it in range(nodes)
     ]
-    if node.port < 1 or places[-1][1] > PORT_MAX:
+    if node.port < 1 or addresses[-1][1] > PORT_MAX:
         raise ConfigError(
             f"not enough valid ports from {node.port} upward for {nodes} nodes; use a --port from 1 to "
             f"{PORT_MAX - PORT_STEP * nodes}"
         )
-    peers = tuple(f"{host}:{port}" for host, port in places)
+    peers = tuple(f"{host}:{port}" for host, port in addresses)
     share, more = divmod(cores, nodes)
     return tuple(
         NodePlan(
@@ -105,7 +105,7 @@ def plan_of(node: NodeSettings, nodes: int, cores: int, *, many_hosts: bool, tls
             health_port=0 if number else node.health_port,
             tls=(folder / CERT_NAME, folder / KEY_NAME) if tls else None,
         )
-        for number, (host, port) in enumerate(places)
+        for number, (host, port) in enumerate(addresses)
     )
 
 

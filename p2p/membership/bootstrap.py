@@ -186,7 +186,7 @@ class BootstrapInput:
     peers: tuple[str, ...]  # addresses; its own may be among them
     expect: int | None  # nodes that must adopt an id to found it, itself included; None: a majority; 0: only joins
     new_id: str  # random: what it would propose
-    chance: float  # from 0 to 1, drawn once: keeps turns apart
+    jitter: float  # from 0 to 1, drawn once: keeps turns apart
     contacts: tuple[str, ...] = ()  # further addresses, of an earlier life, which count for no majority
     address: str = ""  # at which the lists of peers name this node; "" if they do not, or it cannot tell
 
@@ -414,7 +414,7 @@ class Bootstrap:
             rank += 1  # another node is already proposing
         self.waits_for = f"for {blank[0]} to propose a cluster"
         rank += any(peer.heard_s is None for peer in self._peers.values())  # it may be about to come
-        turn_s = 0.0 if rank == 0 else (rank + self.inputs.chance / 2) * self.timing.turn_s
+        turn_s = 0.0 if rank == 0 else (rank + self.inputs.jitter / 2) * self.timing.turn_s
         return now - self._turn.since_s >= turn_s
 
     def _propose(self, infos: Mapping[str, NodeInfo]) -> list[Effect]:

@@ -172,7 +172,7 @@ class GossipService:
         for peer in [it for it in self._sockets if self._keys.known(it) is None]:
             self._carry_out(HangUp(peer))
         missing = self._missing()
-        if self._rng.random() < dial_chance(len(missing), self._source.state):
+        if self._rng.random() < dial_probability(len(missing), self._source.state):
             node = self._rng.choice(missing)
             self._try_at[node] = time.monotonic() + AGAIN_S * self._rng.uniform(0.5, 1.5)
             self._start(self._dial(node, wanted=False))
@@ -312,7 +312,7 @@ class GossipService:
         return public is not None and verify(public, self._signed(content), signature)
 
 
-def dial_chance(missing: int, state: ClusterState) -> float:
+def dial_probability(missing: int, state: ClusterState) -> float:
     """How likely a node is to dial one of the members that it misses.
 
     All nodes miss a newcomer at the same time. In a large cluster about one of them dials it, so it is not flooded.

@@ -27,7 +27,7 @@ class PeerFinder:
         self._found: dict[str, tuple[Sequence[str], str]] = {}  # what the record named, and where it was found, by node
 
     @property
-    def places(self) -> Mapping[str, str]:
+    def new_addresses(self) -> Mapping[str, str]:
         """The new addresses of nodes whose member records still have the old ones."""
         members = self._source.state.members
         return {

@@ -112,9 +112,9 @@ def recoverable(root: Path) -> Iterator[Recoverable]:
     with resting(root) as folder:
         fresh, node = folder.log / RECOVERED, str(facts_of(folder).get(NAME_FACT) or "")
         interrupted = fresh.exists() and not folder.group.exists()
-        place = fresh if interrupted else folder.group
-        store = RaftStore(DiskFiles(place))
-        if place.exists():
+        path = fresh if interrupted else folder.group
+        store = RaftStore(DiskFiles(path))
+        if path.exists():
             store.read()
         if store.base is not None:
             state, version, uncertain = state_of(store)
@@ -164,7 +164,7 @@ def recover(found: Recoverable, at: datetime) -> Recovered:
     return Recovered(cluster_id, archived)
 
 
-def _found(place: Path, found: Recoverable, cluster_id: str) -> None:
+def _found(path: Path, found: Recoverable, cluster_id: str) -> None:
     """Write the log of a new cluster whose only voter is this node."""
     new: dict[str, object] = {
         "cluster_id": cluster_id,
@@ -173,10 +173,10 @@ def _found(place: Path, found: Recoverable, cluster_id: str) -> None:
         "admin_token": None,
         "seq": found.state.seq + SEQ_LEAP,
     }
-    store = RaftStore(DiskFiles(place))
+    store = RaftStore(DiskFiles(path))
     store.open()
     try:
         store.found(found.version, StateMachine().dump(found.state.model_copy(update=new)), (found.node,))
     finally:
         store.close()
-    sync_folder(place.parent)
+    sync_folder(path.parent)

@@ -74,7 +74,7 @@ class Removal:
         voters = sorted({*own.voters, *own.wanted} - {self._node})[:QUERIED_MAX]
         others = sorted(node for node in state.members if node != self._node and node not in voters)
         count = min(QUERIED_MAX - len(voters), len(others))
-        some = [others[(self._turn + place) % len(others)] for place in range(count)]
+        some = [others[(self._turn + offset) % len(others)] for offset in range(count)]
         self._turn += count
         return [*voters, *some]
 

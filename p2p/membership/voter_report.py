@@ -83,7 +83,7 @@ def put_together(
         rows.append(
             VoterRow(
                 node=node,
-                place=_place(own, node),
+                place=_voter_role(own, node),
                 connected=True if node == own.node else None if own.runs != "voter" else node not in missing_s,
                 missing_s=missing or None,
                 epoch=None if found is None else found.epoch,
@@ -106,7 +106,7 @@ def put_together(
     )
 
 
-def _place(own: VoterReport, node: str) -> Literal["leader", "voter", "coming in", "leaving"]:
+def _voter_role(own: VoterReport, node: str) -> Literal["leader", "voter", "coming in", "leaving"]:
     if node not in own.voters:
         return "coming in"
     if node == own.leader:

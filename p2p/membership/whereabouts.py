@@ -1,4 +1,4 @@
-"""Whereabouts: checks whether others reach a running node at the addresses in its member record.
+"""AddressMonitor: checks whether others reach a running node at the addresses in its member record.
 
 A record is written when a session begins. If others reach the node only at different addresses (its machine has moved,
 or no node could try before), `moved` is set: the node then ends its session cleanly and begins one with these.
@@ -34,7 +34,7 @@ SaveAddresses = Callable[[tuple[str, ...]], Awaitable[None]]
 logger = logging.getLogger(__name__)
 
 
-class Whereabouts:
+class AddressMonitor:
     """Checks the addresses of one node; call `check` every POLL_S."""
 
     def __init__(
@@ -111,7 +111,7 @@ class Whereabouts:
         """Choose the members to ask, different ones each time."""
         count = 1 if self._is_sure else min(QUERIED_MAX, len(others))
         first = self._turn + bisect(others, self._node.node_id)  # so that not all nodes ask the same ones
-        some = [others[(first + place) % len(others)] for place in range(count)]
+        some = [others[(first + offset) % len(others)] for offset in range(count)]
         self._turn += count
         return some
 
@@ -134,13 +134,13 @@ class Whereabouts:
 
 def unreachable_condition(node: NodeSettings, tried: Sequence[str], *, is_relayed: bool = True) -> Condition:
     """The warning for the user if no other node reaches this one, except perhaps through a relay."""
-    places = f" at {', '.join(tried)}, nor" if tried else ""
+    addresses = f" at {', '.join(tried)}, nor" if tried else ""
     named = "" if node.tls_cert is None else "; this node's certificate must be valid for that address"
     follows = "it still works through relays, but cannot vote" if is_relayed else "its games do not count"
     return Condition(
         type=ConditionType.NODE_UNREACHABLE,
         severity=Severity.INFO if is_relayed else Severity.WARNING,
-        message=f"no other node can reach this one{places} at its outbound address, on port {node.port}: {follows}.",
+        message=f"no other node can reach this one{addresses} at its outbound address, on port {node.port}: {follows}.",
         remedy=f"To fix this, open port {node.port} on this machine to the other nodes, or advertise a reachable "
         f"address: --advertise HOST:PORT{named}",
         node=node.node_id,

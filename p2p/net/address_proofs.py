@@ -28,13 +28,13 @@ PEER_PAUSE_S = 2.0  # before an address in the list of peers is tried again
 EACH_S = 2.0  # that each member of a large cluster adds to the longest pause
 SMALL = 50  # members; in larger clusters not all nodes try the address of a new guest in the same second
 CROWD_S = 0.02  # that each member adds to the time in which they do
-PLACES_MAX = 10_000  # that are remembered
+ADDRESSES_MAX = 10_000  # that are remembered
 
 Prove = Callable[[Member, str], Awaitable[bool]]  # whether the member is at an address now
 
 
 @dataclass(slots=True)
-class _Place:
+class _AddressState:
     """An address of a member."""
 
     session: int = 0  # of the member when it was proven last
@@ -68,7 +68,9 @@ class AddressProofs:
         self._source = source
         self._monotonic = monotonic
         self._rng = rng
-        self._places: OrderedDict[tuple[str, str, str], _Place] = OrderedDict()  # by node, its key, and address
+        self._addresses: OrderedDict[tuple[str, str, str], _AddressState] = (
+            OrderedDict()
+        )  # by node, its key, and address
         self._tries: OrderedDict[str, _Tries] = OrderedDict()
 
     async def is_there(self, node: str, address: str) -> bool:
@@ -79,50 +81,50 @@ class AddressProofs:
         member = self._source.state.members.get(node)
         if member is None or not member.public_key:
             return True
-        place = self._place(member, address)
-        if place.session == member.session:
+        entry = self._get_address_state(member, address)
+        if entry.session == member.session:
             return True
-        if place.proof_task is None:
-            if not self._may_try(member, address, place):
+        if entry.proof_task is None:
+            if not self._may_try(member, address, entry):
                 return False
-            place.proof_task = asyncio.create_task(self._request_proof(member, address, place))
-        return await asyncio.shield(place.proof_task)  # which continues if this call has no time left
+            entry.proof_task = asyncio.create_task(self._request_proof(member, address, entry))
+        return await asyncio.shield(entry.proof_task)  # which continues if this call has no time left
 
-    async def _request_proof(self, member: Member, address: str, place: _Place) -> bool:
-        place.tried = member.session
+    async def _request_proof(self, member: Member, address: str, entry: _AddressState) -> bool:
+        entry.tried = member.session
         is_peer = self._is_peer(member, address)
         cost = 0 if is_peer else 1
         self._left(member.node).left -= cost
         try:
             is_there = await self._prove(member, address)
         finally:
-            place.proof_task = None
+            entry.proof_task = None
         if is_there:
             self._left(member.node).left += cost
-            place.session, place.failures = member.session, 0
+            entry.session, entry.failures = member.session, 0
         else:
-            place.failures += 1
-            pause_s = backoff_s(PAUSE_S, place.failures - 1, PEER_PAUSE_S if is_peer else self._pause_max_s())
-            place.again_at = self._monotonic() + pause_s * self._rng.uniform(0.5, 1.5)
+            entry.failures += 1
+            pause_s = backoff_s(PAUSE_S, entry.failures - 1, PEER_PAUSE_S if is_peer else self._pause_max_s())
+            entry.again_at = self._monotonic() + pause_s * self._rng.uniform(0.5, 1.5)
         return is_there
 
-    def _place(self, member: Member, address: str) -> _Place:
+    def _get_address_state(self, member: Member, address: str) -> _AddressState:
         key = member.node, member.public_key, address
-        if key not in self._places:
+        if key not in self._addresses:
             count = len(self._source.state.members)
             crowd_s = CROWD_S * count if member.is_guest and count > SMALL else 0.0
-            self._places[key] = _Place(again_at=self._monotonic() + crowd_s * self._rng.random())
-        self._places.move_to_end(key)
-        while len(self._places) > PLACES_MAX:
-            self._places.popitem(last=False)
-        return self._places[key]
+            self._addresses[key] = _AddressState(again_at=self._monotonic() + crowd_s * self._rng.random())
+        self._addresses.move_to_end(key)
+        while len(self._addresses) > ADDRESSES_MAX:
+            self._addresses.popitem(last=False)
+        return self._addresses[key]
 
-    def _may_try(self, member: Member, address: str, place: _Place) -> bool:
-        if place.session and place.failures < TRIES_MAX:
+    def _may_try(self, member: Member, address: str, entry: _AddressState) -> bool:
+        if entry.session and entry.failures < TRIES_MAX:
             return True
-        is_new = place.tried != member.session and place.failures > 0
+        is_new = entry.tried != member.session and entry.failures > 0
         has_budget = self._is_peer(member, address) or self._left(member.node).left >= 1
-        return (is_new or self._monotonic() >= place.again_at) and has_budget
+        return (is_new or self._monotonic() >= entry.again_at) and has_budget
 
     def _is_peer(self, member: Member, address: str) -> bool:
         return address in self._peers and not member.is_guest
@@ -132,7 +134,7 @@ class AddressProofs:
         now = self._monotonic()
         tries = self._tries.setdefault(node, _Tries(TRIES_MAX, now))
         tries.left, tries.at = min(TRIES_MAX, tries.left + (now - tries.at) / self._pause_max_s()), now
-        while len(self._tries) > PLACES_MAX:
+        while len(self._tries) > ADDRESSES_MAX:
             self._tries.popitem(last=False)
         return tries
 

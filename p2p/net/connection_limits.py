@@ -32,7 +32,7 @@ from aiohttp.http_exceptions import HttpProcessingError
 from managers.runtime.every import wait_for_beat
 from managers.runtime.task_group import leave_group
 from p2p.net import plain_http
-from p2p.net.connection_places import ConnectionLimits, ConnectionPlaces, Place
+from p2p.net.connection_places import ConnectionLimits, ConnectionSlot, ConnectionSlots
 from p2p.net.lanes import Lane
 from p2p.net.peer import plain_address, site_of
 from p2p.net.refusal import Refusal
@@ -100,7 +100,7 @@ class Acceptor:
         self._refusals = refusals
         self._tls = tls
         self._take_voter = take_voter
-        self._places = ConnectionPlaces(limits, members)
+        self._slots = ConnectionSlots(limits, members)
         self._tasks = asyncio.TaskGroup()
         self._running: set[asyncio.Task[None]] = set()  # the accept loop, and connections that are being set up
 
@@ -136,8 +136,8 @@ class Acceptor:
         """Close connections whose credential was revoked, whatever they are used for, until cancelled."""
         while True:
             await wait_for_beat(REVOKED_S)
-            for place in self._places.revoked():
-                place.end()
+            for slot in self._slots.revoked():
+                slot.end()
 
     async def _accept(self, server: web.Server) -> None:
         """Accept connections until cancelled. Any number of them, up to the caps, are set up at the same time."""
@@ -162,24 +162,24 @@ class Acceptor:
 
     def _admit(self, server: web.Server, connection: SendingSocket, address: str) -> None:
         """Start a connection, if necessary in place of one that is idle."""
-        place = Place(site_of(address))
-        has_place, rival = self._places.take(place)
+        slot = ConnectionSlot(site_of(address))
+        has_slot, rival = self._slots.take(slot)
         self._displace(rival)
-        if has_place:
+        if has_slot:
             connection.setblocking(False)  # noqa: FBT003 - a method of the library
             set_tcp_option(connection, TcpOption.NOTSENT_LOWAT, UNSENT_BYTES)
             watched = WatchedConnection(server(), self._limits, self._refusals)
-            watched.place = place
-            watched.on_end, watched.on_idle = partial(self._places.leave, place), partial(self._places.rest, place)
-            watched.on_member = lambda member, lane: self._displace(self._places.give_to(member, place, lane))
+            watched.slot = slot
+            watched.on_end, watched.on_idle = partial(self._slots.leave, slot), partial(self._slots.rest, slot)
+            watched.on_member = lambda member, lane: self._displace(self._slots.give_to(member, slot, lane))
             starting = self._run(self._start(watched, connection, address))
             starting.add_done_callback(lambda _: _close_unstarted(watched, connection))  # also if it never began
-            place.end = starting.cancel
+            slot.end = starting.cancel
         else:
             connection.close()
             self._log_refusal("too_many_connections", 503, address)
 
-    def _displace(self, rival: Place | None) -> None:
+    def _displace(self, rival: ConnectionSlot | None) -> None:
         if rival is not None:
             rival.end()
             self._log_refusal("too_many_connections", 503, rival.site)
@@ -255,7 +255,7 @@ class WatchedConnection(asyncio.BufferedProtocol):
         self._timers: dict[str, asyncio.TimerHandle] = {}  # by the code of the refusal
         self._has_partial_request = False  # a part of the next request has come
         self.started = False
-        self.place = Place("")
+        self.slot = ConnectionSlot("")
         self.on_end: Callable[[], None] = lambda: None
         self.on_idle: Callable[[], None] = lambda: None  # a request was answered
         self.on_member: Callable[[str, Lane], None] = lambda _member, _lane: None  # a member has signed a request
@@ -265,7 +265,7 @@ class WatchedConnection(asyncio.BufferedProtocol):
         """Called by asyncio when the connection is open, after the TLS handshake if there is one."""
         assert isinstance(transport, asyncio.Transport)
         self.started = True
-        self.place.end = transport.abort
+        self.slot.end = transport.abort
         self._transport = transport
         self._inner.connection_made(transport)
         self.request_ended()
@@ -303,7 +303,7 @@ class WatchedConnection(asyncio.BufferedProtocol):
 
     def request_began(self) -> None:
         """All headers of a request have arrived: cancel their timeout. The body has its own, in json_body.py."""
-        self.place.busy = True
+        self.slot.busy = True
         self._stop("slow_headers")
 
     def resize_buffer(self, size_bytes: int) -> None:
@@ -313,7 +313,7 @@ class WatchedConnection(asyncio.BufferedProtocol):
 
     def request_ended(self) -> None:
         """Start the timeout for the headers of the next request; the client may still be reading this response."""
-        self._has_partial_request = self.place.busy = False
+        self._has_partial_request = self.slot.busy = False
         self.resize_buffer(RECEIVED_BYTES_MAX)
         self.on_idle()
         if self._transport is not None and "slow_headers" not in self._timers:
@@ -340,7 +340,7 @@ class WatchedConnection(asyncio.BufferedProtocol):
     def _end(self, code: str) -> None:
         if self._transport is None:
             return
-        if self._has_partial_request or self.place.busy:
+        if self._has_partial_request or self.slot.busy:
             address = plain_address(self._transport, "peername")
             self._refusals.record(Refusal(code, 408, code), EVERYTHING, EVERYTHING, address)
         self._transport.abort()
@@ -360,7 +360,7 @@ def admitted(
     """
     connection = None if transport is None else transport.get_protocol()
     if isinstance(connection, WatchedConnection):
-        connection.place.known, connection.place.stands = known, stands
+        connection.slot.known, connection.slot.stands = known, stands
         if member is not None:
             connection.on_member(member, lane)
 

@@ -1,4 +1,4 @@
-"""ConnectionPlaces: decides which connections of a port keep their place when it is full. Pure.
+"""ConnectionSlots: decides which connections of a port keep their place when it is full. Pure.
 
 Every member of the cluster has reserved slots in each lane, which nobody else can take. A connection moves there with
 its first signed request. All other connections share the remaining places.
@@ -30,7 +30,7 @@ class ConnectionLimits:
 
 
 @dataclass(slots=True, eq=False)
-class Place:
+class ConnectionSlot:
     """The place of one connection."""
 
     site: str  # see `site_of`
@@ -42,7 +42,7 @@ class Place:
     member: tuple[str, Lane] | None = None  # whose place it is; None: a shared one
 
 
-class ConnectionPlaces:
+class ConnectionSlots:
     """The places of all open connections of a port."""
 
     def __init__(self, limits: ConnectionLimits, members: Callable[[], int] = int) -> None:
@@ -50,87 +50,87 @@ class ConnectionPlaces:
         self._limits = limits
         self._members = members
         # by member, None for the shared places; the connection whose latest request is the oldest comes first
-        self._places: defaultdict[tuple[str, Lane] | None, dict[Place, None]] = defaultdict(dict)
+        self._slots: defaultdict[tuple[str, Lane] | None, dict[ConnectionSlot, None]] = defaultdict(dict)
         self._sites: Counter[str] = Counter()  # shared places only
 
     def __len__(self) -> int:
-        return sum(map(len, self._places.values()))
+        return sum(map(len, self._slots.values()))
 
-    def take(self, place: Place) -> tuple[bool, Place | None]:
+    def take(self, slot: ConnectionSlot) -> tuple[bool, ConnectionSlot | None]:
         """Whether a new connection gets a shared place, and the connection that has to be closed for it, if any.
 
         There is one more for each member, because all of them connect to a new leader at the same time.
         """
-        shared, spare = self._places[None], self._members()
-        if self._sites[place.site] >= self._limits.per_site + spare:
-            rival = _first_to_go(it for it in shared if it.site == place.site)
+        shared, spare = self._slots[None], self._members()
+        if self._sites[slot.site] >= self._limits.per_site + spare:
+            rival = _first_to_go(it for it in shared if it.site == slot.site)
         elif len(shared) >= self._limits.total + spare:
             rival = _first_to_go(shared)
         else:
-            self._add(place)
+            self._add(slot)
             return True, None
         if rival is not None:
             self.leave(rival)
-            self._add(place)
+            self._add(slot)
         return rival is not None, rival
 
-    def give_to(self, member: str, place: Place, lane: Lane = Lane.CONTROL) -> Place | None:
+    def give_to(self, member: str, slot: ConnectionSlot, lane: Lane = Lane.CONTROL) -> ConnectionSlot | None:
         """Move a connection to the places of the member that uses it; returns a connection to close for it, if any.
 
         It stays in its shared place if all places of the member are busy.
         """
-        if place not in self._places[None]:
+        if slot not in self._slots[None]:
             return None
         rival = None
-        if len(self._places[member, lane]) >= self._limits.per_member:
-            if (rival := _first_to_go(self._places[member, lane])) is None:
+        if len(self._slots[member, lane]) >= self._limits.per_member:
+            if (rival := _first_to_go(self._slots[member, lane])) is None:
                 return None
             self.leave(rival)
-        self.leave(place)
-        place.member = member, lane
-        self._add(place)
+        self.leave(slot)
+        slot.member = member, lane
+        self._add(slot)
         return rival
 
-    def leave(self, place: Place) -> None:
+    def leave(self, slot: ConnectionSlot) -> None:
         """Free the place of a connection that has ended; once is enough."""
-        places = self._places.get(place.member, {})
-        if place not in places:
+        slots = self._slots.get(slot.member, {})
+        if slot not in slots:
             return
-        del places[place]
-        if not places:
-            del self._places[place.member]
-        if place.member is None:
-            self._sites[place.site] -= 1
-            if not self._sites[place.site]:
-                del self._sites[place.site]
+        del slots[slot]
+        if not slots:
+            del self._slots[slot.member]
+        if slot.member is None:
+            self._sites[slot.site] -= 1
+            if not self._sites[slot.site]:
+                del self._sites[slot.site]
 
-    def rest(self, place: Place) -> None:
+    def rest(self, slot: ConnectionSlot) -> None:
         """Note that a connection is idle from now on."""
-        places = self._places.get(place.member, {})
-        if place in places:
-            del places[place]
-            places[place] = None
+        slots = self._slots.get(slot.member, {})
+        if slot in slots:
+            del slots[slot]
+            slots[slot] = None
 
-    def revoked(self) -> list[Place]:
+    def revoked(self) -> list[ConnectionSlot]:
         """The connections to close because their credential was revoked before the previous call.
 
         In between a client still gets its answer, such as a node that learns in this way that it was removed.
         """
         found = []
-        for place in chain.from_iterable(self._places.values()):
-            is_valid = place.stands()
-            if place.was_invalid and not is_valid:
-                found.append(place)
-            place.was_invalid = not is_valid
+        for slot in chain.from_iterable(self._slots.values()):
+            is_valid = slot.stands()
+            if slot.was_invalid and not is_valid:
+                found.append(slot)
+            slot.was_invalid = not is_valid
         return found
 
-    def _add(self, place: Place) -> None:
-        self._places[place.member][place] = None
-        if place.member is None:
-            self._sites[place.site] += 1
+    def _add(self, slot: ConnectionSlot) -> None:
+        self._slots[slot.member][slot] = None
+        if slot.member is None:
+            self._sites[slot.site] += 1
 
 
-def _first_to_go(places: Iterable[Place]) -> Place | None:
+def _first_to_go(slots: Iterable[ConnectionSlot]) -> ConnectionSlot | None:
     """The connection that makes room first; None if all are being used by authenticated callers."""
-    found = min(places, key=lambda it: (it.known, it.busy), default=None)
+    found = min(slots, key=lambda it: (it.known, it.busy), default=None)
     return None if found is None or (found.known and found.busy) else found

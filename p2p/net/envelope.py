@@ -259,7 +259,7 @@ class _SeenNonces:
                 "clock_off", 401, "the clocks are too far apart, or the call is too old", {"server_time": now}
             )
         if calls is None:
-            calls = self._place(envelope.sender, now)
+            calls = self._add_sender(envelope.sender, now)
             if calls is None:
                 return Refusal("too_many_senders", 503, "too many nodes have called in the last two minutes; try again")
         if envelope.nonce in calls.nonces:
@@ -271,7 +271,7 @@ class _SeenNonces:
         self._calls.move_to_end(envelope.sender)
         return None
 
-    def _place(self, sender: str, now: float) -> _Calls | None:
+    def _add_sender(self, sender: str, now: float) -> _Calls | None:
         """Add a sender, if necessary in place of one whose nonces have all expired; None if there is no room."""
         if len(self._calls) >= self._limits.senders:
             quiet = next(self._quiet(now), None)

@@ -240,7 +240,7 @@ class NodeCalls:
         call, reasons = NodeRequest(node, "GET", target), ["its address is not known"]
         try:
             async with asyncio.timeout(timeout_s):
-                for address in self._ways_to(node):
+                for address in self._list_addresses(node):
                     if not await self._may_call(node, address):
                         reasons.append(f"{address}: {UNPROVEN}")
                         continue
@@ -327,7 +327,7 @@ class NodeCalls:
     async def _somewhere(self, call: NodeRequest) -> aiohttp.ClientResponse:
         """The response from the first address that gives one; Unreachable if none does."""
         node, reasons, codes = call.node, list[str](), set[str]()
-        addresses, failure = self._ways_to(node), Unreachable
+        addresses, failure = self._list_addresses(node), Unreachable
         if not addresses:
             raise Unreachable(node, "its address is not known")
         for address in addresses:
@@ -352,11 +352,11 @@ class NodeCalls:
                 reasons.append(f"{address}: {one_line(str(error))}")
                 codes |= error.codes
             else:
-                self._remember_way(node, address)
+                self._record_good_address(node, address)
                 return response
         raise failure(node, "; ".join(reasons), frozenset(codes - {""}))
 
-    def _ways_to(self, node: str) -> list[str]:
+    def _list_addresses(self, node: str) -> list[str]:
         """The addresses at which a node is called, in this order."""
         relayed = [f"{node}:{RELAYED_PORT}"] if self._is_relaying else []
         good, until_s = self._good.get(node, ("", 0.0))
@@ -366,7 +366,7 @@ class NodeCalls:
     async def _may_call(self, node: str, address: str) -> bool:
         return _is_relayed(address) or await self._is_there(node, address)
 
-    def _remember_way(self, node: str, address: str) -> None:
+    def _record_good_address(self, node: str, address: str) -> None:
         now, (good, until_s) = asyncio.get_running_loop().time(), self._good.get(node, ("", 0.0))
         if address != good or now >= until_s:
             _remember(self._good, node, (address, now + RELAYED_S if _is_relayed(address) else math.inf))

@@ -39,10 +39,10 @@ class PacketLoss:
     def text(self, here: str, there: str) -> str:
         """What is wrong, given the names of both ends."""
         start, end = (there, here) if self.inward and not self.outward else (here, there)
-        way = (
+        direction = (
             f"from {start} to {end}" if self.inward != self.outward else f"in both directions between {start} and {end}"
         )
-        return f"the network drops packets larger than {self.mtu_bytes} bytes {way}"
+        return f"the network drops packets larger than {self.mtu_bytes} bytes {direction}"
 
     @property
     def advice(self) -> str:
@@ -55,11 +55,11 @@ class PacketLoss:
 class PathProbe:
     """Probes the path to one node."""
 
-    def __init__(self, address: str, place: AddrInfoType, tls: ssl.SSLContext | None) -> None:
-        """`address` is HOST:PORT, `place` what it resolves to; with `tls` the node is asked over https."""
-        self.ip = str(place[4][0])
+    def __init__(self, address: str, addr_info: AddrInfoType, tls: ssl.SSLContext | None) -> None:
+        """`address` is HOST:PORT, `addr_info` what it resolves to; with `tls` the node is asked over https."""
+        self.ip = str(addr_info[4][0])
         self._address = address
-        self._place = place
+        self._addr_info = addr_info
         self._tls = tls
         self._limit_s = FIRST_S
 
@@ -70,9 +70,11 @@ class PathProbe:
         with suppress(OSError, ValueError):
             async with asyncio.timeout(FIRST_S):
                 found = await RESOLVER.lookup(host.strip("[]"), int(port))
-            place = min(found, key=lambda it: it[0] != socket.AF_INET)  # nodes listen at 0.0.0.0 far more often than ::
-            if int(port) and not is_loopback(str(place[4][0])):
-                return PathProbe(address, place, tls)
+            addr_info = min(
+                found, key=lambda it: it[0] != socket.AF_INET
+            )  # nodes listen at 0.0.0.0 far more often than ::
+            if int(port) and not is_loopback(str(addr_info[4][0])):
+                return PathProbe(address, addr_info, tls)
         return None
 
     async def drops_large_packets(self) -> bool | None:
@@ -95,7 +97,7 @@ class PathProbe:
             passing, lost = (middle, lost) if await self._passes(middle) else (passing, middle)
         if await self._passes(lost) or not await self._passes(passing):  # the node was busy or restarted meanwhile
             return None
-        return PacketLoss(self.ip, passing, passing + HEADER_BYTES[self._place[0]], outward, inward)
+        return PacketLoss(self.ip, passing, passing + HEADER_BYTES[self._addr_info[0]], outward, inward)
 
     async def _passes(self, segment_bytes: int, *, outward: bool = True, inward: bool = True) -> bool:
         """Whether a probe gets its whole response; `outward`: with a large request, `inward`: a large response."""
@@ -104,7 +106,7 @@ class PathProbe:
         name = self._address.rpartition(":")[0].strip("[]") if self._tls else None
         try:
             async with asyncio.timeout(self._limit_s):
-                connection = await connected(self._place, segment_bytes)
+                connection = await connected(self._addr_info, segment_bytes)
                 reader, writer = await asyncio.open_connection(sock=connection, ssl=self._tls, server_hostname=name)
                 try:
                     writer.write(f"{headers}\r\nAccept-Encoding: gzip\r\nX-Padding: {padding}\r\n\r\n".encode())

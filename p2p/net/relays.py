@@ -62,7 +62,7 @@ class Relays:
             for lane in Lane
         }
         self._refused: dict[tuple[str, Lane], float] = {}  # until when a relay is not asked, in the event loop's time
-        self._places = Counter[str]()  # connections by relay, also those that are about to be parked
+        self._parked_by_relay = Counter[str]()  # connections by relay, also those that are about to be parked
         self.parked = 0  # connections through which others can call this node
         self._good: dict[tuple[str, Lane], str] = {}  # the relay that last had a connection, by node
 
@@ -120,11 +120,11 @@ class Relays:
 
     def _free_relay(self, find: FindRelays) -> str | None:
         relays = self._candidates(find, self._node, Lane.CONTROL)
-        return next((relay for relay in relays if self._places[relay] < PARKED_EACH), None)
+        return next((relay for relay in relays if self._parked_by_relay[relay] < PARKED_EACH), None)
 
     async def _park(self, find: FindRelays, relay: str, serve: Serve) -> bool:
         """Park a connection until another node uses it, and serve it then; False if that fails."""
-        self._places[relay] += 1
+        self._parked_by_relay[relay] += 1
         try:
             with await self._open_tunnel(relay, "/cluster/relay") as connection:
                 enable_keepalive(connection)
@@ -136,7 +136,7 @@ class Relays:
         except (CallError, OSError):
             return False
         finally:
-            self._places[relay] -= 1
+            self._parked_by_relay[relay] -= 1
 
     async def _is_used(self, connection: socket.socket, find: FindRelays, relay: str) -> bool:
         """Wait until another node uses a parked connection; False if the relay closes it or new members outrank it."""

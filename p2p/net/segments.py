@@ -20,9 +20,9 @@ SAFE_BYTES = 1200  # with headers less than the 1,280 bytes that every IPv6 path
 LIMITS: ContextVar[Mapping[str, int]] = ContextVar("segment limits", default=MappingProxyType({}))
 
 
-def limited_socket(place: AddrInfoType, segment_bytes: int | None = None) -> socket.socket:
+def limited_socket(addr_info: AddrInfoType, segment_bytes: int | None = None) -> socket.socket:
     """A socket for a result of getaddrinfo whose segments have at most this size, by default the address's limit."""
-    family, kind, protocol, _, address = place
+    family, kind, protocol, _, address = addr_info
     made = socket.socket(family, kind, protocol)
     limit = LIMITS.get().get(str(address[0])) if segment_bytes is None else segment_bytes
     if limit and not is_loopback(str(address[0])):
@@ -31,12 +31,12 @@ def limited_socket(place: AddrInfoType, segment_bytes: int | None = None) -> soc
     return made
 
 
-async def connected(place: AddrInfoType, segment_bytes: int) -> socket.socket:
+async def connected(addr_info: AddrInfoType, segment_bytes: int) -> socket.socket:
     """A connection whose segments have at most this size, 0 for any; OSError if it cannot be opened."""
-    made = limited_socket(place, segment_bytes)
+    made = limited_socket(addr_info, segment_bytes)
     try:
         made.setblocking(False)  # noqa: FBT003 - the library's signature
-        await asyncio.get_running_loop().sock_connect(made, place[4])
+        await asyncio.get_running_loop().sock_connect(made, addr_info[4])
     except BaseException:
         made.close()
         raise
@@ -46,7 +46,7 @@ async def connected(place: AddrInfoType, segment_bytes: int) -> socket.socket:
 async def safe_connection(host: str, port: int) -> socket.socket:
     """A connection with segments of SAFE_BYTES to the first address of a host that takes one; OSError if none does."""
     *others, last = await RESOLVER.lookup(host, port)
-    for place in others:
+    for addr_info in others:
         with suppress(OSError):
-            return await connected(place, SAFE_BYTES)
+            return await connected(addr_info, SAFE_BYTES)
     return await connected(last, SAFE_BYTES)

@@ -31,15 +31,15 @@ class Sessions:
         self._ttl_s = ttl_s
         self._sessions: OrderedDict[bytes, _Session] = OrderedDict()  # the oldest first
 
-    def begin(self, grant: Grant, chance: bytes, now: float) -> str:
+    def begin(self, grant: Grant, session_id: bytes, now: float) -> str:
         """Open a session from 32 random bytes and return the cookie's value; beyond the limit, the oldest one ends."""
-        if len(chance) != NAME_BYTES:
-            raise ValueError(f"a session needs {NAME_BYTES} random bytes, not {len(chance)}")
+        if len(session_id) != NAME_BYTES:
+            raise ValueError(f"a session needs {NAME_BYTES} random bytes, not {len(session_id)}")
         same = [key for key, session in self._sessions.items() if session.grant.principal is grant.principal]
         if len(same) >= self._sessions_max:
             del self._sessions[same[0]]
-        self._sessions[_hash(chance)] = _Session(grant, now + self._ttl_s)
-        return encode_base64url(chance)
+        self._sessions[_hash(session_id)] = _Session(grant, now + self._ttl_s)
+        return encode_base64url(session_id)
 
     def grant_of(self, name: str, now: float) -> Grant | None:
         """What the token of a session allows, by its cookie's value; None if it has ended or never existed."""
@@ -75,5 +75,5 @@ def _key(name: str) -> bytes | None:
         return None
 
 
-def _hash(chance: bytes) -> bytes:
-    return hashlib.sha256(chance).digest()
+def _hash(session_id: bytes) -> bytes:
+    return hashlib.sha256(session_id).digest()

@@ -38,7 +38,7 @@ REST_S = 20.0  # short, because a node that comes back is needed at once
 CONTROL_REST_S = 10.0  # a leader that wakes from sleep must get a heartbeat within one lease
 PROVE_S = 10.0  # for a busy node to prove that it is at an address
 ADDRESSES_MAX = 4  # kept per node, of those learned from other nodes
-CHANCE = secrets.SystemRandom()
+RNG = secrets.SystemRandom()
 ClusterEngine = ConsensusEngine[ClusterState, Result]
 
 
@@ -78,7 +78,7 @@ class ClusterLink:
         pace = RateLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
         proof_calls = ProofCalls(basics.tls, PROVE_S, self.find_key_pin)
         prove = partial(is_at, proof_calls)
-        proofs = AddressProofs(prove, self, time.monotonic, CHANCE, node.peers)
+        proofs = AddressProofs(prove, self, time.monotonic, RNG, node.peers)
         self.relays = Relays(caller, self.addresses_of, self, trust, pace, proofs.is_there)
         create_calls = partial(
             NodeCalls, caller, self.addresses_of,
@@ -147,7 +147,7 @@ class ClusterLink:
 
     def addresses_of(self, node: str) -> tuple[str, ...]:
         """The addresses of a node: where it was found, what it says by gossip, its record, what others have sent."""
-        found, member = self.finder.places.get(node), self.state.members.get(node)
+        found, member = self.finder.new_addresses.get(node), self.state.members.get(node)
         recorded = () if member is None else member.addresses
         known = (*([] if found is None else [found]), *self._gossiped(node))
         return tuple(dict.fromkeys((*known, *recorded, *self._learned.get(node, ()))))
@@ -156,7 +156,7 @@ class ClusterLink:
         """The new addresses of nodes that have moved since their member records were written."""
         heard = ((it, self._gossiped(it.node)) for it in self.state.members.values())
         moved = {it.node: new[0] for it, new in heard if new and new[0] not in it.addresses}
-        return {**moved, **self.finder.places}
+        return {**moved, **self.finder.new_addresses}
 
     def addresses_of_key(self, public_key: str) -> tuple[str, ...]:
         """Addresses that may be tried for a key: the configured peers, and those in the member record with that key."""
@@ -198,7 +198,7 @@ class ClusterLink:
         copy = None if self.basics.is_guest else self.basics.folder.state_copy
         schema = self.basics.last_schema if state is None else state.schema_version
         return NonVoterConsensus(
-            StateMachine(), self.calls, contacts, self._node.node_id, CHANCE.random, copy=copy, schema_min=schema
+            StateMachine(), self.calls, contacts, self._node.node_id, RNG.random, copy=copy, schema_min=schema
         )
 
     def _raft(

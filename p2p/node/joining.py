@@ -196,7 +196,7 @@ async def _inputs_of(arrival: Arrival) -> BootstrapInput:
         peers=tuple(strangers(node.peers, own)),
         expect=0 if node.non_voter else node.bootstrap_expect,
         new_id=secrets.token_hex(ID_BYTES),
-        chance=secrets.randbelow(1 << 20) / (1 << 20),
+        jitter=secrets.randbelow(1 << 20) / (1 << 20),
         contacts=tuple(it.address for it in contacts if it.node != node.node_id),
         address=next((peer for peer in node.peers if peer in own), ""),
     )

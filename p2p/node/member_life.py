@@ -24,7 +24,7 @@ from p2p.membership.membership_watch import MembershipStatus, MembershipWatch, d
 from p2p.membership.peer_calls import ProofCalls
 from p2p.membership.resting import REMOVED_FACT
 from p2p.membership.twin import ADDRESSES_FACT, INSTEAD, TWIN, last_addresses, refuse_twin
-from p2p.membership.whereabouts import Whereabouts
+from p2p.membership.whereabouts import AddressMonitor
 from p2p.net.key_pins import KeyPin
 from p2p.node.cluster_link import ClusterLink, wall
 from ringrift_core.errors import RingriftError, StorageError
@@ -45,7 +45,7 @@ class MemberLifecycle:
     """The life of one node as a member of its cluster."""
 
     def __init__(
-        self, link: ClusterLink, pipeline: Pipeline, exchange: Exchange, heartbeat: Heartbeat, whereabouts: Whereabouts
+        self, link: ClusterLink, pipeline: Pipeline, exchange: Exchange, heartbeat: Heartbeat, addresses: AddressMonitor
     ) -> None:
         basics, is_spot = link.basics, pipeline.node.settings.node.spot
         self._store = basics.store
@@ -60,7 +60,7 @@ class MemberLifecycle:
         self._pipeline = pipeline
         self._exchange = exchange
         self._heartbeat = heartbeat
-        self._whereabouts = whereabouts
+        self._addresses = addresses
         self._watch = MembershipWatch(
             self.node, link.calls, lambda: forget_after_s(self._local.settings, spot=is_spot), wall
         )
@@ -168,7 +168,7 @@ class MemberLifecycle:
 
     async def _watch_own(self, how: MembershipStatus) -> None:
         if how is MembershipStatus.FORGOTTEN:
-            self._whereabouts.moved.set()  # it joins again, in a new session
+            self._addresses.moved.set()  # it joins again, in a new session
         elif how is MembershipStatus.REMOVED and not self._out.is_set():
             await self._store.save_state({REMOVED_FACT: True})
             self._end(self._describe_removal(self.node, self._local.folder.root))
@@ -186,7 +186,7 @@ class MemberLifecycle:
         if TWIN in self._heartbeat.refusals:
             self._end(f"{self._heartbeat.trouble}; {INSTEAD}")
         elif member is not None and membership.is_replaced(member, self._local.session):
-            self._whereabouts.moved.set()  # it joins again, in a new session
+            self._addresses.moved.set()  # it joins again, in a new session
 
     def _end(self, reason: str) -> None:
         self._exit_reason = reason

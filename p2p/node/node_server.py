@@ -90,7 +90,7 @@ from p2p.node.http_watch import HttpWatch
 from p2p.node.incident_monitor import IncidentMonitor
 from p2p.node.local_services import local_services
 from p2p.node.orchestrator import Node
-from p2p.node.screen import NodeScreen
+from p2p.node.screen import NodeDisplay
 from p2p.rental.costs_api import costs_handlers
 from p2p.rental.spending_sync import SpendingSync
 
@@ -105,9 +105,9 @@ logger = logging.getLogger(__name__)
 class NodeServer:
     """Connects a node with its users and with the requests of other nodes."""
 
-    def __init__(self, node: Node, access: Access, screen: NodeScreen, provenance: Mapping[str, str]) -> None:
+    def __init__(self, node: Node, access: Access, display: NodeDisplay, provenance: Mapping[str, str]) -> None:
         """`provenance` says where each setting comes from, by path."""
-        self.node, self._access, self._screen = node, access, screen
+        self.node, self._access, self._display = node, access, display
         self._local = local = node.local
         self.board = StatusBoard(node.pipeline, node, self._on_outcome, time.monotonic)
         self.incidents = IncidentMonitor(node, self.board, self._url)
@@ -152,7 +152,7 @@ class NodeServer:
                     if text:
                         self._note(text)
                 if (halt := link.state.halt) is not None:
-                    self._screen.show_message(
+                    self._display.show_message(
                         f"halted by {halt.by}: {halt.reason}; resume with `ringrift loop --resume`"
                     )
                 async with self._local.supervise(services):
@@ -280,10 +280,10 @@ class NodeServer:
 
     async def _refresh_status_loop(self, beat: Beat) -> None:
         async def refresh_status() -> None:
-            await self.board.refresh(0.0 if self._screen.live else self.board.unasked_s)
-            self._screen.show(self.board.status)
+            await self.board.refresh(0.0 if self._display.live else self.board.unasked_s)
+            self._display.show(self.board.status)
 
-        interval_s = LIVE_REFRESH_S if self._screen.live else REFRESH_S
+        interval_s = LIVE_REFRESH_S if self._display.live else REFRESH_S
         await every(interval_s, refresh_status, timeout_s=REFRESH_TIMEOUT_S, beat=beat)
 
     async def _watch_peers(self, beat: Beat) -> None:
@@ -306,11 +306,11 @@ class NodeServer:
 
     def _on_outcome(self, outcome: OutcomeLine) -> None:
         log(outcome)
-        self._screen.show_outcome(outcome)
+        self._display.show_outcome(outcome)
 
     def _note(self, text: str) -> None:
         self.board.note(text)
-        self._screen.show_message(text)
+        self._display.show_message(text)
 
 
 def log(outcome: OutcomeLine) -> None:

@@ -59,7 +59,7 @@ from p2p.membership.state_dangers import state_dangers
 from p2p.membership.twin import last_addresses, refuse_twin
 from p2p.membership.upgrade import ClusterUpgrade
 from p2p.membership.voter_view import VoterView
-from p2p.membership.whereabouts import POLL_S, POLL_TIMEOUT_S, Whereabouts
+from p2p.membership.whereabouts import POLL_S, POLL_TIMEOUT_S, AddressMonitor
 from p2p.net.key_pins import KeyPin
 from p2p.net.node_key import node_key
 from p2p.net.pin_file import load_pins, save_pins
@@ -217,8 +217,8 @@ class Node:
         # members: how they come in, where they are reached, how they pause and leave
         self.admission = Admission(local, self.voters, wall, time.monotonic)
         keep = partial(add_reached, basics.store)
-        self.whereabouts = Whereabouts(settings.node, basics.key.text, calls, local, keep, link.relays)
-        self.lifecycle = MemberLifecycle(link, pipeline, exchange, self._heartbeat, self.whereabouts)
+        self.addresses = AddressMonitor(settings.node, basics.key.text, calls, local, keep, link.relays)
+        self.lifecycle = MemberLifecycle(link, pipeline, exchange, self._heartbeat, self.addresses)
         self.member_admin = MemberAdmin(local, self.voters, exchange, calls)
         self.upgrade = ClusterUpgrade(local, calls)
         self._peers = strangers(settings.node.peers, own_addresses(settings.node))
@@ -271,7 +271,7 @@ class Node:
             Service(name="CONTACTS", run=self._save_contacts_loop, progress_s=10 * CONTACTS_S),
             Service(name="HEARTBEAT", run=self._heartbeat.run),
             Service(name="ADDRESSES", run=self._check_addresses, progress_s=2 * POLL_TIMEOUT_S),
-            Service(name="RELAYS", run=lambda _: self.link.relays.run(self.whereabouts.needs_relays)),
+            Service(name="RELAYS", run=lambda _: self.link.relays.run(self.addresses.needs_relays)),
             *([gossip] if self.local.settings.node.swim_enabled else []),
             Service(name="EVENT_SPREAD", run=self.event_broadcast.run),
             self.lifecycle.service,
@@ -284,7 +284,7 @@ class Node:
         )
 
     def _network_conditions(self) -> Iterator[Condition]:
-        for part in (self.peer_watch, self.whereabouts, self.gossip):
+        for part in (self.peer_watch, self.addresses, self.gossip):
             yield from part.conditions
         if self._paths is not None:
             yield from self._paths.conditions(self.local.name)
@@ -318,7 +318,7 @@ class Node:
     async def _check_addresses(self, beat: Beat) -> None:
         async def poll() -> None:
             await self.link.finder.find(self.voters.missing)
-            await self.whereabouts.check()
+            await self.addresses.check()
             await self._voter_checks.check()
             await self.state_check.compare_with_voters()
 

@@ -1,6 +1,6 @@
 """Runs a node with its HTTP server, in the foreground or beside other code.
 
-    code = await run_node(settings, NodeWish(minutes=30), screen)
+    code = await run_node(settings, NodeRunOptions(minutes=30), screen)
     async with running_node(settings) as node: ...
 
 `ringrift loop` and `ringrift-p2p` both use `run_node`. It shows what happens on a screen, and stops on a signal or at a
@@ -36,7 +36,7 @@ from p2p.node.joining import Arrival, come_in
 from p2p.node.node_server import NodeServer
 from p2p.node.orchestrator import Node, whole_node
 from p2p.node.path_watch import PathWatch
-from p2p.node.screen import NodeScreen, NoScreen
+from p2p.node.screen import NodeDisplay, NullDisplay
 from p2p.node.stop import Stop, notices, signals
 from p2p.node.systemd import reporting
 from ringrift_core.errors import RingriftError
@@ -51,14 +51,14 @@ NO_PORTS = {"port": 0, "metrics_port": 0, "health_port": 0}  # only the Unix soc
 
 
 @dataclass(frozen=True, slots=True)
-class NodeWish:
+class NodeRunOptions:
     """When the node stops automatically (None: never), and whether it needs its port."""
 
     minutes: float | None = None
     champions: int | None = None  # stop when every configuration has had so many
     must_listen: bool = False  # True: a port that is taken is an error, and port 0 picks a free one
 
-    def after(self, seconds: float) -> "NodeWish":
+    def after(self, seconds: float) -> "NodeRunOptions":
         """The same limits with `seconds` less time, for a restart of the node."""
         return self if self.minutes is None else replace(self, minutes=max(0.0, self.minutes - seconds / 60))
 
@@ -82,7 +82,7 @@ async def unless_stopped(work: Coroutine[None, None, T], stop: Stop) -> T:
 
 
 async def run_node(
-    settings: Settings, wish: NodeWish, screen: NodeScreen, provenance: Mapping[str, str] | None = None
+    settings: Settings, wish: NodeRunOptions, screen: NodeDisplay, provenance: Mapping[str, str] | None = None
 ) -> int:
     """Run a node until a signal or one of the limits in `wish`; returns the exit code. RingriftError if the node fails.
 
@@ -96,7 +96,7 @@ async def run_node(
 
 
 async def _run_until(
-    stop: Stop, settings: Settings, limits: NodeWish, screen: NodeScreen, provenance: Mapping[str, str] | None
+    stop: Stop, settings: Settings, limits: NodeRunOptions, display: NodeDisplay, provenance: Mapping[str, str] | None
 ) -> None:
     """Run a node until it ends or should stop, again whenever its address has changed."""
     access = await asyncio.to_thread(access_of, settings.node, process_environment())
@@ -117,7 +117,7 @@ async def _run_until(
             must_listen=limits.must_listen,
             last_failure=last_failure,
         )
-        return await unless_stopped(come_in(arrival, screen.show_message), stop)
+        return await unless_stopped(come_in(arrival, display.show_message), stop)
 
     sources = sources_of(settings) if provenance is None else provenance
     began_s, goes_on = time.monotonic(), True
@@ -125,9 +125,9 @@ async def _run_until(
         async with access.reloader.running(), paths.running():
             while goes_on:
                 async with whole_node(settings, arrive=arrive, tls=access.trust, paths=paths) as node:
-                    screen.show_message(_describe_start(node.local))
+                    display.show_message(_describe_start(node.local))
                     stop.kill_now = killing(node.local)
-                    server = NodeServer(node, access, screen, sources)
+                    server = NodeServer(node, access, display, sources)
                     goes_on = await serve(server, limits.after(time.monotonic() - began_s), stop)
 
 
@@ -140,12 +140,12 @@ async def running_node(settings: Settings, *, duty: frozenset[str] = EVERYTHING)
     """
     access = await asyncio.to_thread(access_of, settings.node, process_environment())
     async with access.reloader.running(), whole_node(settings, duty=duty, tls=access.trust) as node:
-        server = NodeServer(node, access, NoScreen(), sources_of(settings))
+        server = NodeServer(node, access, NullDisplay(), sources_of(settings))
         async with server.serving(node.local.settings.node.model_copy(update=NO_PORTS)):
             yield node.pipeline
 
 
-async def serve(server: NodeServer, limits: NodeWish, stop: Stop) -> bool:
+async def serve(server: NodeServer, limits: NodeRunOptions, stop: Stop) -> bool:
     """Serve a running node until it should stop; True if it should only restart."""
     node, settings = server.node, server.node.local.settings.node
     async with server.serving(settings, must_listen=limits.must_listen):
@@ -155,7 +155,7 @@ async def serve(server: NodeServer, limits: NodeWish, stop: Stop) -> bool:
         return goes_on
 
 
-async def _until(node: Node, limits: NodeWish, stop: Stop) -> bool:
+async def _until(node: Node, limits: NodeRunOptions, stop: Stop) -> bool:
     """Wait until the node should stop; True if it should only restart because its address has changed.
 
     It stops on a signal, when time is up, after the last champion, when a critical service has failed, when its
@@ -171,7 +171,7 @@ async def _until(node: Node, limits: NodeWish, stop: Stop) -> bool:
     if limits.champions is not None:
         ends.append(_promoted_enough(node.local, limits.champions))
     tasks = [asyncio.ensure_future(end) for end in ends]
-    moving = asyncio.ensure_future(node.whereabouts.moved.wait())
+    moving = asyncio.ensure_future(node.addresses.moved.wait())
     try:
         timeout_s = None if limits.minutes is None else 60 * limits.minutes
         done, _ = await asyncio.wait([*tasks, moving], timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)

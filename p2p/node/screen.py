@@ -6,7 +6,7 @@ from managers.events.outcomes import OutcomeLine
 from managers.report.status_records import Status
 
 
-class NodeScreen(Protocol):
+class NodeDisplay(Protocol):
     """Shows people how a node works. No method may block, however slowly they read."""
 
     live: bool  # whether it changes all the time, or a status now and then is enough
@@ -21,7 +21,7 @@ class NodeScreen(Protocol):
         """Show a message."""
 
 
-class NoScreen:
+class NullDisplay:
     """Shows nothing."""
 
     live = False

@@ -14,7 +14,7 @@ NOTICES = {"SLURM_JOB_ID": signal.SIGUSR1}  # of jobs that were submitted with -
 TERMINAL_CLOSE_S = 2.0  # some terminals send SIGHUP just before they close
 
 
-class MessageScreen(Protocol):
+class MessageDisplay(Protocol):
     """Shows messages to people."""
 
     def show_message(self, text: str) -> None:
@@ -32,16 +32,16 @@ class Stop:
         self.kill_now: Callable[[], None] = lambda: None
         self.reload: Callable[[], None] = lambda: None
 
-    def signalled(self, number: signal.Signals, screen: MessageScreen) -> None:
+    def signalled(self, number: signal.Signals, display: MessageDisplay) -> None:
         """Handle a signal."""
         if self.requested.is_set():
-            screen.show_message("stopping immediately")
+            display.show_message("stopping immediately")
             self.at_once.set()
             self.kill_now()
             return
         self._number, self.code = number, 130 if number is signal.SIGINT else 0
         self.requested.set()
-        screen.show_message("stopping: jobs are returning to the queue; send the signal again to stop immediately")
+        display.show_message("stopping: jobs are returning to the queue; send the signal again to stop immediately")
 
     def taken_away(self, *, spot: bool) -> bool:
         """Whether the signal means that the machine will soon be gone; on a spot machine SIGTERM means that."""
@@ -54,7 +54,7 @@ def notices(environment: Mapping[str, str]) -> tuple[signal.Signals, ...]:
 
 
 @contextmanager
-def signals(stop: Stop, screen: MessageScreen, more: Sequence[signal.Signals] = ()) -> Iterator[None]:
+def signals(stop: Stop, display: MessageDisplay, more: Sequence[signal.Signals] = ()) -> Iterator[None]:
     """Pass SIGINT, SIGTERM and `more` signals to `stop` until the block ends; child processes do not get `more`.
 
     SIGHUP calls `stop.reload`, as `handle_sighup` describes.
@@ -67,10 +67,10 @@ def signals(stop: Stop, screen: MessageScreen, more: Sequence[signal.Signals] = 
 
     def hang_up() -> None:
         if not stop.requested.is_set():
-            stop.signalled(signal.SIGHUP, screen)
+            stop.signalled(signal.SIGHUP, display)
 
     for number in stopping:
-        loop.add_signal_handler(number, stop.signalled, number, screen)
+        loop.add_signal_handler(number, stop.signalled, number, display)
     try:
         with _block_for_children(more), handle_sighup(reload, hang_up):
             yield

@@ -15,7 +15,7 @@ from managers.events.outcomes import OutcomeLine
 from managers.report.advice import advice
 from managers.report.status_records import Status
 from managers.state.line import one_line
-from p2p.node.screen import NodeScreen
+from p2p.node.screen import NodeDisplay
 
 ALIVE_S = 10.0  # between two reports without a watchdog, or with one that waits for longer than three of them
 TEXT_MAX = 200
@@ -46,40 +46,40 @@ class Systemd:
             await asyncio.sleep(self.interval_s)
 
 
-class ReportingScreen:
+class SystemdDisplay:
     """Passes everything on to another screen, and the most important to systemd."""
 
-    def __init__(self, screen: NodeScreen, systemd: Systemd) -> None:
-        self._screen = screen
+    def __init__(self, display: NodeDisplay, systemd: Systemd) -> None:
+        self._display = display
         self._systemd = systemd
-        self.live = screen.live
+        self.live = display.live
 
     def show_outcome(self, outcome: OutcomeLine) -> None:
         """Pass on an outcome."""
-        self._screen.show_outcome(outcome)
+        self._display.show_outcome(outcome)
 
     def show(self, status: Status) -> None:
         """Pass on a status, and report its first sentence."""
         self._systemd.say(advice(status).headline.text)
-        self._screen.show(status)
+        self._display.show(status)
 
     def show_message(self, text: str) -> None:
         """Pass on a message, and report it: until the node has a cluster, it says what the node is waiting for."""
         self._systemd.say(text)
-        self._screen.show_message(text)
+        self._display.show_message(text)
 
 
 @asynccontextmanager
-async def reporting(environment: Mapping[str, str], screen: NodeScreen) -> AsyncIterator[NodeScreen]:
-    """Report to systemd until the block ends; yields the screen to use, `screen` itself if nobody wants reports."""
+async def reporting(environment: Mapping[str, str], display: NodeDisplay) -> AsyncIterator[NodeDisplay]:
+    """Report to systemd until the block ends; yields the screen to use, `display` itself if nobody wants reports."""
     if not (path := environment.get("NOTIFY_SOCKET", "")):
-        yield screen
+        yield display
         return
     systemd = Systemd(path, environment.get("WATCHDOG_USEC", ""))
     systemd.report("READY=1")
     alive = asyncio.create_task(systemd.run())
     try:
-        yield ReportingScreen(screen, systemd)
+        yield SystemdDisplay(display, systemd)
     finally:
         systemd.report("STOPPING=1")
         alive.cancel()

@@ -85,7 +85,7 @@ class _Gpus(BaseModel):
     gpus: list[_Gpu]
 
 
-class _Door(BaseModel):
+class _PortMapping(BaseModel):
     private: int
     public: int | None = None
     type: str = "tcp"
@@ -93,7 +93,7 @@ class _Door(BaseModel):
 
 
 class _Runtime(BaseModel):
-    ports: list[_Door] | None = None
+    ports: list[_PortMapping] | None = None
 
 
 class _Pod(BaseModel):
@@ -221,21 +221,21 @@ def _offers(gpu: _Gpu, cloud: str, search: OfferSearch) -> Iterator[MachineOffer
     ):
         return
     dollars = price * search.gpus + (SYSTEM_GB + search.disk_gb) * DISK_DOLLARS
-    places = gpu.data_centers or [_DataCenter(id="", availability=gpu.availability)]
-    for place in places:
-        if place.availability in {"", "NONE"} or dollars > search.dollars_per_hour_max:
+    centers = gpu.data_centers or [_DataCenter(id="", availability=gpu.availability)]
+    for center in centers:
+        if center.availability in {"", "NONE"} or dollars > search.dollars_per_hour_max:
             continue
         yield MachineOffer(
             provider=NAME,
-            offer_id=f"{cloud}/{place.id}/{gpu.id}",
+            offer_id=f"{cloud}/{center.id}/{gpu.id}",
             gpu=gpu.name or gpu.id,
             gpus=search.gpus,
             cores=CORES_EACH * search.gpus,
             spot=False,
             dollars_per_hour=dollars,
-            host=f"{place.id or cloud} {gpu.id}",
+            host=f"{center.id or cloud} {gpu.id}",
             hardware=Hardware(compute_capability=0.0 if UNSUPPORTED.search(gpu.id) else None, gpu_memory_gb=gpu.memory),
-            is_pool=place.availability in PLENTIFUL,
+            is_pool=center.availability in PLENTIFUL,
         )
 
 
@@ -245,13 +245,13 @@ def _content(offer: MachineOffer, order: MachineOrder, until: float) -> Mapping[
     A container that exits is restarted, and costs money, for ever: the start script does not exit, and `stopAt` ends
     the rest. The form of the field `restarts`, which limits this, is not confirmed, and unknown ones are refused.
     """
-    cloud, place, gpu = offer.offer_id.split("/", 2)
+    cloud, center, gpu = offer.offer_id.split("/", 2)
     return {
         "name": order.name,
         "image": order.image,
         "gpu": {"id": gpu, "count": offer.gpus, "minCudaVersion": f"{CUDA_MIN:.1f}", "minRamPerGpu": MEMORY_GB_PER_GPU},
         "cloud": cloud,
-        **({"dataCenterIds": [place]} if place else {}),
+        **({"dataCenterIds": [center]} if center else {}),
         "disk": SYSTEM_GB,
         "mounts": {"persistent": {"size": order.disk_gb, "path": HOME}},
         "ports": [f"{port}/tcp" for port in order.ports],
@@ -271,7 +271,7 @@ def _machine(pod: _Pod, runtime: _Runtime | None) -> Machine:
         status = MachineStatus.STARTING
     disk_gb, volume_gb = pod.disk_gb or 0.0, pod.volume_gb or 0.0
     stored_gb = 2 * volume_gb if status is MachineStatus.STOPPED else disk_gb + volume_gb
-    doors = (runtime and runtime.ports) or []
+    ports = (runtime and runtime.ports) or []
     started_at = pod.started_at or pod.made_at
     return Machine(
         provider=NAME,
@@ -281,7 +281,7 @@ def _machine(pod: _Pod, runtime: _Runtime | None) -> Machine:
         dollars_per_hour=(pod.cost or 0.0) + stored_gb * DISK_DOLLARS,
         started_at=None if started_at is None else started_at.timestamp(),
         host=f"{pod.data_center or pod.cloud or ''} {pod.gpu or ''}".strip(),
-        addresses={it.private: f"{it.ip}:{it.public}" for it in doors if it.ip and it.public and it.type == "tcp"},
+        addresses={it.private: f"{it.ip}:{it.public}" for it in ports if it.ip and it.public and it.type == "tcp"},
         status_message=pod.status,
     )
 

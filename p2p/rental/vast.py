@@ -102,7 +102,7 @@ class _Offers(BaseModel):
     offers: list[_Offer]
 
 
-class _Door(BaseModel):
+class _PortMapping(BaseModel):
     port: str | int = Field(alias="HostPort")
 
 
@@ -120,7 +120,7 @@ class _Instance(_Priced):
     is_bid: bool | None = None
     start_date: float | None = None
     public_ipaddr: str | None = None
-    ports: dict[str, list[_Door] | None] | None = None
+    ports: dict[str, list[_PortMapping] | None] | None = None
 
 
 class _Page(BaseModel):
@@ -297,7 +297,7 @@ def _machine(instance: _Instance) -> Machine:
     status = _status(instance)
     host, ports = (instance.public_ipaddr or "").strip(), instance.ports or {}
     named = f"[{host}]" if ":" in host else host
-    doors = {inner.removesuffix("/tcp"): doors[0].port for inner, doors in ports.items() if doors}
+    mappings = {inner.removesuffix("/tcp"): mappings[0].port for inner, mappings in ports.items() if mappings}
     runs = status in {MachineStatus.STARTING, MachineStatus.RUNNING, MachineStatus.UNKNOWN}
     price = instance.dph_total if runs or instance.storage_total_cost is None else instance.storage_total_cost
     return Machine(
@@ -309,7 +309,7 @@ def _machine(instance: _Instance) -> Machine:
         started_at=instance.start_date,
         spot=bool(instance.is_bid),
         host="" if instance.machine_id is None else str(instance.machine_id),
-        addresses={int(inner): f"{named}:{outer}" for inner, outer in doors.items() if host and inner.isdecimal()},
+        addresses={int(inner): f"{named}:{outer}" for inner, outer in mappings.items() if host and inner.isdecimal()},
         status_message=one_line(instance.status_msg or instance.actual_status or ""),
         traffic_price=FREE
         if instance.inet_down_cost is None

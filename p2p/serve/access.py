@@ -12,7 +12,7 @@ from p2p.net.reloader import Reloader
 from p2p.net.tls import server_context
 from p2p.net.tls_files import TlsFiles
 from p2p.serve.callers import Tokens
-from p2p.serve.door import Door
+from p2p.serve.door import ServeRequestGuard
 from p2p.serve.options import ServeOptions
 
 
@@ -35,11 +35,11 @@ class ServeAccess:
         if options.nodes:
             self.reloader.watch("cluster token file", [] if path is None else [path], load)
 
-    def watch_callers(self, path: Path, door: Door) -> None:
+    def watch_callers(self, path: Path, guard: ServeRequestGuard) -> None:
         """Admit the callers that a file lists, now and whenever it changes."""
 
         def load() -> None:
-            door.tokens = Tokens(path)
+            guard.tokens = Tokens(path)
 
         self.reloader.watch("token file", [path], load)
 

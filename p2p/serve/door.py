@@ -1,4 +1,4 @@
-"""Door: checks each request before its handler runs, and counts it afterwards.
+"""ServeRequestGuard: checks each request before its handler runs, and counts it afterwards.
 
 The order is: the page that sent it, the route, the network or token, the limits of the caller, the body. So a
 caller that is refused costs no parsing.
@@ -35,7 +35,7 @@ PREFLIGHT = {
 HEADERS = {401: CHALLENGE, 429: {"Retry-After": "1"}, 503: {"Retry-After": "1"}}  # by status
 
 
-class Door:
+class ServeRequestGuard:
     """Its `middleware` is the only one of the server."""
 
     def __init__(

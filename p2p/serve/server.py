@@ -45,7 +45,7 @@ from p2p.node.systemd import Systemd
 from p2p.notify.notifier import Sender, standalone_service
 from p2p.serve.access import ServeAccess
 from p2p.serve.champion_folder import ChampionFolder
-from p2p.serve.door import Door
+from p2p.serve.door import ServeRequestGuard
 from p2p.serve.follower import FOLLOWING, ChampionUpdater
 from p2p.serve.metrics import ServeMetrics
 from p2p.serve.options import ServeOptions
@@ -108,9 +108,11 @@ class MoveServer:
         self._metrics = ServeMetrics(self._workers, self._champions, self._problems, self._conditions, self._duties)
         self._notifiers = _build_notifiers(options, environment, self._conditions, self._clock)
         self._web_game = WebGameApi(self._workers, self._champions, self._metrics, self._clock)
-        self._door = Door(ROUTES, [route.split()[1] for route in self._web_game.handlers], options, self._metrics)
+        self._guard = ServeRequestGuard(
+            ROUTES, [route.split()[1] for route in self._web_game.handlers], options, self._metrics
+        )
         if options.tokens is not None:
-            self.access.watch_callers(options.tokens, self._door)
+            self.access.watch_callers(options.tokens, self._guard)
         self._tls = self.access.tls
         self._openapi = openapi_json(ROUTES, "RingRift moves")
         self._has_started = False
@@ -140,7 +142,7 @@ class MoveServer:
         try:
             async with Acceptor(runner, listener, limits, refusals, self._tls):
                 yield f"http{'s' if self._tls else ''}://{f'[{host}]' if ':' in host else host}:{port}"
-            self._door.is_closing = True
+            self._guard.is_closing = True
             with suppress(TimeoutError):
                 async with asyncio.timeout(DRAIN_S):
                     while self._workers.open_requests:  # noqa: ASYNC110 - once, at the end
@@ -167,7 +169,7 @@ class MoveServer:
             "GET /metrics": self._metrics_text,
             "GET /openapi.json": self._description,
         }
-        app = web.Application(middlewares=[self._door.middleware], client_max_size=GAME_BYTES_MAX)
+        app = web.Application(middlewares=[self._guard.middleware], client_max_size=GAME_BYTES_MAX)
         app.add_routes(web.route(it.method, it.pattern, handlers[f"{it.method} {it.pattern}"]) for it in ROUTES)
         for route, handler in self._web_game.handlers.items():
             method, path = route.split()
@@ -191,7 +193,7 @@ class MoveServer:
     def _get_unready_reason(self) -> str:
         if not self._has_started:
             return "starting workers and loading champions"
-        if self._door.is_closing:
+        if self._guard.is_closing:
             return "shutting down"
         return "" if self._workers.pids else "no worker is running"
 

@@ -86,23 +86,23 @@ def bench_train(
         feed = Feed(stream, BatchBuilder(key, device))
         results = [
             asdict(measure(Net(key, arch, NET_VERSION), device, feed, steps, runs))
-            | fastest_way(Net(key, arch, NET_VERSION), device, feed, runs)
+            | bench_run_settings(Net(key, arch, NET_VERSION), device, feed, runs)
             for arch in map(keyword, archs)
         ]
     machine = {"cpu": cpu_name(), "instructions": instruction_sets()}
     return {"game": game, "steps": steps, "runs": runs, "results": results, **machine}
 
 
-def fastest_way(net: Net, device: torch.device, feed: Feed, runs: int) -> dict[str, object]:
+def bench_run_settings(net: Net, device: torch.device, feed: Feed, runs: int) -> dict[str, object]:
     """Measure all precisions and thread counts on this machine, and find what a job with all cores would choose."""
     cores, batch = usable_cores(), feed.stream.batch
     preloaded = list(itertools.islice(feed.batches(), PRELOADED_BATCHES))
     with tempfile.TemporaryDirectory(prefix="ringrift-") as folder:
         steps = StepTimer(net, device, batch, sample_of(feed.stream, feed.assembler))
         choice = fastest_steps(steps, TuningChoices("auto", cores), Path(folder) / TUNED)
-    ways = compare(net, device, preloaded, cores, runs)
+    speeds = compare(net, device, preloaded, cores, runs)
     torch.set_num_threads(1)
-    return choice_report(ways, choice)
+    return choice_report(speeds, choice)
 
 
 def measure(net: Net, device: torch.device, feed: Feed, steps: int, runs: int) -> TrainFigures:
@@ -152,7 +152,9 @@ def text_report(report: dict[str, Any]) -> str:
             f"{report['game']} {it['arch']}: trainer {it['trainer_per_s']:.0f} samples/s, bare loop "
             f"{it['bare_per_s']:.0f}, share {it['share']:.3f} (batch {it['batch']}, fp32, one thread)"
         )
-        lines += [f"  {way['precision']}, threads {way['threads']}: {way['samples_per_s']:.0f}" for way in it["ways"]]
+        lines += [
+            f"  {speed['precision']}, threads {speed['threads']}: {speed['samples_per_s']:.0f}" for speed in it["ways"]
+        ]
         choice = it["choice"]
         lines.append(
             f"  a training job would use {choice['precision']}, threads {choice['threads']}; its speed is "

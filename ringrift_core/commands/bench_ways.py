@@ -35,18 +35,18 @@ class TrainingSpeed:
 def compare(net: Net, device: torch.device, batches: Batches, threads_max: int, runs: int) -> list[TrainingSpeed]:
     """Measure all combinations in turns, `runs` times each."""
     precisions = PRECISIONS if device.type == "cpu" else GPU_PRECISIONS
-    ways = [(precision, threads) for threads in doubling(threads_max) for precision in precisions]
+    modes = [(precision, threads) for threads in doubling(threads_max) for precision in precisions]
     trainers = {
-        way: Trainer(deepcopy(net), SETTINGS, device, bf16=way[0] == "bf16", fp16=way[0] == "fp16") for way in ways
+        mode: Trainer(deepcopy(net), SETTINGS, device, bf16=mode[0] == "bf16", fp16=mode[0] == "fp16") for mode in modes
     }
-    for way in ways:
-        rate(trainers[way], way[1], batches[:1], 0.0)  # the first step also sets things up
-    first = {way: rate(trainers[way], way[1], batches) for way in ways}
-    quick = [way for way in ways if SLOW * first[way] >= max(first.values())]
-    turns: dict[tuple[str, int], list[float]] = {way: [] for way in ways}
-    for way in quick * runs:
-        turns[way].append(rate(trainers[way], way[1], batches))
-    return [TrainingSpeed(*way, round(median(turns[way] or [first[way]]), 1)) for way in ways]
+    for mode in modes:
+        rate(trainers[mode], mode[1], batches[:1], 0.0)  # the first step also sets things up
+    first = {mode: rate(trainers[mode], mode[1], batches) for mode in modes}
+    quick = [mode for mode in modes if SLOW * first[mode] >= max(first.values())]
+    turns: dict[tuple[str, int], list[float]] = {mode: [] for mode in modes}
+    for mode in quick * runs:
+        turns[mode].append(rate(trainers[mode], mode[1], batches))
+    return [TrainingSpeed(*mode, round(median(turns[mode] or [first[mode]]), 1)) for mode in modes]
 
 
 def doubling(most: int) -> Iterator[int]:
@@ -70,13 +70,13 @@ def rate(trainer: Trainer, threads: int, batches: Batches, turn_s: float = TURN_
     return samples / (perf_counter() - started)
 
 
-def choice_report(ways: list[TrainingSpeed], choice: RunSettings) -> dict[str, object]:
+def choice_report(speeds: list[TrainingSpeed], choice: RunSettings) -> dict[str, object]:
     """The JSON form: all speeds, the job's choice, and its speed relative to the fastest and to the other precision."""
-    chosen = next(way for way in ways if (way.precision, way.threads) == (choice.precision, choice.threads))
-    best = max(way.samples_per_s for way in ways)
-    rival = max(way.samples_per_s for way in ways if way.threads == chosen.threads)
+    chosen = next(speed for speed in speeds if (speed.precision, speed.threads) == (choice.precision, choice.threads))
+    best = max(speed.samples_per_s for speed in speeds)
+    rival = max(speed.samples_per_s for speed in speeds if speed.threads == chosen.threads)
     return {
-        "ways": [asdict(way) for way in ways],
+        "ways": [asdict(speed) for speed in speeds],
         "choice": {"precision": chosen.precision, "threads": chosen.threads},
         "choice_share": round(chosen.samples_per_s / best, 4),
         "precision_share": round(chosen.samples_per_s / rival, 4),

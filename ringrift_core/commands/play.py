@@ -114,11 +114,11 @@ class TerminalTable:
         show_board(self.console, self.game)
         people = [number for number, agent in enumerate(self.agents, 1) if isinstance(agent, Human)]
         who = "You win" if people == [outcome.winner_agent] else f"Seat {outcome.winner} wins"
-        places = "" if len(self.agents) == 2 else f" Places: {', '.join(_places(outcome.ranks))}."
+        places = "" if len(self.agents) == 2 else f" Places: {', '.join(_format_ranking(outcome.ranks))}."
         self.console.print(f"{who} {ending(self.game)}, after {self.game.turn} turns.{places}", soft_wrap=True)
 
 
-def _places(ranks: Sequence[int]) -> Iterator[str]:
+def _format_ranking(ranks: Sequence[int]) -> Iterator[str]:
     """The seats by place, such as "1. seat 2"."""
     for place, seat in sorted((place, seat) for seat, place in enumerate(ranks, 1)):
         yield f"{place}. seat {seat}"

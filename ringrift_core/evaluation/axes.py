@@ -64,10 +64,10 @@ def round_values(low: float, high: float) -> list[float]:
     return [number * step for number in range(ceil(low / step), floor(high / step) + 1)]
 
 
-def separate_labels(places: Sequence[float], gap: float) -> list[float]:
+def separate_labels(positions: Sequence[float], gap: float) -> list[float]:
     """Increase places where needed, so that neighbours are at least `gap` apart; their order stays the same."""
-    order = sorted(range(len(places)), key=places.__getitem__)
-    moved = list(places)
+    order = sorted(range(len(positions)), key=positions.__getitem__)
+    moved = list(positions)
     for before, after in pairwise(order):
         moved[after] = max(moved[after], moved[before] + gap)
     return moved

@@ -108,7 +108,7 @@ def learning_curve(tally: Tally) -> Curve:
     nets = _nets(tally)
     if not nets:
         raise PreconditionError(f"no net has played {tally.key}: a learning curve needs matches played by nets")
-    axis, places = _places(nets)
+    axis, places = _x_positions(nets)
     rows = {row.agent: row for row in ratings.ratings()}
     points = [
         Point(
@@ -140,7 +140,7 @@ def _nets(tally: Tally) -> list[MatchAgent]:
     return list(dict.fromkeys([*preferred.values(), *gated]))
 
 
-def _places(nets: Iterable[MatchAgent]) -> tuple[Axis, list[float]]:
+def _x_positions(nets: Iterable[MatchAgent]) -> tuple[Axis, list[float]]:
     """The axis and the x value of each net; missing evaluations are interpolated from other nets by version."""
     versions = [float(net.version or 0) for net in nets]
     known = {float(net.version or 0): float(net.evaluations) for net in nets if net.evaluations is not None}

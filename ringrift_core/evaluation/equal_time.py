@@ -78,7 +78,9 @@ def equal_time_match(
 
     The match ends after any of the `stages`, which are shares of the games, if it `is_decided`.
     """
-    sims = min((equal_sims(key, one, it, seed, beat) for it in _ways(other, one)), key=lambda it: it[0] / it[1])
+    sims = min(
+        (equal_sims(key, one, it, seed, beat) for it in _precision_variants(other, one)), key=lambda it: it[0] / it[1]
+    )
     players, (openings, _) = (
         _seat_players(key, [(one, sims[0]), (other, sims[1])], seed),
         openings_for(key, games, seed),
@@ -110,7 +112,7 @@ def required_share(players: int, games: int, effect: float = 1.0, z: float = Z) 
     return even + z * sqrt(effect * even * (1 - even) / games)
 
 
-def _ways(net: NamedEvaluator, rival: NamedEvaluator) -> Iterator[NamedEvaluator]:
+def _precision_variants(net: NamedEvaluator, rival: NamedEvaluator) -> Iterator[NamedEvaluator]:
     """A net as it is, and in its rival's precision if that differs and is accurate enough for it.
 
     A disturbed measurement can have chosen a slow precision for it. The rival must not win by that: nets never shrink.

@@ -81,12 +81,12 @@ def _log_posterior(
         odds = np.exp(left - top[:, None])
         total = odds.sum(axis=1)
         value += weights @ (left[:, 0] - top - np.log(total))
-        chance = odds / total[:, None]
-        slope[:, place:] -= weights[:, None] * chance
+        probs = odds / total[:, None]
+        slope[:, place:] -= weights[:, None] * probs
         slope[:, place] += weights
-        curve[:, place:, place:] -= weights[:, None, None] * chance[:, :, None] * chance[:, None, :]
+        curve[:, place:, place:] -= weights[:, None, None] * probs[:, :, None] * probs[:, None, :]
         diagonal = np.arange(place, players)
-        curve[:, diagonal, diagonal] += weights[:, None] * chance
+        curve[:, diagonal, diagonal] += weights[:, None] * probs
     gradient = sum(np.bincount(index.ravel(), slope.ravel(), number) for index in places) - prior @ strengths
     information = prior.copy()
     for one in places:

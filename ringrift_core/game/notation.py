@@ -136,7 +136,7 @@ def _cells_text(position: Position, cells: list[int]) -> str:
     return " ".join(position.board.cell_text[cell] for cell in cells)
 
 
-def _place_text(position: Position, action_id: int) -> str:
+def _format_placement(position: Position, action_id: int) -> str:
     cell, rest = divmod(action_id, at.PLACE_MAX)
     return f"P {position.board.cell_text[cell]} {rest + 1}"
 
@@ -199,7 +199,7 @@ def _slide_text(position: Position, ids: Ids) -> str:
 
 
 _WRITERS: dict[ActionKind, Callable[[Position, int], str]] = {
-    ActionKind.PLACE: _place_text,
+    ActionKind.PLACE: _format_placement,
     ActionKind.RAY: _ray_text,
     ActionKind.LINE_ALL: _line_text,
     ActionKind.LINE_SEG: _line_text,

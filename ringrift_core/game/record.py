@@ -85,8 +85,10 @@ def _games_in(path: Path, first: int, content: bytes) -> Iterator[tuple[int, Gam
     except RecursionError:
         raise StorageError(f"{path}:{first}: the JSON is nested too deeply to be a game record") from None
     except json.JSONDecodeError as error:
-        place = f"column {error.colno}, {error.doc[error.pos :][:SHOWN]!r}" if error.pos < len(error.doc) else "its end"
-        raise StorageError(f"{path}:{first + error.lineno - 1}: not valid JSON: {error.msg}, at {place}") from None
+        location = (
+            f"column {error.colno}, {error.doc[error.pos :][:SHOWN]!r}" if error.pos < len(error.doc) else "its end"
+        )
+        raise StorageError(f"{path}:{first + error.lineno - 1}: not valid JSON: {error.msg}, at {location}") from None
     except ValueError as error:
         raise StorageError(str(error)) from None
 

@@ -24,7 +24,7 @@ def normalise_ply(text: str) -> str:
         kind = kind.upper()
     if kind in CELL_LISTS and len(words) > 1:
         cells = [word for word in words if re.fullmatch(CELL, word)]
-        words = [word for word in words if word not in cells] + sorted(cells, key=_place)
+        words = [word for word in words if word not in cells] + sorted(cells, key=_cell_sort_key)
     return " ".join([kind, *words])
 
 
@@ -47,5 +47,5 @@ def plies_meant(text: str, legal: Iterable[str]) -> list[str]:
     return [ply for ply in legal if fits(ply)]
 
 
-def _place(cell: str) -> tuple[int, ...]:
+def _cell_sort_key(cell: str) -> tuple[int, ...]:
     return tuple(map(int, cell.split(",")))

@@ -128,7 +128,7 @@ def _become(number: int) -> str:
     return "becomes" if number == 1 else "become"
 
 
-def _place(ply: _Ply) -> str:
+def _describe_placement(ply: _Ply) -> str:
     if ply.rings(0):
         return f"places a ring on the stack on {ply.names[0]}"
     return f"places {_count(int(ply.rest.rsplit(maxsplit=1)[-1]), 'ring')} on {ply.names[0]}"
@@ -172,7 +172,7 @@ def _cap(ply: _Ply) -> str:
 
 
 _DEEDS: dict[str, Callable[[_Ply], str]] = {
-    "P": _place,
+    "P": _describe_placement,
     "M": _move,
     "C": _capture,
     "K": _capture_on,

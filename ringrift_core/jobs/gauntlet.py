@@ -46,7 +46,7 @@ CALIBRATION = "calibration"  # purpose of matches that only link ratings
 CALIBRATION_SEED = QUALIFICATION_SEED + 1
 CALIBRATION_GAMES = 128  # a standard error of about 35 Elo
 LINK_GAMES = 64
-PLACES = {
+RELOCATABLE_FIELDS = {
     "candidate",
     "champion",
     "anchors",
@@ -125,7 +125,7 @@ def settings_of(spec: GauntletSpec) -> GauntletSettings:
 def identity(spec: GauntletSpec, candidate: Agent, opponents: list[GauntletOpponent]) -> bytes:
     """Identifies the job, wherever its files are; saved chunks of a job with another identity are discarded."""
     fields = {
-        "spec": spec.model_dump(mode="json", exclude=PLACES),
+        "spec": spec.model_dump(mode="json", exclude=RELOCATABLE_FIELDS),
         "agents": [candidate.identity.id, *(f"{one.role} {one.agent.identity.id}" for one in opponents)],
         "book": Book.of(spec.game, BOOK_BY_SEARCH[spec.search]).record.sha256,
         "rules_digest": Game.RULES_DIGEST,

@@ -107,15 +107,15 @@ class Run:
         self._stream = self._stream_of(self._window)
         self._assembler = BatchBuilder(self._key, self._device, self._net.arch.version)
         self._cores = max(1, spec.threads // rank.on_machine.of)
-        way = self._tuned()
+        tuned = self._tuned()
         alone_on_cores = rank.of == 1 and self._device.type == "cpu"
-        self._threads = ThreadTuner(way.threads, self._cores if alone_on_cores else 1)
+        self._threads = ThreadTuner(tuned.threads, self._cores if alone_on_cores else 1)
         self.trainer = Trainer(
             self._net,
             settings,
             self._device,
-            bf16=way.precision == "bf16",
-            fp16=way.precision == "fp16",
+            bf16=tuned.precision == "bf16",
+            fp16=tuned.precision == "fp16",
             distributed=rank.of > 1,
             loss_weight=rank.loss_weight(spec.batch),
         )
@@ -142,10 +142,10 @@ class Run:
         sample = sample_of(self._stream_of(self._window), self._assembler)
         steps = StepTimer(self._net, self._device, spec.batch // rank.of, sample, quiet_gpu)
         threads = self._cores if self._device.type == "cpu" else 1  # with a GPU, cores are for loaders
-        way = fastest_steps(steps, TuningChoices(spec.precision, threads), spec.out / TUNED)
+        tuned = fastest_steps(steps, TuningChoices(spec.precision, threads), spec.out / TUNED)
         if rank.writes:
             self._wait()
-        return way
+        return tuned
 
     def go(self, stopped: Callable[[], bool]) -> None:
         """Make the remaining steps, then write the candidate."""

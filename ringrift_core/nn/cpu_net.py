@@ -77,7 +77,7 @@ def policy_arrays(net: Net, board: Board, matrices: Matrices) -> layers.Policy:
         "planes_bias": in_lanes(policy.out.bias),
         "special_bias": in_lanes(policy.special.bias),
         "reach": policy.reach.numpy(),
-        "ids": places_of_logits(policy, board),
+        "ids": build_logit_index(policy, board),
     }
     return layers.Policy(
         planes=matrices.add(pad_channels(net, policy.out.weight, 1)),
@@ -92,7 +92,7 @@ def in_lanes(bias: Tensor) -> Array:
     return array
 
 
-def places_of_logits(policy: PolicyHead, board: Board) -> Array:
+def build_logit_index(policy: PolicyHead, board: Board) -> Array:
     """`ids` of a policy head."""
     first = board.actions.first
     found = np.full((board.actions.size, 4), layers.NONE, np.int32)

@@ -35,7 +35,7 @@ class RunSettings:
     threads: int = 1
     compiled: bool = False  # by torch.compile
 
-    def same_way(self, other: "RunSettings") -> bool:
+    def has_same_settings(self, other: "RunSettings") -> bool:
         """Whether only the speeds differ."""
         return self == replace(other, positions_per_s=self.positions_per_s)
 

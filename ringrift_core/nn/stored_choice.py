@@ -54,7 +54,7 @@ class StoredChoice:
 
     def followed_by(self, choice: RunSettings, now: float) -> "StoredChoice":
         """The result of the next measurement: valid for twice as long if it is the same."""
-        valid_s = backoff_s(self.valid_s, 1, VALID_S_MAX) if choice.same_way(self.choice) else 0.0
+        valid_s = backoff_s(self.valid_s, 1, VALID_S_MAX) if choice.has_same_settings(self.choice) else 0.0
         return StoredChoice(choice, now, max(VALID_S, valid_s))
 
 

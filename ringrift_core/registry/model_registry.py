@@ -222,11 +222,11 @@ class ModelRegistry:
                     f"{key} version {version} is being installed; call repair() or install it again"
                 )
             if stage not in LEGAL[chosen.stage]:
-                ways = ", ".join(sorted(way.value for way in LEGAL[chosen.stage])) or (
+                targets = ", ".join(sorted(target.value for target in LEGAL[chosen.stage])) or (
                     "no other stage, unless another version is installed"
                 )
                 raise PreconditionError(
-                    f"{key} version {version} is in {chosen.stage.value}: from there it can move to {ways}, not "
+                    f"{key} version {version} is in {chosen.stage.value}: from there it can move to {targets}, not "
                     f"to {stage.value}"
                 )
             tables.move(chosen, stage, now, reason)

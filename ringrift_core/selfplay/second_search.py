@@ -75,7 +75,7 @@ def compare(shard: Shard, first: int, last: int, judge: Evaluator, rng: np.rando
     return Comparison(
         targets=_counted(one.apart(samples.policy), one.apart(other.policy), ROUNDING),
         values=_counted(_difference(samples.values, one.values), _difference(other.values, one.values), ROUNDING),
-        choices=_counted(-one.chance(played), -one.chance(again)),
+        choices=_counted(-one.move_probability(played), -one.move_probability(again)),
         rows=len(samples.states),
     )
 
@@ -142,7 +142,7 @@ class _Searched:
         )
         return apart
 
-    def chance(self, chosen: IntArray) -> Float32Array:
+    def move_probability(self, chosen: IntArray) -> Float32Array:
         """The probability of a decision of each row in this policy."""
         row_of = np.repeat(np.arange(len(chosen)), np.diff(self.samples.offsets))
         found: Float32Array = self.policy[self.samples.ids == chosen[row_of]]
@@ -153,7 +153,7 @@ def _count_unexplained_moves(reference: _Searched, played: IntArray, control: In
     """Count moves that any net may have chosen: against the shard only if its own target makes them unlikely, too."""
     samples, sizes = reference.samples, np.diff(reference.samples.offsets)
     is_unlikely = samples.policy[samples.ids == np.repeat(played, sizes)] < UNLIKELY / sizes
-    gain = reference.chance(played) - reference.chance(control)
+    gain = reference.move_probability(played) - reference.move_probability(control)
     return int((gain > 0).sum()), int(((gain < 0) & is_unlikely).sum())
 
 

@@ -183,7 +183,7 @@ class Selfplay:
         games = games[: len(self._games)]
         self._batch.assign(range(len(games)), replayed(self._fresh, games))
         for slot, game in enumerate(games):
-            self._take_place(slot, ActiveGame.of(game))
+            self._assign_slot(slot, ActiveGame.of(game))
 
     def change(self, judges: Sequence[Evaluator]) -> None:
         """Continue all games with another table of players of the same length; call it between two ticks of `play`.
@@ -196,7 +196,7 @@ class Selfplay:
         for game in filter(None, self._games):
             game.takeover = len(game.choices)
         if self._games[0] is not None:
-            self._take_place(0, self._games[0])
+            self._assign_slot(0, self._games[0])
 
     def unfinished(self) -> list[PlayedGame]:
         """The games that are being played and have a policy target, as far as they are."""
@@ -339,10 +339,10 @@ class Selfplay:
                 break
             lot -= share
         opening = int(rng.integers(self._settings.opening_max + 1))
-        self._take_place(slot, ActiveGame(number, seed, rng, tuple(players), opening))
+        self._assign_slot(slot, ActiveGame(number, seed, rng, tuple(players), opening))
         self._batch.assign([slot], self._fresh)
 
-    def _take_place(self, slot: int, game: ActiveGame) -> None:
+    def _assign_slot(self, slot: int, game: ActiveGame) -> None:
         self._games[slot] = game
         if self._watch is not None and slot == 0:
             self._watch.begin(game.players, game.choices)

@@ -29,7 +29,7 @@ class BatchFile:
         """Write a batch; returns its size in bytes."""
         layout, first = BlockLayout.of(arrays), slot * SLOT_BYTES
         self._write(first, layout.to_json().ljust(HEADER_BYTES))
-        for name, place in layout.places.items():
+        for name, place in layout.spans.items():
             content = np.ascontiguousarray(arrays[name]).reshape(-1).view(np.uint8)
             self._write(first + HEADER_BYTES + place.first, content.data)
         return HEADER_BYTES + layout.size_bytes

@@ -62,9 +62,9 @@ class BatchBuilder(BatchEncoder):
         """
         there = block.to(self._device, non_blocking=True)
         tensors = {}
-        for name, place in layout.places.items():
-            kind = torch.from_numpy(np.empty(0, place.dtype)).dtype
-            tensors[name] = there[place.first : place.end].view(kind).view(place.shape)
+        for name, span in layout.spans.items():
+            kind = torch.from_numpy(np.empty(0, span.dtype)).dtype
+            tensors[name] = there[span.first : span.end].view(kind).view(span.shape)
         return as_batch(tensors)
 
 

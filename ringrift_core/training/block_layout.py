@@ -14,7 +14,7 @@ ALIGNED_BYTES = 64  # each array begins at a multiple of it
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class ArraySpan:
     """The place of an array in a block."""
 
     dtype: str
@@ -31,7 +31,7 @@ class Place:
 class BlockLayout:
     """The places of all arrays, by name, one after the other."""
 
-    places: Mapping[str, Place]
+    spans: Mapping[str, ArraySpan]
 
     @classmethod
     def of(cls, arrays: Mapping[str, npt.NDArray[Any]]) -> Self:
@@ -41,24 +41,24 @@ class BlockLayout:
     @classmethod
     def from_shapes(cls, shapes: Mapping[str, tuple[str, tuple[int, ...]]]) -> Self:
         """A layout for arrays of these types and shapes."""
-        places, first = {}, 0
+        spans, first = {}, 0
         for name, (dtype, shape) in shapes.items():
-            places[name] = place = Place(dtype, tuple(shape), first)
-            first = -(-place.end // ALIGNED_BYTES) * ALIGNED_BYTES
-        return cls(places)
+            spans[name] = span = ArraySpan(dtype, tuple(shape), first)
+            first = -(-span.end // ALIGNED_BYTES) * ALIGNED_BYTES
+        return cls(spans)
 
     @cached_property
     def size_bytes(self) -> int:
         """The size of the block."""
-        return max((it.end for it in self.places.values()), default=0)
+        return max((it.end for it in self.spans.values()), default=0)
 
     def views(self, block: npt.NDArray[np.uint8]) -> dict[str, npt.NDArray[Any]]:
         """The arrays in a block, sharing its memory."""
-        return {name: block[it.first : it.end].view(it.dtype).reshape(it.shape) for name, it in self.places.items()}
+        return {name: block[it.first : it.end].view(it.dtype).reshape(it.shape) for name, it in self.spans.items()}
 
     def to_json(self) -> bytes:
         """The JSON form."""
-        return json.dumps({name: (it.dtype, it.shape) for name, it in self.places.items()}).encode()
+        return json.dumps({name: (it.dtype, it.shape) for name, it in self.spans.items()}).encode()
 
     @classmethod
     def parse(cls, content: bytes) -> Self:

@@ -50,7 +50,7 @@ PLAYERS = (
 )
 
 
-class Chance:
+class RandomSearcher:
     """Chooses at random, and claims to have searched."""
 
     def __init__(self, seed: int = 1) -> None:
@@ -68,7 +68,7 @@ class Chance:
 @cache
 def recording(game: str) -> Recording:
     """A game to its end, the same in each run."""
-    tape, chance = GameReplay(game), Chance()
+    tape, chance = GameReplay(game), RandomSearcher()
     while len(tape.plies) < PLIES_MAX:
         tape.advance()
         if tape.game.over:
@@ -101,7 +101,7 @@ class Played:
         self._archive = GameArchive(
             Folders("node-004", folder, folder, folder, folder), time.time
         )  # has the saved games
-        self._tables = Tables("node-004", folder, 1 << 30, Chance(), time.time)
+        self._tables = Tables("node-004", folder, 1 << 30, RandomSearcher(), time.time)
         threading.Thread(target=self._tables.run, daemon=True).start()
 
     def answer(

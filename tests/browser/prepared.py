@@ -51,7 +51,7 @@ from p2p.api.answers import (
     NodeUsageRow,
     WhoAmIResponse,
 )  # fmt: skip
-from tests.http_door import FakeDoor
+from tests.http_door import FakeFacade
 from tests.run_history import build_example_curves
 
 HOUR_S, DAY_S = 3600.0, 86400.0
@@ -485,7 +485,7 @@ class Cluster:
 @cache
 def plain_status() -> Status:
     """The status of a node that has just begun."""
-    return FakeDoor().status
+    return FakeFacade().status
 
 
 def name_of(number: int) -> str:

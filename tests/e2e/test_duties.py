@@ -31,7 +31,7 @@ from p2p.exchange.download import FetchError
 from p2p.exchange.shard_reader import ShardReader
 from p2p.node.node_server import NodeServer
 from p2p.node.orchestrator import whole_node
-from p2p.node.screen import NoScreen
+from p2p.node.screen import NullDisplay
 from p2p.serve.champion_folder import ChampionFolder
 from p2p.serve.follower import ChampionUpdater
 from p2p.serve.sources import FollowError, NodeSource
@@ -333,7 +333,7 @@ def test_each_broken_duty_is_reported_and_cleared(tmp_path, monkeypatch, fault):
 
     async def run():
         async with whole_node(settings) as node:
-            server = NodeServer(node, access_of(settings.node, {}), NoScreen(), {})
+            server = NodeServer(node, access_of(settings.node, {}), NullDisplay(), {})
             client = aiohttp.ClientSession(f"http://127.0.0.1:{port}", raise_for_status=True)  # `/health` stays 200
             async with server.serving(settings.node), client as harness.http:
                 harness.node, harness.local = node, node.local

@@ -24,8 +24,8 @@ from p2p.api.routes import ROUTES
 from p2p.net.credentials import Credentials
 from p2p.node.node_server import NodeServer
 from p2p.node.orchestrator import whole_node
-from p2p.node.running import NodeWish, serve
-from p2p.node.screen import NoScreen
+from p2p.node.running import NodeRunOptions, serve
+from p2p.node.screen import NullDisplay
 from p2p.node.stop import Stop
 from tests.e2e.blocked_loop import Watch, watched_calls
 
@@ -55,8 +55,8 @@ async def with_node(folder: Path, use: Callable[[int], Awaitable[None]]) -> None
     """A whole node on this loop; `use` gets its port once it has started."""
     stop = Stop()
     async with whole_node(settings_in(folder)) as node:
-        shell = NodeServer(node, Access(Credentials(), None, frozenset(), None), NoScreen(), {})
-        running = asyncio.create_task(serve(shell, NodeWish(must_listen=True), stop))
+        shell = NodeServer(node, Access(Credentials(), None, frozenset(), None), NullDisplay(), {})
+        running = asyncio.create_task(serve(shell, NodeRunOptions(must_listen=True), stop))
         try:
             async with asyncio.timeout(UP_S):
                 while not shell.board.addresses and not running.done():  # noqa: ASYNC110 - there is no event for it

@@ -10,9 +10,9 @@ import pytest
 
 from config.loading import load
 from config.yaml_file import Plain
-from p2p.membership.whereabouts import Whereabouts
-from p2p.node.running import NodeWish, run_node
-from p2p.node.screen import NoScreen
+from p2p.membership.whereabouts import AddressMonitor
+from p2p.node.running import NodeRunOptions, run_node
+from p2p.node.screen import NullDisplay
 
 ELSEWHERE = "198.51.100.7"
 SOON_S = 90.0
@@ -21,7 +21,7 @@ SOON_S = 90.0
 def test_the_next_record_of_a_node_names_where_it_was_reached(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     records: dict[int, tuple[tuple[str, ...], str]] = {}  # addresses, by session
 
-    async def look(whereabouts: Whereabouts) -> None:
+    async def look(whereabouts: AddressMonitor) -> None:
         own = whereabouts._source.state.members["here"]
         records[own.session] = own.addresses, own.raft_address
         if len(records) == 1:
@@ -31,9 +31,9 @@ def test_the_next_record_of_a_node_names_where_it_was_reached(tmp_path: Path, mo
 
     async def run() -> int:
         async with asyncio.timeout(SOON_S):
-            return await run_node(settings, NodeWish(must_listen=True), NoScreen())
+            return await run_node(settings, NodeRunOptions(must_listen=True), NullDisplay())
 
-    monkeypatch.setattr(Whereabouts, "check", look)
+    monkeypatch.setattr(AddressMonitor, "check", look)
     monkeypatch.setenv("RINGRIFT_ADMIN_TOKEN", "admin-token-of-the-test")
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = int(listener.getsockname()[1])

@@ -51,7 +51,7 @@ VICTIMS = ("loop", "loop", "loop", "child", "child", "both", "frozen")  # frozen
 
 
 @dataclass(frozen=True, slots=True)
-class Wish:
+class KillOptions:
     """What is to be killed and when; empty: drawn."""
 
     instant: str = ""
@@ -163,7 +163,7 @@ class Killer:
 
     # ---- kills ----
 
-    def kill(self, life: LoopProcess, number: int, asked: Wish) -> LoopProcess:
+    def kill(self, life: LoopProcess, number: int, asked: KillOptions) -> LoopProcess:
         """Kill something at an instant; the life that goes on."""
         began, rng = time.monotonic(), self._rng
         instant, victim = asked.instant or str(rng.choice(INSTANTS)), asked.victim or str(rng.choice(VICTIMS))
@@ -320,7 +320,7 @@ def run(asked: argparse.Namespace) -> Line:
         life = killer.born()
         for number in range(1, asked.kills + 1):
             life = killer.kill(
-                life, number, Wish(asked.instant[number % len(asked.instant)], asked.victim, asked.patience)
+                life, number, KillOptions(asked.instant[number % len(asked.instant)], asked.victim, asked.patience)
             )
             if asked.planted and killer.faults:
                 break

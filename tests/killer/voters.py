@@ -96,19 +96,19 @@ class Round:
         folder.mkdir()
         self.group = Group(folder, NODES)
         self.ledger = Ledger()
-        self._chance = chance
+        self._random = chance
         self._served: dict[str, Consensus] = {}
         self._killed = False
 
     async def run(self, writes: int) -> Ledger:
         """Write, kill, compare."""
-        wanted, at_rest = writes + self._chance.randrange(MORE), self._chance.random() < AT_REST_SHARE
+        wanted, at_rest = writes + self._random.randrange(MORE), self._random.random() < AT_REST_SHARE
         async with AsyncExitStack() as stack:
             await self._begin(stack)
             clients = [asyncio.create_task(self._write(name, wanted, at_rest)) for name in NODES * (CLIENTS // 3)]
             while len(self.ledger.acknowledged) < wanted and not all(it.done() for it in clients):  # noqa: ASYNC110 - clients
                 await asyncio.sleep(0.001)
-            await asyncio.sleep(self._chance.uniform(0, LATER_S))
+            await asyncio.sleep(self._random.uniform(0, LATER_S))
             self._kill()
             at = monotonic()
             await asyncio.gather(*clients)
@@ -135,7 +135,7 @@ class Round:
     async def _write(self, node: str, wanted: int, at_rest: bool) -> None:
         """One client: one body after the other, until all is acknowledged or the voters are killed."""
         while not self._killed and not (at_rest and len(self.ledger.acknowledged) >= wanted):
-            body = self._chance.randbytes(self._chance.randint(*BODY_BYTES))
+            body = self._random.randbytes(self._random.randint(*BODY_BYTES))
             try:
                 await self._served[node].propose(body, WRITE_S)
             except (StorageError, TimeoutError) as error:
@@ -156,7 +156,7 @@ class Round:
         """Write once more, since a new leader has to before it knows what was agreed on; wait until all have that."""
         key = digest(GOES_ON)
         try:
-            await self._served[self._chance.choice(NODES)].propose(GOES_ON, AGREE_S)
+            await self._served[self._random.choice(NODES)].propose(GOES_ON, AGREE_S)
             async with asyncio.timeout(AGREE_S):
                 for it in self._served.values():
                     while key not in it.state:

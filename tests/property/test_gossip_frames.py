@@ -37,12 +37,12 @@ from p2p.gossip.member import (
     read_record,
     sign_record,
 )
-from p2p.gossip.neighbours import PLACE_MAX, key_of
+from p2p.gossip.neighbours import POSITION_MAX, key_of
 from tests.property import SCALE
 from tests.unit.gossip.hand import Table
 
 numbers = st.integers(0, NUMBER_MAX)
-digests = st.integers(0, PLACE_MAX)
+digests = st.integers(0, POSITION_MAX)
 names = st.integers(0, 1 << 200).map(hex)
 identities = st.builds(Identity, numbers, numbers)
 rumours = st.builds(

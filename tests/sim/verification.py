@@ -7,7 +7,7 @@ import numpy as np
 
 from managers.deciders.audit_schedule import Audit, AuditResult, AuditSchedule
 from managers.deciders.promotion_controller import Objection
-from managers.promotion.evidence import UNDER_WAY
+from managers.promotion.evidence import VERIFYING
 from managers.promotion.verification_budget import new_budget, search_limit_s
 from managers.state.learners import Learner, NetRecord
 from managers.state.tasks import GauntletOutcome, GauntletTask
@@ -75,7 +75,7 @@ class Verification:
 
     def objection(self, _learner: Learner, net: NetRecord) -> Objection | None:
         """Why a net that has passed cannot be promoted yet."""
-        return UNDER_WAY if net.gauntlet in self._unverified else None
+        return VERIFYING if net.gauntlet in self._unverified else None
 
     def _verify_next_gauntlet(self) -> None:
         sim = self._sim

@@ -27,7 +27,7 @@ from tests.clouds.market import Habits, Host, Market, Rented
 from tests.clouds.provider_server import KEY
 from tests.clouds.runpod_server import RunpodServer
 from tests.clouds.vast_server import VastServer
-from tests.soak.rented_places import LOOPBACK, Places
+from tests.soak.rented_places import LOOPBACK, MachineHosts
 
 PROGRAM = (sys.executable, "-P", "-m", "p2p")
 WATCH_S = 0.3
@@ -41,7 +41,9 @@ class RentedMachines:
 
     program, settings = PROGRAM, FIXED  # of their nodes
 
-    def __init__(self, folder: Path, hosts: Sequence[Host], provider: str = "vast", places: Places = LOOPBACK) -> None:
+    def __init__(
+        self, folder: Path, hosts: Sequence[Host], provider: str = "vast", places: MachineHosts = LOOPBACK
+    ) -> None:
         self.folder = folder
         self.places = places
         self.market = Market(hosts, time.time, PROMPT)

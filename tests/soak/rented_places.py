@@ -21,7 +21,7 @@ ADMIN = {"RINGRIFT_ADMIN_TOKEN": "admin-token-of-the-test"}
 KEYS = ("CONTAINER_API_KEY", "RUNPOD_API_KEY")  # deploy/bootstrap/node.sh renames them
 
 
-class Places(Protocol):
+class MachineHosts(Protocol):
     """Where the nodes run."""
 
     provider_address: str

@@ -16,7 +16,7 @@ from managers.report.status import JobActivity, StatusInputs, status_of
 from managers.report.status_records import Status
 from managers.state.commands import HaltAll
 from managers.state.ports import Usage
-from p2p.cli.loop_screen import WAITING_MAX, JsonScreen, LiveScreen, PlainScreen, ScreenWriter
+from p2p.cli.loop_screen import WAITING_MAX, BackgroundWriter, JsonLinesDisplay, LiveDisplay, PlainTextDisplay
 from p2p.cli.loop_view import LOOP, view_of
 from tests.commanded import GAME, Commanded, alone, digest
 
@@ -110,8 +110,8 @@ def outcome(text: str, weight: str = "outcome") -> OutcomeLine:
 
 def test_plain_lines_leave_out_steps_and_repeat_nothing():
     out = io.StringIO()
-    with ScreenWriter() as writer:
-        screen = PlainScreen(writer, out, LOOP)
+    with BackgroundWriter() as writer:
+        screen = PlainTextDisplay(writer, out, LOOP)
         screen.show_outcome(outcome("a step", "step"))
         screen.show_outcome(outcome("a new champion"))
         for uptime_s in (0.0, 30.0, 61.0):
@@ -123,8 +123,8 @@ def test_plain_lines_leave_out_steps_and_repeat_nothing():
 
 def test_json_lines_hold_everything_that_happened():
     out = io.StringIO()
-    with ScreenWriter() as writer:
-        screen = JsonScreen(writer, out, lambda: 11.0)
+    with BackgroundWriter() as writer:
+        screen = JsonLinesDisplay(writer, out, lambda: 11.0)
         screen.show_outcome(outcome("a step", "step"))
         screen.show_message("a port is taken")
         screen.show(status(learning()))
@@ -138,7 +138,7 @@ def test_json_lines_hold_everything_that_happened():
 def test_the_last_live_picture_stays():
     out = io.StringIO()
     console = Console(file=out, width=120, force_terminal=True, color_system=None)
-    with ScreenWriter() as writer, LiveScreen(writer, console, LOOP.view) as screen:
+    with BackgroundWriter() as writer, LiveDisplay(writer, console, LOOP.view) as screen:
         screen.show(status(learning()))
     assert "won against" in out.getvalue()
 
@@ -157,8 +157,8 @@ class Blocked(io.StringIO):
 
 def test_nobody_waits_for_a_reader_who_does_not_read():
     out = Blocked()
-    with ScreenWriter() as writer:
-        screen = PlainScreen(writer, out, LOOP)
+    with BackgroundWriter() as writer:
+        screen = PlainTextDisplay(writer, out, LOOP)
         for number in range(10 * WAITING_MAX):
             screen.show_message(str(number))
         out.go.set()
@@ -174,7 +174,7 @@ class Gone(io.StringIO):
 
 def test_the_loop_goes_on_when_its_reader_has_gone(monkeypatch):
     monkeypatch.setattr("p2p.cli.loop_screen.silence", lambda _out: None)
-    with ScreenWriter() as writer:
-        screen = PlainScreen(writer, Gone(), LOOP)
+    with BackgroundWriter() as writer:
+        screen = PlainTextDisplay(writer, Gone(), LOOP)
         screen.show_message("one")
         screen.show_message("two")

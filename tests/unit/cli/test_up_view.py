@@ -15,8 +15,8 @@ from managers.events.outcomes import OutcomeLine, outcomes_of
 from managers.report.status import StatusInputs, status_of
 from managers.report.status_records import Distribution, JobStatusRow, Status, Step
 from managers.state.commands import Join
-from p2p.cli.loop_screen import PlainScreen, ScreenWriter
-from p2p.cli.up_screen import JsonClusterScreen
+from p2p.cli.loop_screen import BackgroundWriter, PlainTextDisplay
+from p2p.cli.up_screen import JsonClusterDisplay
 from p2p.cli.up_view import CLUSTER, view_of
 from p2p.local_cluster.cluster_view import LocalClusterView, NewOutcomes, NodeView, missing_champions
 from p2p.local_cluster.plan import plan_of
@@ -125,8 +125,8 @@ def test_plain_lines_tell_each_outcome_once_whoever_leads():
 
     first, second = said("node-1", recent=(told("one"),)), said("node-2", recent=(told("one"), told("two")))
     out, news = io.StringIO(), NewOutcomes()
-    with ScreenWriter() as writer:
-        screen = PlainScreen(writer, out, CLUSTER)
+    with BackgroundWriter() as writer:
+        screen = PlainTextDisplay(writer, out, CLUSTER)
         for found in (sight(first, None, None), sight(None, None, None), sight(None, second, None)):
             for outcome in news.of(found.leading):
                 screen.show_outcome(outcome)
@@ -155,8 +155,8 @@ def test_a_job_that_is_queued_again_after_a_restart_is_no_alarm():
 
 def test_plain_lines_report_progress_in_fifths():
     out, status = io.StringIO(), said("node-1")
-    with ScreenWriter() as writer:
-        screen = PlainScreen(writer, out, CLUSTER)
+    with BackgroundWriter() as writer:
+        screen = PlainTextDisplay(writer, out, CLUSTER)
         for count in range(100):
             step = Step(number=0, share=count / 100, text=f"{count} new games")
             game = status.games[0].model_copy(update={"step": step, "games_per_h": 1000 + count})
@@ -170,8 +170,8 @@ def test_plain_lines_report_progress_in_fifths():
 def test_json_lines_hold_the_cluster_when_it_has_changed():
     out = io.StringIO()
     everybody = sight(*(said(plan.name) for plan in PLANS))
-    with ScreenWriter() as writer:
-        screen = JsonClusterScreen(writer, out, lambda: 9.0)
+    with BackgroundWriter() as writer:
+        screen = JsonClusterDisplay(writer, out, lambda: 9.0)
         screen.show_message("begins")
         for found in (everybody, everybody, sight(None, None, None)):
             screen.show(found)

@@ -26,7 +26,7 @@ from p2p.node.node_server import NodeServer
 from tests.commanded import Commanded
 from tests.http_door import Client
 from tests.node_parts import resting_node
-from tests.unit.p2p.node.test_node import FakeScreen
+from tests.unit.p2p.node.test_node import FakeDisplay
 
 CLUSTER = "c" * 32
 FAR = {"X-Forwarded-For": "203.0.113.9"}  # as one from outside, who has to show something
@@ -46,7 +46,7 @@ async def node(folder: Path, *bodies: CommandPayload) -> AsyncIterator[Client]:
     async with resting_node(settings) as found:
         for body in (*BEGINNING, *bodies):
             assert (await found.pipeline.node.proposer("test").propose(body)).accepted
-        shell = NodeServer(found, access_of(settings.node, {}), FakeScreen(), {})
+        shell = NodeServer(found, access_of(settings.node, {}), FakeDisplay(), {})
         try:
             gate = shell.gate()
             app = node_app(shell.handlers(gate, RequestMetrics({})), gate, RequestMetrics({}))

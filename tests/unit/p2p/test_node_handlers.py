@@ -25,7 +25,7 @@ from p2p.node.running import sources_of
 from tests.commanded import selfplay
 from tests.lone_node import lone_pipeline
 from tests.node_parts import resting_node
-from tests.unit.p2p.node.test_node import FakeScreen
+from tests.unit.p2p.node.test_node import FakeDisplay
 
 
 def test_every_route_has_a_handler_and_every_handler_a_route(tmp_path: Path):
@@ -33,7 +33,7 @@ def test_every_route_has_a_handler_and_every_handler_a_route(tmp_path: Path):
         settings = Settings(node=NodeSettings(data_dir=tmp_path))
         async with resting_node(settings) as found:
             access = access_of(settings.node, {})
-            node = NodeServer(found, access, FakeScreen(), {})
+            node = NodeServer(found, access, FakeDisplay(), {})
             try:
                 gate = access.gate(time.monotonic, time.monotonic)
                 handlers = node.handlers(gate, RequestMetrics({}))

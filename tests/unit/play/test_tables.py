@@ -8,7 +8,7 @@ from ringrift_core.play.records import SeatInfo
 from ringrift_core.play.shelf import Folders, GameArchive
 from ringrift_core.play.tables import PERSON, ConflictError, Seated, Tables
 from ringrift_core.play.tape import GameReplay, turn_along
-from tests.browser.played import Chance
+from tests.browser.played import RandomSearcher
 
 SEATS = [Seated("random", SeatInfo(name="random", sha256="e" * 64)), Seated(PERSON, SeatInfo(name=PERSON))]
 
@@ -20,12 +20,14 @@ def test_who_plays_on_from_a_recorded_game_gets_the_seat_that_was_chosen(tmp_pat
     while "SW" not in (legal := tape.game.legal_plies()):
         tape.play(legal[0])
     tape.play("SW" if swaps else legal[0])
-    found = Tables("n1", tmp_path, 1, Chance(), lambda: 0.0).begin("hex8_2p", SEATS, [it.text for it in tape.plies], "")
+    found = Tables("n1", tmp_path, 1, RandomSearcher(), lambda: 0.0).begin(
+        "hex8_2p", SEATS, [it.text for it in tape.plies], ""
+    )
     assert [it.name for it in found.seats] == ["random", PERSON]
 
 
 def two_people(folder: Path, game: str = "hex8_2p") -> tuple[Tables, str]:
-    tables = Tables("n1", folder, 1 << 20, Chance(), lambda: 0.0)
+    tables = Tables("n1", folder, 1 << 20, RandomSearcher(), lambda: 0.0)
     return tables, tables.begin(game, SEATS[1:] * int(game[-2]), [], "").id
 
 

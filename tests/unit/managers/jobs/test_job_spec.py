@@ -18,7 +18,7 @@ from managers.state.tasks import (
     TrainingTask,
 )
 from ringrift_core.jobs import spec as specs
-from ringrift_core.jobs.gauntlet import PLACES
+from ringrift_core.jobs.gauntlet import RELOCATABLE_FIELDS
 from ringrift_core.jobs.spec import (
     JOBS,
     CanarySpec,
@@ -148,7 +148,7 @@ def test_a_part_is_of_the_same_gauntlet_wherever_it_is_played():
     made, whole = spec(TASKS[-1]), spec(TASKS[3])
     assert isinstance(made, PartSpec)
     assert isinstance(whole, GauntletSpec)
-    places = PLACES - {"device"}
+    places = RELOCATABLE_FIELDS - {"device"}
     assert made.gauntlet.model_dump(exclude=places) == whole.model_dump(exclude=places)
     assert (made.row, made.first, made.last, made.out) == (2, 25, 57, FOLDER.parts(GAME))
     assert whole.parts == FOLDER.offered_parts("gauntlet-1")

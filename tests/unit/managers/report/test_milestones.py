@@ -7,7 +7,7 @@ from managers.cluster.game_rate import IDLE_S, PARTS, SHARD_S, WINDOW_S, GameRat
 from managers.jobs.job_progress import JobGauge, RunTime, progress_text
 from managers.report.estimate import UNKNOWN, Estimate
 from managers.report.first_guess import FirstGuess
-from managers.report.milestones import VERDICTS_LEAST, GamesRate, Outlook, chance_of, milestones_of, span
+from managers.report.milestones import VERDICTS_LEAST, GamesRate, Outlook, milestones_of, pass_probability, span
 from managers.state.commands import HaltAll, Join
 from tests.commanded import GAME, Commanded, alone, digest
 
@@ -110,9 +110,9 @@ def test_a_job_that_runs_is_compared_with_those_that_took_longer_than_it_has():
 
 def test_the_chance_of_a_verdict_is_that_of_the_latest_candidates():
     loop = taught(*[50.0] * (VERDICTS_LEAST - 1))
-    assert chance_of(loop.state.learner(GAME)) is None, "too few"
+    assert pass_probability(loop.state.learner(GAME)) is None, "too few"
     loop.train_and_gate(digest(8), "passed", elo=1400)
-    assert chance_of(loop.state.learner(GAME)) == pytest.approx(2 / 7)
+    assert pass_probability(loop.state.learner(GAME)) == pytest.approx(2 / 7)
     found = milestones_of(Outlook(loop.state, loop.now), GAME, 100, GamesRate())
     assert [it.chance for it in found] == [None, None, pytest.approx(2 / 7)]
 

@@ -9,7 +9,7 @@ from managers.cluster.versions import PRESENT
 from managers.deciders.decision import waiting
 from managers.report.advice import build_advice_rows, slow_machines
 from managers.report.cluster_rows import node_rows
-from managers.report.node_causes import Place, explained, gpu_names
+from managers.report.node_causes import SlowdownInputs, explained, gpu_names
 from managers.report.status_records import NodeRow
 from managers.runtime.condition import Condition
 from managers.state.commands import Assign, Drain, Enqueue, HaltAll, Join, Start
@@ -53,7 +53,7 @@ class Fleet:
         }
         outputs = {node: NodeOutput(rate) for node, rate in self.rates.items()}
         seen = Seen(reports=reports, outputs=outputs, **self.seen)  # type: ignore[arg-type]
-        place = Place(state, seen, self.loop.now + LATER_S, self.waits)
+        place = SlowdownInputs(state, seen, self.loop.now + LATER_S, self.waits)
         found = explained(node_rows(state, "here", self.silent, PRESENT, seen), place)
         return {row.node_id: row for row in found}
 

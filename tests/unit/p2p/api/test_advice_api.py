@@ -14,7 +14,7 @@ from p2p.api import advice_api
 from p2p.api.advice_api import advice_handlers, merged
 from p2p.net.errors import Handler, RequestError
 from p2p.net.json_answer import raw_json_response
-from tests.http_door import Client, FakeDoor, answering, run_with_client
+from tests.http_door import Client, FakeFacade, answering, run_with_client
 from tests.prepared_status import board, status
 from tests.unit.managers.deciders.test_child_jobs import SharedRun
 
@@ -44,7 +44,7 @@ def down(node: str) -> Status:
 
 def asked(by_leader: Callable[[Handler], Handler]) -> object:
     """What a node answers."""
-    door, found = FakeDoor(), []
+    door, found = FakeFacade(), []
 
     async def machines() -> tuple[NodeRow, ...]:
         return ()
@@ -60,7 +60,7 @@ def asked(by_leader: Callable[[Handler], Handler]) -> object:
 
 def test_the_headline_and_the_advice_are_those_of_the_status():
     found = Advice.model_validate(asked(lambda own: own))
-    assert found == advice(FakeDoor().status)
+    assert found == advice(FakeFacade().status)
     assert found.headline.text == "No champion yet for hex8_2p. 0 of 8,000 new games."
 
 
@@ -88,7 +88,7 @@ def test_a_node_without_a_leader_says_what_it_knows(
     handler: Callable[[web.Request], Awaitable[web.StreamResponse]], monkeypatch: pytest.MonkeyPatch
 ):
     monkeypatch.setattr(advice_api, "LEADER_S", 0.2)
-    assert Advice.model_validate(asked(lambda _own: handler)) == advice(FakeDoor().status)
+    assert Advice.model_validate(asked(lambda _own: handler)) == advice(FakeFacade().status)
 
 
 def test_missing_helpers_are_reported_once_even_if_the_leader_is_too_old_to_know():

@@ -12,7 +12,7 @@ from managers.state.commands import Drain, Fail, HaltAll, Join
 from p2p.api.cluster_api import ResultCache
 from ringrift_core.registry.admission import admit
 from tests.commanded import GAME, KEY, NODE, alone, digest, rollback
-from tests.http_door import SETTINGS, Client, FakeDoor, answering, run_with_client
+from tests.http_door import SETTINGS, Client, FakeFacade, answering, run_with_client
 from tests.unit.registry.nets import NOW, family
 
 
@@ -35,7 +35,7 @@ def test_jobs_are_listed_those_that_run_first_and_chosen_by_what_they_are():
         assert await ids("kind=gauntlet") == ([ended[0]], 1)
         assert await ids("game=square8_2p") == ([], 0)
 
-    run_with_client(answering(FakeDoor(loop)), use)
+    run_with_client(answering(FakeFacade(loop)), use)
 
 
 @pytest.mark.parametrize("query", ["status=gone", "kind=chess", "game=hex9_2p", "limit=no", "limit=-1"])
@@ -45,7 +45,7 @@ def test_a_wrong_choice_of_jobs_says_what_to_write(query: str):
         assert answer.status == 400
         assert (await answer.json())["error"]["message"]
 
-    run_with_client(answering(FakeDoor()), use)
+    run_with_client(answering(FakeFacade()), use)
 
 
 def test_a_job_tells_its_spec_its_history_and_why_it_waits():
@@ -54,7 +54,7 @@ def test_a_job_tells_its_spec_its_history_and_why_it_waits():
     fence = loop.state.jobs.active[job].fence
     before = loop.state
     result = loop.do(Fail(job=job, fence=fence, reason="killed", retry_after_s=30))
-    door = FakeDoor(loop)
+    door = FakeFacade(loop)
     door.journal = EventJournal()
     for event in events_of(before, loop.state, result):
         door.journal.append(event)
@@ -75,7 +75,7 @@ def test_nodes_are_told_with_who_is_silent_or_drains():
     loop = alone()
     loop.do(Join(node="other", session=3, cores=8, gpus=2, memory_bytes=5, public_key="A" * 43))
     loop.do(Drain(node="other", draining=True))
-    door = FakeDoor(loop)
+    door = FakeFacade(loop)
     door.silent = {"other": "silent for 100 s"}
 
     async def use(client: Client) -> None:
@@ -95,7 +95,7 @@ def test_nets_are_listed_with_their_roles_and_found_by_their_first_digits(tmp_pa
     for number in (1, 2, 3):
         loop.crowned(digest(number), elo=1400)
     loop.do(rollback(expected=digest(3), to=digest(2)))
-    door = FakeDoor(loop, tmp_path / "models")
+    door = FakeFacade(loop, tmp_path / "models")
     admit(tmp_path / "models", nets[0].path, KEY, NOW)
 
     async def use(client: Client) -> None:
@@ -135,7 +135,7 @@ def test_ratings_are_told_best_first_with_the_games_that_are_remembered():
         assert (await (await client.get("/elo?game=square8_2p")).json())["games"] == {"square8_2p": []}
         assert (await client.get("/elo?game=chess")).status == 400
 
-    run_with_client(answering(FakeDoor(loop)), use)
+    run_with_client(answering(FakeFacade(loop)), use)
 
 
 def test_settings_are_told_with_who_said_them():
@@ -146,7 +146,7 @@ def test_settings_are_told_with_who_said_them():
         assert found["provenance"] == {"games": "command line"}
         assert {path.partition(".")[0] for path in catalog()} == found["settings"].keys()
 
-    run_with_client(answering(FakeDoor()), use)
+    run_with_client(answering(FakeFacade()), use)
 
 
 def test_a_list_is_made_once_a_second():
@@ -174,4 +174,4 @@ def test_a_halt_is_why_a_job_waits():
     async def use(client: Client) -> None:
         assert (await (await client.get(f"/jobs/{job}")).json())["why"] == "halted by admin: the fan is loud"
 
-    run_with_client(answering(FakeDoor(loop)), use)
+    run_with_client(answering(FakeFacade(loop)), use)

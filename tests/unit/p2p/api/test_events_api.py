@@ -16,14 +16,14 @@ from p2p.net.connection_places import ConnectionLimits
 from p2p.net.credentials import Credentials, Token
 from p2p.net.view_token import make_view_token
 from tests.commanded import NODE, Commanded
-from tests.http_door import Client, FakeDoor, answering, run_with_client
+from tests.http_door import Client, FakeFacade, answering, run_with_client
 from tests.unit.managers.events.test_event_journal import read_back
 
 STREAM = {"Accept": "text/event-stream"}
 
 
-def with_events(journal: EventJournal | None = None) -> FakeDoor:
-    door = FakeDoor()
+def with_events(journal: EventJournal | None = None) -> FakeFacade:
+    door = FakeFacade()
     for _ in range(2):
         door.loop.do(HaltAll(by="admin", reason="a test"))
         door.loop.do(ResumeAll(by="admin"))

@@ -14,7 +14,7 @@ from managers.state.tasks import TrainingOutcome
 from p2p.api import logs_api
 from p2p.net.node_calls import CallRefused
 from tests.commanded import NODE, Commanded, alone, digest
-from tests.http_door import Client, FakeDoor, answering, run_with_client
+from tests.http_door import Client, FakeFacade, answering, run_with_client
 
 STREAM = {"Accept": "text/event-stream"}
 
@@ -28,7 +28,7 @@ def run_on(loop: Commanded, node: str, job: str) -> int:
     return fence
 
 
-def log_of(door: FakeDoor, job: str) -> JobLog:
+def log_of(door: FakeFacade, job: str) -> JobLog:
     return JobLog(door.folder.job_logs / f"{job}.log", 1 << 20)
 
 
@@ -45,7 +45,7 @@ def test_the_log_of_a_job_here_is_read_page_by_page_and_ends_with_the_job(tmp_pa
     loop = alone()
     job = loop.queued_training()
     fence = loop.running(job)
-    door = FakeDoor(loop, folder=tmp_path)
+    door = FakeFacade(loop, folder=tmp_path)
     door.running.add(job)
     log_of(door, job).write(b"one\ntwo\nhalf")
 
@@ -67,7 +67,10 @@ def test_the_log_of_a_job_elsewhere_comes_from_its_node():
     loop = alone()
     job = loop.queued_training()
     run_on(loop, "b", job)
-    door, page = FakeDoor(loop), {"lines": ["x"], "next": 2, "ended": False, "node": "b", "mood": "of a newer version"}
+    door, page = (
+        FakeFacade(loop),
+        {"lines": ["x"], "next": 2, "ended": False, "node": "b", "mood": "of a newer version"},
+    )
     door.elsewhere["b", f"/jobs/{job}/log?from=7"] = page
 
     async def use(client: Client) -> None:
@@ -86,7 +89,7 @@ def test_the_log_of_a_job_elsewhere_comes_from_its_node():
 
 def test_a_job_that_went_back_to_the_queue_has_its_log_where_it_ran_last():
     loop = alone()
-    door = FakeDoor(loop)
+    door = FakeFacade(loop)
     door.journal = EventJournal()
     job = loop.queued_training()
 
@@ -114,7 +117,7 @@ def test_a_log_is_followed_until_the_job_ends_also_when_it_moves(tmp_path: Path,
     loop = alone()
     job = loop.queued_training()
     fence = loop.running(job)
-    door = FakeDoor(loop, folder=tmp_path)
+    door = FakeFacade(loop, folder=tmp_path)
     door.running.add(job)
     log_of(door, job).write(b"one\n")
 
@@ -150,7 +153,7 @@ def test_the_curve_of_a_training_is_thinned_out_and_ends_with_its_validation(tmp
     loop = alone()
     job = loop.queued_training()
     fence = loop.running(job)
-    door = FakeDoor(loop, folder=tmp_path)
+    door = FakeFacade(loop, folder=tmp_path)
     door.work = {job: JobActivity(report={"steps": 90})}
 
     async def use(client: Client) -> None:
@@ -201,4 +204,4 @@ def test_a_cancelled_job_says_what_is_kept_and_what_comes_next():
         assert (await client.post("/admin/jobs/nothing/cancel", json={})).status == 404
         assert (await client.post(path, json={"why": "x"})).status == 400
 
-    run_with_client(answering(FakeDoor(loop)), use)
+    run_with_client(answering(FakeFacade(loop)), use)

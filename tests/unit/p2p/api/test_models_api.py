@@ -6,7 +6,7 @@ from managers.state.jobs import Jobs
 from ringrift_core.evaluation.gauntlet_result import write_gauntlet
 from ringrift_core.registry.admission import admit
 from tests.commanded import GAME, HEURISTIC, KEY, NETS, alone, digest, rollback
-from tests.http_door import Client, FakeDoor, answering, run_with_client
+from tests.http_door import Client, FakeFacade, answering, run_with_client
 from tests.unit.managers.verdicts import WEAK, Gated
 from tests.unit.registry.nets import NOW, family
 
@@ -30,7 +30,7 @@ def test_reigns_follow_each_other_and_the_last_one_is_open():
         assert one["reigns"] == [{"from": first, "until": second}, {"from": third, "until": None}]
         assert (await read(client, f"/models/{digest(2)}"))["reigns"] == [{"from": second, "until": third}]
 
-    run_with_client(answering(FakeDoor(loop)), use)
+    run_with_client(answering(FakeFacade(loop)), use)
 
 
 def test_the_gate_of_every_judged_net_has_the_line_to_be_exceeded():
@@ -52,7 +52,7 @@ def test_the_gate_of_every_judged_net_has_the_line_to_be_exceeded():
         error = await read(client, f"/models/{digest(3)}/gate", 404)
         assert "its gauntlet has not finished yet" in str(error)
 
-    run_with_client(answering(FakeDoor(loop)), use)
+    run_with_client(answering(FakeFacade(loop)), use)
 
 
 def test_a_gauntlet_that_the_state_has_forgotten_is_read_from_a_file_here_or_elsewhere(tmp_path: Path):
@@ -64,7 +64,7 @@ def test_a_gauntlet_that_the_state_has_forgotten_is_read_from_a_file_here_or_els
     forgetful = {"jobs": Jobs(), "learners": {GAME: learner.model_copy(update={"nets": {net.sha256: net}})}}
     path, loop = f"/models/{NETS[0]}/gate", alone()
     loop.state = world.state
-    here, empty = FakeDoor(loop, folder=tmp_path), FakeDoor(loop)
+    here, empty = FakeFacade(loop, folder=tmp_path), FakeFacade(loop)
     reports = list[dict[str, object]]()
 
     async def use(client: Client) -> None:
@@ -93,7 +93,7 @@ def test_a_lineage_goes_through_checkpoints_here_and_elsewhere_and_through_the_s
     nets = family(tmp_path / "nets", 3)
     loop = alone()
     loop.crowned(digest(1), elo=1400)
-    door = FakeDoor(loop, tmp_path / "models")
+    door = FakeFacade(loop, tmp_path / "models")
     admit(tmp_path / "models", nets[2].path, KEY, NOW)
 
     async def use(client: Client) -> None:

@@ -14,18 +14,18 @@ from managers.state.members import LEADER
 from p2p.api.nodes_api import NodeTable, seen_by
 from p2p.net.node_calls import CallRefused
 from tests.commanded import NODE, alone
-from tests.http_door import Client, FakeDoor, answering, run_with_client
+from tests.http_door import Client, FakeFacade, answering, run_with_client
 
 HOT = MachineReport(lacks=(MachineCondition(kind="heat", text="91 °C", value=91),))
 
 
-def door_of(*nodes: str, leader: str = "") -> FakeDoor:
+def door_of(*nodes: str, leader: str = "") -> FakeFacade:
     loop = alone()
     for node in nodes:
         loop.do(Join(node=node, session=1, cores=4))
     if leader:
         loop.do(TakeRole(role=LEADER, node=leader, session=1, lease_s=60.0))
-    door = FakeDoor(loop)
+    door = FakeFacade(loop)
     hot = NodeReport(session=1, versions=PRESENT, machine=HOT)
     door.seen = Seen({"c": hot, "a": hot}, outputs={"a": NodeOutput(30.0), "b": NodeOutput(70.0)})
     return door

@@ -14,11 +14,11 @@ from p2p.api.routes import BODY_BYTES_MAX
 from p2p.net.errors import RequestError
 from ringrift_core.errors import RulesError, StorageError
 from tests.commanded import NODE, alone
-from tests.http_door import Client, FakeDoor, answering, run_with_client
+from tests.http_door import Client, FakeFacade, answering, run_with_client
 
 
 def test_health_status_and_metrics_are_served():
-    door = FakeDoor()
+    door = FakeFacade()
 
     async def use(client: Client) -> None:
         health = await client.get("/health")
@@ -43,7 +43,7 @@ def test_health_status_and_metrics_are_served():
 
 @pytest.mark.parametrize(("status", "code"), [("ok", 200), ("halted", 200), ("failing", 503)])
 def test_only_a_node_that_fails_is_unavailable(status: str, code: int):
-    door = FakeDoor()
+    door = FakeFacade()
     door.is_well = Health.model_validate({"status": status, "reasons": ("the disk is full",)})
 
     async def use(client: Client) -> None:
@@ -58,7 +58,7 @@ def test_more_peers_than_a_status_shows_are_shown_when_all_are_asked_for():
     loop = alone()
     for number in range(PEERS_MAX + 5):
         loop.do(Join(node=f"other-{number}", session=1, cores=2))
-    door = FakeDoor(loop)
+    door = FakeFacade(loop)
 
     async def use(client: Client) -> None:
         some, full = [await (await client.get(path)).json() for path in ("/status", "/status?peers=full")]
@@ -74,7 +74,7 @@ def test_a_silent_peer_is_shown_as_silent_also_where_a_status_has_no_room_for_it
     loop = alone()
     for number in range(PEERS_MAX + 5):
         loop.do(Join(node=f"other-{number}", session=1, cores=2))
-    door = FakeDoor(loop)
+    door = FakeFacade(loop)
     door.silent = {f"other-{PEERS_MAX + 2}": "for 100 s", "other-1": "for 90 s"}
 
     async def use(client: Client) -> None:
@@ -93,13 +93,13 @@ def test_the_further_ports_answer_those_who_look_after_the_node_and_nothing_else
             assert (answer.status, (await answer.json())["error"]["code"]) == (404, "not_found")
         assert (await client.post("/admin/halt")).status == 404
 
-    door = FakeDoor()
+    door = FakeFacade()
     run_with_client(answering(door), use, aliased=True)
     assert door.actions == []
 
 
 def test_a_name_of_another_site_that_leads_here_is_refused_and_counted():
-    found = answering(FakeDoor())
+    found = answering(FakeFacade())
 
     async def use(client: Client) -> None:
         answer = await client.get("/status", headers={"Host": "evil.example"})
@@ -112,7 +112,7 @@ def test_a_name_of_another_site_that_leads_here_is_refused_and_counted():
 
 
 def test_what_nobody_has_is_counted_under_one_name():
-    found = answering(FakeDoor())
+    found = answering(FakeFacade())
 
     async def use(client: Client) -> None:
         for number in range(5):
@@ -124,7 +124,7 @@ def test_what_nobody_has_is_counted_under_one_name():
 
 
 def test_a_halt_is_handed_on_with_its_reason_and_repeated_without_harm():
-    door = FakeDoor()
+    door = FakeFacade()
 
     async def use(client: Client) -> None:
         first = await client.post("/admin/halt", json={"reason": "the fan is loud"})
@@ -142,7 +142,7 @@ def test_a_halt_is_handed_on_with_its_reason_and_repeated_without_harm():
 
 
 def test_a_daemon_is_shown_stopped_started_and_restarted():
-    door = FakeDoor()
+    door = FakeFacade()
 
     async def use(client: Client) -> None:
         shown = await (await client.get("/admin/daemons")).json()
@@ -158,7 +158,7 @@ def test_a_daemon_is_shown_stopped_started_and_restarted():
 
 @pytest.mark.parametrize("path", ["/admin/daemons/NOBODY/stop", "/admin/daemons/JOB_REAPER/paint"])
 def test_a_daemon_or_an_order_that_there_is_not_is_not_found(path: str):
-    door = FakeDoor()
+    door = FakeFacade()
 
     async def use(client: Client) -> None:
         answer = await client.post(path)
@@ -183,7 +183,7 @@ HOSTILE: list[tuple[bytes, int]] = [
 
 @pytest.mark.parametrize(("body", "status"), HOSTILE, ids=[str(number) for number in range(len(HOSTILE))])
 def test_a_body_that_is_none_is_refused_and_orders_nothing(body: bytes, status: int):
-    door = FakeDoor()
+    door = FakeFacade()
 
     async def use(client: Client) -> None:
         answer = await client.post("/admin/halt", data=body)
@@ -201,7 +201,7 @@ def test_an_order_that_cannot_be_written_in_time_says_so():
         answer = await client.post("/admin/resume")
         assert (answer.status, (await answer.json())["error"]["message"]) == (503, "no answer in time")
 
-    run_with_client(answering(FakeDoor()), use)
+    run_with_client(answering(FakeFacade()), use)
 
 
 @pytest.mark.parametrize(
@@ -221,7 +221,7 @@ def test_whatever_a_handler_raises_is_an_answer(error: Exception, status: int, m
         answer = await client.post("/admin/promote")
         assert (answer.status, (await answer.json())["error"]["message"]) == (status, message)
 
-    run_with_client(answering(FakeDoor(), {"POST /admin/promote": fail}), use)
+    run_with_client(answering(FakeFacade(), {"POST /admin/promote": fail}), use)
 
 
 def test_the_table_is_told_as_openapi():
@@ -232,4 +232,4 @@ def test_the_table_is_told_as_openapi():
         refs = {part.split('"')[0] for part in json.dumps(found).split("#/components/schemas/")[1:]}
         assert refs <= found["components"]["schemas"].keys()
 
-    run_with_client(answering(FakeDoor()), use)
+    run_with_client(answering(FakeFacade()), use)

@@ -21,13 +21,13 @@ from p2p.node.running import running_node
 from ringrift_core.errors import RulesError
 from ringrift_core.registry import RollbackThresholds
 from tests.commanded import NODE
-from tests.http_door import FakeDoor, answering
+from tests.http_door import FakeFacade, answering
 
 
-def inside(test: Callable[[FakeDoor], Awaitable[None]], folder: Path) -> None:
+def inside(test: Callable[[FakeFacade], Awaitable[None]], folder: Path) -> None:
     """Run a coroutine function beside a node that listens on its socket."""
     node: Any = SimpleNamespace(router=object(), node=SimpleNamespace(folder=SimpleNamespace(root=folder)))
-    door = FakeDoor()
+    door = FakeFacade()
 
     async def main() -> None:
         settings = NodeSettings(data_dir=folder, port=0, metrics_port=0, health_port=0)
@@ -57,7 +57,7 @@ def test_a_node_that_has_ended_is_not_spoken_to():
 
 
 def test_coroutines_ask_the_node_from_whatever_loop(tmp_path: Path):
-    async def test(door: FakeDoor) -> None:
+    async def test(door: FakeFacade) -> None:
         daemons = get_daemon_manager()
         await daemons.stop("JOB_REAPER")
         await asyncio.to_thread(asyncio.run, daemons.start("JOB_REAPER"))
@@ -91,7 +91,7 @@ def test_what_waits_is_refused_on_the_thread_of_the_node_and_works_from_others(t
     async def elsewhere() -> dict[str, object]:
         return p2p.client.status()  # in another thread, whose own loop it may block
 
-    async def test(_door: FakeDoor) -> None:
+    async def test(_door: FakeFacade) -> None:
         for call in (
             p2p.client.status,
             RollbackManager().get_rollback_history,

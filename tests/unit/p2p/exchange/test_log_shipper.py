@@ -15,7 +15,7 @@ from managers.state.commands import Fail
 from p2p.exchange.log_shipper import FAILED_BYTES, TICK_S, LogShipper, rank_holders
 from p2p.net.node_calls import CallRefused
 from tests.commanded import NODE, alone, selfplay
-from tests.http_door import FakeDoor, answering
+from tests.http_door import FakeFacade, answering
 from tests.mesh_nodes import Mesh
 
 GUEST, STRANGER = "guest.a0000001", "guest.a0000002"
@@ -32,7 +32,7 @@ class Scene:
         name = self.loop.queued(selfplay())
         self.loop.running(name, GUEST)
         self.job = self.loop.job(name)
-        self.owner, self.guest = (FakeDoor(self.loop, folder=folder / node) for node in (NODE, GUEST))
+        self.owner, self.guest = (FakeFacade(self.loop, folder=folder / node) for node in (NODE, GUEST))
         self.guest.name = GUEST
         self.guest.jobs.running = {name: SimpleNamespace(job=self.job, child=True, ended=False)}
         self.log = JobLog(self.guest.folder.job_logs / f"{name}.log", 1 << 20)

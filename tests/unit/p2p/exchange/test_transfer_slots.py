@@ -55,17 +55,17 @@ def test_shards_give_way_to_a_net_but_never_stand_still():
 
         async def waited(kind: Kind) -> float:
             began = time()
-            await slots.give_way(kind)
+            await slots.yield_to_urgent(kind)
             return time() - began
 
         async with slots.take("shard"):
             assert await waited("shard") == 0
             async with slots.take("net"):
                 assert await waited("net") == 0
-                assert await waited("shard") == module.GIVES_WAY_S
+                assert await waited("shard") == module.YIELD_S
                 late = asyncio.create_task(waited("shard"))
-                await asyncio.sleep(module.GIVES_WAY_S / 5)
-            assert await late == pytest.approx(module.GIVES_WAY_S / 5)
+                await asyncio.sleep(module.YIELD_S / 5)
+            assert await late == pytest.approx(module.YIELD_S / 5)
             assert await waited("shard") == 0
 
     run_virtual(run())

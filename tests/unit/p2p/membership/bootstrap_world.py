@@ -57,7 +57,7 @@ class World:
             peers=tuple(f"{peer}:1" for peer in self.lists[name]),
             expect=self.expect[name],
             new_id=self.rng.bytes(16).hex(),
-            chance=float(self.rng.random()),
+            jitter=float(self.rng.random()),
         )
         self.lives[name] = Bootstrap(wish, self.disks.get(name), TIMING)
 

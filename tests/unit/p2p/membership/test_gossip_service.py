@@ -15,7 +15,7 @@ from p2p.gossip.member import Description, Health
 from p2p.gossip.profile import LAN
 from p2p.membership.event_seal import EventSeal
 from p2p.membership.event_spread import EventBroadcaster
-from p2p.membership.gossip_service import GossipService, dial_chance
+from p2p.membership.gossip_service import GossipService, dial_probability
 from tests import waiting
 from tests.mesh_nodes import Mesh, key_of
 
@@ -94,9 +94,9 @@ def test_members_find_each_other_and_hear_what_is_new():
 def test_about_one_node_of_a_large_cluster_dials_a_newcomer_and_a_lone_node_dials_at_once():
     mesh = Mesh()
     mesh.join(*NAMES)
-    assert (dial_chance(0, mesh.state), dial_chance(1, mesh.state)) == (0, 1)
+    assert (dial_probability(0, mesh.state), dial_probability(1, mesh.state)) == (0, 1)
     mesh.join(*(f"n{number}" for number in range(96)))
-    assert (99 * dial_chance(1, mesh.state), dial_chance(99, mesh.state)) == (0.99, 0.99)
+    assert (99 * dial_probability(1, mesh.state), dial_probability(99, mesh.state)) == (0.99, 0.99)
 
 
 def test_an_event_that_a_program_publishes_reaches_subscribers_on_all_nodes_once():

@@ -48,10 +48,10 @@ def test_a_voter_is_found_by_its_key_and_counts_as_there_until_its_record_names_
     assert network.dialled == []
     asyncio.run(finder.find(("b",)))
     assert sorted(network.dialled) == ["down:8770", "x:8770", "y:8770"], "where its record says it is not"
-    assert finder.places == {"b": "x:8770"}
-    assert [it.addresses[0] for it in peers_of(cluster.state, {"b"}, finder.places)] == ["x:8770"]
+    assert finder.new_addresses == {"b": "x:8770"}
+    assert [it.addresses[0] for it in peers_of(cluster.state, {"b"}, finder.new_addresses)] == ["x:8770"]
     joined(cluster, "b", 2, "b")
-    assert finder.places == {"b": "x:8770"}, "a new life begins with the old addresses"
+    assert finder.new_addresses == {"b": "x:8770"}, "a new life begins with the old addresses"
     joined(cluster, "b", 3, "z")
-    assert finder.places == {}
-    assert [it.addresses for it in peers_of(cluster.state, {"b"}, finder.places)] == [("z:8770",)]
+    assert finder.new_addresses == {}
+    assert [it.addresses for it in peers_of(cluster.state, {"b"}, finder.new_addresses)] == [("z:8770",)]

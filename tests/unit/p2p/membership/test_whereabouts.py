@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from config.node_section import NodeSettings
 from managers.state.commands import Join
 from p2p.membership.reach import DialBackRequest, Reached
-from p2p.membership.whereabouts import CERTAIN, HEALTHY_SKIPS, Whereabouts
+from p2p.membership.whereabouts import CERTAIN, HEALTHY_SKIPS, AddressMonitor
 from p2p.net.node_calls import CallRefused, Unreachable
 from tests.commanded import Commanded
 from tests.mesh_nodes import key_of
@@ -27,7 +27,7 @@ class Others:
         self.asked: list[str] = []
         self.kept: list[tuple[str, ...]] = []
         node = NodeSettings(host="0.0.0.0", node_id="a")
-        self.watch = Whereabouts(node, key_of("a").text, self, self.cluster, self.keep, SimpleNamespace(parked=0))
+        self.watch = AddressMonitor(node, key_of("a").text, self, self.cluster, self.keep, SimpleNamespace(parked=0))
 
     async def keep(self, addresses: tuple[str, ...]) -> None:
         self.kept.append(addresses)

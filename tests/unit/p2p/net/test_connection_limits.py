@@ -177,12 +177,12 @@ def test_a_reader_that_takes_nothing_is_left():
                 writer.write(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
                 async with asyncio.timeout(20):
                     assert await reader.readline()
-                assert len(acceptor._places) == 1
+                assert len(acceptor._slots) == 1
                 assert isinstance(writer.transport, asyncio.Transport)
                 writer.transport.pause_reading()
                 async with asyncio.timeout(20):
                     await left.wait()
-                assert len(acceptor._places) == 0
+                assert len(acceptor._slots) == 0
                 writer.close()
         finally:
             await runner.cleanup()

@@ -1,20 +1,22 @@
 """Who makes room when a port is full: strangers before those who are known, idle connections before busy ones."""
 
-from p2p.net.connection_places import ConnectionLimits, ConnectionPlaces, Place
+from p2p.net.connection_places import ConnectionLimits, ConnectionSlot, ConnectionSlots
 
 
-def taken(places: ConnectionPlaces, *sites: str) -> list[Place]:
+def taken(places: ConnectionSlots, *sites: str) -> list[ConnectionSlot]:
     """New connections, each with a place of its own."""
-    found = [Place(site) for site in sites]
+    found = [ConnectionSlot(site) for site in sites]
     assert [places.take(it) for it in found] == [(True, None)] * len(found)
     return found
 
 
 def test_strangers_with_idle_connections_keep_nobody_out():
-    places = ConnectionPlaces(ConnectionLimits(total=256, per_site=32))
+    places = ConnectionSlots(ConnectionLimits(total=256, per_site=32))
     held = taken(places, *(f"192.0.2.{number % 8}" for number in range(256)))
     for oldest in held[:100]:
-        assert places.take(Place("198.51.100.7" if oldest is held[0] else f"203.0.113.{held.index(oldest)}")) == (
+        assert places.take(
+            ConnectionSlot("198.51.100.7" if oldest is held[0] else f"203.0.113.{held.index(oldest)}")
+        ) == (
             True,
             oldest,
         )
@@ -22,11 +24,11 @@ def test_strangers_with_idle_connections_keep_nobody_out():
 
 
 def test_strangers_go_first_then_idle_ones_and_whoever_is_served_and_known_stays():
-    places = ConnectionPlaces(ConnectionLimits(total=4, per_site=4))
+    places = ConnectionSlots(ConnectionLimits(total=4, per_site=4))
     served, member, downloading, idle = taken(places, "a", "b", "c", "d")
     served.known = served.busy = member.known = downloading.busy = True
     gone = []
-    while (found := places.take(Place("e", known=True, busy=True)))[0]:
+    while (found := places.take(ConnectionSlot("e", known=True, busy=True)))[0]:
         gone.append(found[1])
     assert gone == [idle, downloading, member]
     assert found == (False, None)
@@ -34,17 +36,17 @@ def test_strangers_go_first_then_idle_ones_and_whoever_is_served_and_known_stays
 
 
 def test_a_site_with_all_its_connections_replaces_its_own():
-    places = ConnectionPlaces(ConnectionLimits(total=5, per_site=2))
+    places = ConnectionSlots(ConnectionLimits(total=5, per_site=2))
     other, first, second = taken(places, "a", "b", "b")
     places.rest(first)  # it was used later than the second one
-    assert places.take(Place("b")) == (True, second)
+    assert places.take(ConnectionSlot("b")) == (True, second)
     places.leave(other)
     places.leave(other)
     assert len(places) == 2
 
 
 def test_a_connection_ends_after_its_credential_but_gets_its_last_answer():
-    places, valid = ConnectionPlaces(ConnectionLimits()), [True]
+    places, valid = ConnectionSlots(ConnectionLimits()), [True]
     place, _ = taken(places, "a", "b")
     place.stands = lambda: valid[0]
     assert places.revoked() == []
@@ -54,16 +56,16 @@ def test_a_connection_ends_after_its_credential_but_gets_its_last_answer():
 
 
 def test_a_thousand_members_behind_one_address_connect_at_once_and_strangers_displace_none_of_them():
-    places = ConnectionPlaces(ConnectionLimits(), members=lambda: 1000)
+    places = ConnectionSlots(ConnectionLimits(), members=lambda: 1000)
     held = taken(places, *["nat"] * 1000)
     assert [places.give_to(f"n{number}", it) for number, it in enumerate(held)] == [None] * 1000
     strangers = taken(places, *["nat"] * 1032)
-    assert places.take(Place("nat")) == (True, strangers[0])
+    assert places.take(ConnectionSlot("nat")) == (True, strangers[0])
     assert len(places) == 2032
 
 
 def test_a_member_with_all_its_connections_replaces_its_own():
-    places = ConnectionPlaces(ConnectionLimits(per_member=2))
+    places = ConnectionSlots(ConnectionLimits(per_member=2))
     other, first, second, third, fourth = taken(places, *"aaaaa")
     first.known = first.busy = second.known = third.known = third.busy = True
     for member, place in (("b", other), ("a", first), ("a", second), ("a", second)):

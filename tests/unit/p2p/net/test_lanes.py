@@ -16,7 +16,7 @@ from managers.state.members import CLOCK_SESSION_MIN
 from managers.state.ports import BusyError
 from p2p.api.routes import ROUTES
 from p2p.net import relays
-from p2p.net.connection_places import ConnectionLimits, ConnectionPlaces, Place
+from p2p.net.connection_places import ConnectionLimits, ConnectionSlot, ConnectionSlots
 from p2p.net.envelope import Address, Call, NonceLimits, Sender, Verifier, seal
 from p2p.net.lanes import CONTROL_ROUTES, Lane
 from p2p.net.member_keys import MemberKeys
@@ -87,8 +87,8 @@ def test_all_control_routes_exist():
 
 
 def test_file_connections_do_not_displace_an_idle_control_connection():
-    places = ConnectionPlaces(ConnectionLimits(per_member=1))
-    control, first, second = Place("x"), Place("x"), Place("x")
+    places = ConnectionSlots(ConnectionLimits(per_member=1))
+    control, first, second = ConnectionSlot("x"), ConnectionSlot("x"), ConnectionSlot("x")
     for place in (control, first, second):
         places.take(place)
     assert places.give_to("a", control, Lane.CONTROL) is None

@@ -22,7 +22,7 @@ from p2p.node.stop import Stop, notices
 from tests.commanded import GAME, alone, digest, rollback
 
 
-class FakeScreen:
+class FakeDisplay:
     def __init__(self) -> None:
         self.said: list[str] = []
 
@@ -37,7 +37,7 @@ class FakeScreen:
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 0), (signal.SIGHUP, 0)])
 def test_the_first_signal_asks_for_the_end_and_the_second_one_hurries(number: signal.Signals, code: int):
     async def run() -> None:
-        stop, screen, hurried = Stop(), FakeScreen(), []
+        stop, screen, hurried = Stop(), FakeDisplay(), []
         stop.kill_now = lambda: hurried.append(True)
         stop.signalled(number, screen)
         assert (stop.requested.is_set(), stop.code, hurried) == (True, code, [])
@@ -64,10 +64,10 @@ def test_some_signals_announce_that_the_machine_is_taken_away(number: signal.Sig
     async def run() -> None:
         stop = Stop()
         assert not stop.taken_away(spot=True)
-        stop.signalled(number, FakeScreen())
+        stop.signalled(number, FakeDisplay())
         assert stop.taken_away(spot=spot) is expected
         assert not stop.at_once.is_set()
-        stop.signalled(signal.SIGTERM, FakeScreen())
+        stop.signalled(signal.SIGTERM, FakeDisplay())
         assert stop.at_once.is_set()
 
     asyncio.run(run())

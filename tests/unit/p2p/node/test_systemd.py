@@ -9,7 +9,7 @@ import pytest
 
 from config.schema import Settings
 from managers.report.status import StatusInputs, status_of
-from p2p.node.screen import NoScreen
+from p2p.node.screen import NullDisplay
 from p2p.node.systemd import reporting
 from tests.commanded import GAME, alone
 from tests.virtual_time import run_virtual
@@ -30,7 +30,7 @@ def heard(waiting: socket.socket) -> str:
 def test_systemd_hears_that_the_node_is_ready_works_and_stops(waiting: socket.socket):
     async def run() -> None:
         environment = {"NOTIFY_SOCKET": waiting.getsockname(), "WATCHDOG_USEC": "300000"}
-        async with reporting(environment, NoScreen()) as screen:
+        async with reporting(environment, NullDisplay()) as screen:
             assert heard(waiting) == "READY=1"
             screen.show_message("waits for\nits cluster")
             assert heard(waiting) == "STATUS=waits for its cluster"
@@ -45,7 +45,7 @@ def test_systemd_hears_that_the_node_is_ready_works_and_stops(waiting: socket.so
 
 def test_messages_reach_the_screen_without_systemd():
     async def run() -> None:
-        screen, messages = NoScreen(), []
+        screen, messages = NullDisplay(), []
         screen.show_message = messages.append
         async with reporting({"WATCHDOG_USEC": "300000"}, screen) as same:
             assert same is screen

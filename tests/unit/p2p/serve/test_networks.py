@@ -8,7 +8,7 @@ from aiohttp import web
 from aiohttp.test_utils import make_mocked_request
 
 from p2p.serve.callers import Tokens
-from p2p.serve.door import Door
+from p2p.serve.door import ServeRequestGuard
 from p2p.serve.options import ServeOptions
 from tests.unit.p2p.serve.test_callers import OPTIONS
 
@@ -30,7 +30,7 @@ TOKEN = "a-token-of-a-test-0001"
     ],
 )
 def test_only_direct_callers_from_the_network_need_no_token(tmp_path, address, headers, without_tokens, with_tokens):
-    door = Door((), ["/ai/move"], ServeOptions(**OPTIONS | {"networks": ("10.1.0.0/16",)}), Mock())
+    door = ServeRequestGuard((), ["/ai/move"], ServeOptions(**OPTIONS | {"networks": ("10.1.0.0/16",)}), Mock())
     ends = {"peername": (address, 40000), "sockname": ("10.1.0.1", 8760), "socket": Mock()}
 
     async def handle(_request: web.Request) -> web.Response:
