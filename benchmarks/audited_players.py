@@ -23,7 +23,7 @@ ROUNDED_OPERATIONS = {"conv2d", "linear", "embedding_bag", "matmul", "add_", "ca
 TF32_MASK = -(1 << 13)  # keeps ten bits of the mantissa
 
 
-class Rounding(TorchFunctionMode):
+class RoundingMode(TorchFunctionMode):
     """Rounds the result of every layer to 16 bits; in TF32, truncates the operands of convolutions."""
 
     def __init__(self, dtype: torch.dtype) -> None:
@@ -49,11 +49,11 @@ class EmulatedGpu:
 
     def evaluate(self, positions: Positions) -> Evaluation:
         """Evaluate the positions."""
-        with Rounding(self._dtype):
+        with RoundingMode(self._dtype):
             return self._evaluator.evaluate(positions)
 
 
-class AtErrorLimit:
+class AmplifiedErrorEvaluator:
     """Multiplies the error of bf16, as a deeper or sharper net may."""
 
     def __init__(self, net: Net) -> None:
@@ -67,11 +67,11 @@ class AtErrorLimit:
         return Evaluation(logits, odds / odds.sum(1, keepdims=True))
 
 
-class RandomMoves(Selfplay):
+class CheatingPlayer(Selfplay):
     """Reports honest searches and plays something else."""
 
-    def _choose(self, games: list[ActiveGame], roots: Roots, *, learner: bool) -> list[int]:
-        super()._choose(games, roots, learner=learner)
+    def _choose_and_record(self, games: list[ActiveGame], roots: Roots, *, learner: bool) -> list[int]:
+        super()._choose_and_record(games, roots, learner=learner)
         rng = np.random.default_rng(len(games[0].choices))
         chosen = [int(rng.choice(roots.legal[i])) for i in range(len(games))]
         for game, choice in zip(games, chosen, strict=True):
@@ -90,7 +90,7 @@ def perturbed(net: Net, sigma: float) -> Net:
 def evaluator_in(precision: str, net: Net) -> Evaluator:
     """An evaluator in one of PRECISIONS."""
     if precision == "limit":
-        return AtErrorLimit(net)
+        return AmplifiedErrorEvaluator(net)
     if precision in {"fp32", "int8"}:
         return NetEvaluator(net, dtype=torch.int8 if precision == "int8" else torch.float32)
     return EmulatedGpu(net, {"tf32": torch.float32, "fp16": torch.float16, "bf16": torch.bfloat16}[precision])

@@ -36,7 +36,7 @@ NEVER = LogSettings(compact_records=1 << 40, compact_bytes=1 << 40)
 OFTEN = LogSettings(compact_records=100, compact_bytes=1 << 40)
 
 
-class Counter:
+class CountingMachine:
     """A state machine that counts commands; its snapshot is as large as that of a busy cluster."""
 
     def initial(self) -> int:
@@ -84,7 +84,7 @@ def bare_per_s(folder: Path) -> float:
 async def waits_s(log: DurableLog, proposers: int, settings: LogSettings) -> list[float]:
     """How long each proposal of a run took, in the order in which they were applied."""
     waits = []
-    async with LocalConsensus(Counter(), log, settings) as served:
+    async with LocalConsensus(CountingMachine(), log, settings) as served:
         ends = perf_counter() + RUN_S
 
         async def propose() -> None:

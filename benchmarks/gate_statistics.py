@@ -40,7 +40,7 @@ PLAIN_TRIALS = 2000
 SEED = 7
 
 
-class Test(Protocol):
+class SimulatedTest(Protocol):
     """A sequential test that `play` can simulate."""
 
     @property
@@ -113,7 +113,7 @@ class LookSchedule:
 
 
 @dataclass(frozen=True, slots=True)
-class Trials:
+class TrialResults:
     """The results of simulated tests, by trial."""
 
     verdicts: NDArray[np.int8]  # 1 passed, -1 failed, 0 undecided at the end
@@ -151,12 +151,14 @@ def chances_of(model: str, share: float, players: int) -> Floats:
     }[model]
 
 
-def play(sprt: Test, chances: Floats, trials: int, looks: LookSchedule, rng: np.random.Generator) -> Trials:
+def play(
+    sprt: SimulatedTest, chances: Floats, trials: int, looks: LookSchedule, rng: np.random.Generator
+) -> TrialResults:
     """Draw blocks until each test ends or reaches its cap."""
     low, high = sprt.bounds
     ends = np.cumsum(chances)[:-1] / chances.sum()
     kinds = np.eye(len(chances), dtype=np.int64)
-    result = Trials(np.zeros(trials, np.int8), np.zeros((trials, len(chances)), np.int64))
+    result = TrialResults(np.zeros(trials, np.int8), np.zeros((trials, len(chances)), np.int64))
     active, start = np.arange(trials), 0
     while len(active) and start < looks.blocks_max:
         at = np.arange(start + 1, start + SPAN + 1)

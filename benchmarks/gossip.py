@@ -14,7 +14,7 @@ import sys
 from statistics import median, quantiles
 from time import perf_counter
 
-from benchmarks.gossip_world import Node, World
+from benchmarks.gossip_world import GossipSim, SimNode
 from p2p.gossip.events import Changed, Effect
 from p2p.gossip.member import Status
 from p2p.gossip.profile import INTERNET, LAN, Profile
@@ -26,34 +26,34 @@ STARVED_SHARE = 0.1
 STARVED_PERIOD_S = 10.0
 
 
-class Verdicts:
+class DeathRecords:
     """When nodes took which member for dead."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: GossipSim) -> None:
         self._world = world
         self.at: dict[str, dict[str, float]] = {}  # by member and observer
         world.watch = self.see
 
-    def see(self, observer: Node, effect: Effect) -> None:
+    def see(self, observer: SimNode, effect: Effect) -> None:
         """Note a verdict."""
         if isinstance(effect, Changed) and effect.status is Status.DEAD:
             self.at.setdefault(effect.node, {}).setdefault(observer.name, self._world.now)
 
 
-def cluster(seed: int, nodes: int, profile: Profile = LAN, loss: float = 0.0) -> World:
+def cluster(seed: int, nodes: int, profile: Profile = LAN, loss: float = 0.0) -> GossipSim:
     """Nodes that know each other and are connected."""
     delay_s = (0.0002, 0.003) if profile is LAN else (0.005, 0.1)
-    world = World(seed, profile, loss=loss, delay_s=delay_s)
+    world = GossipSim(seed, profile, loss=loss, delay_s=delay_s)
     world.settled(f"node-{at}" for at in range(nodes))
     world.run(15)
     return world
 
 
-def kills(world: World, count: int) -> tuple[list[float], list[float]]:
+def kills(world: GossipSim, count: int) -> tuple[list[float], list[float]]:
     """Let machines vanish one after the other; the time to the first verdict, and from there to the last."""
     first, spread = [], []
     for _ in range(count):
-        verdicts = Verdicts(world)
+        verdicts = DeathRecords(world)
         victim = world.rng.choice(world.alive())
         world.run(world.rng.uniform(5, 8))
         victim.end(vanished=True)
@@ -69,7 +69,7 @@ def kills(world: World, count: int) -> tuple[list[float], list[float]]:
 def false_deaths(seed: int, nodes: int, days: float) -> dict[str, float]:
     """Verdicts on nodes that run: on healthy ones by healthy ones, and all."""
     world = cluster(seed, nodes, loss=0.05)
-    verdicts = Verdicts(world)
+    verdicts = DeathRecords(world)
     starved = world.rng.sample(world.alive(), int(nodes * STARVED_SHARE))
     names = {it.name for it in starved}
     until = world.now + days * DAY_S / nodes

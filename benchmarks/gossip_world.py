@@ -51,21 +51,21 @@ def signature(node: str, content: bytes) -> bytes:
 
 
 @dataclass(eq=False, slots=True)
-class Connection:
+class SimConnection:
     """A connection between two processes."""
 
-    ends: tuple["Node", "Node"]
+    ends: tuple["SimNode", "SimNode"]
     up: bool = True
     free_at: dict[str, float] = field(default_factory=dict)  # by sender: nothing overtakes
     stuck_since: float | None = None
-    waiting: list[tuple["Node", "Node", bytes]] = field(default_factory=list)
+    waiting: list[tuple["SimNode", "SimNode", bytes]] = field(default_factory=list)
     owed_at: dict[str, float] = field(default_factory=dict)  # by receiver: when a frame came that it must acknowledge
 
 
-class Node:
+class SimNode:
     """A machine with one process of a node."""
 
-    def __init__(self, name: str, world: "World", reach: Reach = Reach.DIALABLE) -> None:
+    def __init__(self, name: str, world: "GossipSim", reach: Reach = Reach.DIALABLE) -> None:
         self.name, self.world = name, world
         self.about = Description(addresses=(f"{name}.0:8770",), reach=reach, manifest=bytes(32), champions=bytes(16))
         self.core: Gossip | None = None  # None: no process
@@ -75,7 +75,7 @@ class Node:
         self.still_until = 0.0  # the process stands still
         self.disturbed_at = -inf  # when it was last cut off, standing still or starting
         self.memory: View | None = None  # what its disk holds
-        self.links: dict[str, list[Connection]] = {}
+        self.links: dict[str, list[SimConnection]] = {}
         self.bytes = 0  # that went in and out
         self._backlog: list[Event] = []
         self._tick_at = inf
@@ -191,7 +191,7 @@ class Node:
             self.end()
 
 
-class World:
+class GossipSim:
     """Clock, network and nodes."""
 
     def __init__(
@@ -200,9 +200,9 @@ class World:
         self.rng = random.Random(seed)  # noqa: S311 - replayed
         self.now = 1000.0
         self.profile, self.loss, self.delay_s = profile, loss, delay_s
-        self.nodes: dict[str, Node] = {}
+        self.nodes: dict[str, SimNode] = {}
         self.cuts: list[tuple[frozenset[str], frozenset[str]]] = []  # nothing gets from the first to the second
-        self.watch: Callable[[Node, Effect], None] = lambda _node, _effect: None
+        self.watch: Callable[[SimNode, Effect], None] = lambda _node, _effect: None
         self._queue: list[tuple[float, int, Callable[..., None], tuple[object, ...]]] = []
         self._count = 0
 
@@ -227,14 +227,14 @@ class World:
         hidden = set(outbound)
         known = View()
         for name in names:
-            node = self.nodes[name] = Node(name, self, Reach.OUTBOUND if name in hidden else Reach.DIALABLE)
+            node = self.nodes[name] = SimNode(name, self, Reach.OUTBOUND if name in hidden else Reach.DIALABLE)
             node.epoch = 1
             own = sign_record(name, Identity(1, 0), node.about, node._sign)  # noqa: SLF001 - its own module
             known.put(Member(own, Status.ALIVE, self.now))
         for node in self.nodes.values():
             node.start(known.copy(), epoch=1)
 
-    def alive(self) -> list[Node]:
+    def alive(self) -> list[SimNode]:
         """Nodes whose process runs."""
         return [node for node in self.nodes.values() if node.core is not None]
 
@@ -253,7 +253,7 @@ class World:
 
     # -- connections
 
-    def dial(self, one: Node, name: str, addresses: tuple[str, ...]) -> None:
+    def dial(self, one: SimNode, name: str, addresses: tuple[str, ...]) -> None:
         """Open a connection: three round trips, or a refusal, or nothing until the driver gives up."""
         other = self.nodes.get(name)
         reachable = (
@@ -269,11 +269,11 @@ class World:
         else:
             self.after(sum(self._delay() for _ in range(6)), self._open, one, one.life, other, self.now + DIAL_LIMIT_S)
 
-    def _answer(self, node: Node, life: int, event: Event) -> None:
+    def _answer(self, node: SimNode, life: int, event: Event) -> None:
         if node.life == life:
             node.handle(event)
 
-    def _open(self, one: Node, life: int, other: Node, until: float) -> None:
+    def _open(self, one: SimNode, life: int, other: SimNode, until: float) -> None:
         if one.core is None or one.life != life:
             return
         if other.core is None:
@@ -285,13 +285,13 @@ class World:
             else:
                 self.after(max(0.0, until - self.now), self._answer, one, life, DialFailed(other.name))
             return
-        connection = Connection((one, other))
+        connection = SimConnection((one, other))
         for node, peer in ((one, other), (other, one)):
             node.links.setdefault(peer.name, []).append(connection)
         for node, peer in ((one, other), (other, one)):
             node.handle(Connected(peer.name))
 
-    def close(self, connection: Connection, closer: Node) -> None:
+    def close(self, connection: SimConnection, closer: SimNode) -> None:
         """One end closes; the other one hears of it, if anything gets there."""
         if connection.up:
             connection.up = False
@@ -302,7 +302,7 @@ class World:
             lost_s = BREAK_S if self.blocked(closer.name, other.name) else 0.0
             self.after(sent_s + lost_s, self._lost, connection, other)
 
-    def _lost(self, connection: Connection, node: Node) -> None:
+    def _lost(self, connection: SimConnection, node: SimNode) -> None:
         """One end learns that its connection is gone."""
         (peer,) = (it.name for it in connection.ends if it is not node)
         connections = node.links.get(peer, [])
@@ -312,21 +312,21 @@ class World:
                 del node.links[peer]
                 node.handle(Disconnected(peer))
 
-    def break_one(self, connection: Connection) -> None:
+    def break_one(self, connection: SimConnection) -> None:
         """A connection breaks on the way; both ends hear of it."""
         if connection.up:
             connection.up = False
             for node in connection.ends:
                 self.after(self._delay(), self._lost, connection, node)
 
-    def strand(self, connection: Connection, knows: Node | None = None) -> None:
+    def strand(self, connection: SimConnection, knows: SimNode | None = None) -> None:
         """Nothing gets through any more: NAT has forgotten the connection, or an end that `knows` it has moved."""
         if connection.up:
             connection.up = False
             for node in connection.ends:
                 self.after(0.0 if node is knows else BREAK_S, self._lost, connection, node)
 
-    def send(self, connection: Connection, sender: Node, frame: bytes) -> None:
+    def send(self, connection: SimConnection, sender: SimNode, frame: bytes) -> None:
         """Put a frame on its way."""
         if not connection.up:
             return
@@ -347,7 +347,7 @@ class World:
         connection.free_at[sender.name] = arrival
         self.after(arrival - self.now, self._arrive, connection, receiver, sender.name, frame)
 
-    def _arrive(self, connection: Connection, receiver: Node, sender: str, frame: bytes) -> None:
+    def _arrive(self, connection: SimConnection, receiver: SimNode, sender: str, frame: bytes) -> None:
         receiver.bytes += len(frame) + FRAME_BYTES
         if connection in receiver.links.get(sender, ()):
             connection.owed_at[receiver.name] = self.now
@@ -357,7 +357,7 @@ class World:
         else:
             self.break_one(connection)  # of an earlier process
 
-    def _resend(self, connection: Connection, pause_s: float) -> None:
+    def _resend(self, connection: SimConnection, pause_s: float) -> None:
         """TCP tries again, and gives up in the end."""
         one, other = connection.ends
         if not connection.up or connection.stuck_since is None:

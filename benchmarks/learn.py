@@ -59,7 +59,7 @@ SEED = 7  # of openings and players, the same in all matches
 
 
 @dataclass(frozen=True, slots=True)
-class Moment:
+class NetTimelineEntry:
     """Which nets a run had from a moment on."""
 
     core_minutes: float
@@ -69,7 +69,7 @@ class Moment:
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
+class LearningRun:
     """A run in its folder."""
 
     folder: Path
@@ -93,10 +93,10 @@ class Run:
         return dict(text.split("=", 1) for text in texts)
 
     @property
-    def moments(self) -> list[Moment]:
+    def moments(self) -> list[NetTimelineEntry]:
         """All moments at which its nets changed, in order."""
         path = self.folder / "moments.jsonl"
-        return [Moment(**json.loads(line)) for line in path.read_text().splitlines()] if path.exists() else []
+        return [NetTimelineEntry(**json.loads(line)) for line in path.read_text().splitlines()] if path.exists() else []
 
     @property
     def spent(self) -> float:
@@ -115,19 +115,19 @@ class Run:
         return head["data"].get("evaluations", 0) if head else 0
 
 
-def moments_of_curve(run: Run, core_minutes: float, every: float) -> list[float]:
+def moments_of_curve(run: LearningRun, core_minutes: float, every: float) -> list[float]:
     """The core-minutes at which matches show the strength of a run: equally far apart, and its end if it came early."""
     early = [run.spent] if run.spent < core_minutes else []
     return [every * number for number in range(1, int(min(core_minutes, run.spent) / every) + 1)] + early
 
 
-def net_at(moments: Sequence[Moment], core_minutes: float) -> str | None:
+def net_at(moments: Sequence[NetTimelineEntry], core_minutes: float) -> str | None:
     """The net that was current after so many core-minutes."""
     earlier = [it for it in moments if it.core_minutes <= core_minutes]
     return earlier[-1].current if earlier else None
 
 
-def champions(moments: Sequence[Moment]) -> Iterator[Moment]:
+def champions(moments: Sequence[NetTimelineEntry]) -> Iterator[NetTimelineEntry]:
     """The moments at which another net became champion."""
     champion = None
     for it in moments:
@@ -148,7 +148,7 @@ def used_s(process: psutil.Process) -> float:
     return total
 
 
-def learn(run: Run, core_minutes: float, positions: float) -> None:
+def learn(run: LearningRun, core_minutes: float, positions: float) -> None:
     """Let the loop of a run work until it has used so much CPU time in all, or its nets have judged so much."""
     start, before = run.start, run.spent
     if before >= core_minutes or run.judged() >= positions:
@@ -175,7 +175,7 @@ def learn(run: Run, core_minutes: float, positions: float) -> None:
         loop.wait()
 
 
-def fork_run(source: Run, folder: Path, settings: Sequence[str]) -> None:
+def fork_run(source: LearningRun, folder: Path, settings: Sequence[str]) -> None:
     """Copy a stopped run, which then continues with further settings."""
     partial = folder.with_name(f"{folder.name}.partial")
     shutil.rmtree(partial, ignore_errors=True)
@@ -186,14 +186,14 @@ def fork_run(source: Run, folder: Path, settings: Sequence[str]) -> None:
     partial.rename(folder)
 
 
-def note(run: Run, spent: float) -> None:
+def note(run: LearningRun, spent: float) -> None:
     """Write down how much a run has used, and its nets if they have changed."""
     (run.folder / "spent").write_text(f"{spent:.3f}")
     with suppress(NotRunning, RequestError, RingriftError):  # it begins
         game = json.loads(fetch(run.data, "GET", "/status"))["games"][0]
         champion = game["champion"] and game["champion"]["sha256"]
         now, latest = (
-            Moment(round(spent, 2), game["current"], champion, game["games"]),
+            NetTimelineEntry(round(spent, 2), game["current"], champion, game["games"]),
             next(reversed(run.moments), None),
         )
         if latest is None or (latest.current, latest.champion) != (now.current, now.champion):
@@ -204,7 +204,7 @@ def note(run: Run, spent: float) -> None:
 # ---- matches ----
 
 
-def played(run: Run, one: str, other: str, games: int) -> dict[str, float]:
+def played(run: LearningRun, one: str, other: str, games: int) -> dict[str, float]:
     """The share of games that one player wins against another, with 95 % bounds; played once per run."""
     path, name = run.folder / "matches.json", f"{one} {other} {games}"
     known = json.loads(path.read_text()) if path.exists() else {}
@@ -224,7 +224,7 @@ def played(run: Run, one: str, other: str, games: int) -> dict[str, float]:
     return found
 
 
-def opponents(run: Run, anchors: Sequence[Path], core_minutes: float) -> Iterator[tuple[str, str]]:
+def opponents(run: LearningRun, anchors: Sequence[Path], core_minutes: float) -> Iterator[tuple[str, str]]:
     """Name and player of each opponent after so many core-minutes."""
     yield HEURISTIC, HEURISTIC
     first, net = next(champions(run.moments), None), net_at(run.moments, core_minutes)
@@ -237,7 +237,7 @@ def opponents(run: Run, anchors: Sequence[Path], core_minutes: float) -> Iterato
         yield path.name, f"{path.absolute()}:{SIMS}"
 
 
-def curve(run: Run, marks: Sequence[float], anchors: Sequence[Path], games: int) -> list[dict[str, object]]:
+def curve(run: LearningRun, marks: Sequence[float], anchors: Sequence[Path], games: int) -> list[dict[str, object]]:
     """The strength of the nets that were current after so many core-minutes."""
     rows: list[dict[str, object]] = []
     for mark in marks:
@@ -250,11 +250,11 @@ def curve(run: Run, marks: Sequence[float], anchors: Sequence[Path], games: int)
     return rows
 
 
-def reigns(run: Run, games: int) -> list[dict[str, object]]:
+def reigns(run: LearningRun, games: int) -> list[dict[str, object]]:
     """How each champion does against the one that reigned REIGNS before it."""
     nets = list(champions(run.moments))
 
-    def row(older: Moment, younger: Moment) -> dict[str, object]:
+    def row(older: NetTimelineEntry, younger: NetTimelineEntry) -> dict[str, object]:
         one, other = (f"{run.net(it.champion or '')}:{SIMS}" for it in (younger, older))
         shares = {f"the champion of minute {older.core_minutes:g}": played(run, one, other, games)}
         judged = run.judged(younger.champion)
@@ -264,7 +264,7 @@ def reigns(run: Run, games: int) -> list[dict[str, object]]:
         return list(pool.map(row, nets, nets[REIGNS:]))
 
 
-def compared(one: Run, other: Run, marks: Sequence[float], games: int) -> list[dict[str, object]]:
+def compared(one: LearningRun, other: LearningRun, marks: Sequence[float], games: int) -> list[dict[str, object]]:
     """How the nets of a run do against those of another run that are as old in core-minutes."""
     rows: list[dict[str, object]] = []
     for mark in marks:
@@ -309,13 +309,13 @@ def main() -> None:
     options = parser.parse_args()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: sys.exit("interrupted; the same command goes on"))
-    run = Run(options.folder)
+    run = LearningRun(options.folder)
     if options.against is not None:
         marks = moments_of_curve(run, options.core_minutes, options.every)
-        print("\n".join(table(compared(run, Run(options.against), marks, options.games))))
+        print("\n".join(table(compared(run, LearningRun(options.against), marks, options.games))))
         return
     if options.fork is not None and not run.folder.exists():
-        fork_run(Run(options.fork), run.folder, options.settings)
+        fork_run(LearningRun(options.fork), run.folder, options.settings)
     options.folder.mkdir(parents=True, exist_ok=True)
     if not (run.folder / "run.json").exists():
         start = {"game": options.game, "seed": options.seed, "settings": options.settings}

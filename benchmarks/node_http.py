@@ -46,7 +46,7 @@ IDLE = {"node.disable_local_tasks": "true"}
 
 
 @dataclass(slots=True)
-class Times:
+class Latencies:
     """The latencies of one kind of request."""
 
     took_s: list[float] = field(default_factory=list)
@@ -66,9 +66,9 @@ class Times:
         }
 
 
-async def ask_regularly(port: int, number: int, path: str, every_s: float, begin: float, end: float) -> Times:
+async def ask_regularly(port: int, number: int, path: str, every_s: float, begin: float, end: float) -> Latencies:
     """Send requests at regular intervals over one connection, which is reopened after an error."""
-    times, connection, due = Times(), await Connection.open(port, number), begin
+    times, connection, due = Latencies(), await Connection.open(port, number), begin
     while due < end:
         await asyncio.sleep(max(0.0, due - monotonic()))
         try:
@@ -84,7 +84,7 @@ async def ask_regularly(port: int, number: int, path: str, every_s: float, begin
     return times
 
 
-async def run_clients(port: int, clients: int, paths: Sequence[str], seconds: float) -> dict[str, Times]:
+async def run_clients(port: int, clients: int, paths: Sequence[str], seconds: float) -> dict[str, Latencies]:
     """Send all requests of one run; return the latencies of `/health` and of all others."""
     begin = monotonic() + 1.0 + clients / 200  # time to open the connections
     end = begin + seconds
@@ -95,7 +95,7 @@ async def run_clients(port: int, clients: int, paths: Sequence[str], seconds: fl
         for number in range(clients)
     )
     health, *found = await asyncio.gather(ask_regularly(port, clients, HEALTH, HEALTH_EVERY_S, begin, end), *others)
-    asked = Times([it for times in found for it in times.took_s], sum(times.errors for times in found))
+    asked = Latencies([it for times in found for it in times.took_s], sum(times.errors for times in found))
     return {"health": health, "others": asked}
 
 

@@ -46,7 +46,7 @@ class Opponent:
 
 
 @dataclass(frozen=True, slots=True)
-class Scenario:
+class StrengthDrop:
     """A drop in strength that is simulated."""
 
     name: str
@@ -63,7 +63,7 @@ class Scenario:
 
 
 @dataclass(frozen=True, slots=True)
-class Failures:
+class FailureScenario:
     """A rate of failing games that is simulated."""
 
     name: str
@@ -82,7 +82,7 @@ def block_chances(share: float, players: int, tied: float) -> FloatArray:
 
 
 def months_of_blocks(
-    scenario: Scenario, rng: np.random.Generator, months: int
+    scenario: StrengthDrop, rng: np.random.Generator, months: int
 ) -> tuple[list[Counts], list[FloatArray]]:
     """Simulate, for each opponent, blocks by won games, [months, HOURS, P + 1], and the baseline, [months]."""
     counts: list[Counts] = []
@@ -156,11 +156,11 @@ def failure_hours(counts: Counts) -> FloatArray:
     return first_hours(counts @ log_factors(claimed, scores), above, counts.sum(axis=2) * float(GAMES_PER_JOB), ERRORS)
 
 
-def simulate(scenario: Scenario | Failures, months: int, seed: int) -> FloatArray:
+def simulate(scenario: StrengthDrop | FailureScenario, months: int, seed: int) -> FloatArray:
     """The hours from the drop to the rollback, [months]; negative for a rollback before the drop."""
     rng = np.random.default_rng(seed)
     chunks = [CHUNK] * (months // CHUNK) + ([months % CHUNK] if months % CHUNK else [])
-    if isinstance(scenario, Failures):
+    if isinstance(scenario, FailureScenario):
         chances = block_chances(scenario.rate, GAMES_PER_JOB, float(scenario.whole))
         return np.concatenate(
             [failure_hours(rng.multinomial(JOBS_PER_HOUR, chances, size=(chunk, HOURS))) for chunk in chunks]
@@ -175,35 +175,35 @@ def _summed(by_hour: FloatArray) -> FloatArray:
 
 
 ANCHORS = (Opponent(0.5, 0.5), Opponent(0.7, 0.25, 150), Opponent(0.9, 0.25, 150))
-SOUND = Scenario("no drop", 0.0)
-EDGE = Scenario("drop of exactly 50 Elo", 50.0)
-FALSE: tuple[Scenario | Failures, ...] = (
+SOUND = StrengthDrop("no drop", 0.0)
+EDGE = StrengthDrop("drop of exactly 50 Elo", 50.0)
+FALSE: tuple[StrengthDrop | FailureScenario, ...] = (
     SOUND,
     EDGE,
     replace(EDGE, name="the same, blocks all alike half of the time", tied=0.5),
     replace(EDGE, name="the same, with anchors", opponents=ANCHORS),
     replace(EDGE, name="the same, three players", players=3),
     replace(EDGE, name="the same, four players", players=4),
-    Failures("5 % of the games fail, one by one", 0.05, whole=False),
-    Failures("5 % of the jobs fail", 0.05),
+    FailureScenario("5 % of the games fail, one by one", 0.05, whole=False),
+    FailureScenario("5 % of the jobs fail", 0.05),
 )
-TRUE: tuple[Scenario | Failures, ...] = (
-    *(Scenario(f"{drop} Elo", float(drop)) for drop in (75, 100, 200, 400)),
-    *(Scenario(f"{drop} Elo, from hour 240 on", float(drop), from_hour=240) for drop in (100, 200, 400)),
-    *(Scenario(f"{drop} Elo, with anchors", float(drop), opponents=ANCHORS) for drop in (100, 200, 400)),
-    *(Scenario(f"{drop} Elo, four players", float(drop), players=4) for drop in (100, 200, 400)),
-    *(Failures(f"{rate:.0%} of the jobs fail", rate) for rate in (0.1, 0.2, 0.5)),
+TRUE: tuple[StrengthDrop | FailureScenario, ...] = (
+    *(StrengthDrop(f"{drop} Elo", float(drop)) for drop in (75, 100, 200, 400)),
+    *(StrengthDrop(f"{drop} Elo, from hour 240 on", float(drop), from_hour=240) for drop in (100, 200, 400)),
+    *(StrengthDrop(f"{drop} Elo, with anchors", float(drop), opponents=ANCHORS) for drop in (100, 200, 400)),
+    *(StrengthDrop(f"{drop} Elo, four players", float(drop), players=4) for drop in (100, 200, 400)),
+    *(FailureScenario(f"{rate:.0%} of the jobs fail", rate) for rate in (0.1, 0.2, 0.5)),
 )
 
 
-def false_triggers(scenario: Scenario | Failures, months: int, seed: int) -> dict[str, Any]:
+def false_triggers(scenario: StrengthDrop | FailureScenario, months: int, seed: int) -> dict[str, Any]:
     """Share of months with a rollback, and its 95 % bound (Clopper-Pearson, one-sided)."""
     wrong = int(np.isfinite(simulate(scenario, months, seed)).sum())
     bound = 1.0 if wrong == months else float(beta.ppf(0.95, wrong + 1, months - wrong))
     return {"scenario": scenario.name, "months": months, "triggers": wrong, "share": wrong / months, "bound": bound}
 
 
-def detection(scenario: Scenario | Failures, months: int, seed: int) -> dict[str, Any]:
+def detection(scenario: StrengthDrop | FailureScenario, months: int, seed: int) -> dict[str, Any]:
     """Hours from the drop to the rollback: median and 95th percentile, None beyond the month; share within a day."""
     hours = simulate(scenario, months, seed)
     hours = hours[hours > 0]

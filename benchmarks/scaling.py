@@ -17,7 +17,7 @@ from dataclasses import asdict
 from math import floor, log2
 from pathlib import Path
 
-from benchmarks.learn import SIMS, Run, net_at, played
+from benchmarks.learn import SIMS, LearningRun, net_at, played
 from benchmarks.scaling_law import GAME, RatedNet, fit_law
 from managers.deciders.learning_pace import SIMS_LEAST
 from ringrift_core.commands.bench_engine import cpu_name
@@ -31,14 +31,14 @@ OPPONENT = f"{EXPERT_V1}:8"  # cheap, and in the middle of the nets that a few c
 FIRST_CORE_MINUTES = 8
 
 
-def find_marks(run: Run) -> dict[str, float]:
+def find_marks(run: LearningRun) -> dict[str, float]:
     """The nets of a run that are rated, each with the core-minutes at which it was current."""
     doublings = range(floor(log2(run.spent / FIRST_CORE_MINUTES)) + 1)
     marks = [*(FIRST_CORE_MINUTES * 2**doubling for doubling in doublings), floor(run.spent)]
     return {net: mark for mark in marks if (net := net_at(run.moments, mark))}
 
 
-def rate_net(run: Run, path: Path, core_minutes: float | None, games: int) -> RatedNet:
+def rate_net(run: LearningRun, path: Path, core_minutes: float | None, games: int) -> RatedNet:
     """Play a net against OPPONENT; the run stores the match."""
     header = comment_of(path.read_bytes())
     assert header is not None, "training writes a header into each net"
@@ -55,10 +55,10 @@ def main() -> None:
     parser.add_argument("folders", type=Path, nargs="+")
     parser.add_argument("--games", type=int, default=400, help="per match")
     options = parser.parse_args()
-    runs = [Run(folder) for folder in options.folders]
+    runs = [LearningRun(folder) for folder in options.folders]
     if any(run.start["game"] != GAME for run in runs):
         parser.error(f"the law is fitted to runs of {GAME}")
-    matches: list[tuple[Run, Path, float | None]] = [
+    matches: list[tuple[LearningRun, Path, float | None]] = [
         (run, Path(run.net(net)), mark) for run in runs for net, mark in find_marks(run).items()
     ]
     matches.append((runs[0], expert_net(ConfigKey.parse(GAME)), None))

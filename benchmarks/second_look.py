@@ -20,7 +20,7 @@ import numba
 import numpy as np
 import torch
 
-from benchmarks.audited_players import PRECISIONS, RandomMoves, evaluator_in, perturbed
+from benchmarks.audited_players import PRECISIONS, CheatingPlayer, evaluator_in, perturbed
 from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Book
 from ringrift_core.evaluation.second_look import recompute_decisions
@@ -75,7 +75,7 @@ def measure_selfplay(net: Net, precisions: Sequence[str], spec: SelfplaySpec) ->
     audit("changing nets and precisions", spec, changing)
     for suffix, nets in (("", 1), (", changing nets", 2)):
         audit(f"wrong net{suffix}", spec, [(wrong, exact)] * nets)
-        audit(f"random moves{suffix}", spec, [(fast, exact)] * nets, RandomMoves)
+        audit(f"random moves{suffix}", spec, [(fast, exact)] * nets, CheatingPlayer)
 
 
 def audit(

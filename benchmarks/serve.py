@@ -46,7 +46,7 @@ STEADY_S = 20.0  # of play before and between the faults
 
 
 @dataclass(slots=True)
-class Tally:
+class ServeStats:
     """What the players have seen."""
 
     seconds: list[float] = field(default_factory=list)  # of each answer
@@ -67,7 +67,7 @@ def opened(key: ConfigKey, opening: Opening) -> Game:
     return game
 
 
-async def play(session: aiohttp.ClientSession, url: str, game: Game, effort: dict[str, int], tally: Tally) -> None:
+async def play(session: aiohttp.ClientSession, url: str, game: Game, effort: dict[str, int], tally: ServeStats) -> None:
     """Let the server play all seats of a game; a request that fails is sent again."""
     while not game.over:
         sent = monotonic()
@@ -125,7 +125,7 @@ def matches_speed(key: ConfigKey, net: Path, sims: int, openings: list[Opening],
 
 async def serve_speed(server: ServeProcess, games: list[Game], sims: int) -> dict[str, float]:
     """Play all games at once."""
-    tally, begun, begun_cpu = Tally(), monotonic(), server.cpu_s()
+    tally, begun, begun_cpu = ServeStats(), monotonic(), server.cpu_s()
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0)) as session:
         await asyncio.gather(*(play(session, f"{server.url}/move", it, {"sims": sims}, tally) for it in games))
     moves, cpu_s, wall_s = len(tally.seconds), server.cpu_s() - begun_cpu, monotonic() - begun
@@ -137,7 +137,7 @@ async def with_faults(
     server: ServeProcess, new_game: Callable[[], Game], games: int, effort: dict[str, int], net: Path
 ) -> dict[str, float]:
     """Keep `games` games going while things happen to the server; `net` is the file of its champion."""
-    tally, faults = Tally(), []
+    tally, faults = ServeStats(), []
 
     async def player(session: aiohttp.ClientSession) -> None:
         for _ in count():

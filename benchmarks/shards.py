@@ -38,16 +38,16 @@ RUNS = 5
 
 
 @dataclass(slots=True)
-class Draft:
+class GameInProgress:
     """A game that is being played."""
 
     choices: list[int] = field(default_factory=list)
     lengths: list[int] = field(default_factory=list)  # of the legal lists
 
 
-def random_drafts(games: GameBatch, rng: np.random.Generator) -> list[Draft]:
+def random_drafts(games: GameBatch, rng: np.random.Generator) -> list[GameInProgress]:
     """Play all games to their ends."""
-    drafts = [Draft() for _ in range(len(games))]
+    drafts = [GameInProgress() for _ in range(len(games))]
     while True:
         games.advance()
         rows = np.flatnonzero(~games.over)
@@ -69,7 +69,9 @@ def target(rng: np.random.Generator, length: int) -> npt.NDArray[np.float32]:
     return shares
 
 
-def finished(draft: Draft, ending: Ending, number: int, rng: np.random.Generator, *, longest: bool) -> PlayedGame:
+def finished(
+    draft: GameInProgress, ending: Ending, number: int, rng: np.random.Generator, *, longest: bool
+) -> PlayedGame:
     """A finished game, with made-up search results at about FULL_SHARE of its choices."""
     lengths = np.array(draft.lengths)
     count = max(1, round(FULL_SHARE * len(lengths)))

@@ -297,14 +297,16 @@ class Selfplay:
             roots = with_wins(roots, self._batch, slots)
         if self._watch is not None and slots[0] == 0:
             self._watch.searched(findings_at(self.search, roots, 0, 0))
-        chosen = np.array(self._choose([self._game(slot) for slot in slots.tolist()], roots, learner=learner))
+        chosen = np.array(
+            self._choose_and_record([self._game(slot) for slot in slots.tolist()], roots, learner=learner)
+        )
         self._batch.apply(chosen, slots)
         self._searching[slots] = -1
         self.tally.decisions += len(slots)
         self.tally.simulations += int(roots.visits.sum())
         self.tally.distinct += int(roots.distinct.sum())
 
-    def _choose(self, games: list[ActiveGame], roots: Roots, *, learner: bool) -> list[int]:
+    def _choose_and_record(self, games: list[ActiveGame], roots: Roots, *, learner: bool) -> list[int]:
         """Choose and record a decision in each game; returns the ids."""
         drawn_decisions = self._settings.drawn_decisions
         best, drawn, surprise = roots.best.tolist(), roots.drawn.tolist(), roots.surprise.tolist()

@@ -24,7 +24,7 @@ from ringrift_core.selfplay.suspicion import LAST_SAMPLES
 from tests.commanded import added, training
 from tests.e2e.exchange_world import World, run
 from tests.exchange_files import GAME, NOON
-from tests.unit.selfplay.test_second_search import RandomMoves, played
+from tests.unit.selfplay.test_second_search import CheatingPlayer, played
 from tests.unit.selfplay.test_takeovers import NET_DIGEST
 
 OWNER = "owner"
@@ -57,7 +57,7 @@ def begin(world: World) -> None:
 
 def play(world: World, guest: str, games=4, fault="", seed=0) -> str:
     evaluator = UniformEvaluator() if fault == "targets" else HeuristicEvaluator()
-    kind, seed = RandomMoves if fault == "moves" else Selfplay, 100 * seed + int(guest[-1], 16)
+    kind, seed = CheatingPlayer if fault == "moves" else Selfplay, 100 * seed + int(guest[-1], 16)
     made = played(world.root / "aside", evaluator, kind, seed=seed, games=games, settings=FAST)
     columns, head, parts = made.columns, replace(made.manifest.header, created_at=NOON), ()
     match fault:

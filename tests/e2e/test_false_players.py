@@ -14,7 +14,7 @@ from ringrift_core.selfplay.shard import read_shard, write_columns
 from tests.e2e.exchange_world import World, only_replay, run
 from tests.exchange_files import GAME
 from tests.training_shards import shard
-from tests.unit.selfplay.test_second_search import RandomMoves, played
+from tests.unit.selfplay.test_second_search import CheatingPlayer, played
 
 HONEST, LIAR = "guest.0023abcd", "guest.0089abcd"
 SHARDS = 4
@@ -26,7 +26,7 @@ def test_a_guest_that_plays_at_random_is_accused_and_gets_no_more_jobs(tmp_path,
         await world.look()
         world.mesh.cluster.queued(SelfplayTask(game=GAME, model="heuristic", sims=0))
         for seed in range(SHARDS):
-            for guest, kind in ((HONEST, Selfplay), (LIAR, RandomMoves)):
+            for guest, kind in ((HONEST, Selfplay), (LIAR, CheatingPlayer)):
                 folder = world[guest].folder.shards(GAME)
                 played(folder, HeuristicEvaluator(), kind, seed=seed, games=200, settings=FAST)
             await world.look("n1", "n2")

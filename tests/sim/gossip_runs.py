@@ -13,7 +13,7 @@ from dataclasses import replace
 from functools import partial
 from math import inf
 
-from benchmarks.gossip_world import Node, World
+from benchmarks.gossip_world import GossipSim, SimNode
 from p2p.gossip.events import Changed, Effect, IsolationChanged, Rejected, Superseded
 from p2p.gossip.member import Health, Identity, Reach, Status
 from p2p.gossip.profile import INTERNET, LAN
@@ -25,7 +25,7 @@ FAULTS_S = 60.0  # so long faults happen
 class Watch:
     """Checks every change that a node reports."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: GossipSim) -> None:
         self.world = world
         self.seen: dict[tuple[str, int, str], Identity] = {}  # by observer, its life, and member
         self.cut_off: dict[str, float] = {}  # nodes that did not reach a majority, and until when
@@ -33,7 +33,7 @@ class Watch:
         self.grace_s = 3 * world.profile.suspicion_s(10)
         world.watch = self.see
 
-    def see(self, observer: Node, effect: Effect) -> None:
+    def see(self, observer: SimNode, effect: Effect) -> None:
         match effect:
             case Rejected(peer, reason):
                 raise AssertionError(f"{observer.name} has rejected a frame of {peer}: {reason}")
@@ -51,7 +51,7 @@ class Watch:
             case IsolationChanged():
                 pass
 
-    def may_be_dead(self, observer: Node, node: Node) -> bool:
+    def may_be_dead(self, observer: SimNode, node: SimNode) -> bool:
         """Whether there was a reason to declare a node dead, now or a moment ago."""
         since = self.world.now - self.grace_s
         apart = any(self.cut_off.get(it.name, 0.0) >= since for it in (observer, node))
@@ -86,20 +86,20 @@ class Watch:
 # -- what happens to nodes
 
 
-def some(world: World, share: float) -> list[Node]:
+def some(world: GossipSim, share: float) -> list[SimNode]:
     """At least one running node, at most this share of NODES_MAX: more would be another fault, see `lost`."""
     alive = world.alive()
     return world.rng.sample(alive, max(1, int(min(len(alive), NODES_MAX) * share * world.rng.random())))
 
 
-def end(world: World, node: Node) -> None:
+def end(world: GossipSim, node: SimNode) -> None:
     """A process or a whole machine ends."""
     if node.core is not None:
         node.memory = node.remembered()
         node.end(vanished=world.rng.random() < 0.5)
 
 
-def begin(world: World, node: Node) -> None:
+def begin(world: GossipSim, node: SimNode) -> None:
     """Start a node that is down, with what it knew or with an empty disk."""
     if node.core is not None:
         return
@@ -109,7 +109,7 @@ def begin(world: World, node: Node) -> None:
     meet(world, node, node.life)
 
 
-def begin_anew(node: Node, life: int, epoch: int) -> None:
+def begin_anew(node: SimNode, life: int, epoch: int) -> None:
     """A driver whose run is superseded starts a newer one."""
     if node.core is not None and node.life == life:
         known = node.remembered()
@@ -118,7 +118,7 @@ def begin_anew(node: Node, life: int, epoch: int) -> None:
         meet(node.world, node, node.life)
 
 
-def meet(world: World, node: Node, life: int) -> None:
+def meet(world: GossipSim, node: SimNode, life: int) -> None:
     """A driver connects to a member that its node has not heard of; the replicated state tells it that there is one."""
     if node.core is None or node.life != life:
         return
@@ -133,7 +133,7 @@ def meet(world: World, node: Node, life: int) -> None:
 # -- scenarios: each is called about once a second
 
 
-def killed(world: World, watch: Watch) -> None:
+def killed(world: GossipSim, watch: Watch) -> None:
     """Processes and machines end; most come back under the same id."""
     if world.rng.random() < 0.15:
         for node in some(world, 0.3):
@@ -142,26 +142,26 @@ def killed(world: World, watch: Watch) -> None:
                 world.after(world.rng.choice((0.3, 3, 20)), begin, world, node)
 
 
-def cut(world: World, watch: Watch) -> None:
+def cut(world: GossipSim, watch: Watch) -> None:
     """A group and the others do not reach each other."""
     if world.rng.random() < 0.08:
         watch.cut({it.name for it in some(world, 1.0)}, world.rng.choice((2, 10, 40)))
 
 
-def deaf(world: World, watch: Watch) -> None:
+def deaf(world: GossipSim, watch: Watch) -> None:
     """Nothing gets to a group, or nothing that it sends gets out."""
     if world.rng.random() < 0.08:
         watch.cut({it.name for it in some(world, 0.5)}, world.rng.choice((2, 10, 40)), both_ways=False)
 
 
-def starved(world: World, watch: Watch) -> None:
+def starved(world: GossipSim, watch: Watch) -> None:
     """Nodes stand still, now and then for longer than a suspicion takes; packets are lost."""
     world.loss = 0.05
     for node in some(world, 0.1):
         node.stand_still(world.rng.choice((0.3, 1, 3, 12)))
 
 
-def hidden(world: World, watch: Watch) -> None:
+def hidden(world: GossipSim, watch: Watch) -> None:
     """Half of the nodes are behind NAT, which forgets connections; nodes that others depend on end."""
     rng = world.rng
     if rng.random() < 0.15:
@@ -178,18 +178,18 @@ def hidden(world: World, watch: Watch) -> None:
         world.after(rng.choice((3, 20)), begin, world, node)
 
 
-def churn(world: World, watch: Watch) -> None:
+def churn(world: GossipSim, watch: Watch) -> None:
     """Nodes leave in good order, and new ones come."""
     rng = world.rng
     if rng.random() < 0.2 and len(world.alive()) > 2:
         rng.choice(world.alive()).leave()
     if rng.random() < 0.2:
         name = f"new-{len(world.nodes)}"
-        node = world.nodes[name] = Node(name, world, Reach.OUTBOUND if rng.random() < 0.3 else Reach.DIALABLE)
+        node = world.nodes[name] = SimNode(name, world, Reach.OUTBOUND if rng.random() < 0.3 else Reach.DIALABLE)
         begin(world, node)
 
 
-def moved(world: World, watch: Watch) -> None:
+def moved(world: GossipSim, watch: Watch) -> None:
     """Machines get other addresses, and nodes say other things of themselves.
 
     One stays where the others know it: if all move at once, nobody can know where anybody is.
@@ -205,7 +205,7 @@ def moved(world: World, watch: Watch) -> None:
     node.describe(replace(node.about, health=rng.choice(list(Health)), manifest=rng.randbytes(32)))
 
 
-def lost(world: World, watch: Watch) -> None:
+def lost(world: GossipSim, watch: Watch) -> None:
     """More than a third vanish at once, as when a provider takes its machines back; some return."""
     if world.rng.random() < 0.03:
         for node in world.rng.sample(world.alive(), len(world.alive()) * 2 // 3):
@@ -214,7 +214,7 @@ def lost(world: World, watch: Watch) -> None:
                 world.after(world.rng.uniform(5, 40), begin, world, node)
 
 
-SCENARIOS: dict[str, Callable[[World, Watch], None]] = {
+SCENARIOS: dict[str, Callable[[GossipSim, Watch], None]] = {
     it.__name__: it for it in (killed, cut, deaf, starved, hidden, churn, moved, lost)
 }
 
@@ -222,10 +222,10 @@ SCENARIOS: dict[str, Callable[[World, Watch], None]] = {
 # -- a run
 
 
-def run(scenario: str, seed: int, nodes: int | None = None) -> World:
+def run(scenario: str, seed: int, nodes: int | None = None) -> GossipSim:
     """Faults for a while, then rest; AssertionError if a promise is broken."""
     profile, delay_s = ((LAN, (0.0002, 0.003)), (INTERNET, (0.005, 0.1)))[seed % 4 == 3]
-    world = World(seed, profile, delay_s=delay_s)
+    world = GossipSim(seed, profile, delay_s=delay_s)
     count = nodes or world.rng.randint(2, NODES_MAX)
     names = [f"n{at}" for at in range(count)]
     world.settled(names, names[(count + 1) // 2 :] if scenario == "hidden" else ())
@@ -242,7 +242,7 @@ def run(scenario: str, seed: int, nodes: int | None = None) -> World:
     return world
 
 
-def finish(world: World) -> None:
+def finish(world: GossipSim) -> None:
     """Everything heals; then all nodes must soon know the same, and the truth."""
     world.run(45)  # the last cuts heal, and the last nodes return
     assert not world.cuts
@@ -256,7 +256,7 @@ def finish(world: World) -> None:
     raise AssertionError(f"after {bound_s:.0f} s: {wrong[:3]}")
 
 
-def differences(world: World) -> list[str]:
+def differences(world: GossipSim) -> list[str]:
     """What running nodes have wrong. Nodes with equal digests know the same, so one of them is compared."""
     running = {it.name: it.core for it in world.alive() if it.core is not None}
     found = [

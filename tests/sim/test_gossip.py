@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from benchmarks.gossip_world import World
+from benchmarks.gossip_world import GossipSim
 from p2p.gossip.frame import MemberUpdate
 from p2p.gossip.gossip import Gossip
 from p2p.gossip.isolation import Isolation
@@ -33,7 +33,7 @@ def test_a_seed_replays_everything():
 
 def test_traffic_calms_down_after_most_machines_vanish():
     """Those left suspect all others for a while, and look for them."""
-    world = World(seed=1)
+    world = GossipSim(seed=1)
     world.settled(f"n{at}" for at in range(90))
     world.run(5)
     for node in world.rng.sample(world.alive(), 60):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from benchmarks.gossip_world import World
+from benchmarks.gossip_world import GossipSim
 from p2p.consensus import timing
 from p2p.consensus.wire import PreVote
 from p2p.gossip.member import Status
@@ -12,7 +12,7 @@ from tests.unit.p2p.consensus.hand import Hand
 
 @pytest.mark.parametrize("nodes", [2, 12])
 def test_gossip_changes_its_profile_with_the_round_trips(nodes: int):
-    world = World(seed=1)
+    world = GossipSim(seed=1)
     world.settled([f"n{number}" for number in range(nodes)])
     for delay_s, profile in ((0.001, LAN), (0.05, INTERNET), (0.015, INTERNET), (0.001, LAN)):
         world.delay_s = (delay_s, delay_s)

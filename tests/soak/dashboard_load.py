@@ -23,7 +23,7 @@ from urllib.parse import urlsplit
 
 import psutil
 
-from benchmarks.node_http import HEALTH, HEALTH_EVERY_S, Times, ask_regularly
+from benchmarks.node_http import HEALTH, HEALTH_EVERY_S, Latencies, ask_regularly
 from benchmarks.node_process import HERE, Connection, cpu_s
 from tests.browser.chromium import Page, chromium
 from tests.mesh_cluster import Cluster
@@ -52,7 +52,7 @@ async def recorded(page: Page) -> list[Request]:
     return [(at - first, url.partition(urlsplit(url).netloc)[2]) for at, url in found]
 
 
-async def replay(port: int, number: int, phase: float, requests: Sequence[Request], times: Times) -> None:
+async def replay(port: int, number: int, phase: float, requests: Sequence[Request], times: Latencies) -> None:
     """Send the recorded requests again and again, beside a stream of events, until cancelled; not all pages at once."""
     connection, stream = await Connection.open(port, 2 * number), await Connection.open(port, 2 * number + 1)
     reading = asyncio.create_task(_read(stream))
@@ -88,7 +88,9 @@ async def _read(stream: Connection) -> None:
         pass
 
 
-async def crowd(port: int, clients: int, requests: Sequence[Request], seconds: float, times: dict[str, Times]) -> None:
+async def crowd(
+    port: int, clients: int, requests: Sequence[Request], seconds: float, times: dict[str, Latencies]
+) -> None:
     """Let so many clients ask for some time."""
     others = times["others"]
     asking = [asyncio.create_task(replay(port, it, it / clients, requests, others)) for it in range(clients)]
@@ -115,7 +117,7 @@ async def run(folder: Path, clients: int, turns: int, seconds: float) -> dict[st
     port, node = cluster.ports[NODE], psutil.Process(cluster.processes[NODE].pid)
     found: dict[str, list[tuple[Turn, float]]] = {"without": [], "with": []}
     asking = list[float]()  # cores that the clients use, by turn
-    times = {"health": Times(), "others": Times()}
+    times = {"health": Latencies(), "others": Latencies()}
     try:
         async with chromium(folder / "profile") as page:
             while not lines(folder, (NODE,), "played"):  # noqa: ASYNC110 - another process writes them

@@ -44,9 +44,9 @@ def lie(how: str) -> None:
     """Let the selfplay of this process lie."""
     match how:
         case "random":
-            from tests.unit.selfplay.test_second_search import RandomMoves
+            from tests.unit.selfplay.test_second_search import CheatingPlayer
 
-            setattr(selfplay, "Selfplay", RandomMoves)  # noqa: B010 - mypy refuses to assign to a class
+            setattr(selfplay, "Selfplay", CheatingPlayer)  # noqa: B010 - mypy refuses to assign to a class
         case "winners":
             setattr(selfplay, "write_shard", turned)  # noqa: B010
         case "targets":

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from benchmarks import rollback_statistics as simulation
-from benchmarks.rollback_statistics import ANCHORS, EDGE, SOUND, Scenario, failure_hours, simulate, trigger_hours
+from benchmarks.rollback_statistics import ANCHORS, EDGE, SOUND, StrengthDrop, failure_hours, simulate, trigger_hours
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import rollback_policy
 from ringrift_core.registry.canary import Baseline, CanaryBlock, JobReport, Observations
@@ -38,9 +38,9 @@ def first_rollback(seen: Observations, hours: int) -> float:
 @pytest.mark.parametrize(
     "scenario",
     [
-        Scenario("from the start", 150.0),
-        Scenario("later", 300.0, from_hour=28),
-        Scenario("three players", 200.0, players=3),
+        StrengthDrop("from the start", 150.0),
+        StrengthDrop("later", 300.0, from_hour=28),
+        StrengthDrop("three players", 200.0, players=3),
     ],
     ids=lambda scenario: scenario.name,
 )
@@ -60,7 +60,7 @@ def test_the_simulation_rolls_back_in_the_same_hour_as_the_policy(scenario):
 def test_the_simulation_with_anchors_rolls_back_in_the_same_hour_as_the_policy():
     rng = np.random.default_rng(4)
     hours, names = 30, ("before", "anchor 1", "anchor 2")
-    counts, _ = simulation.months_of_blocks(Scenario("anchors", 300.0, opponents=ANCHORS), rng, 2)
+    counts, _ = simulation.months_of_blocks(StrengthDrop("anchors", 300.0, opponents=ANCHORS), rng, 2)
     counts = [seen[:, :hours] for seen in counts]
     measured = [(20, 60, 70), (2, 26, 122)]
     bounds = [np.full(2, float(lowest_credible_mean(blocks, ALPHA_BASELINES / 2))) for blocks in measured]
@@ -108,5 +108,5 @@ def test_a_policy_that_spends_its_error_at_every_look_is_found_out(monkeypatch):
 
 
 def test_large_drops_are_found_within_a_day():
-    assert (simulate(Scenario("", 200.0), 100, seed=13) <= 24).all()
-    assert (simulate(Scenario("", 400.0), 100, seed=14) <= 8).all()
+    assert (simulate(StrengthDrop("", 200.0), 100, seed=13) <= 24).all()
+    assert (simulate(StrengthDrop("", 400.0), 100, seed=14) <= 8).all()

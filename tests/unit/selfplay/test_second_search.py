@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 import torch
 
-from benchmarks.audited_players import RandomMoves, evaluator_in
+from benchmarks.audited_players import CheatingPlayer, evaluator_in
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint import load_checkpoint
@@ -67,7 +67,7 @@ def test_an_honest_player_is_the_farther_one_half_of_the_time(honest):
 
 
 def test_who_plays_at_random_is_found_although_the_searches_are_honest(tmp_path):
-    comparison = found(played(tmp_path, HeuristicEvaluator(), RandomMoves))
+    comparison = found(played(tmp_path, HeuristicEvaluator(), CheatingPlayer))
     assert max(shares(comparison)) < Suspicion().share
     assert "its moves do not match" in Suspicion().accuses(comparison)
 

@@ -19,7 +19,7 @@ from ringrift_core.selfplay.shard import read_manifest, read_shard, write_shard
 from ringrift_core.selfplay.spool import pack_spool
 from ringrift_core.selfplay.suspicion import COVERAGE_GAMES, LAST_SAMPLES, Coverage, Suspicion
 from ringrift_core.selfplay.unfinished import take_unfinished, write_unfinished
-from tests.unit.selfplay.test_second_search import HEAD, KEY, RandomMoves
+from tests.unit.selfplay.test_second_search import HEAD, KEY, CheatingPlayer
 
 NET_DIGEST = "ab" * 32  # the heuristic stands in for this net
 SETTINGS = SelfplaySettings(sims=2, cheap_sims=1, full_share=0.5)
@@ -65,7 +65,7 @@ def test_a_built_in_player_cannot_claim_takeovers(tmp_path, games):
 
 
 def test_without_takeovers_only_moves_are_checked(tmp_path, games):
-    selfplay = RandomMoves(KEY, [HeuristicEvaluator()], SETTINGS, slots=120, seed=1)
+    selfplay = CheatingPlayer(KEY, [HeuristicEvaluator()], SETTINGS, slots=120, seed=1)
     faulty = [game for batch in selfplay.play(iter(range(120))) for game in batch]
     for played in (*games, faulty):
         result = audit(tmp_path, [replace(game, takeover=None) for game in played])
