@@ -26,7 +26,7 @@ from benchmarks.selfplay_sides import (
     register_random_net,
     start,
 )
-from config.loading import load
+from config.loading import load_settings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import AddNet, CommandPayload, Promote
 from managers.state.jobs import Job
@@ -70,7 +70,7 @@ async def loop(asked: argparse.Namespace) -> None:
         "node.data_dir": str(asked.loop), "node.cores": asked.processes, "games": (asked.game,),
         "selfplay.sims": asked.sims, "training.trigger_threshold_games": NEVER,
     }  # fmt: skip
-    settings, folder = load(overrides=overrides).settings, NodeFolder(asked.loop)
+    settings, folder = load_settings(overrides=overrides).settings, NodeFolder(asked.loop)
     (version,) = await asyncio.to_thread(ModelRegistry(folder.models).versions, ConfigKey.parse(asked.game))
     net = version.sha256
     bodies: Sequence[CommandPayload] = (

@@ -19,7 +19,7 @@ from time import monotonic
 
 from benchmarks.loop_selfplay import NEVER, answer, arguments, loop_command, shown
 from benchmarks.selfplay_sides import READY_S, Rates, Side, await_ready, in_turns, kill_all, register_random_net, start
-from config.loading import load
+from config.loading import load_settings
 from managers.runtime.node_folder import NodeFolder
 from p2p.cli.up import make_token, refuse_taken
 from p2p.local_cluster.plan import NodePlan, SharedOptions, arguments_of, plan_of
@@ -33,7 +33,7 @@ WARM_S = 12.0  # the nodes need it after each stop to elect a leader, exchange h
 
 def plans(asked: argparse.Namespace, folder: Path) -> tuple[NodePlan, ...]:
     """Plan the nodes, with the cores divided among them as `up` does."""
-    node = load(overrides={"node.data_dir": str(folder), "node.port": PORT}).settings.node
+    node = load_settings(overrides={"node.data_dir": str(folder), "node.port": PORT}).settings.node
     found = plan_of(node, NODES, asked.processes, many_hosts=sys.platform == "linux")
     refuse_taken(found)
     make_folder(folder)

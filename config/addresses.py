@@ -4,7 +4,7 @@ import ipaddress
 import re
 from collections.abc import Iterable
 
-from config.environment import PORT_MAX, for_message
+from config.environment import PORT_MAX, format_value
 
 NODE_PORT = 8770  # default port of a node
 HOST_NAME = re.compile(
@@ -16,101 +16,103 @@ SCHEMES = ("http", "https")
 PUBLIC_URL = re.compile(r"(?i:(https?))://([A-Za-z0-9._:\[\]-]+)((?:/[A-Za-z0-9._~%-]+)*)/?")
 
 
-def as_address(text: str, default_port: int | None = None) -> str:
+def parse_address(text: str, default_port: int | None = None) -> str:
     """Convert an address or the URL of a node to HOST:PORT, with `default_port` if it has no port.
 
     ValueError for other texts, and for an IPv6 address whose last group may also be a port.
     """
-    _refuse_user(text)
+    _reject_userinfo(text)
     scheme, is_url, rest = text.partition("://")
     if is_url and scheme.lower() not in SCHEMES:
-        raise ValueError(f"{for_message(text)} is not a node address; use http://HOST:PORT or HOST:PORT")
+        raise ValueError(f"{format_value(text)} is not a node address; use http://HOST:PORT or HOST:PORT")
     netloc = re.split("[/?#]", rest)[0] if is_url else text.removesuffix("/")
-    host, port = _ipv6_parts(netloc) if netloc.startswith("[") or netloc.count(":") > 1 else _parts(netloc)
+    host, port = (
+        _split_ipv6_port(netloc) if netloc.startswith("[") or netloc.count(":") > 1 else _split_host_port(netloc)
+    )
     number = str(default_port) if port is None and default_port is not None else port
     if not (host and number is not None and PORT_TEXT.fullmatch(number) and int(number) <= PORT_MAX):
-        raise ValueError(f"{for_message(text)} is not an address; use HOST:PORT, for example 10.0.0.1:{NODE_PORT}")
-    return f"[{as_host(host)}]:{number}" if ":" in host else f"{as_host(host)}:{number}"
+        raise ValueError(f"{format_value(text)} is not an address; use HOST:PORT, for example 10.0.0.1:{NODE_PORT}")
+    return f"[{parse_host(host)}]:{number}" if ":" in host else f"{parse_host(host)}:{number}"
 
 
-def as_public_url(text: str) -> str:
+def parse_public_url(text: str) -> str:
     """The URL at which a web server serves a node, with a slash at its end; ValueError for other texts."""
-    _refuse_user(text)
+    _reject_userinfo(text)
     found = PUBLIC_URL.fullmatch(text)
     if found is None:
         raise ValueError(
-            f"{for_message(text)} is not a valid URL, or has a query string; use one such as https://example.org/games/"
+            f"{format_value(text)} is not a valid URL, or has a query string; use one such as https://example.org/games/"
         )
-    as_address(found[2], NODE_PORT)
+    parse_address(found[2], NODE_PORT)
     return f"{found[1].lower()}://{found[2].lower()}{found[3]}/"
 
 
-def parts_of(text: str) -> tuple[str, ...]:
+def split_list(text: str) -> tuple[str, ...]:
     """Split a string at commas, semicolons and white space, and drop quotes."""
     return tuple(part for part in re.split(r"""[\s,;"'\ufeff]+""", text) if part)
 
 
-def addresses_of(texts: Iterable[str]) -> tuple[str, ...]:
-    """HOST:PORT of each peer in texts with one or several peers, without duplicates; ValueError as in `as_address`.
+def parse_peers(texts: Iterable[str]) -> tuple[str, ...]:
+    """HOST:PORT of each peer in texts with one or several peers, without duplicates; ValueError as in `parse_address`.
 
     A peer without a port gets the default port.
     """
     found: dict[str, None] = {}
     for text in texts:
-        _refuse_user(text)  # before the text is split, perhaps at a comma in a password
-        found |= dict.fromkeys(as_address(part, NODE_PORT) for part in parts_of(text))
+        _reject_userinfo(text)  # before the text is split, perhaps at a comma in a password
+        found |= dict.fromkeys(parse_address(part, NODE_PORT) for part in split_list(text))
     return tuple(found)
 
 
-def as_host(text: str) -> str:
+def parse_host(text: str) -> str:
     """The text if it is a host name or an IP address, else ValueError."""
     if text.count(":") == 1:
-        raise ValueError(f"{for_message(text)} is not a host; give only the host here, and set the port separately")
+        raise ValueError(f"{format_value(text)} is not a host; give only the host here, and set the port separately")
     if ":" in text:
         if not _is_ipv6(text):
-            raise ValueError(f"{for_message(text)} is not an IPv6 address; use one such as ::1")
+            raise ValueError(f"{format_value(text)} is not an IPv6 address; use one such as ::1")
     elif DIGITS_AND_DOTS.fullmatch(text):
         try:
             ipaddress.IPv4Address(text)
         except ValueError:
-            raise ValueError(f"{for_message(text)} is not an IPv4 address; use one such as 127.0.0.1") from None
+            raise ValueError(f"{format_value(text)} is not an IPv4 address; use one such as 127.0.0.1") from None
     elif not HOST_NAME.fullmatch(text):
-        raise ValueError(f"{for_message(text)} is not a host; use a host name or an IP address")
+        raise ValueError(f"{format_value(text)} is not a host; use a host name or an IP address")
     return text
 
 
-def as_listening_host(text: str) -> str:
-    """As `as_host`, but an IPv6 address may have brackets, as in a URL."""
+def parse_listen_host(text: str) -> str:
+    """As `parse_host`, but an IPv6 address may have brackets, as in a URL."""
     inner = text[1:-1] if text.startswith("[") and text.endswith("]") else ""
-    return inner if _is_ipv6(inner) else as_host(text)
+    return inner if _is_ipv6(inner) else parse_host(text)
 
 
-def _refuse_user(text: str) -> None:
+def _reject_userinfo(text: str) -> None:
     if "@" in text:
         raise ValueError(
-            f"{for_message(text)} contains a user name, which is not allowed in a node address; use HOST:PORT"
+            f"{format_value(text)} contains a user name, which is not allowed in a node address; use HOST:PORT"
         )
 
 
-def _parts(netloc: str) -> tuple[str, str | None]:
+def _split_host_port(netloc: str) -> tuple[str, str | None]:
     host, colon, port = netloc.partition(":")
     return host, port if colon else None
 
 
-def _ipv6_parts(netloc: str) -> tuple[str, str | None]:
+def _split_ipv6_port(netloc: str) -> tuple[str, str | None]:
     """Split forms such as `[::1]:8770`, `[::1]` and `::1` into host and port, None without a port."""
     if netloc.startswith("["):
         host, _, after = netloc[1:].partition("]")
         if not _is_ipv6(host) or (after and not after.startswith(":")):
             raise ValueError(
-                f"{for_message(netloc)} is not an address; put IPv6 addresses in brackets, for example [::1]:{NODE_PORT}"
+                f"{format_value(netloc)} is not an address; put IPv6 addresses in brackets, for example [::1]:{NODE_PORT}"
             )
         return host, after[1:] if after else None
     front, _, last = netloc.rpartition(":")
     has_port = _is_ipv6(front) and PORT_TEXT.fullmatch(last) is not None
     if has_port and _is_ipv6(netloc):
         raise ValueError(
-            f"{for_message(netloc)} is ambiguous, because it may end in a port; put the IPv6 address in brackets: "
+            f"{format_value(netloc)} is ambiguous, because it may end in a port; put the IPv6 address in brackets: "
             f"[{front}]:{last} or [{netloc}]"
         )
     return (front, last) if has_port else (netloc, None)

@@ -34,7 +34,7 @@ class AutoFloat(AutoNumber, float):
 
 
 @dataclass(frozen=True, slots=True)
-class Nominal:
+class AutoDefault:
     """Field annotation: the number that `auto` stands for in arithmetic."""
 
     number: int | float

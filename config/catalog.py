@@ -11,17 +11,17 @@ from typing import Any
 from pydantic_core import PydanticUndefined
 
 from config.auto_number import unwrap_auto
-from config.environment import ConfigError, for_message
-from config.older_sections import OLDER_SECTIONS
+from config.environment import ConfigError, format_value
+from config.older_sections import RETIRED_SECTIONS
 from config.schema import ALIASES, CONFIGURATIONS, Settings
-from config.section_base import Section
+from config.section_base import SettingsSection
 
-SIMILAR = 0.75  # similarity from which on an unknown path counts as misspelt; 1 is equality
-NUMBERS = {"integer": "a whole number", "number": "a number"}
+SIMILARITY_MIN = 0.75  # similarity from which on an unknown path counts as misspelt; 1 is equality
+NUMBER_TYPE_NAMES = {"integer": "a whole number", "number": "a number"}
 
 
 @dataclass(frozen=True, slots=True)
-class Setting:
+class SettingInfo:
     """The description of one setting."""
 
     path: str
@@ -34,18 +34,18 @@ class Setting:
 
 
 @cache
-def catalog() -> Mapping[str, Setting]:
+def all_settings() -> Mapping[str, SettingInfo]:
     """All settings in the order of the schema."""
-    return MappingProxyType({setting.path: setting for setting in _settings(Settings, "")})
+    return MappingProxyType({setting.path: setting for setting in _walk_settings(Settings, "")})
 
 
 @cache
-def sections() -> Mapping[str, str]:
+def all_sections() -> Mapping[str, str]:
     """The paths of all sections, with their descriptions."""
-    return MappingProxyType(dict(_sections(Settings, "")))
+    return MappingProxyType(dict(_walk_sections(Settings, "")))
 
 
-def yaml_text(value: object) -> str:
+def format_yaml(value: object) -> str:
     """A value as written in YAML."""
     if value is None:
         return "null"
@@ -54,11 +54,11 @@ def yaml_text(value: object) -> str:
     if isinstance(value, float):
         return f"{value:.15g}"
     if isinstance(value, tuple | list):
-        return f"[{', '.join(map(yaml_text, value))}]"
+        return f"[{', '.join(map(format_yaml, value))}]"
     return str(value)
 
 
-def value_at(settings: Settings, path: str) -> object:
+def get_setting(settings: Settings, path: str) -> object:
     """The value of a setting; `auto` is plain text, so it differs from every number."""
     value: object = settings
     for name in path.split("."):
@@ -66,27 +66,29 @@ def value_at(settings: Settings, path: str) -> object:
     return unwrap_auto(value)
 
 
-def unknown(path: str) -> ConfigError:
+def unknown_setting_error(path: str) -> ConfigError:
     """The error for a path that is not a setting; the caller adds where the path was found."""
     top = path.split(".", maxsplit=1)[0]
-    if top in OLDER_SECTIONS:
-        return ConfigError(f"remove {top}: {OLDER_SECTIONS[top]}")
-    near = nearest(path)
+    if top in RETIRED_SECTIONS:
+        return ConfigError(f"remove {top}: {RETIRED_SECTIONS[top]}")
+    near = suggest_setting(path)
     if near:
-        return ConfigError(f"unknown setting {for_message(path)}; did you mean {near}?")
+        return ConfigError(f"unknown setting {format_value(path)}; did you mean {near}?")
     section, _, _ = path.rpartition(".")
-    names = [name.rpartition(".")[2] for name in (*sections(), *catalog()) if name.rpartition(".")[0] == section]
+    names = [
+        name.rpartition(".")[2] for name in (*all_sections(), *all_settings()) if name.rpartition(".")[0] == section
+    ]
     where = f"{section} has" if names and section else "the sections are"
-    return ConfigError(f"unknown setting {for_message(path)}; {where} {', '.join(names or sections())}")
+    return ConfigError(f"unknown setting {format_value(path)}; {where} {', '.join(names or all_sections())}")
 
 
-def nearest(path: str) -> str | None:
+def suggest_setting(path: str) -> str | None:
     """The setting that was probably meant.
 
     Tries the same name in another section, then a similar name in this section, then a similar path.
     """
     section, _, name = path.rpartition(".")
-    known = [*catalog(), *sections(), *ALIASES, CONFIGURATIONS]
+    known = [*all_settings(), *all_sections(), *ALIASES, CONFIGURATIONS]
     same = [other for other in known if other.rpartition(".")[2] == name]
     if same:
         return same[0]
@@ -94,57 +96,61 @@ def nearest(path: str) -> str | None:
     close = get_close_matches(name, beside, 1)
     if close:
         return beside[close[0]]
-    return next(iter(get_close_matches(path, catalog(), 1, SIMILAR)), None)
+    return next(iter(get_close_matches(path, all_settings(), 1, SIMILARITY_MIN)), None)
 
 
-def _settings(model: type[Section], prefix: str) -> Iterator[Setting]:
+def _walk_settings(model: type[SettingsSection], prefix: str) -> Iterator[SettingInfo]:
     schema: dict[str, Any] = model.model_json_schema()
     for name, field in model.model_fields.items():
-        below = field.annotation
-        if isinstance(below, type) and issubclass(below, Section):
-            yield from _settings(below, f"{prefix}{name}.")
+        field_type = field.annotation
+        if isinstance(field_type, type) and issubclass(field_type, SettingsSection):
+            yield from _walk_settings(field_type, f"{prefix}{name}.")
             continue
         spec = schema["properties"][name]
-        default = "" if field.default is PydanticUndefined else yaml_text(field.default)
+        default = "" if field.default is PydanticUndefined else format_yaml(field.default)
         variants = spec.get("anyOf", [spec])
         words = [it.get("enum", [it["const"]] if "const" in it else []) for it in variants]
         types = frozenset(str(it.get("type")) for it, fixed in zip(variants, words, strict=True) if not fixed)
         choices = tuple(word for fixed in words for word in fixed)
         whole = {**spec, "$defs": schema.get("$defs", {})}
-        yield Setting(f"{prefix}{name}", _allowed(spec), default, field.description or "", types, choices, whole)
+        yield SettingInfo(
+            f"{prefix}{name}", _describe_allowed(spec), default, field.description or "", types, choices, whole
+        )
 
 
-def _sections(model: type[Section], prefix: str) -> Iterator[tuple[str, str]]:
+def _walk_sections(model: type[SettingsSection], prefix: str) -> Iterator[tuple[str, str]]:
     for name, field in model.model_fields.items():
-        below = field.annotation
-        if isinstance(below, type) and issubclass(below, Section):
-            yield f"{prefix}{name}", (below.__doc__ or "").strip()
-            yield from _sections(below, f"{prefix}{name}.")
+        field_type = field.annotation
+        if isinstance(field_type, type) and issubclass(field_type, SettingsSection):
+            yield f"{prefix}{name}", (field_type.__doc__ or "").strip()
+            yield from _walk_sections(field_type, f"{prefix}{name}.")
 
 
-def _allowed(spec: dict[str, Any]) -> str:
+def _describe_allowed(spec: dict[str, Any]) -> str:
     """The values that a JSON schema allows, in words."""
     if "allowed" in spec:
         return str(spec["allowed"])
     if "anyOf" in spec:
-        return " or ".join("null" if choice.get("type") == "null" else _allowed(choice) for choice in spec["anyOf"])
+        return " or ".join(
+            "null" if choice.get("type") == "null" else _describe_allowed(choice) for choice in spec["anyOf"]
+        )
     if "const" in spec:
         return str(spec["const"])
     if "enum" in spec:
         *others, last = spec["enum"]
         return f"{', '.join(others)} or {last}"
-    if spec["type"] in NUMBERS:
-        return f"{NUMBERS[spec['type']]}{_range(spec)}"
+    if spec["type"] in NUMBER_TYPE_NAMES:
+        return f"{NUMBER_TYPE_NAMES[spec['type']]}{_describe_range(spec)}"
     if spec["type"] == "boolean":
         return "true or false"
     assert spec.get("format") == "path", spec
     return "a folder"
 
 
-def _range(spec: dict[str, Any]) -> str:
+def _describe_range(spec: dict[str, Any]) -> str:
     low, high = spec.get("minimum"), spec.get("maximum")
     if low is not None and high is not None:
-        return f" from {yaml_text(low)} to {yaml_text(high)}"
-    start = f"above {yaml_text(spec['exclusiveMinimum'])}" if low is None else f"of at least {yaml_text(low)}"
-    end = f"below {yaml_text(spec['exclusiveMaximum'])}" if high is None else f"at most {yaml_text(high)}"
+        return f" from {format_yaml(low)} to {format_yaml(high)}"
+    start = f"above {format_yaml(spec['exclusiveMinimum'])}" if low is None else f"of at least {format_yaml(low)}"
+    end = f"below {format_yaml(spec['exclusiveMaximum'])}" if high is None else f"at most {format_yaml(high)}"
     return f" {start} and {end}"

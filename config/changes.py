@@ -6,25 +6,25 @@ from functools import cache
 from pathlib import Path
 from typing import cast
 
-from config.catalog import catalog, sections, value_at, yaml_text
+from config.catalog import all_sections, all_settings, format_yaml, get_setting
 from config.environment import ConfigError
-from config.loading import read_entries
+from config.loading import read_file_with_profile
 from config.schema import ALIASES, Settings
 from config.scope import (
     CLUSTER_SOURCE,
     MACHINE_OVERRIDES,
-    Scope,
+    SettingScope,
     cluster_keys,
     explicit_cluster_values,
-    flatten,
+    flatten_sections,
     get_scope,
-    split_usable,
+    split_valid_values,
     validate_cluster_values,
 )
-from config.spelling import corrected
-from config.yaml_file import Entry, parse_yaml
+from config.spelling import coerce_entry
+from config.yaml_file import ConfigEntry, parse_yaml
 
-NAMED_MAX = 3  # differences in one message
+DIFFERENCES_SHOWN_MAX = 3  # differences in one message
 UNCHANGED = "nothing was changed"
 
 Scalar = bool | int | float | str
@@ -33,14 +33,14 @@ Values = Mapping[str, Value]
 
 
 @dataclass(frozen=True, slots=True)
-class Patch:
+class SettingsPatch:
     """Values to set, and keys to return to their defaults."""
 
     values: Values = field(default_factory=dict)
     unset: tuple[str, ...] = ()
 
 
-def parse_patch(current: Values, values: Values, unset: Iterable[str], *, prune: bool = False) -> Patch:
+def parse_patch(current: Values, values: Values, unset: Iterable[str], *, prune: bool = False) -> SettingsPatch:
     """Resolve the keys of a request and parse values that are text; `prune` unsets all others. ConfigError."""
     entries = [(_resolve_key(key), value) for key, value in values.items()]
     removed = [key if key in current else _resolve_key(key) for key in unset]  # another release may have set it
@@ -49,29 +49,29 @@ def parse_patch(current: Values, values: Values, unset: Iterable[str], *, prune:
         raise ConfigError(f"{repeated[0]} is given twice; keep one")
     if prune:
         removed += [key for key in current if key not in keys]
-    return Patch({key: _parse_value(key, value) for key, value in entries}, tuple(removed))
+    return SettingsPatch({key: _parse_value(key, value) for key, value in entries}, tuple(removed))
 
 
-def validate_patch(current: Values, patch: Patch) -> Patch:
+def validate_patch(current: Values, patch: SettingsPatch) -> SettingsPatch:
     """Check the whole configuration that a change leaves, and normalize the new values; ConfigError.
 
     Current values that this release cannot use do not block a change of others.
     """
-    usable, _ = split_usable(current)
+    usable, _ = split_valid_values(current)
     remaining = {key: value for key, value in usable.items() if key not in patch.unset}
     try:
         normalized = cluster_values(validate_cluster_values({**remaining, **patch.values}))
     except ConfigError as error:
         lines = (line.removeprefix(f"{CLUSTER_SOURCE}: ") for line in str(error).split("\n"))
         raise ConfigError(". ".join(lines)) from None
-    return Patch({key: normalized[key] for key in patch.values}, patch.unset)
+    return SettingsPatch({key: normalized[key] for key in patch.values}, patch.unset)
 
 
-def refuse_per_node(key: str) -> None:
+def reject_per_node_key(key: str) -> None:
     """ConfigError, with what to do instead, if the key is that of a per-node setting."""
     if key == "profile":
         raise ConfigError("profile is a per-node setting; to use its values, `config apply` a file that names it")
-    if key in catalog() and get_scope(key) is Scope.NODE:
+    if key in all_settings() and get_scope(key) is SettingScope.NODE:
         raise ConfigError(
             f"{key} is a per-node setting; restart that node with --set {key}=VALUE, or with the value in its file"
         )
@@ -79,8 +79,8 @@ def refuse_per_node(key: str) -> None:
 
 def read_cluster_file(file: Path) -> tuple[Values, tuple[str, ...]]:
     """The cluster-wide values of a settings file and its profile, and warnings about the others; ConfigError."""
-    entries, migration = read_entries(file)
-    values = {key: _to_value(key, entry) for key, entry in entries.items() if key in cluster_keys()}
+    entries, migration = read_file_with_profile(file)
+    values = {key: _entry_to_value(key, entry) for key, entry in entries.items() if key in cluster_keys()}
     if not values and "profile" not in entries:
         raise ConfigError(f"{file} has no cluster-wide settings; {UNCHANGED}")
     skipped = ", ".join(key for key in entries if key not in values and key != "profile")
@@ -90,7 +90,7 @@ def read_cluster_file(file: Path) -> tuple[Values, tuple[str, ...]]:
 
 def cluster_values(settings: Settings) -> Values:
     """All cluster-wide values of some settings."""
-    return {key: cast("Value", value_at(settings, key)) for key in cluster_keys()}
+    return {key: cast("Value", get_setting(settings, key)) for key in cluster_keys()}
 
 
 def explicit_values(settings: Settings) -> Values:
@@ -100,12 +100,12 @@ def explicit_values(settings: Settings) -> Values:
 
 def effective_values(explicit: Values) -> Values:
     """Explicit values, and the defaults of all other cluster-wide settings."""
-    return {**_defaults(), **explicit}
+    return {**_cluster_defaults(), **explicit}
 
 
 def flatten_cluster_values(tree: Mapping[str, object]) -> dict[str, object]:
     """The cluster-wide values in nested sections, unchecked."""
-    return {key: value for key, value in flatten(tree, "") if key in cluster_keys()}
+    return {key: value for key, value in flatten_sections(tree, "") if key in cluster_keys()}
 
 
 def find_differences(local: Values, in_force: Values) -> Values:
@@ -113,41 +113,43 @@ def find_differences(local: Values, in_force: Values) -> Values:
     return {key: value for key, value in local.items() if in_force.get(key, value) != value}
 
 
-def find_ignored(explicit: Values, in_force: Values) -> Values:
+def find_ignored_values(explicit: Values, in_force: Values) -> Values:
     """The explicit values of a node that have no effect, not even on its own jobs."""
     return {key: value for key, value in find_differences(explicit, in_force).items() if key not in MACHINE_OVERRIDES}
 
 
 def describe_differences(local: Values, in_force: Values, owner: str) -> str:
     """Name the first few local values, each with the value that `owner` has."""
-    named = [f"{key} is {yaml_text(value)} ({owner}: {yaml_text(in_force[key])})" for key, value in local.items()]
-    more = f", and {len(named) - NAMED_MAX} more" if len(named) > NAMED_MAX else ""
-    return ", ".join(named[:NAMED_MAX]) + more
+    named = [f"{key} is {format_yaml(value)} ({owner}: {format_yaml(in_force[key])})" for key, value in local.items()]
+    more = f", and {len(named) - DIFFERENCES_SHOWN_MAX} more" if len(named) > DIFFERENCES_SHOWN_MAX else ""
+    return ", ".join(named[:DIFFERENCES_SHOWN_MAX]) + more
 
 
 @cache
-def _defaults() -> Values:
+def _cluster_defaults() -> Values:
     return cluster_values(validate_cluster_values({}))
 
 
 def _resolve_key(typed: str) -> str:
     key = ALIASES.get(typed, typed)
-    if key in sections():
+    if key in all_sections():
         raise ConfigError(f"{key} is a section; name one of its settings, which `ringrift-p2p config {key}` lists")
-    if get_scope(key) is Scope.NODE:
-        refuse_per_node(key)
+    if get_scope(key) is SettingScope.NODE:
+        reject_per_node_key(key)
     return key
 
 
 def _parse_value(key: str, value: Value) -> Value:
-    entry = parse_yaml(value, f"the value of {key}") if isinstance(value, str) else Entry(value, UNCHANGED)
+    entry = parse_yaml(value, f"the value of {key}") if isinstance(value, str) else ConfigEntry(value, UNCHANGED)
     if entry is None:
-        raise ConfigError(f"{key} has no value; use {catalog()[key].allowed}, or unset it")
-    return _to_value(key, corrected(Entry(entry.value, UNCHANGED, written=entry.written), catalog()[key]))
+        raise ConfigError(f"{key} has no value; use {all_settings()[key].allowed}, or unset it")
+    return _entry_to_value(
+        key, coerce_entry(ConfigEntry(entry.value, UNCHANGED, written=entry.written), all_settings()[key])
+    )
 
 
-def _to_value(key: str, entry: Entry) -> Value:
+def _entry_to_value(key: str, entry: ConfigEntry) -> Value:
     items = entry.value if isinstance(entry.value, tuple) else (entry.value,)
     if entry.value is not None and not all(isinstance(item, Scalar) for item in items):
-        raise ConfigError(f"{entry.source}: {key} has an invalid value; use {catalog()[key].allowed}")
+        raise ConfigError(f"{entry.source}: {key} has an invalid value; use {all_settings()[key].allowed}")
     return cast("Value", entry.value)

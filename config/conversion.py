@@ -12,17 +12,17 @@ import yaml
 
 from config.environment import ConfigError
 from config.hosts_file import GROUPS, HOSTS, read_hosts
-from config.loading import load, nest_entries, read_file
-from config.migration import Migration, format_name
+from config.loading import load_settings, nest_entries, read_settings_file
+from config.migration import MigrationReport, format_name
 from config.node_conf import DOUBLE_QUOTE_ESCAPES, read_node_conf
-from config.older_sections import OLDER_SECTIONS
-from config.yaml_file import FILE_BYTES_MAX, BoundedLoader, read_yaml, settings_text
+from config.older_sections import RETIRED_SECTIONS
+from config.yaml_file import FILE_BYTES_MAX, BoundedLoader, read_settings_text, read_yaml
 
 ASSIGNMENT = re.compile(r"\s*(export\s+)?\w+\s*=")
 PLAIN_VALUE = re.compile(r"[\w.,:/@+-]+")  # the same without quotes for systemd and for a shell
 
 
-class _Dumper(yaml.SafeDumper):
+class _SettingsDumper(yaml.SafeDumper):
     """Writes what BoundedLoader reads: no aliases, and quotes around text such as `1e3`."""
 
     yaml_implicit_resolvers = BoundedLoader.yaml_implicit_resolvers
@@ -31,16 +31,16 @@ class _Dumper(yaml.SafeDumper):
         return True
 
 
-def convert_file(source: Path, target: Path, environment: Mapping[str, str]) -> Migration:
+def convert_file(source: Path, target: Path, environment: Mapping[str, str]) -> MigrationReport:
     """Write `target`, readable only by its owner because it may hold secrets.
 
     ConfigError if the source is invalid or the target exists; OSError if the target cannot be written.
     """
-    text, migration = _convert(source, environment)
+    text, migration = _convert_to_text(source, environment)
     if migration.ignored:
         text += "\n# Left out, because these have no effect:\n"
     for name in migration.ignored:
-        text += f"#   {format_name(name)}" + (f": {OLDER_SECTIONS[name]}\n" if name in OLDER_SECTIONS else "\n")
+        text += f"#   {format_name(name)}" + (f": {RETIRED_SECTIONS[name]}\n" if name in RETIRED_SECTIONS else "\n")
     try:
         descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except FileExistsError:
@@ -54,25 +54,27 @@ def convert_file(source: Path, target: Path, environment: Mapping[str, str]) -> 
     return migration
 
 
-def _convert(source: Path, environment: Mapping[str, str]) -> tuple[str, Migration]:
-    lines = (settings_text(source, str(source), "a settings file", FILE_BYTES_MAX) or "").splitlines()
+def _convert_to_text(source: Path, environment: Mapping[str, str]) -> tuple[str, MigrationReport]:
+    lines = (read_settings_text(source, str(source), "a settings file", FILE_BYTES_MAX) or "").splitlines()
     first = next((line for line in lines if line.strip()[:1] not in {"", "#", ";"}), "")
     if source.suffix == ".conf" or ASSIGNMENT.match(first):
         conf = read_node_conf(source)
-        return "".join(f"{name}={_quote(value.text)}\n" for name, value in conf.variables.items()), conf.migration
+        return "".join(
+            f"{name}={_quote_env_value(value.text)}\n" for name, value in conf.variables.items()
+        ), conf.migration
     if not read_yaml(source, str(source)).keys().isdisjoint(GROUPS):
         hosts = read_hosts(source)
-        return _dump({HOSTS: hosts.fields_by_host}), hosts.migration
-    load(source, environment={})  # reports invalid names and values
-    entries, migration = read_file(source, environment, [])
-    return _dump(nest_entries(entries)), migration
+        return _dump_yaml({HOSTS: hosts.fields_by_host}), hosts.migration
+    load_settings(source, environment={})  # reports invalid names and values
+    entries, migration = read_settings_file(source, environment, [])
+    return _dump_yaml(nest_entries(entries)), migration
 
 
-def _dump(tree: Mapping[str, object]) -> str:
-    return yaml.dump(tree, Dumper=_Dumper, sort_keys=False, allow_unicode=True) if tree else ""
+def _dump_yaml(tree: Mapping[str, object]) -> str:
+    return yaml.dump(tree, Dumper=_SettingsDumper, sort_keys=False, allow_unicode=True) if tree else ""
 
 
-def _quote(text: str) -> str:
+def _quote_env_value(text: str) -> str:
     if PLAIN_VALUE.fullmatch(text):
         return text
     return '"' + "".join(f"\\{char}" if char in DOUBLE_QUOTE_ESCAPES else char for char in text) + '"'

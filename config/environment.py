@@ -23,19 +23,26 @@ PORT_MAX = (
     65_534  # nodes of release 4229e15 need the next port, too, and refuse a higher one in the record of another node
 )
 SECONDS_MAX = 86_400
-SIMILAR = 0.8  # similarity from which on an unknown name counts as misspelt; 1 is equality
+SIMILARITY_MIN = 0.8  # similarity from which on an unknown name counts as misspelt; 1 is equality
 SHOWN_CHARS_MAX = 60  # longest value that a message shows in full
-SPARE_CACHE = f"ringrift-cache-{os.getuid()}"  # folder in the system's folder for temporary files
+FALLBACK_CACHE = f"ringrift-cache-{os.getuid()}"  # folder in the system's folder for temporary files
 COMMENT = re.compile(r"(^|\s)#.*")
 SERVICE_LINK = re.compile(r"(\w+?)_(SERVICE_HOST|(SERVICE_)?PORT(_\w+)?)")
-AROUND = " \t\r\n\f\v\u00a0\ufeff"  # white space that files for shells and containers may leave around a value
-NOWHERE = Path("/nonexistent")  # the home folder of users without one
+WHITESPACE = " \t\r\n\f\v\u00a0\ufeff"  # white space that files for shells and containers may leave around a value
+NO_HOME = Path("/nonexistent")  # the home folder of users without one
 GPU_LEASES = "RINGRIFT_JOB_GPU_LEASES"  # set by a node for its jobs, not by users
 BACKGROUND_JOB = "RINGRIFT_JOB_BACKGROUND"  # likewise
 DEFAULT_URL = "http://localhost:8770"
-URLS = ("RINGRIFT_P2P_URL", "P2P_ORCHESTRATOR_URL", "RINGRIFT_COORDINATOR_URL")  # the first one that is set applies
+URL_VARIABLES = (
+    "RINGRIFT_P2P_URL",
+    "P2P_ORCHESTRATOR_URL",
+    "RINGRIFT_COORDINATOR_URL",
+)  # the first one that is set applies
 
-PROVIDERS = (("PUBLIC_IPADDR", "VAST_TCP_PORT_"), ("RUNPOD_PUBLIC_IP", "RUNPOD_TCP_PORT_"))  # address, outer port of
+PROVIDER_VARIABLES = (
+    ("PUBLIC_IPADDR", "VAST_TCP_PORT_"),
+    ("RUNPOD_PUBLIC_IP", "RUNPOD_TCP_PORT_"),
+)  # address, outer port of
 
 Value = bool | int | float | str
 
@@ -63,44 +70,44 @@ def raise_errors(errors: list[str]) -> None:
 class ValueType:
     """A type of values for variables."""
 
-    write: str  # allowed values in words, to follow "use ..."
-    read: Callable[[str], Value]  # parses a string; ValueError when it is invalid
+    description: str  # allowed values in words, to follow "use ..."
+    parse: Callable[[str], Value]  # parses a string; ValueError when it is invalid
 
 
-def _boolean(text: str) -> bool:
+def _parse_boolean(text: str) -> bool:
     words = {"true": True, "1": True, "yes": True, "on": True, "false": False, "0": False, "no": False, "off": False}
     if text.strip().lower() not in words:
         raise ValueError(text)
     return words[text.strip().lower()]
 
 
-def _share(text: str) -> float:
+def _parse_fraction(text: str) -> float:
     share = float(text)
     if not 0 < share < 1:
         raise ValueError(text)
     return share
 
 
-def _count(text: str) -> int:
+def _parse_count(text: str) -> int:
     if not (text.isascii() and text.isdecimal() and len(text) <= COUNT_DIGITS_MAX and int(text) > 0):
         raise ValueError(text)
     return int(text)
 
 
-def _port(text: str) -> int:
+def _parse_port(text: str) -> int:
     if not (text.isascii() and text.isdecimal() and len(text) <= PORT_DIGITS_MAX and 1 <= int(text) <= PORT_MAX):
         raise ValueError(text)
     return int(text)
 
 
-def _seconds(text: str) -> float:
+def _parse_seconds(text: str) -> float:
     seconds = float(text)
     if not 1 <= seconds <= SECONDS_MAX:
         raise ValueError(text)
     return seconds
 
 
-def _url(text: str) -> str:
+def _parse_url(text: str) -> str:
     parts = urlsplit(text)
     if parts.scheme not in {"http", "https"} or not parts.hostname or parts.port == 0:
         raise ValueError(text)
@@ -109,157 +116,160 @@ def _url(text: str) -> str:
     return text.rstrip("/")
 
 
-def _only_true(text: str) -> bool:
-    if not _boolean(text):
+def _require_true(text: str) -> bool:
+    if not _parse_boolean(text):
         raise ValueError(text)
     return True
 
 
-def _name(text: str) -> str:
+def _parse_node_name(text: str) -> str:
     if not re.fullmatch("[A-Za-z0-9][A-Za-z0-9._-]{0,63}", text):
         raise ValueError(text)
     return text
 
 
-BOOLEAN = ValueType("true or false", _boolean)
-SHARE = ValueType("a fraction between 0 and 1, such as 0.85", _share)
-COUNT = ValueType("a number of games, such as 50", _count)
+BOOLEAN = ValueType("true or false", _parse_boolean)
+SHARE = ValueType("a fraction between 0 and 1, such as 0.85", _parse_fraction)
+COUNT = ValueType("a number of games, such as 50", _parse_count)
 NAME = ValueType(
-    "a name of up to 64 letters, digits, dots, dashes and underscores, starting with a letter or digit", _name
+    "a name of up to 64 letters, digits, dots, dashes and underscores, starting with a letter or digit",
+    _parse_node_name,
 )
-PORT = ValueType(f"a port from 1 to {PORT_MAX}", _port)
-SECONDS = ValueType(f"a number of seconds from 1 to {SECONDS_MAX}, such as 300", _seconds)
-URL = ValueType("a URL such as http://localhost:8770, without a user, a query or a fragment", _url)
-ONLY_TRUE = ValueType("true, or remove the variable", _only_true)
+PORT = ValueType(f"a port from 1 to {PORT_MAX}", _parse_port)
+SECONDS = ValueType(f"a number of seconds from 1 to {SECONDS_MAX}, such as 300", _parse_seconds)
+URL = ValueType("a URL such as http://localhost:8770, without a user, a query or a fragment", _parse_url)
+ONLY_TRUE = ValueType("true, or remove the variable", _require_true)
 ADDRESSES = ValueType("addresses such as gpu-1:8770,gpu-2:8770", str)
 ADDRESS = ValueType("an address such as 0.0.0.0", str)
 TEXT = ValueType("any text", str)
 
 
 @dataclass(frozen=True, slots=True)
-class Variable:
+class EnvVariable:
     """An environment variable."""
 
     meaning: str
     kind: ValueType
     setting: str | None = None  # dotted path of the setting that it overrides
     default: str = ""  # in words, if it overrides no setting
-    secret: bool = False  # read by `secret_of` only; never part of a setting, a message or a job's environment
+    secret: bool = False  # read by `read_secret` only; never part of a setting, a message or a job's environment
 
 
 VARIABLES = {
-    "RINGRIFT_NODE_ID": Variable("name of this node", NAME, "node.node_id"),
-    "RINGRIFT_P2P_PORT": Variable("port of this node", PORT, "node.port"),
-    "RINGRIFT_P2P_HOST": Variable("address that this node listens on", ADDRESS, "node.host"),
-    "RINGRIFT_P2P_PEERS": Variable("nodes to contact first", ADDRESSES, "node.peers"),
-    "RINGRIFT_P2P_ADVERTISE": Variable(
+    "RINGRIFT_NODE_ID": EnvVariable("name of this node", NAME, "node.node_id"),
+    "RINGRIFT_P2P_PORT": EnvVariable("port of this node", PORT, "node.port"),
+    "RINGRIFT_P2P_HOST": EnvVariable("address that this node listens on", ADDRESS, "node.host"),
+    "RINGRIFT_P2P_PEERS": EnvVariable("nodes to contact first", ADDRESSES, "node.peers"),
+    "RINGRIFT_P2P_ADVERTISE": EnvVariable(
         "HOST or HOST:PORT at which other nodes reach this one", ADDRESS, "node.advertise"
     ),
-    "RINGRIFT_IS_COORDINATOR": Variable(
+    "RINGRIFT_IS_COORDINATOR": EnvVariable(
         "run no jobs on this node, and prefer it as a voter in leader elections", BOOLEAN, "node.coordinator"
     ),
-    "RINGRIFT_SWIM_ENABLED": Variable(
+    "RINGRIFT_SWIM_ENABLED": EnvVariable(
         "take part in gossip; otherwise this node reports only to the leader", BOOLEAN, "node.swim_enabled"
     ),
-    "RINGRIFT_RAFT_ENABLED": Variable(
+    "RINGRIFT_RAFT_ENABLED": EnvVariable(
         "use Raft for consensus; false is allowed only for a node without peers", BOOLEAN, "node.raft_enabled"
     ),
-    "RINGRIFT_EXTRACTED_LOOPS": Variable(
+    "RINGRIFT_EXTRACTED_LOOPS": EnvVariable(
         "only true is accepted, because every loop always runs as a supervised service", ONLY_TRUE, default="true"
     ),
-    "USE_P2P_ORCHESTRATOR": Variable(
+    "USE_P2P_ORCHESTRATOR": EnvVariable(
         "accepted and ignored: a node coordinates with its peers if `node.peers` is set", BOOLEAN, default="not set"
     ),
-    "RINGRIFT_P2P_URL": Variable("URL of the node that client commands contact", URL, default="`P2P_ORCHESTRATOR_URL`"),
-    "P2P_ORCHESTRATOR_URL": Variable("the same", URL, default="`RINGRIFT_COORDINATOR_URL`"),
-    "RINGRIFT_COORDINATOR_URL": Variable("the same", URL, default=f"`{DEFAULT_URL}`"),
-    "RINGRIFT_DISTRIBUTION_TIMEOUT": Variable(
+    "RINGRIFT_P2P_URL": EnvVariable(
+        "URL of the node that client commands contact", URL, default="`P2P_ORCHESTRATOR_URL`"
+    ),
+    "P2P_ORCHESTRATOR_URL": EnvVariable("the same", URL, default="`RINGRIFT_COORDINATOR_URL`"),
+    "RINGRIFT_COORDINATOR_URL": EnvVariable("the same", URL, default=f"`{DEFAULT_URL}`"),
+    "RINGRIFT_DISTRIBUTION_TIMEOUT": EnvVariable(
         "seconds that a promotion waits for its net to be distributed",
         SECONDS,
         "promotion.distribution_timeout_seconds",
     ),
-    "RINGRIFT_DISABLE_LOCAL_TASKS": Variable(
+    "RINGRIFT_DISABLE_LOCAL_TASKS": EnvVariable(
         "coordinate and monitor, but start no jobs on this machine", BOOLEAN, "node.disable_local_tasks"
     ),
-    "RINGRIFT_AUTO_PROMOTE": Variable(
+    "RINGRIFT_AUTO_PROMOTE": EnvVariable(
         "promote nets that pass the gauntlet; false: wait for manual promotion",
         BOOLEAN,
         "promotion.auto_promote",
     ),
-    "RINGRIFT_SKIP_GAUNTLET": Variable(
+    "RINGRIFT_SKIP_GAUNTLET": EnvVariable(
         "promote every candidate without a gauntlet", BOOLEAN, "promotion.skip_gauntlet"
     ),
-    "RINGRIFT_SYNC_STAGING": Variable(
+    "RINGRIFT_SYNC_STAGING": EnvVariable(
         "copy each new champion to the staging folder", BOOLEAN, "promotion.sync_staging"
     ),
-    "RINGRIFT_PROMOTION_RANDOM_WIN_RATE": Variable(
+    "RINGRIFT_PROMOTION_RANDOM_WIN_RATE": EnvVariable(
         "share of two-player games that a candidate must win against random, with statistical confidence",
         SHARE,
         "promotion.random_win_rate",
     ),
-    "RINGRIFT_PROMOTION_HEURISTIC_WIN_RATE": Variable(
+    "RINGRIFT_PROMOTION_HEURISTIC_WIN_RATE": EnvVariable(
         "the same against heuristic-v1", SHARE, "promotion.heuristic_win_rate"
     ),
-    "RINGRIFT_PROMOTION_VS_PREVIOUS_WIN_RATE": Variable(
+    "RINGRIFT_PROMOTION_VS_PREVIOUS_WIN_RATE": EnvVariable(
         "share of two-player games that a candidate must win against the champion, with statistical confidence",
         SHARE,
         "promotion.vs_previous_win_rate",
     ),
-    "RINGRIFT_GAUNTLET_GAMES": Variable(
+    "RINGRIFT_GAUNTLET_GAMES": EnvVariable(
         "minimum number of games against each gauntlet opponent before a decision", COUNT, "evaluation.games"
     ),
-    "RINGRIFT_DEBUG": Variable("log extra details for debugging", BOOLEAN, "monitoring.debug"),
-    "RINGRIFT_CACHE_DIR": Variable(
+    "RINGRIFT_DEBUG": EnvVariable("log extra details for debugging", BOOLEAN, "monitoring.debug"),
+    "RINGRIFT_CACHE_DIR": EnvVariable(
         "folder for compiled kernels",
         TEXT,
         default="`ringrift` in `$XDG_CACHE_HOME` or `~/.cache`, or in the temporary folder if there is no home folder",
     ),
-    "RINGRIFT_ADMIN_TOKEN": Variable(
+    "RINGRIFT_ADMIN_TOKEN": EnvVariable(
         "token that authorizes changes; takes precedence over `node.admin_token_file`",
         TEXT,
         default="not set",
         secret=True,
     ),
-    "RINGRIFT_CLUSTER_AUTH_TOKEN": Variable(
+    "RINGRIFT_CLUSTER_AUTH_TOKEN": EnvVariable(
         "token that nodes need to join the cluster, or a comma-separated list: the node sends the first and "
         "accepts any; takes precedence over `node.cluster_token_file`",
         TEXT,
         default="not set",
         secret=True,
     ),
-    "RINGRIFT_CLUSTER_AUTH_TOKEN_FILE": Variable("file that contains that token", TEXT, "node.cluster_token_file"),
-    "RINGRIFT_SERVE_NOTIFY_URL": Variable(
+    "RINGRIFT_CLUSTER_AUTH_TOKEN_FILE": EnvVariable("file that contains that token", TEXT, "node.cluster_token_file"),
+    "RINGRIFT_SERVE_NOTIFY_URL": EnvVariable(
         "URL to which `ringrift serve` posts its problems, or a comma-separated list",
         TEXT,
         default="not set",
         secret=True,
     ),
-    "VAST_API_KEY": Variable(
+    "VAST_API_KEY": EnvVariable(
         "API key of a Vast.ai account; lets this node rent machines", TEXT, default="not set", secret=True
     ),
-    "RUNPOD_API_KEY": Variable("the same for Runpod", TEXT, default="not set", secret=True),
-    "RINGRIFT_UNIFIED_LOOP_LEGACY": Variable(
+    "RUNPOD_API_KEY": EnvVariable("the same for Runpod", TEXT, default="not set", secret=True),
+    "RINGRIFT_UNIFIED_LOOP_LEGACY": EnvVariable(
         "accepted and ignored: `ringrift loop` supports `--halt` and `--resume` without it", TEXT, default="not set"
     ),
 }
 SECRETS = tuple(name for name, variable in VARIABLES.items() if variable.secret)
-RATES = {
+WIN_RATE_VARIABLES = {
     "random": "RINGRIFT_PROMOTION_RANDOM_WIN_RATE",
     "heuristic": "RINGRIFT_PROMOTION_HEURISTIC_WIN_RATE",
     "champion": "RINGRIFT_PROMOTION_VS_PREVIOUS_WIN_RATE",
 }
 
 
-def for_message(value: object) -> str:
+def format_value(value: object) -> str:
     """A value for a message: in one line, cut if it is long, and an address without its user and password."""
     if isinstance(value, str):
-        value = _without_user(value)
+        value = _redact_userinfo(value)
         return repr(value) if len(value) <= SHOWN_CHARS_MAX else f"{value[:SHOWN_CHARS_MAX]!r}..."
-    text = _without_user(repr(value))
+    text = _redact_userinfo(repr(value))
     return text if len(text) <= SHOWN_CHARS_MAX else f"{text[:SHOWN_CHARS_MAX]}..."
 
 
-def _without_user(text: str) -> str:
+def _redact_userinfo(text: str) -> str:
     """Hide everything before the last `@`, which may be a password; the scheme of a URL stays."""
     if "@" not in text:
         return text
@@ -267,12 +277,12 @@ def _without_user(text: str) -> str:
     return f"{scheme if slashes else ''}{slashes}...@{text.rpartition('@')[2]}"
 
 
-def without_decoration(text: str) -> str:
+def clean_env_value(text: str) -> str:
     """A value without surrounding white space, comments and quotes."""
-    return unquoted(COMMENT.sub("", text).strip(AROUND))
+    return strip_quotes(COMMENT.sub("", text).strip(WHITESPACE))
 
 
-def unquoted(text: str) -> str:
+def strip_quotes(text: str) -> str:
     """A string without its surrounding pair of quotes, if any."""
     return text[1:-1] if len(text) > 1 and text[0] == text[-1] and text[0] in "\"'" else text
 
@@ -282,37 +292,37 @@ def process_environment() -> dict[str, str]:
     return dict(os.environ)
 
 
-def value_of(name: str, environment: Mapping[str, str]) -> Value | None:
+def read_variable(name: str, environment: Mapping[str, str]) -> Value | None:
     """The value of a variable, None when it is not set; ConfigError when it is invalid."""
     assert name not in SECRETS, name
     text, kind = environment.get(name, ""), VARIABLES[name].kind
-    value = text if kind is TEXT else normalize("NFKC", without_decoration(text))
-    if not value or _is_service_link(name, environment):
+    value = text if kind is TEXT else normalize("NFKC", clean_env_value(text))
+    if not value or _is_k8s_service_link(name, environment):
         return None
     try:
-        return kind.read(value)
+        return kind.parse(value)
     except ValueError:
-        raise ConfigError(f"{name} is {for_message(text)}; use {kind.write}") from None
+        raise ConfigError(f"{name} is {format_value(text)}; use {kind.description}") from None
 
 
-def _is_service_link(name: str, environment: Mapping[str, str]) -> bool:
+def _is_k8s_service_link(name: str, environment: Mapping[str, str]) -> bool:
     """Whether Kubernetes has injected a variable: a Service `ringrift-p2p` sets RINGRIFT_P2P_PORT=tcp://IP:PORT."""
     match = SERVICE_LINK.fullmatch(name)
     return match is not None and environment.get(f"{match[1]}_PORT", "").startswith("tcp://")
 
 
-def overridden(environment: Mapping[str, str]) -> Iterator[tuple[str, str, Value]]:
+def iter_env_overrides(environment: Mapping[str, str]) -> Iterator[tuple[str, str, Value]]:
     """Name, path of the overridden setting, and value of each variable that is set; ConfigError for invalid ones."""
     for name, variable in VARIABLES.items():
-        value = None if variable.secret else value_of(name, environment)
+        value = None if variable.secret else read_variable(name, environment)
         if variable.setting is not None and value is not None:
             yield name, variable.setting, value
 
 
-def secret_of(name: str, environment: Mapping[str, str]) -> str | None:
+def read_secret(name: str, environment: Mapping[str, str]) -> str | None:
     """The value of a secret variable, None when it is not set. Never show, store or pass it to a child process."""
     assert name in SECRETS, name
-    return without_decoration(environment.get(name, "")) or None
+    return clean_env_value(environment.get(name, "")) or None
 
 
 def environment_warnings(environment: Mapping[str, str]) -> list[str]:
@@ -323,35 +333,35 @@ def environment_warnings(environment: Mapping[str, str]) -> list[str]:
     if environment.get("USE_P2P_ORCHESTRATOR"):
         warnings.append("USE_P2P_ORCHESTRATOR is ignored: a node coordinates with its peers whenever node.peers is set")
     for name in sorted(environment):
-        if name.startswith("RINGRIFT_") and name not in VARIABLES and not _is_service_link(name, environment):
-            near = get_close_matches(name, VARIABLES, 1, SIMILAR)
+        if name.startswith("RINGRIFT_") and name not in VARIABLES and not _is_k8s_service_link(name, environment):
+            near = get_close_matches(name, VARIABLES, 1, SIMILARITY_MIN)
             if near:
-                warnings.append(f"{for_message(name)} is ignored; did you mean {near[0]}?")
+                warnings.append(f"{format_value(name)} is ignored; did you mean {near[0]}?")
     return warnings
 
 
 def cache_dir() -> Path:
-    """The folder for files that can be rebuilt at any time; for a user without a home, that of `spare_cache_dir`."""
+    """The folder for files that can be rebuilt at any time; for a user without a home, that of `fallback_cache_dir`."""
     chosen, base = os.environ.get("RINGRIFT_CACHE_DIR"), os.environ.get("XDG_CACHE_HOME")
     try:
         if chosen:
-            return Path(unquoted(chosen)).expanduser()
+            return Path(strip_quotes(chosen)).expanduser()
         if base:
             return Path(base) / "ringrift"
         home = Path.home()
     except RuntimeError:  # neither HOME nor the system's list of users names a folder
-        home = NOWHERE
+        home = NO_HOME
     usual = home / ".cache" / "ringrift"
-    return usual if home.is_dir() else spare_cache_dir() or usual
+    return usual if home.is_dir() else fallback_cache_dir() or usual
 
 
-def spare_cache_dir() -> Path | None:
+def fallback_cache_dir() -> Path | None:
     """A cache folder among the system's temporary files; None when it cannot be made or other users can write to it.
 
     The cache holds compiled code that is executed, so other users must not be able to add files.
     """
     try:
-        path = Path(tempfile.gettempdir()) / SPARE_CACHE
+        path = Path(tempfile.gettempdir()) / FALLBACK_CACHE
         path.mkdir(mode=0o700, exist_ok=True)
         found = path.lstat()
         if stat.S_ISDIR(found.st_mode) and found.st_uid == os.getuid() and found.st_mode & 0o077 == stat.S_IRWXG:
@@ -393,12 +403,12 @@ def gpu_lease_path(suffix: str) -> Path | None:
     return Path(folder, f"{names[int(rank) % len(names) if rank.isdecimal() else 0]}.{suffix}")
 
 
-def rented_address(port: int) -> str | None:
+def provider_public_address(port: int) -> str | None:
     """HOST:PORT at which others reach a port of this rented container, as its provider says; None if it says nothing.
 
     The outer port is another one, and no outgoing connection tells it.
     """
-    for host, outer in PROVIDERS:
+    for host, outer in PROVIDER_VARIABLES:
         address, number = os.environ.get(host, "").strip(), os.environ.get(f"{outer}{port}", "").strip()
         if address and number.isdecimal():
             return f"[{address}]:{number}" if ":" in address else f"{address}:{number}"
@@ -410,7 +420,7 @@ def onednn_isa_max() -> str:
     return os.environ.get("ONEDNN_MAX_CPU_ISA") or os.environ.get("DNNL_MAX_CPU_ISA") or ""
 
 
-def let_waiting_threads_sleep() -> None:
+def disable_openmp_spinning() -> None:
     """Make waiting OpenMP threads sleep instead of spin, unless the user has set `OMP_WAIT_POLICY`.
 
     A spinning thread may occupy the core that the thread it waits for needs. Call this before torch is imported.
@@ -427,17 +437,17 @@ def runtime_dir() -> Path | None:
 def p2p_url(environment: Mapping[str, str] | None = None) -> str:
     """The URL of the node that clients contact, without a slash at the end; ConfigError when a variable has no URL."""
     variables = os.environ if environment is None else environment
-    urls = (value_of(name, variables) for name in URLS)
+    urls = (read_variable(name, variables) for name in URL_VARIABLES)
     return next((str(url) for url in urls if url is not None), DEFAULT_URL)
 
 
-def promotion_rates() -> dict[str, float]:
+def promotion_win_rates() -> dict[str, float]:
     """The win rates that are set for promotions, by opponent (random, heuristic, champion)."""
-    rates = ((opponent, value_of(name, os.environ)) for opponent, name in RATES.items())
+    rates = ((opponent, read_variable(name, os.environ)) for opponent, name in WIN_RATE_VARIABLES.items())
     return {opponent: float(rate) for opponent, rate in rates if rate is not None}
 
 
-def gauntlet_games() -> int | None:
+def gauntlet_games_min() -> int | None:
     """The least number of games against each opponent of a gauntlet, None when the variable is not set."""
-    games = value_of("RINGRIFT_GAUNTLET_GAMES", os.environ)
+    games = read_variable("RINGRIFT_GAUNTLET_GAMES", os.environ)
     return None if games is None else int(games)

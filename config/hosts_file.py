@@ -10,12 +10,12 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
-from config.environment import ConfigError, collect_error, for_message, raise_errors
-from config.lenient import normalize_fields
-from config.migration import Migration
+from config.environment import ConfigError, collect_error, format_value, raise_errors
+from config.lenient import coerce_fields
+from config.migration import MigrationReport
 from config.node_section import NODE_NAME
-from config.section_base import Section
-from config.yaml_file import Entry, Plain, read_yaml
+from config.section_base import SettingsSection
+from config.yaml_file import ConfigEntry, Plain, read_yaml
 
 HOSTS = "hosts"
 GROUPS = (HOSTS, "standard_hosts", "vast_hosts")
@@ -24,7 +24,7 @@ RENAMED = {"tailscale_ip": "address", "host": "ssh_host", "port": "ssh_port", "u
 ORIGINAL_FIELDS = frozenset({*RENAMED, "role"})  # mark a file of the original service, whose `active` means ready
 
 
-class SshHost(Section):
+class SshHost(SettingsSection):
     """A machine; its name is that of its node."""
 
     name: str
@@ -36,7 +36,7 @@ class SshHost(Section):
     status: str = READY  # a machine with any other one is left out
 
     @property
-    def reached_at(self) -> str:
+    def peer_address(self) -> str:
         """The address for other nodes."""
         return self.address or self.ssh_host
 
@@ -51,9 +51,9 @@ class HostsFile:
     """The machines in use, in the order of the file, and what else the file says."""
 
     hosts: tuple[SshHost, ...]
-    unread: tuple[str, ...]  # FILE:LINE and name of entries that have no effect
+    ignored_entries: tuple[str, ...]  # FILE:LINE and name of entries that have no effect
     fields_by_host: dict[str, dict[str, Plain]]  # under our names, also of machines that are not in use
-    migration: Migration
+    migration: MigrationReport
 
 
 def read_hosts(path: Path) -> HostsFile:
@@ -68,16 +68,16 @@ def read_hosts(path: Path) -> HostsFile:
     mapped = {group: HOSTS for group in top if group in GROUPS and group != HOSTS}
     is_original = bool(mapped) or any(ORIGINAL_FIELDS.intersection(entry.below or ()) for _, entry in listed)
     ignored = [name for name in top if name not in GROUPS]
-    unread = [f"{top[name].source}: {for_message(name)}" for name in ignored]
+    unread = [f"{top[name].source}: {format_value(name)}" for name in ignored]
     hosts, errors, fields_by_host = [], [], dict[str, dict[str, Plain]]()
     for name, entry in listed:
         if name in fields_by_host:
-            errors.append(f"{entry.source}: {for_message(name)} is listed twice; keep one of them")
+            errors.append(f"{entry.source}: {format_value(name)} is listed twice; keep one of them")
         entries = entry.below or {}
         fields, migration = _translate_fields(entries, is_original=is_original)
         mapped |= migration.mapped
         ignored += [f"{HOSTS}.*.{key}" for key in migration.ignored]
-        unread += [f"{entries[key].source}: {for_message(f'{HOSTS}.{name}.{key}')}" for key in migration.ignored]
+        unread += [f"{entries[key].source}: {format_value(f'{HOSTS}.{name}.{key}')}" for key in migration.ignored]
         fields_by_host[name] = {key: field.value for key, field in fields.items()}
         status = fields_by_host[name].get("status", READY)
         if not isinstance(status, str) or status.lower() == READY:
@@ -88,11 +88,13 @@ def read_hosts(path: Path) -> HostsFile:
         raise ConfigError(
             f"{path}: no machine has the `status` {READY}; set that status on each machine that you want to use"
         )
-    migration = Migration(str(path), mapped, tuple(dict.fromkeys(ignored)))
+    migration = MigrationReport(str(path), mapped, tuple(dict.fromkeys(ignored)))
     return HostsFile(tuple(hosts), tuple(unread), fields_by_host, migration)
 
 
-def _translate_fields(entries: dict[str, Entry], *, is_original: bool) -> tuple[dict[str, Entry], Migration]:
+def _translate_fields(
+    entries: dict[str, ConfigEntry], *, is_original: bool
+) -> tuple[dict[str, ConfigEntry], MigrationReport]:
     """The fields of one machine under our names, which take precedence over those of the original service."""
     entries = {key: entry for key, entry in entries.items() if entry.value is not None}
     fields = {key: entry for key, entry in entries.items() if key in SshHost.model_fields and key != "name"}
@@ -103,21 +105,21 @@ def _translate_fields(entries: dict[str, Entry], *, is_original: bool) -> tuple[
         fields["ssh_host"] = fields["address"]
     elif host is not None and isinstance(host.value, str) and "@" in host.value:
         user, _, address = host.value.rpartition("@")
-        fields |= {"ssh_host": Entry(address, host.source), "ssh_user": Entry(user, host.source)}
+        fields |= {"ssh_host": ConfigEntry(address, host.source), "ssh_user": ConfigEntry(user, host.source)}
         mapped["USER@ in ssh_host"] = "ssh_user"
     if is_original and status is not None and str(status.value).lower() == "active":
-        fields["status"], mapped["status active"] = Entry(READY, status.source), READY
+        fields["status"], mapped["status active"] = ConfigEntry(READY, status.source), READY
     ignored = (key for key, entry in entries.items() if key not in fields | mapped and entry.value != "")
-    return fields, Migration(mapped=mapped, ignored=tuple(ignored))
+    return fields, MigrationReport(mapped=mapped, ignored=tuple(ignored))
 
 
-def _validate_host(name: str, source: str, fields: dict[str, Entry]) -> SshHost:
+def _validate_host(name: str, source: str, fields: dict[str, ConfigEntry]) -> SshHost:
     if not re.fullmatch(NODE_NAME, name):
-        raise ConfigError(f"{source}: {for_message(name)} is not a valid node name; use letters, digits, . _ and -")
+        raise ConfigError(f"{source}: {format_value(name)} is not a valid node name; use letters, digits, . _ and -")
     values = {"name": name, "ssh_host": name} | {key: field.value for key, field in fields.items()}
     try:
-        return SshHost.model_validate(normalize_fields(values, SshHost))
+        return SshHost.model_validate(coerce_fields(values, SshHost))
     except ValidationError as error:
-        faults = {str(fault["loc"][0]): fault["msg"] for fault in error.errors()}
-        lines = (f"{fields[key].source}: {HOSTS}.{name}.{key}: {message}" for key, message in faults.items())
+        messages = {str(fault["loc"][0]): fault["msg"] for fault in error.errors()}
+        lines = (f"{fields[key].source}: {HOSTS}.{name}.{key}: {message}" for key, message in messages.items())
         raise ConfigError("\n".join(lines)) from None

@@ -26,40 +26,40 @@ GAME_FIELDS = frozenset({"game", "model_id"})
 LOWER_CASE_FIELDS = frozenset({"board_type", "who", "rules", "to_sha256"})
 
 
-def normalize_fields(value: object, model: type[BaseModel]) -> Any:  # noqa: ANN401 - not validated yet
+def coerce_fields(value: object, model: type[BaseModel]) -> Any:  # noqa: ANN401 - not validated yet
     """Parsed JSON or YAML, ready to be validated by a model."""
-    return normalize(value, _build_schema(model))
+    return coerce_value(value, _build_schema(model))
 
 
-def normalize(value: object, schema: Schema, name: str = "", definitions: Schema | None = None) -> Any:  # noqa: ANN401
+def coerce_value(value: object, schema: Schema, name: str = "", definitions: Schema | None = None) -> Any:  # noqa: ANN401
     """The value of the field `name` in the form that its schema expects, or unchanged."""
     definitions = schema.get("$defs", definitions or {})
-    options = list(expand_options(schema, definitions))
+    options = list(schema_alternatives(schema, definitions))
     if isinstance(value, dict):
         records = [option for option in options if "properties" in option]
-        return _normalize_record(value, records[0], definitions) if len(records) == 1 else value
+        return _coerce_record(value, records[0], definitions) if len(records) == 1 else value
     if isinstance(value, list | tuple):
         array = next((option for option in options if "items" in option), None)
         if array is None or len(value) > array.get("maxItems", math.inf) or _is_free_text(array["items"]):
             return value
-        return type(value)(normalize(item, array["items"], name, definitions) for item in value)
-    return _normalize_scalar(value, options, name)
+        return type(value)(coerce_value(item, array["items"], name, definitions) for item in value)
+    return _coerce_scalar(value, options, name)
 
 
-def expand_options(schema: Schema, definitions: Schema) -> Iterator[Schema]:
+def schema_alternatives(schema: Schema, definitions: Schema) -> Iterator[Schema]:
     """The alternatives of a schema, with references resolved."""
     if "$ref" in schema:
-        yield from expand_options(definitions[schema["$ref"].rpartition("/")[2]], definitions)
+        yield from schema_alternatives(definitions[schema["$ref"].rpartition("/")[2]], definitions)
     elif "anyOf" in schema:
         for option in schema["anyOf"]:
-            yield from expand_options(option, definitions)
+            yield from schema_alternatives(option, definitions)
     else:
         yield schema
 
 
 def match_choice(text: str, choices: Iterable[object]) -> str | None:
     """The choice that a text names, in any letter case; None if there is none."""
-    word = _fold(text)
+    word = _casefold(text)
     return next((choice for choice in choices if isinstance(choice, str) and choice.casefold() == word), None)
 
 
@@ -68,28 +68,28 @@ def _build_schema(model: type[BaseModel]) -> Schema:
     return model.model_json_schema()
 
 
-def _normalize_record(record: dict[str, object], schema: Schema, definitions: Schema) -> dict[str, object]:
+def _coerce_record(record: dict[str, object], schema: Schema, definitions: Schema) -> dict[str, object]:
     result = dict(record)
     for name in record.keys() & schema["properties"].keys():
         field = schema["properties"][name]
         if record[name] is not None:
-            result[name] = normalize(record[name], field, name, definitions)
+            result[name] = coerce_value(record[name], field, name, definitions)
         elif name not in schema.get("required", ()) and {"type": "null"} not in field.get("anyOf", ()):
             del result[name]
     return result
 
 
-def _normalize_scalar(value: object, options: list[Schema], name: str) -> object:
+def _coerce_scalar(value: object, options: list[Schema], name: str) -> object:
     types = {option.get("type") for option in options}
     if isinstance(value, str) and len(value) <= SCALAR_CHARS_MAX:
         choices = (choice for option in options for choice in option.get("enum", [option.get("const")]))
         if (choice := match_choice(value, choices)) is not None:
             return choice
         if name in GAME_FIELDS:
-            return re.sub("[ _-]+", "_", _fold(value))
+            return re.sub("[ _-]+", "_", _casefold(value))
         if any(map(_is_free_text, options)):
-            return _fold(value) if name in LOWER_CASE_FIELDS else value
-        value = _unquote(value, types)
+            return _casefold(value) if name in LOWER_CASE_FIELDS else value
+        value = _parse_quoted_scalar(value, types)
     if isinstance(value, float) and "integer" in types and "number" not in types:
         if value.is_integer():
             return int(value)
@@ -99,8 +99,8 @@ def _normalize_scalar(value: object, options: list[Schema], name: str) -> object
     return bool(value) if is_flag and isinstance(value, int | float) and value in {0, 1} else value
 
 
-def _unquote(text: str, types: set[Any]) -> object:
-    word = _fold(text)
+def _parse_quoted_scalar(text: str, types: set[Any]) -> object:
+    word = _casefold(text)
     if NUMBER.fullmatch(word) and ("number" in types or ("integer" in types and not THOUSANDS.fullmatch(word))):
         return int(word) if word.lstrip("+-").isdecimal() else float(word)
     return BOOLEANS.get(word, text) if "boolean" in types else text
@@ -110,5 +110,5 @@ def _is_free_text(schema: Schema) -> bool:
     return schema.get("type") == "string" and "enum" not in schema and "const" not in schema
 
 
-def _fold(text: str) -> str:
+def _casefold(text: str) -> str:
     return normalize_unicode("NFKC", text).strip().casefold()

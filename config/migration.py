@@ -8,11 +8,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from difflib import SequenceMatcher
 
-from config.environment import SHOWN_CHARS_MAX, for_message
+from config.environment import SHOWN_CHARS_MAX, format_value
 
 
 @dataclass(frozen=True, slots=True)
-class Migration:
+class MigrationReport:
     """The names of a file that are mapped to ours, and those that have no effect."""
 
     file: str = ""
@@ -39,7 +39,7 @@ class Migration:
 
 def format_name(name: str) -> str:
     """A name from a user's file as one short line."""
-    return name if name.isprintable() and len(name) <= SHOWN_CHARS_MAX else for_message(name)
+    return name if name.isprintable() and len(name) <= SHOWN_CHARS_MAX else format_value(name)
 
 
 def is_typo(name: str, known: Iterable[str]) -> bool:

@@ -17,19 +17,19 @@ from difflib import get_close_matches
 from pathlib import Path
 
 from config.environment import (
-    SIMILAR,
+    SIMILARITY_MIN,
     TEXT,
     VARIABLES,
     ConfigError,
+    clean_env_value,
     collect_error,
-    for_message,
+    format_value,
     raise_errors,
-    value_of,
-    without_decoration,
+    read_variable,
 )
-from config.migration import Migration
-from config.older_variables import RENAMED, TRANSLATED, find_older_names, translate_variables
-from config.yaml_file import Entry, settings_text
+from config.migration import MigrationReport
+from config.older_variables import RENAMED, TRANSLATED, find_original_names, translate_variables
+from config.yaml_file import ConfigEntry, read_settings_text
 
 NODE_CONF = Path("/etc/ringrift/node.conf")
 FILE_BYTES_MAX = 1 << 16
@@ -56,8 +56,8 @@ class NodeConf:
     """The content of a file."""
 
     variables: Mapping[str, Assignment]  # by name, without empty values
-    settings: Mapping[str, Entry]  # settings that they override, by dotted path
-    migration: Migration = field(default_factory=Migration)
+    settings: Mapping[str, ConfigEntry]  # settings that they override, by dotted path
+    migration: MigrationReport = field(default_factory=MigrationReport)
 
     def env_only_warnings(self, environment: Mapping[str, str]) -> list[str]:
         """Warnings about variables that have no effect in this file, because they are read from the environment only.
@@ -72,7 +72,7 @@ class NodeConf:
         ]
 
 
-NOTHING = NodeConf({}, {})
+EMPTY_CONF = NodeConf({}, {})
 
 
 def read_node_conf(path: Path) -> NodeConf:
@@ -89,29 +89,29 @@ def read_node_conf(path: Path) -> NodeConf:
 def parse_node_conf(path: Path, errors: list[str]) -> NodeConf:
     """The valid lines of a file; the others are added to `errors`. ConfigError if the file cannot be read."""
     name = str(path) if str(path).isprintable() else repr(str(path))
-    content = settings_text(path, name, "a file with lines such as RINGRIFT_NODE_ID=gpu-1", FILE_BYTES_MAX)
+    content = read_settings_text(path, name, "a file with lines such as RINGRIFT_NODE_ID=gpu-1", FILE_BYTES_MAX)
     if content is None and path != NODE_CONF:
         raise ConfigError(f"{name}: this file does not exist; use the path of an existing one, or create it")
     if content is None:
-        return NOTHING
-    numbered = ((f"{name}:{number}", _stripped(line)) for number, line in enumerate(content.split("\n"), 1))
+        return EMPTY_CONF
+    numbered = ((f"{name}:{number}", _strip_line(line)) for number, line in enumerate(content.split("\n"), 1))
     lines = {source: line for source, line in numbered if line and line[0] not in "#;"}
-    older = find_older_names(_parse_name(line) for line in lines.values() if "=" in line)
-    assignments = _parse_lines(lines, set(older), errors)
-    translated, migration = translate_variables({key: value.text for key, value in assignments.items()}, older, name)
+    original = find_original_names(_parse_name(line) for line in lines.values() if "=" in line)
+    assignments = _parse_lines(lines, set(original), errors)
+    translated, migration = translate_variables({key: value.text for key, value in assignments.items()}, original, name)
     variables = {RENAMED[key]: Assignment(text, assignments[key].source) for key, text in translated.items()}
     variables |= {key: assignment for key, assignment in assignments.items() if key in VARIABLES}
     entries = []
     for variable, assignment in variables.items():
         with collect_error(errors):
-            entries.append(_entry(variable, assignment))
+            entries.append(_to_setting_entry(variable, assignment))
     return NodeConf(variables, dict(filter(None, entries)), migration)
 
 
-def _parse_lines(lines: Mapping[str, str], older: set[str], errors: list[str]) -> dict[str, Assignment]:
+def _parse_lines(lines: Mapping[str, str], original: set[str], errors: list[str]) -> dict[str, Assignment]:
     """The values that are not empty, by name. Those of ignored variables are not validated."""
     assignments: dict[str, Assignment] = {}
-    ignored = older - TRANSLATED
+    ignored = original - TRANSLATED
     for source, line in lines.items():
         if (error := _find_multiline_error(line, source)) is not None:
             errors.append(error)
@@ -119,8 +119,8 @@ def _parse_lines(lines: Mapping[str, str], older: set[str], errors: list[str]) -
         if _parse_name(line) in ignored:
             continue
         with collect_error(errors):
-            name, text = _pair(line, source)
-            if name in assignments and not older:  # the original's scripts append lines, and the last one applies
+            name, text = _parse_assignment(line, source)
+            if name in assignments and not original:  # the original's scripts append lines, and the last one applies
                 raise ConfigError(f"{source}: {name} is already set in {assignments[name].source}; keep one of them")
             assignments[name] = Assignment(text, source)
     return {name: assignment for name, assignment in assignments.items() if assignment.text}
@@ -128,7 +128,7 @@ def _parse_lines(lines: Mapping[str, str], older: set[str], errors: list[str]) -
 
 def _find_multiline_error(line: str, source: str) -> str | None:
     try:
-        _value(line.partition("=")[2].lstrip(BLANKS), source)
+        _parse_value(line.partition("=")[2].lstrip(BLANKS), source)
     except ConfigError as error:
         return str(error) if isinstance(error, _MultilineError) else None
     return None
@@ -138,35 +138,35 @@ def _parse_name(line: str) -> str:
     return EXPORT.sub("", line.partition("=")[0]).strip(BLANKS)
 
 
-def _pair(line: str, source: str) -> tuple[str, str]:
+def _parse_assignment(line: str, source: str) -> tuple[str, str]:
     """The variable and the value in a line."""
     name, (_, equals, after) = _parse_name(line), line.partition("=")
     if not equals:
         raise ConfigError(f"{source}: this line is not a setting; use NAME=VALUE, or put `#` before a comment")
     if name not in VARIABLES and name not in TRANSLATED:
-        near = get_close_matches(name.upper(), [*VARIABLES, *RENAMED], 1, SIMILAR)
+        near = get_close_matches(name.upper(), [*VARIABLES, *RENAMED], 1, SIMILARITY_MIN)
         advice = f"; did you mean {near[0]}?" if near else "; docs/reference/configuration.md lists all variables"
-        raise ConfigError(f"{source}: unknown variable {for_message(name)}{advice}")
-    text = _value(after.lstrip(BLANKS), source)
+        raise ConfigError(f"{source}: unknown variable {format_value(name)}{advice}")
+    text = _parse_value(after.lstrip(BLANKS), source)
     if name in TRANSLATED or VARIABLES[name].kind is not TEXT:
-        text = without_decoration(text)
+        text = clean_env_value(text)
     if not text.isprintable():
         raise ConfigError(f"{source}: {name} contains a control character; use printable text only")
     return name, text
 
 
-def _stripped(line: str) -> str:
+def _strip_line(line: str) -> str:
     """A line without blanks at its ends, except one that a backslash escapes at the end."""
     stripped = line.strip(BLANKS)
     escaped = (len(stripped) - len(stripped.rstrip("\\"))) % 2
     return line.lstrip(BLANKS)[: len(stripped) + escaped]
 
 
-def _value(text: str, source: str) -> str:
+def _parse_value(text: str, source: str) -> str:
     """A value without its quotes and escaping backslashes."""
     quote = text[:1]
     if quote not in {"'", '"'}:
-        return _unescaped(text, source)
+        return _unescape(text, source)
     value, at = "", 1
     while at < len(text) and text[at] != quote:
         if quote == '"' and text[at] == "\\" and text[at + 1 : at + 2] in DOUBLE_QUOTE_ESCAPES:
@@ -182,7 +182,7 @@ def _value(text: str, source: str) -> str:
     return value
 
 
-def _unescaped(text: str, source: str) -> str:
+def _unescape(text: str, source: str) -> str:
     value, at = "", 0
     while at < len(text):
         if text[at] == "\\":
@@ -194,13 +194,13 @@ def _unescaped(text: str, source: str) -> str:
     return value
 
 
-def _entry(name: str, assignment: Assignment) -> tuple[str, Entry] | None:
+def _to_setting_entry(name: str, assignment: Assignment) -> tuple[str, ConfigEntry] | None:
     """The path and entry of the setting that a variable overrides; None when it overrides none or is secret."""
     if VARIABLES[name].secret:
         return None
     try:
-        value = value_of(name, {name: assignment.text})
+        value = read_variable(name, {name: assignment.text})
     except ConfigError as error:
         raise ConfigError(f"{assignment.source}: {error}") from None
     path = VARIABLES[name].setting
-    return None if path is None or value is None else (path, Entry(value, f"{assignment.source} ({name})"))
+    return None if path is None or value is None else (path, ConfigEntry(value, f"{assignment.source} ({name})"))

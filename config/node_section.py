@@ -8,57 +8,57 @@ from typing import Annotated, Self
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, model_validator
 from pydantic.config import JsonDict
 
-from config.addresses import NODE_PORT, addresses_of, as_address, as_listening_host, as_public_url, parts_of
-from config.environment import PORT_MAX, for_message
+from config.addresses import NODE_PORT, parse_address, parse_listen_host, parse_peers, parse_public_url, split_list
+from config.environment import PORT_MAX, format_value
 from config.paths import File, Folder
-from config.section_base import Section, as_list
+from config.section_base import SettingsSection, parse_list
 
 PEERS_MAX = 256  # addresses to contact at the start; gossip provides those of the other nodes
 NODE_NAME = "[A-Za-z0-9][A-Za-z0-9._-]{0,63}"  # safe in file names and addresses
 
 
-def host_name() -> str:
+def default_node_id() -> str:
     """The name of this machine, made valid as the name of a node."""
     name = re.sub("[^A-Za-z0-9._-]", "-", platform.node())[:64].lstrip("._-")
     return name or "node"
 
 
-def as_peers(value: object, known: ValidationInfo) -> object:
+def validate_peers(value: object, info: ValidationInfo) -> object:
     """Peers as HOST:PORT, without duplicates; ValueError for an `https://` URL when this node has no TLS."""
-    texts = (value,) if isinstance(value, str) else as_list(value)
+    texts = (value,) if isinstance(value, str) else parse_list(value)
     if not isinstance(texts, tuple | list):
         return texts
     for text in texts:
         if not isinstance(text, str):
             raise ValueError(  # noqa: TRY004 - pydantic reports this one
-                f"{for_message(text)} is not an address; use HOST:PORT in quotes, for example '10.0.0.1:{NODE_PORT}'"
+                f"{format_value(text)} is not an address; use HOST:PORT in quotes, for example '10.0.0.1:{NODE_PORT}'"
             )
-        if "https:" in text.lower() and known.data.get("tls_cert") is None:
+        if "https:" in text.lower() and info.data.get("tls_cert") is None:
             raise ValueError(
-                f"{for_message(text)} needs TLS, which is off on this node; use http://, or set tls_cert and tls_key"
+                f"{format_value(text)} needs TLS, which is off on this node; use http://, or set tls_cert and tls_key"
             )
-    return addresses_of(texts)
+    return parse_peers(texts)
 
 
 def split_hosts(value: object) -> object:
     """Host names from a list, or from a string with commas or spaces."""
-    return parts_of(value) if isinstance(value, str) else as_list(value)
+    return split_list(value) if isinstance(value, str) else parse_list(value)
 
 
 FILE_OR_NULL: JsonDict = {"allowed": "a file or null"}
 Host = Annotated[
-    str, AfterValidator(as_listening_host), Field(json_schema_extra={"allowed": "a host name or an IP address"})
+    str, AfterValidator(parse_listen_host), Field(json_schema_extra={"allowed": "a host name or an IP address"})
 ]
 Address = Annotated[
-    str, AfterValidator(as_address), Field(json_schema_extra={"allowed": "HOST:PORT such as 10.0.0.1:8770"})
+    str, AfterValidator(parse_address), Field(json_schema_extra={"allowed": "HOST:PORT such as 10.0.0.1:8770"})
 ]
 
 
-class NodeSettings(Section):
+class NodeSettings(SettingsSection):
     """This machine."""
 
     node_id: str = Field(
-        default_factory=host_name,
+        default_factory=default_node_id,
         pattern=f"^{NODE_NAME}$",
         description="name of this node; defaults to the machine name",
         json_schema_extra={"allowed": "up to 64 letters, digits, `.`, `_`, `-`"},
@@ -100,7 +100,7 @@ class NodeSettings(Section):
         le=PORT_MAX,
         description="node port; consensus uses this port + 1; 0: no port (`ringrift-p2p`: any free port)",
     )
-    peers: Annotated[tuple[Address, ...], BeforeValidator(as_peers)] = Field(
+    peers: Annotated[tuple[Address, ...], BeforeValidator(validate_peers)] = Field(
         default=(),
         max_length=PEERS_MAX,
         description="nodes to contact to join the cluster; none: a single-node cluster",
@@ -109,7 +109,7 @@ class NodeSettings(Section):
     advertise: Address | None = Field(
         default=None, description="address at which other nodes reach this one; null: determined by the node"
     )
-    public_url: Annotated[str, AfterValidator(as_public_url)] | None = Field(
+    public_url: Annotated[str, AfterValidator(parse_public_url)] | None = Field(
         default=None,
         description="URL of a web server in front of this node; if set, local users also need a token; null: none",
         json_schema_extra={"allowed": "a URL such as https://example.org/games/, or null"},
@@ -150,18 +150,18 @@ class NodeSettings(Section):
     raft_enabled: bool = Field(default=True, description="use Raft for consensus; false is allowed only without peers")
 
     @property
-    def computes(self) -> bool:
+    def runs_jobs(self) -> bool:
         """True when this node starts jobs on its machine."""
         return not (self.disable_local_tasks or self.coordinator)
 
     @model_validator(mode="after")
-    def _tls_fits(self) -> Self:
+    def _check_tls_pair(self) -> Self:
         if (self.tls_cert is None) != (self.tls_key is None):
             raise ValueError("set both tls_cert and tls_key, or neither")
         return self
 
     @model_validator(mode="after")
-    def _peers_are_met(self) -> Self:
+    def _check_peers_have_raft(self) -> Self:
         if self.peers and not self.raft_enabled:
             raise ValueError("raft_enabled is false, but peers are set; set it to true, or remove the peers")
         return self

@@ -8,7 +8,7 @@ _MESH = "nodes find and monitor each other automatically; list their addresses i
 _LEARNING = "RingRift does not need this section; choose a net size with training.size"
 _VERDICT = "gauntlets and shadow tournaments evaluate each net; see the evaluation and promotion sections"
 
-OLDER_SECTIONS: Mapping[str, str] = {
+RETIRED_SECTIONS: Mapping[str, str] = {
     "adaptive_control": "the scheduler and curriculum sections control how compute time is allocated",
     "alerting": "alerts are Prometheus rules, in deploy/grafana/ringrift-alerts.yaml",
     "auto_scaling": "RingRift uses the machines that run a node; to rent more, see the rental section",

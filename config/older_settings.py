@@ -10,14 +10,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
 
-from config.catalog import catalog, sections
-from config.lenient import normalize
-from config.migration import Migration, is_typo
-from config.older_sections import OLDER_SECTIONS
-from config.schema import ALIASES, BACKENDS, CONFIGURATIONS
-from config.yaml_file import Entry
+from config.catalog import all_sections, all_settings
+from config.lenient import coerce_value
+from config.migration import MigrationReport, is_typo
+from config.older_sections import RETIRED_SECTIONS
+from config.schema import ALIASES, CONFIGURATIONS, RETIRED_BACKENDS
+from config.yaml_file import ConfigEntry
 
-Leaves = Sequence[tuple[str, Entry]]  # with dotted paths, which a faulty file may repeat
+Leaves = Sequence[tuple[str, ConfigEntry]]  # with dotted paths, which a faulty file may repeat
 
 RENAMED = {
     "gauntlet.games_per_baseline": "evaluation.games",
@@ -48,64 +48,68 @@ MARKERS = {  # the sections that both programs have, with patterns for names tha
 PLACEHOLDER = re.compile(r"\$\{(\w+)\}")
 
 
-def translate_settings(leaves: Leaves, file: str, environment: Mapping[str, str]) -> tuple[Leaves, Migration]:
+def translate_settings(leaves: Leaves, file: str, environment: Mapping[str, str]) -> tuple[Leaves, MigrationReport]:
     """The entries of a file under our names; typos are passed on, so that the caller reports them."""
-    if not any(_is_marker(path, entry) for path, entry in leaves):
-        return leaves, Migration()
-    own = [(path, entry) for path, entry in leaves if not _is_older(path, entry)]
+    if not any(_marks_original_format(path, entry) for path, entry in leaves):
+        return leaves, MigrationReport()
+    own = [(path, entry) for path, entry in leaves if not _is_original_entry(path, entry)]
     explicit = {ALIASES.get(path, path) for path, _ in own}
-    translated: dict[str, Entry] = {}
+    translated: dict[str, ConfigEntry] = {}
     mapped, ignored = {}, []
-    for path, entry in _expand([leaf for leaf in leaves if _is_older(*leaf)]):
+    for path, entry in _expand_mapped_sections([leaf for leaf in leaves if _is_original_entry(*leaf)]):
         target = TARGETS.get(path, "")
         is_overridden = target in explicit and path not in SWITCHES
-        value = _translate(path, entry, translated.get(target), environment) if target and not is_overridden else None
+        value = (
+            _translate_entry(path, entry, translated.get(target), environment) if target and not is_overridden else None
+        )
         if value is None:
             ignored.append(path)
         else:
             mapped[path], translated[target] = target, replace(value, source=f"{entry.source} ({path})")
     own = [(path, entry) for path, entry in own if ALIASES.get(path, path) not in translated]
-    return [*own, *translated.items()], Migration(file, mapped, tuple(ignored))
+    return [*own, *translated.items()], MigrationReport(file, mapped, tuple(ignored))
 
 
-def _is_marker(path: str, entry: Entry) -> bool:
+def _marks_original_format(path: str, entry: ConfigEntry) -> bool:
     """Whether an entry is known from the original service, and is not valid in our format."""
-    if path in catalog():
-        return path == "execution_backend" and str(entry.value).lower() in BACKENDS
+    if path in all_settings():
+        return path == "execution_backend" and str(entry.value).lower() in RETIRED_BACKENDS
     section, _, name = path.rpartition(".")
-    if path in TARGETS or path.partition(".")[0] in OLDER_SECTIONS:
+    if path in TARGETS or path.partition(".")[0] in RETIRED_SECTIONS:
         return True
     return any(fnmatchcase(name, pattern) for pattern in MARKERS.get(section, "").split())
 
 
-def _is_older(path: str, entry: Entry) -> bool:
+def _is_original_entry(path: str, entry: ConfigEntry) -> bool:
     """Whether an entry, in a file that has a marker, belongs to the original service."""
-    if _is_marker(path, entry):
+    if _marks_original_format(path, entry):
         return True
-    known = (*catalog(), *sections(), *ALIASES, CONFIGURATIONS)
+    known = (*all_settings(), *all_sections(), *ALIASES, CONFIGURATIONS)
     return path not in known and path.rpartition(".")[0] in MARKERS and not is_typo(path, known)
 
 
-def _expand(leaves: Leaves) -> Iterator[tuple[str, Entry]]:
+def _expand_mapped_sections(leaves: Leaves) -> Iterator[tuple[str, ConfigEntry]]:
     """Open the sections that contain a mapped name; the others are reported as a whole."""
     for path, entry in leaves:
         children = {f"{path}.{name}": child for name, child in (entry.below or {}).items()}
         yield from children.items() if children.keys() & TARGETS.keys() else [(path, entry)]
 
 
-def _translate(path: str, entry: Entry, previous: Entry | None, environment: Mapping[str, str]) -> Entry | None:
+def _translate_entry(
+    path: str, entry: ConfigEntry, previous: ConfigEntry | None, environment: Mapping[str, str]
+) -> ConfigEntry | None:
     """The entry for our setting, which may already have a `previous` one; None if the value sets nothing."""
     if TARGETS[path] == "notify.url" and (placeholder := PLACEHOLDER.fullmatch(str(entry.value))):
-        entry = Entry(environment.get(placeholder[1]), entry.source)
+        entry = ConfigEntry(environment.get(placeholder[1]), entry.source)
     if entry.value in (None, "", ()):
         return None
     if path in SWITCHES:
-        return Entry(0, entry.source) if normalize(entry.value, {"type": "boolean"}) is False else None
+        return ConfigEntry(0, entry.source) if coerce_value(entry.value, {"type": "boolean"}) is False else None
     if path in SBATCH_PREFIXES:
         words = entry.value if isinstance(entry.value, tuple) else (entry.written or entry.value,)
         text = SBATCH_PREFIXES[path] + " ".join(map(str, words))
         text = re.sub(r"(?<!\S)(--[\w-]+) +(?=[^-\s])", r"\1=", text)  # each of our options is one word
         text = re.sub(r"(?<!\S)(-\w) +(?=[^-\s])", r"\1", text)
         options = previous.value if previous is not None and isinstance(previous.value, tuple) else ()
-        return Entry((*options, *text.split()), entry.source)
+        return ConfigEntry((*options, *text.split()), entry.source)
     return entry

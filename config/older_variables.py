@@ -3,9 +3,9 @@
 import re
 from collections.abc import Iterable, Mapping
 
-from config.addresses import parts_of
+from config.addresses import split_list
 from config.environment import VARIABLES
-from config.migration import Migration, is_typo
+from config.migration import MigrationReport, is_typo
 
 PEERS = "RINGRIFT_P2P_PEERS"
 ADVERTISE = "RINGRIFT_P2P_ADVERTISE"
@@ -24,7 +24,7 @@ LISTEN_ADVICE = "a node listens only on 127.0.0.1 by default, so set RINGRIFT_P2
 VARIABLE_NAME = re.compile("[A-Z_][A-Z0-9_]*|[a-z_]+")
 
 
-def find_older_names(names: Iterable[str]) -> list[str]:
+def find_original_names(names: Iterable[str]) -> list[str]:
     """The names of a file that belong to the original service; none if the file is in our format."""
     unknown = [name for name in dict.fromkeys(names) if name not in VARIABLES]
     if MARKERS.isdisjoint(unknown):
@@ -33,7 +33,9 @@ def find_older_names(names: Iterable[str]) -> list[str]:
     return [name for name in unknown if name in MARKERS or (VARIABLE_NAME.fullmatch(name) and not is_typo(name, known))]
 
 
-def translate_variables(values: Mapping[str, str], older: list[str], file: str) -> tuple[dict[str, str], Migration]:
+def translate_variables(
+    values: Mapping[str, str], original: list[str], file: str
+) -> tuple[dict[str, str], MigrationReport]:
     """The values for our variables, by their keys in RENAMED; a variable that is set under our name is left alone."""
     translated, mapped, ignored = {}, dict[str, str](), []
     for name, target in RENAMED.items():
@@ -46,11 +48,11 @@ def translate_variables(values: Mapping[str, str], older: list[str], file: str) 
                 text, mapped[ADVERTISE_PORT] = f"{text}:{values[ADVERTISE_PORT]}", target
         elif target == PEERS:
             # A cluster uses TLS everywhere or nowhere, so an https:// URL among plain peers is a web proxy.
-            plain = [peer for peer in parts_of(text) if not peer.lower().startswith("https:")]
-            if "@" not in text and 0 < len(plain) < len(parts_of(text)):
+            plain = [peer for peer in split_list(text) if not peer.lower().startswith("https:")]
+            if "@" not in text and 0 < len(plain) < len(split_list(text)):
                 text = ",".join(plain)
                 ignored.append(f"the https:// URLs in {name}")
         translated[name] = text
-    ignored += [name for name in older if name not in mapped]
+    ignored += [name for name in original if name not in mapped]
     advice = (LISTEN_ADVICE,) if mapped and "RINGRIFT_P2P_HOST" not in values else ()
-    return translated, Migration(file, mapped, tuple(ignored), advice)
+    return translated, MigrationReport(file, mapped, tuple(ignored), advice)

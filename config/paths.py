@@ -7,21 +7,21 @@ from unicodedata import normalize
 
 from pydantic import AfterValidator, BeforeValidator
 
-CHARS_MAX = 4096  # of a path on Linux
+PATH_CHARS_MAX = 4096  # of a path on Linux
 TYPOGRAPHIC_QUOTES = "\u2018\u2019\u201c\u201d\u201e\u00ab\u00bb"
 
 
-def as_folder(value: object) -> object:
+def parse_folder(value: object) -> object:
     """Convert a string to the path of a folder; other values are returned unchanged, for pydantic to refuse."""
-    return _as_path(value, "a folder")
+    return _parse_path(value, "a folder")
 
 
-def as_file(value: object) -> object:
-    """As `as_folder`, for a file."""
-    return _as_path(value, "a file")
+def parse_file_path(value: object) -> object:
+    """As `parse_folder`, for a file."""
+    return _parse_path(value, "a file")
 
 
-def in_utf8(path: Path) -> Path:
+def require_utf8_path(path: Path) -> Path:
     """The path, if its absolute name is valid UTF-8, which records and messages need; else ValueError."""
     try:
         str(path.absolute()).encode()
@@ -32,10 +32,10 @@ def in_utf8(path: Path) -> Path:
     return path
 
 
-def _as_path(value: object, wanted: str) -> object:
+def _parse_path(value: object, wanted: str) -> object:
     if not isinstance(value, str):
         return value
-    if not value.strip() or "\0" in value or len(value) > CHARS_MAX:
+    if not value.strip() or "\0" in value or len(value) > PATH_CHARS_MAX:
         raise ValueError(f"use {wanted}")
     if value[0] in TYPOGRAPHIC_QUOTES:
         raise ValueError(
@@ -44,12 +44,12 @@ def _as_path(value: object, wanted: str) -> object:
     if value[0] == "$":
         raise ValueError("variables are not expanded in settings; use ~ for the home folder, or a full path")
     try:
-        return _with_accents_composed(Path(value).expanduser())
+        return _compose_accents(Path(value).expanduser())
     except RuntimeError:
         raise ValueError("the home folder that ~ refers to does not exist; use a full path") from None
 
 
-def _with_accents_composed(path: Path) -> Path:
+def _compose_accents(path: Path) -> Path:
     """Compose the accents (Unicode NFC) in the part of a path that does not exist yet.
 
     Texts from macOS may have accents as separate characters, which would name another folder that looks the same.
@@ -60,5 +60,5 @@ def _with_accents_composed(path: Path) -> Path:
     return there / normalize("NFC", str(path.relative_to(there)))
 
 
-Folder = Annotated[Path, BeforeValidator(as_folder), AfterValidator(in_utf8)]
-File = Annotated[Path, BeforeValidator(as_file), AfterValidator(in_utf8)]
+Folder = Annotated[Path, BeforeValidator(parse_folder), AfterValidator(require_utf8_path)]
+File = Annotated[Path, BeforeValidator(parse_file_path), AfterValidator(require_utf8_path)]

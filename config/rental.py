@@ -5,12 +5,12 @@ from typing import Literal, Self
 
 from pydantic import Field, model_validator
 
-from config.section_base import DAY_S, Section
+from config.section_base import DAY_S, SettingsSection
 
 RUNPOD_DISK_GB_MIN = 10  # of a volume
 
 
-class MachineRequest(Section):
+class MachineRequest(SettingsSection):
     """Machines that may be rented; an entry of `rental.machines`."""
 
     provider: Literal["vast", "runpod"] = Field(description="provider to rent from")
@@ -30,7 +30,7 @@ class MachineRequest(Section):
     )
 
     @property
-    def text(self) -> str:
+    def label(self) -> str:
         """It in a few words, which also distinguish it from the other entries."""
         what = f"{self.gpus}x {self.gpu or 'any GPU'}" if self.gpus else "without GPU"
         return f"{self.provider}, {what}{', spot' if self.spot else ''}"
@@ -45,7 +45,7 @@ def check_provider_limits(machines: Iterable[MachineRequest]) -> None:
             )
 
 
-class RentalPlan(Section):
+class RentalPlan(SettingsSection):
     """Which machines may be rented, and for how much money."""
 
     machines: tuple[MachineRequest, ...] = Field(
@@ -131,12 +131,12 @@ class RentalSettings(RentalPlan):
     )
 
     @model_validator(mode="after")
-    def _providers_accept(self) -> Self:
+    def _check_provider_limits(self) -> Self:
         check_provider_limits(self.machines)
         return self
 
     @property
-    def urls(self) -> dict[str, str]:
+    def provider_urls(self) -> dict[str, str]:
         """The URL of each provider's API."""
         return {"vast": self.vast_url, "runpod": self.runpod_url}
 

@@ -6,7 +6,7 @@ from pydantic import AfterValidator, BeforeValidator, Field
 
 from config.node_section import NodeSettings
 from config.rental import RentalSettings
-from config.section_base import Section, as_list
+from config.section_base import SettingsSection, parse_list
 from config.sections import (
     CurriculumSettings,
     EvaluationSettings,
@@ -34,47 +34,49 @@ ALIASES = {
     "curriculum.rebalance_interval_seconds": "curriculum.rebalance_seconds",
 }
 CONFIGURATIONS = "configurations"  # an alternative form of `games`
-BACKENDS = {  # documented names that are no longer a choice, and what to use instead
+RETIRED_BACKENDS = {  # documented names that are no longer a choice, and what to use instead
     "p2p": "jobs always run in the node's own cluster; use auto",
     "ssh": "use deploy/deploy_cluster_resilience.py to set up SSH machines as nodes, and set this to auto",
 }
-DIGITS = ("2", "3", "4")
+PLAYER_DIGITS = ("2", "3", "4")
 
 
-def _each_once(games: tuple[str, ...]) -> tuple[str, ...]:
+def _reject_duplicate_games(games: tuple[str, ...]) -> tuple[str, ...]:
     if len(set(games)) < len(games):
         raise ValueError("list each game only once")
     return games
 
 
-def _of_this_version(backend: object) -> object:
-    if isinstance(backend, str) and backend in BACKENDS:
-        raise ValueError(BACKENDS[backend])
+def _reject_retired_backend(backend: object) -> object:
+    if isinstance(backend, str) and backend in RETIRED_BACKENDS:
+        raise ValueError(RETIRED_BACKENDS[backend])
     return backend
 
 
-def _several(players: object) -> object:
+def _parse_player_counts(players: object) -> object:
     """Numbers of players as a tuple; accepts a single one, and numbers in quotes."""
-    several = as_list(players) if isinstance(players, str) else players
-    return tuple(int(it) if it in DIGITS else it for it in (several if isinstance(several, tuple) else (several,)))
+    several = parse_list(players) if isinstance(players, str) else players
+    return tuple(
+        int(it) if it in PLAYER_DIGITS else it for it in (several if isinstance(several, tuple) else (several,))
+    )
 
 
-def _in_small_letters(name: object) -> object:
+def _lowercase(name: object) -> object:
     return name.lower() if isinstance(name, str) else name
 
 
-GameName = Annotated[str, BeforeValidator(_in_small_letters), Field(pattern=f"^({'|'.join(BOARD_TYPES)})_[234]p$")]
-GameList = Annotated[tuple[GameName, ...], BeforeValidator(as_list), AfterValidator(_each_once)]
+GameName = Annotated[str, BeforeValidator(_lowercase), Field(pattern=f"^({'|'.join(BOARD_TYPES)})_[234]p$")]
+GameList = Annotated[tuple[GameName, ...], BeforeValidator(parse_list), AfterValidator(_reject_duplicate_games)]
 
 
-class Configuration(Section):
+class GameConfigEntry(SettingsSection):
     """One entry of `configurations`."""
 
-    board_type: Annotated[Literal["square8", "hex8", "square19", "hexagonal"], BeforeValidator(_in_small_letters)]
-    num_players: Annotated[tuple[Literal[2, 3, 4], ...], BeforeValidator(_several)] = Field(min_length=1)
+    board_type: Annotated[Literal["square8", "hex8", "square19", "hexagonal"], BeforeValidator(_lowercase)]
+    num_players: Annotated[tuple[Literal[2, 3, 4], ...], BeforeValidator(_parse_player_counts)] = Field(min_length=1)
 
 
-class Settings(Section):
+class Settings(SettingsSection):
     """All settings."""
 
     profile: Literal["local", "demo", "production"] = Field(
@@ -99,7 +101,7 @@ class Settings(Section):
         json_schema_extra={"allowed": "a list such as [hex8_2p], or [] for none"},
     )
     seed: int = Field(default=1, ge=0, le=(1 << 63) - 1, description="base seed from which every job's seed is derived")
-    execution_backend: Annotated[Literal["auto", "local", "slurm"], BeforeValidator(_of_this_version)] = Field(
+    execution_backend: Annotated[Literal["auto", "local", "slurm"], BeforeValidator(_reject_retired_backend)] = Field(
         default="auto", description="where jobs run: on this machine or through Slurm; auto: follow slurm.enabled"
     )
     node: NodeSettings = Field(default_factory=NodeSettings)

@@ -9,18 +9,18 @@ from enum import StrEnum
 from functools import cache
 from typing import TypeVar
 
-from config.catalog import catalog, unknown
+from config.catalog import all_settings, unknown_setting_error
 from config.environment import ConfigError
 from config.loading import build_settings
 from config.schema import Settings
-from config.section_base import Section
-from config.yaml_file import Entry, Plain
+from config.section_base import SettingsSection
+from config.yaml_file import ConfigEntry, Plain
 
 CLUSTER_SOURCE = "cluster settings"
-SectionT = TypeVar("SectionT", bound=Section)
+SectionT = TypeVar("SectionT", bound=SettingsSection)
 
 
-class Scope(StrEnum):
+class SettingScope(StrEnum):
     """Where a setting applies."""
 
     CLUSTER = "cluster"
@@ -29,8 +29,8 @@ class Scope(StrEnum):
 
 # Names by section. `*` stands for all settings of a section, and only for per-node ones: nothing is published to the
 # cluster unless it is named here.
-DECLARATIONS: Mapping[Scope, Mapping[str, str]] = {
-    Scope.CLUSTER: {
+KEYS_BY_SCOPE: Mapping[SettingScope, Mapping[str, str]] = {
+    SettingScope.CLUSTER: {
         "": "games paused_games seed",
         "node": "forget_after_hours forget_spot_after_hours",
         "selfplay": "bootstrap bootstrap_games bootstrap_sims sims cheap_sims full_share opening_max drawn_decisions "
@@ -51,7 +51,7 @@ DECLARATIONS: Mapping[Scope, Mapping[str, str]] = {
         "safety": "max_consecutive_failures",
         "exchange": "strategy",
     },
-    Scope.NODE: {
+    SettingScope.NODE: {
         "": "profile execution_backend",  # the values in a profile have their own scopes
         "node": "node_id data_dir cores disk_floor_gb disable_local_tasks coordinator metrics_port health_port "
         "admin_token_file cluster_token_file tls_cert tls_key host port peers advertise public_url bootstrap_expect "
@@ -76,12 +76,12 @@ DECLARATIONS: Mapping[Scope, Mapping[str, str]] = {
 MACHINE_OVERRIDES = ("training.machines", "training.precision", "jobs.hang_seconds", "jobs.gpu_slots_per_device")
 
 
-def get_scope(key: str) -> Scope:
+def get_scope(key: str) -> SettingScope:
     """The scope of a setting; ConfigError if the key is unknown."""
-    if key not in catalog():
-        raise unknown(key)
+    if key not in all_settings():
+        raise unknown_setting_error(key)
     section, _, name = key.rpartition(".")
-    scopes = [scope for scope, names in DECLARATIONS.items() if {name, "*"} & set(names.get(section, "").split())]
+    scopes = [scope for scope, names in KEYS_BY_SCOPE.items() if {name, "*"} & set(names.get(section, "").split())]
     assert len(scopes) == 1, f"declare {key} exactly once in config/scope.py"
     return scopes[0]
 
@@ -89,13 +89,13 @@ def get_scope(key: str) -> Scope:
 @cache
 def cluster_keys() -> tuple[str, ...]:
     """The keys of all cluster-wide settings, in the order of the schema."""
-    return tuple(key for key in catalog() if get_scope(key) is Scope.CLUSTER)
+    return tuple(key for key in all_settings() if get_scope(key) is SettingScope.CLUSTER)
 
 
 def explicit_cluster_values(settings: Settings) -> dict[str, Plain]:
     """The cluster-wide values that any source has set, including a profile, even if they equal the default."""
-    values = dict(flatten(settings.model_dump(mode="json", exclude_unset=True), ""))
-    return {key: _to_plain(values[key]) for key in cluster_keys() if key in values}
+    values = dict(flatten_sections(settings.model_dump(mode="json", exclude_unset=True), ""))
+    return {key: _lists_to_tuples(values[key]) for key in cluster_keys() if key in values}
 
 
 def apply_cluster_values(local: Settings, values: Mapping[str, object]) -> Settings:
@@ -103,18 +103,18 @@ def apply_cluster_values(local: Settings, values: Mapping[str, object]) -> Setti
 
     ConfigError if a key is unknown or per node, or a value is invalid.
     """
-    return _merge(local, validate_cluster_values(values), "")
+    return _merge_by_scope(local, validate_cluster_values(values), "")
 
 
-def split_usable(values: Mapping[str, object]) -> tuple[dict[str, object], dict[str, str]]:
+def split_valid_values(values: Mapping[str, object]) -> tuple[dict[str, object], dict[str, str]]:
     """The values that this release can apply together, and for each other key the reason why it cannot."""
-    if _find_error(values) is None:
+    if _validation_error(values) is None:
         return dict(values), {}
     usable: dict[str, object] = {}
     while True:  # a value may be valid only together with a later one
         errors, count = dict[str, str](), len(usable)
         for key in sorted(values.keys() - usable.keys()):
-            if (error := _find_error({**usable, key: values[key]})) is None:
+            if (error := _validation_error({**usable, key: values[key]})) is None:
                 usable[key] = values[key]
             else:
                 errors[key] = error
@@ -122,7 +122,7 @@ def split_usable(values: Mapping[str, object]) -> tuple[dict[str, object], dict[
             return usable, errors
 
 
-def _find_error(values: Mapping[str, object]) -> str | None:
+def _validation_error(values: Mapping[str, object]) -> str | None:
     try:
         validate_cluster_values(values)
     except ConfigError as error:
@@ -133,19 +133,19 @@ def _find_error(values: Mapping[str, object]) -> str | None:
 def validate_cluster_values(values: Mapping[str, object]) -> Settings:
     """The default settings with these cluster-wide values; errors as for `apply_cluster_values`."""
     for key in values:
-        if get_scope(key) is Scope.NODE:
+        if get_scope(key) is SettingScope.NODE:
             raise ConfigError(f"{key} is a per-node setting; set it in that node's file or flags, and restart the node")
     # The default data folder is the current one, which need not be valid here
-    plain = {"node.data_dir": "/", **{key: _to_plain(value) for key, value in values.items()}}
-    return build_settings({key: Entry(value, CLUSTER_SOURCE) for key, value in plain.items()})
+    plain = {"node.data_dir": "/", **{key: _lists_to_tuples(value) for key, value in values.items()}}
+    return build_settings({key: ConfigEntry(value, CLUSTER_SOURCE) for key, value in plain.items()})
 
 
-def _merge(local: SectionT, cluster: SectionT, prefix: str) -> SectionT:
+def _merge_by_scope(local: SectionT, cluster: SectionT, prefix: str) -> SectionT:
     """Take each setting, and whether it is explicit, from the side that owns it."""
     fields, explicit = {}, set()
     for name, local_value in local:
-        if isinstance(local_value, Section):
-            fields[name] = _merge(local_value, getattr(cluster, name), f"{prefix}{name}.")
+        if isinstance(local_value, SettingsSection):
+            fields[name] = _merge_by_scope(local_value, getattr(cluster, name), f"{prefix}{name}.")
             is_explicit = bool(fields[name].model_fields_set)
         else:
             owner = cluster if f"{prefix}{name}" in cluster_keys() else local
@@ -155,20 +155,20 @@ def _merge(local: SectionT, cluster: SectionT, prefix: str) -> SectionT:
     return local.model_construct(explicit, **fields)
 
 
-def flatten(tree: Mapping[str, object], prefix: str) -> Iterator[tuple[str, object]]:
+def flatten_sections(tree: Mapping[str, object], prefix: str) -> Iterator[tuple[str, object]]:
     """The values in nested sections, by dotted key."""
     for name, value in tree.items():
         if isinstance(value, dict):
-            yield from flatten(value, f"{prefix}{name}.")
+            yield from flatten_sections(value, f"{prefix}{name}.")
         else:
             yield f"{prefix}{name}", value
 
 
-def _to_plain(value: object) -> Plain:
+def _lists_to_tuples(value: object) -> Plain:
     """A JSON value with tuples for lists, as strict validation requires."""
     if isinstance(value, list | tuple):
-        return tuple(map(_to_plain, value))
+        return tuple(map(_lists_to_tuples, value))
     if isinstance(value, Mapping):
-        return {key: _to_plain(item) for key, item in value.items()}
+        return {key: _lists_to_tuples(item) for key, item in value.items()}
     assert value is None or isinstance(value, bool | int | float | str), value
     return value

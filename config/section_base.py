@@ -2,30 +2,34 @@
 
 from pydantic import BaseModel, ConfigDict
 
-from config.addresses import parts_of
+from config.addresses import split_list
 from config.auto_number import unwrap_auto
 
 DAY_S = 86_400
 
 
-class Section(BaseModel):
+class SettingsSection(BaseModel):
     """Base of all sections: immutable; unknown names are errors, and so is a string in place of a number."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", strict=True, allow_inf_nan=False, validate_default=True)
 
     def __eq__(self, other: object) -> bool:
         """Compare values as they are written: `auto` equals its nominal number, but is a different setting."""
-        return isinstance(other, Section) and super().__eq__(other) and self._values() == other._values()
+        return (
+            isinstance(other, SettingsSection)
+            and super().__eq__(other)
+            and self._field_values() == other._field_values()
+        )
 
     def __hash__(self) -> int:
-        return hash(self._values())
+        return hash(self._field_values())
 
-    def _values(self) -> tuple[object, ...]:
+    def _field_values(self) -> tuple[object, ...]:
         return tuple(unwrap_auto(getattr(self, name)) for name in type(self).model_fields)
 
 
-def as_list(value: object) -> object:
+def parse_list(value: object) -> object:
     """Split a text into a tuple, and turn None into an empty one; other values are returned unchanged for pydantic."""
     if value is None:
         return ()
-    return parts_of(value) if isinstance(value, str) else value
+    return split_list(value) if isinstance(value, str) else value

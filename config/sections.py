@@ -12,18 +12,18 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, model_validator
 
-from config.auto_number import Nominal
+from config.auto_number import AutoDefault
 from config.hyperparameters import Hyperparameters
 from config.net_sizes import NET_VERSION
 from config.net_types import NetSize, NetVersion
 from config.networks import parse_private_network
 from config.paths import Folder
-from config.section_base import DAY_S, Section
+from config.section_base import DAY_S, SettingsSection
 
 MACHINES_MAX = 8  # that share a training run; all weights pass through the link of one of them
 GPU_SLOTS_MAX = 64  # jobs that share a GPU
 GpuSlots = Annotated[int, Field(ge=1, le=GPU_SLOTS_MAX)]
-Trusted = Literal["own", "rented", "invited"]  # machines, each with those before it
+TrustLevelName = Literal["own", "rented", "invited"]  # machines, each with those before it
 SyncStrategyName = Literal["hybrid", "broadcast", "ephemeral", "auto"]
 Sims = Annotated[int, Field(ge=0, le=100_000)]
 Steps = Annotated[int, Field(ge=0, le=10_000_000)]
@@ -32,7 +32,7 @@ Network = Annotated[str, Field(json_schema_extra={"allowed": "a private network 
 SlurmOption = Annotated[str, Field(pattern=r"^-[A-Za-z-][^\s]*$", max_length=1000)]
 
 
-class SelfplaySettings(Section):
+class SelfplaySettings(SettingsSection):
     """Games of the current net against itself."""
 
     bootstrap: Literal["heuristic", "none"] = Field(
@@ -45,7 +45,7 @@ class SelfplaySettings(Section):
     bootstrap_sims: int = Field(
         default=0, ge=0, le=100_000, description="simulations per decision before the first net; 0: no search"
     )
-    sims: Annotated[Sims | Literal["auto"], Nominal(16)] = Field(
+    sims: Annotated[Sims | Literal["auto"], AutoDefault(16)] = Field(
         default="auto",
         description="simulations per decision in a full search; auto: 16, or more if training falls behind",
     )
@@ -88,13 +88,13 @@ class SelfplaySettings(Section):
     )
 
     @model_validator(mode="after")
-    def _shares_fit(self) -> Self:
+    def _check_opponent_shares(self) -> Self:
         if self.previous_share + self.heuristic_share > 1:
             raise ValueError("previous_share and heuristic_share add up to more than 1; lower one of them")
         return self
 
 
-class TrainingSettings(Hyperparameters, Section):
+class TrainingSettings(Hyperparameters, SettingsSection):
     """When a candidate is trained, and how."""
 
     trigger_threshold_games: int = Field(
@@ -148,11 +148,11 @@ class TrainingSettings(Hyperparameters, Section):
     bootstrap_steps: int = Field(
         default=2500, ge=0, le=10_000_000, description="steps in the first training run; 0: as many as the data allows"
     )
-    steps: Annotated[Steps | Literal["auto"], Nominal(300)] = Field(
+    steps: Annotated[Steps | Literal["auto"], AutoDefault(300)] = Field(
         default="auto",
         description="steps per later training run; auto: about two samples per new row; 0: as many as the data allows",
     )
-    batch_size: Annotated[BatchSize | Literal["auto"], Nominal(256)] = Field(
+    batch_size: Annotated[BatchSize | Literal["auto"], AutoDefault(256)] = Field(
         default="auto", description="samples per step; auto: 256, and up to 8,192 in long runs or on many GPUs"
     )
     ema_decay: float = Field(
@@ -189,7 +189,7 @@ class TrainingSettings(Hyperparameters, Section):
         return self.max_concurrent_jobs if "max_concurrent_jobs" in self.model_fields_set else None
 
 
-class EvaluationSettings(Section):
+class EvaluationSettings(SettingsSection):
     """Gauntlets and canaries; all agents play with 64 simulations, as the gate says."""
 
     games: int = Field(default=50, ge=1, le=1_000_000, description="minimum number of games per opponent")
@@ -229,7 +229,7 @@ class EvaluationSettings(Section):
     )
 
     @model_validator(mode="after")
-    def _games_fit(self) -> Self:
+    def _check_game_limits(self) -> Self:
         if self.games_max is not None and self.games_max < self.games:
             raise ValueError(
                 f"games_max is {self.games_max}, but games is {self.games}; raise games_max to at least "
@@ -241,7 +241,7 @@ class EvaluationSettings(Section):
 Rate = Annotated[float, Field(gt=0, lt=1)]
 
 
-class PromotionSettings(Section):
+class PromotionSettings(SettingsSection):
     """When a candidate becomes champion; win rates are those of two-player games."""
 
     auto_promote: bool = Field(
@@ -269,7 +269,7 @@ class PromotionSettings(Section):
     )
 
 
-class RollbackSettings(Section):
+class RollbackSettings(SettingsSection):
     """When a champion is replaced by the previous one."""
 
     enabled: bool = Field(default=True, description="false: only manual rollbacks")
@@ -292,7 +292,7 @@ class RollbackSettings(Section):
     )
 
 
-class CurriculumSettings(Section):
+class CurriculumSettings(SettingsSection):
     """Weights of the configurations by how well they learn."""
 
     adaptive: bool = Field(
@@ -306,7 +306,7 @@ class CurriculumSettings(Section):
     )
 
 
-class ScoreWeights(Section):
+class PriorityWeights(SettingsSection):
     """Parts of a configuration's score; only their proportions count."""
 
     staleness: float = Field(
@@ -320,7 +320,7 @@ class ScoreWeights(Section):
     )
 
     @model_validator(mode="after")
-    def _some_weight(self) -> Self:
+    def _check_nonzero_total(self) -> Self:
         if not self.total:
             raise ValueError("every weight is 0; set at least one above 0")
         return self
@@ -331,15 +331,17 @@ class ScoreWeights(Section):
         return self.staleness + self.elo_velocity + self.curriculum + self.quality + self.data_deficit
 
     @property
-    def normalised(self) -> "ScoreWeights":
+    def normalised(self) -> "PriorityWeights":
         """The same proportions with the sum 1."""
-        return ScoreWeights(**{name: value / self.total for name, value in self})
+        return PriorityWeights(**{name: value / self.total for name, value in self})
 
 
-class SchedulerSettings(Section):
+class SchedulerSettings(SettingsSection):
     """Which configuration plays next."""
 
-    weights: ScoreWeights = Field(default=ScoreWeights(), description="weights of the factors in selfplay priority")
+    weights: PriorityWeights = Field(
+        default=PriorityWeights(), description="weights of the factors in selfplay priority"
+    )
     minimum_share: float = Field(
         default=0.1,
         ge=0,
@@ -347,20 +349,20 @@ class SchedulerSettings(Section):
         description="minimum share of selfplay for each configuration; capped at an equal share",
     )
 
-    def floor(self, games: int) -> float:
+    def share_floor(self, games: int) -> float:
         """The least share of one of `games` configurations."""
         return min(self.minimum_share, 1 / max(1, games))
 
 
 Gigabytes = Annotated[float, Field(gt=0, le=10_000)]
-MemoryGb = Annotated[Gigabytes | Literal["auto"], Nominal(4.0)]
+MemoryGb = Annotated[Gigabytes | Literal["auto"], AutoDefault(4.0)]
 
 
-class MemoryLimits(Section):
+class MemoryLimits(SettingsSection):
     """Memory at which a job is stopped, by its kind; auto: what its cores have of the machine's, and at least 4 GB."""
 
     selfplay: MemoryGb = Field(default="auto", description="memory limit for a selfplay job")
-    training: Annotated[Gigabytes | Literal["auto"], Nominal(8.0)] = Field(
+    training: Annotated[Gigabytes | Literal["auto"], AutoDefault(8.0)] = Field(
         default="auto", description="memory limit for a training run; auto: at least 8 GB"
     )
     gauntlet: MemoryGb = Field(default="auto", description="limit for a gauntlet")
@@ -368,7 +370,7 @@ class MemoryLimits(Section):
     canary: MemoryGb = Field(default="auto", description="memory limit for a canary")
 
 
-class JobSettings(Section):
+class JobSettings(SettingsSection):
     """Child processes and their leases."""
 
     attempts_max: int = Field(default=3, ge=1, le=100, description="failures after which a job is no longer retried")
@@ -383,21 +385,21 @@ class JobSettings(Section):
     )
     stop_seconds: float = Field(default=15, ge=0, le=3600, description="time a job gets to exit before it is killed")
     memory_gb_max: MemoryLimits = Field(default=MemoryLimits(), description="memory usage at which a job is stopped")
-    gpu_slots_per_device: Annotated[GpuSlots | Literal["auto"], Nominal(1)] = Field(
+    gpu_slots_per_device: Annotated[GpuSlots | Literal["auto"], AutoDefault(1)] = Field(
         default="auto",
         description="number of jobs that may share a GPU; auto: as many as fill it, within cores and memory",
     )
-    trained_by: Trusted = Field(
+    trained_by: TrustLevelName = Field(
         default="rented",
         description="which machines may train nets: only your own, rented ones too, or invited ones as well",
     )
-    judged_by: Trusted = Field(
+    judged_by: TrustLevelName = Field(
         default="rented",
         description="which machines may run gauntlets and canaries, the games that choose the champion",
     )
 
 
-class SlurmSettings(Section):
+class SlurmSettings(SettingsSection):
     """Jobs on the machines of a Slurm cluster, which share the data folder; `node.cores` is how many they may use."""
 
     enabled: bool = Field(default=False, description="run jobs through Slurm if execution_backend is auto")
@@ -408,7 +410,7 @@ class SlurmSettings(Section):
     )
 
 
-class SafetySettings(Section):
+class SafetySettings(SettingsSection):
     """When the loop does not start, or queues no more jobs."""
 
     min_memory_gb: float = Field(
@@ -422,7 +424,7 @@ class SafetySettings(Section):
     )
 
 
-class ExchangeSettings(Section):
+class ExchangeSettings(SettingsSection):
     """How files travel between nodes."""
 
     strategy: SyncStrategyName = Field(
@@ -458,7 +460,7 @@ class ExchangeSettings(Section):
     backup_hours: float = Field(default=1, ge=0.01, le=8760, description="interval between backups")
 
 
-class LogSettings(Section):
+class LogSettings(SettingsSection):
     """The durable log of the state."""
 
     snapshot_records: int = Field(
@@ -469,7 +471,7 @@ class LogSettings(Section):
     )
 
 
-def as_web_address(value: SecretStr) -> SecretStr:
+def validate_webhook_url(value: SecretStr) -> SecretStr:
     """The value if it is an http:// or https:// URL, else ValueError."""
     try:
         parts = urlsplit(value.get_secret_value())
@@ -481,22 +483,24 @@ def as_web_address(value: SecretStr) -> SecretStr:
     return value
 
 
-def as_urls(value: object) -> object:
+def split_urls(value: object) -> object:
     """Split a text before each URL, since a URL may itself contain commas; None becomes an empty tuple."""
     if isinstance(value, str):
         return tuple(url for url in re.split(r"(?i)[\s,;]+(?=https?://)", value.strip()) if url)
     return () if value is None else value
 
 
-class NotifySettings(Section):
+class NotifySettings(SettingsSection):
     """Messages to another program about troubles and new champions."""
 
-    url: Annotated[SecretStr, AfterValidator(as_web_address)] | None = Field(
+    url: Annotated[SecretStr, AfterValidator(validate_webhook_url)] | None = Field(
         default=None,
         description="URL to which the leader posts problems and new champions; treated as a secret; null: none",
         json_schema_extra={"allowed": "an http:// or https:// URL or null; for several, notify.urls"},
     )
-    urls: Annotated[tuple[Annotated[SecretStr, AfterValidator(as_web_address)], ...], BeforeValidator(as_urls)] = Field(
+    urls: Annotated[
+        tuple[Annotated[SecretStr, AfterValidator(validate_webhook_url)], ...], BeforeValidator(split_urls)
+    ] = Field(
         default=(),
         max_length=8,
         description="more URLs that get the same messages; treated as secrets",
@@ -504,7 +508,7 @@ class NotifySettings(Section):
     )
 
     @property
-    def receivers(self) -> dict[str, str]:
+    def webhook_urls(self) -> dict[str, str]:
         """Each distinct URL, by a name that is safe to show."""
         named = {"notify.url": self.url} | {f"notify.urls[{index}]": url for index, url in enumerate(self.urls)}
         receivers: dict[str, str] = {}
@@ -514,7 +518,7 @@ class NotifySettings(Section):
         return receivers
 
 
-class MonitoringSettings(Section):
+class MonitoringSettings(SettingsSection):
     """Display and logging."""
 
     refresh_seconds: float = Field(default=1, ge=0.1, le=3600, description="refresh interval for `--watch`")

@@ -9,38 +9,38 @@ from dataclasses import replace
 from unicodedata import normalize
 
 from config import lenient
-from config.catalog import Setting
-from config.environment import ConfigError, for_message
-from config.yaml_file import NUMBER_CHARS_MAX, Entry, Plain, parse_yaml
+from config.catalog import SettingInfo
+from config.environment import ConfigError, format_value
+from config.yaml_file import NUMBER_CHARS_MAX, ConfigEntry, Plain, parse_yaml
 
-KINDS = {bool: "true or false", int: "a number", float: "a number"}  # names of types in error messages
+TYPE_NAMES = {bool: "true or false", int: "a number", float: "a number"}  # names of types in error messages
 LEADING_ZERO = re.compile("[-+]?0[0-9_]+")  # octal in YAML, decimal for people
 WITH_COMMA = re.compile("[-+]?[0-9][0-9.]*,[0-9.,]+")
 
 
-def corrected(entry: Entry, setting: Setting) -> Entry:
+def coerce_entry(entry: ConfigEntry, setting: SettingInfo) -> ConfigEntry:
     """The entry with its value in the form that the setting needs; ConfigError when the value is ambiguous."""
     if entry.value is None and setting.default == "[]":
         return replace(entry, value=())
-    chosen = lenient.normalize(entry.value, setting.schema, setting.path)
+    chosen = lenient.coerce_value(entry.value, setting.schema, setting.path)
     if chosen in setting.choices or (setting.choices and not setting.types):
         return replace(entry, value=chosen)
     if "string" in setting.types:
-        _refuse_unquoted(entry, setting)
+        _reject_unquoted_string(entry, setting)
         return entry
     if not setting.types & {"integer", "number", "boolean"}:
         return replace(entry, value=chosen)
     is_text = isinstance(entry.value, str)
     written = normalize("NFKC", str(entry.value)[: NUMBER_CHARS_MAX + 1]).strip() if is_text else entry.written
-    _refuse_unclear(written, entry, setting)
-    value = _without_quotes(written, entry) if is_text else entry.value
-    return replace(entry, value=lenient.normalize(value, setting.schema, setting.path))
+    _reject_ambiguous_number(written, entry, setting)
+    value = _parse_quoted_scalar(written, entry) if is_text else entry.value
+    return replace(entry, value=lenient.coerce_value(value, setting.schema, setting.path))
 
 
-def _refuse_unquoted(entry: Entry, setting: Setting) -> None:
+def _reject_unquoted_string(entry: ConfigEntry, setting: SettingInfo) -> None:
     """ConfigError when a string has no quotes and YAML reads it as another type."""
     is_home = entry.written == "~" and "null" not in setting.types
-    kind = "null" if is_home else KINDS.get(type(entry.value))
+    kind = "null" if is_home else TYPE_NAMES.get(type(entry.value))
     if kind is not None and entry.written:
         raise ConfigError(
             f"{entry.source}: {setting.path} is {entry.written}, which YAML reads as {kind}; put it in quotes: "
@@ -48,7 +48,7 @@ def _refuse_unquoted(entry: Entry, setting: Setting) -> None:
         )
 
 
-def _refuse_unclear(written: str, entry: Entry, setting: Setting) -> None:
+def _reject_ambiguous_number(written: str, entry: ConfigEntry, setting: SettingInfo) -> None:
     """ConfigError for a number that people and YAML may read differently."""
     if LEADING_ZERO.fullmatch(written):
         advice = f"use {written.lstrip('-+0_') or '0'}, without a leading 0"
@@ -58,10 +58,10 @@ def _refuse_unclear(written: str, entry: Entry, setting: Setting) -> None:
         advice = f"use {written.replace('.', '')}, or {written.partition('.')[0]} if you meant a decimal point"
     else:
         return
-    raise ConfigError(f"{entry.source}: {setting.path} is {for_message(written)}; {advice}")
+    raise ConfigError(f"{entry.source}: {setting.path} is {format_value(written)}; {advice}")
 
 
-def _without_quotes(written: str, entry: Entry) -> Plain:
+def _parse_quoted_scalar(written: str, entry: ConfigEntry) -> Plain:
     """Parse a string in quotes as a number or boolean; if it is neither, return it unchanged."""
     try:
         read = parse_yaml(written, entry.source)

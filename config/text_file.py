@@ -7,7 +7,7 @@ code page does not say which one it is.
 import codecs
 import re
 
-MARKS = {  # UTF-32 first: its little-endian mark begins with that of UTF-16
+ENCODING_BY_BOM = {  # UTF-32 first: its little-endian mark begins with that of UTF-16
     codecs.BOM_UTF32_LE: "utf-32",
     codecs.BOM_UTF32_BE: "utf-32",
     codecs.BOM_UTF8: "utf-8-sig",
@@ -31,7 +31,7 @@ BETWEEN_VALUES = rf"(?:^|(?<=[\s:=,\[{{}}\]]))[{NO_BREAK_SPACES}]+|[{NO_BREAK_SP
 QUOTED_OR_BETWEEN = re.compile(f"({QUOTED})|{BETWEEN_VALUES}", re.MULTILINE)
 
 
-def read_text(content: bytes, name: str) -> str:
+def decode_text(content: bytes, name: str) -> str:
     r"""Decode the content of a file, removing a byte-order mark and converting line ends to `\n`.
 
     No-break spaces between values become ordinary ones; those within quotes or between two words stay. ValueError when
@@ -41,11 +41,13 @@ def read_text(content: bytes, name: str) -> str:
     for signature, kind in BINARY_SIGNATURES.items():
         if content.startswith(signature):
             raise ValueError(f"{name}: not a text file, but {kind}; keep it unchanged, and choose another file")
-    encoding = next((known for mark, known in MARKS.items() if content.startswith(mark)), "utf-8")
+    encoding = next((known for mark, known in ENCODING_BY_BOM.items() if content.startswith(mark)), "utf-8")
     try:
         text = content.decode(encoding)
     except UnicodeDecodeError as error:
-        raise ValueError(f"{name}: {_cause(content, encoding, error.start)}; save the file as UTF-8") from None
+        raise ValueError(
+            f"{name}: {_describe_decode_error(content, encoding, error.start)}; save the file as UTF-8"
+        ) from None
     if "\0" in text:
         raise ValueError(f"{name}: not a text file, or UTF-16 without a byte-order mark; save the file as UTF-8")
     text = text.replace("\r\n", "\n").replace("\r", "\n")
@@ -54,7 +56,7 @@ def read_text(content: bytes, name: str) -> str:
     return text
 
 
-def _cause(content: bytes, encoding: str, start: int) -> str:
+def _describe_decode_error(content: bytes, encoding: str, start: int) -> str:
     if encoding != "utf-8":
         return (
             f"its byte-order mark indicates {encoding.removesuffix('-sig').upper()}, but byte {start} is not "

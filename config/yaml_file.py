@@ -11,8 +11,8 @@ from pathlib import Path
 
 import yaml
 
-from config.environment import ConfigError, for_message
-from config.text_file import read_text
+from config.environment import ConfigError, format_value
+from config.text_file import decode_text
 
 FILE_BYTES_MAX = 1 << 18
 DEPTH_MAX = 16  # nesting of mappings and lists
@@ -27,12 +27,12 @@ Plain = bool | int | float | str | tuple["Plain", ...] | dict[str, "Plain"] | No
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class ConfigEntry:
     """A value and its source."""
 
     value: Plain
     source: str  # "FILE:LINE", the name of a variable, ...
-    below: dict[str, "Entry"] | None = None  # the entries of a mapping
+    below: dict[str, "ConfigEntry"] | None = None  # the entries of a mapping
     written: str = ""  # the original text of a value without quotes, such as `0123` for the number 83
 
 
@@ -44,10 +44,10 @@ class BoundedLoader(yaml.SafeLoader):
     def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
         """Check the depth and refuse aliases; yaml calls this for every node."""
         if self.check_event(yaml.AliasEvent):
-            raise self._refusal("aliases are not supported; use the value itself")
+            raise self._error_at_next_event("aliases are not supported; use the value itself")
         self.depth += 1
         if self.depth > DEPTH_MAX:
-            raise self._refusal("nested too deeply")
+            raise self._error_at_next_event("nested too deeply")
         node = super().compose_node(parent, index)
         self.depth -= 1
         return node
@@ -65,7 +65,7 @@ class BoundedLoader(yaml.SafeLoader):
             self.forward(length)
             super().scan_to_next_token()
 
-    def _refusal(self, text: str) -> yaml.MarkedYAMLError:
+    def _error_at_next_event(self, text: str) -> yaml.MarkedYAMLError:
         mark: yaml.Mark = self.peek_event().start_mark  # type: ignore[no-untyped-call]
         return yaml.MarkedYAMLError(None, None, text, mark)
 
@@ -75,9 +75,9 @@ BoundedLoader.add_implicit_resolver(
 )
 
 
-def read_yaml(path: Path, name: str) -> dict[str, Entry]:
+def read_yaml(path: Path, name: str) -> dict[str, ConfigEntry]:
     """The top-level entries of a file; ConfigError, which calls the file `name`, when it cannot be read."""
-    text = settings_text(path, name, "a YAML file", FILE_BYTES_MAX)
+    text = read_settings_text(path, name, "a YAML file", FILE_BYTES_MAX)
     if text is None:
         raise ConfigError(f"{name}: this file does not exist; use the path of a YAML file")
     top = parse_yaml(text, name)
@@ -88,13 +88,13 @@ def read_yaml(path: Path, name: str) -> dict[str, Entry]:
     return top.below
 
 
-def parse_yaml(text: str, name: str) -> Entry | None:
+def parse_yaml(text: str, name: str) -> ConfigEntry | None:
     """Parse a string, None when it is empty; ConfigError when it is not YAML."""
     loader = None
     try:
         loader = BoundedLoader(text)
         root = loader.get_single_node()
-        return None if root is None else _YamlReader(loader, name).entry(root)
+        return None if root is None else _YamlReader(loader, name).to_entry(root)
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         line = "" if mark is None else f":{mark.line + 1}"
@@ -108,7 +108,7 @@ def parse_yaml(text: str, name: str) -> Entry | None:
             loader.dispose()
 
 
-def settings_text(path: Path, name: str, kind: str, bytes_max: int) -> str | None:
+def read_settings_text(path: Path, name: str, kind: str, bytes_max: int) -> str | None:
     """The text of a settings file; None if it does not exist. `name` and `kind` describe it in a ConfigError."""
     try:
         if path.exists() and not path.is_file():
@@ -123,7 +123,7 @@ def settings_text(path: Path, name: str, kind: str, bytes_max: int) -> str | Non
     if len(content) > bytes_max:
         raise ConfigError(f"{name}: larger than {bytes_max >> 10} KiB, which is too large for a settings file")
     try:
-        return read_text(content, name)
+        return decode_text(content, name)
     except ValueError as error:
         raise ConfigError(str(error)) from None
 
@@ -134,39 +134,41 @@ class _YamlReader:
     def __init__(self, loader: BoundedLoader, name: str) -> None:
         self._loader, self._name = loader, name
 
-    def entry(self, node: yaml.Node) -> Entry:
-        source = self._source(node)
+    def to_entry(self, node: yaml.Node) -> ConfigEntry:
+        source = self._file_and_line(node)
         if isinstance(node, yaml.MappingNode):
-            below = self._mapping(node)
-            return Entry({key: entry.value for key, entry in below.items()}, source, below)
+            below = self._read_mapping(node)
+            return ConfigEntry({key: entry.value for key, entry in below.items()}, source, below)
         if isinstance(node, yaml.SequenceNode):
-            self._plain(node, "seq")
-            return Entry(tuple(self.entry(item).value for item in node.value), source)
+            self._reject_custom_tag(node, "seq")
+            return ConfigEntry(tuple(self.to_entry(item).value for item in node.value), source)
         is_bare = isinstance(node, yaml.ScalarNode) and not node.style
-        return Entry(self._scalar(node), source, written=str(node.value) if is_bare else "")
+        return ConfigEntry(self._read_scalar(node), source, written=str(node.value) if is_bare else "")
 
-    def _mapping(self, node: yaml.MappingNode) -> dict[str, Entry]:
-        self._plain(node, "map")
-        below: dict[str, Entry] = {}
+    def _read_mapping(self, node: yaml.MappingNode) -> dict[str, ConfigEntry]:
+        self._reject_custom_tag(node, "map")
+        below: dict[str, ConfigEntry] = {}
         for key_node, value_node in node.value:
-            key = self._scalar(key_node) if isinstance(key_node, yaml.ScalarNode) else None
+            key = self._read_scalar(key_node) if isinstance(key_node, yaml.ScalarNode) else None
             if not isinstance(key, str):
-                raise ConfigError(f"{self._source(key_node)}: invalid key; a key must be a name, such as `training`")
+                raise ConfigError(
+                    f"{self._file_and_line(key_node)}: invalid key; a key must be a name, such as `training`"
+                )
             if key in below:
                 raise ConfigError(
-                    f"{self._source(key_node)}: {for_message(key)} appears twice, first in {below[key].source}; "
+                    f"{self._file_and_line(key_node)}: {format_value(key)} appears twice, first in {below[key].source}; "
                     "keep one of them"
                 )
-            below[key] = self.entry(value_node)
+            below[key] = self.to_entry(value_node)
         return below
 
-    def _scalar(self, node: yaml.Node) -> bool | int | float | str | None:
+    def _read_scalar(self, node: yaml.Node) -> bool | int | float | str | None:
         tag = node.tag.removeprefix("tag:yaml.org,2002:")
         if tag in {"str", "timestamp"}:
             return str(node.value)
         if tag not in {"null", "bool", "int", "float"}:
             raise ConfigError(
-                f"{self._source(node)}: {for_message(node.value)} is not a plain value; remove its YAML tag (such "
+                f"{self._file_and_line(node)}: {format_value(node.value)} is not a plain value; remove its YAML tag (such "
                 "as !!binary)"
             )
         if len(node.value) <= NUMBER_CHARS_MAX:
@@ -177,11 +179,13 @@ class _YamlReader:
             else:
                 assert value is None or isinstance(value, bool | int | float)
                 return value
-        raise ConfigError(f"{self._source(node)}: {for_message(node.value)} cannot be read as a value of type {tag}")
+        raise ConfigError(
+            f"{self._file_and_line(node)}: {format_value(node.value)} cannot be read as a value of type {tag}"
+        )
 
-    def _plain(self, node: yaml.Node, kind: str) -> None:
+    def _reject_custom_tag(self, node: yaml.Node, kind: str) -> None:
         if node.tag != f"tag:yaml.org,2002:{kind}":
-            raise ConfigError(f"{self._source(node)}: {for_message(node.tag)} is not supported; remove the tag")
+            raise ConfigError(f"{self._file_and_line(node)}: {format_value(node.tag)} is not supported; remove the tag")
 
-    def _source(self, node: yaml.Node) -> str:
+    def _file_and_line(self, node: yaml.Node) -> str:
         return f"{self._name}:{node.start_mark.line + 1}"

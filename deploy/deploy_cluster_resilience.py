@@ -16,7 +16,7 @@ import sys
 from pathlib import Path
 
 from config.addresses import NODE_PORT
-from config.environment import ConfigError, process_environment, secret_of
+from config.environment import ConfigError, process_environment, read_secret
 from config.hosts_file import read_hosts
 from p2p.rollout.release import Release, SshMachine
 from p2p.rollout.rollout import go_back, roll_out
@@ -45,13 +45,13 @@ def main() -> int:
     hosts = {host.name: host for host in found.hosts if not options.only or host.name in options.only}
     if missing := set(options.only) - hosts.keys():
         parser.exit(2, f"{options.hosts} has no machine {', '.join(sorted(missing))} with the status ready\n")
-    secrets = {name: value for name in TOKENS if (value := secret_of(name, process_environment())) is not None}
+    secrets = {name: value for name in TOKENS if (value := read_secret(name, process_environment())) is not None}
     release = Release.of(CHECKOUT, options.programs)
     machines = [SshMachine(host, release, secrets) for host in hosts.values()]
     if options.back:
         done = go_back(machines, print)
     else:
-        done = roll_out(machines, lambda name: f"{hosts[name].reached_at}:{NODE_PORT}", options.group, print)
+        done = roll_out(machines, lambda name: f"{hosts[name].peer_address}:{NODE_PORT}", options.group, print)
     return 0 if asyncio.run(done) else 1
 
 

@@ -25,7 +25,7 @@ from pathlib import Path
 
 import psutil
 
-from config.environment import SPARE_CACHE, cache_dir, spare_cache_dir
+from config.environment import FALLBACK_CACHE, cache_dir, fallback_cache_dir
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game import batch  # noqa: F401 - this import and the next ones register all entries
 from ringrift_core.game.rules import jit, kernel_folder
@@ -94,7 +94,7 @@ def cache_warning() -> str:
         reason = f"{usual} is full or not writable, so every process has to recompile them"
     elif used != usual:
         reason = f"cached in {used}, because {usual} is full or not writable"
-    elif usual.parent.name == SPARE_CACHE:
+    elif usual.parent.name == FALLBACK_CACHE:
         reason = f"cached in {used}, because this user has no home folder"
     else:
         return ""
@@ -186,7 +186,7 @@ def compiling() -> Iterator[bool]:
 
 def take_compile_lock(stack: ExitStack) -> bool:
     """Lock the cache folder, or the spare one where that disk has no locks; False when another process has the lock."""
-    for get_folder in (lambda: folders()[0].parents[1], spare_cache_dir):
+    for get_folder in (lambda: folders()[0].parents[1], fallback_cache_dir):
         try:
             if (folder := get_folder()) is not None:
                 fcntl.flock(stack.enter_context((folder / LOCK).open("a")), fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from hypothesis import settings
 
-from config.environment import let_waiting_threads_sleep
+from config.environment import disable_openmp_spinning
 from tests.skips import summarize_skips
 
 TESTS = Path(__file__).parent
@@ -20,7 +20,7 @@ SHORT = ("unit/config/", "unit/managers/", "unit/p2p/")
 for key in ("VAST_API_KEY", "RUNPOD_API_KEY"):  # no test may spend the money of who runs it
     os.environ.pop(key, None)
 os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (os.environ.get("PYTHONPATH"), str(TESTS / "quick_exit"))))
-let_waiting_threads_sleep()  # here and in child processes: threads that spin take the cores from other tests
+disable_openmp_spinning()  # here and in child processes: threads that spin take the cores from other tests
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 if "PYTEST_XDIST_WORKER" in os.environ:  # or the jobs of one test would get a tenth of the time that other tests get
     os.nice(max(0, JOB_NICE - os.nice(0)))

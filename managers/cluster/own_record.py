@@ -31,7 +31,7 @@ class OwnRecord:
 def join_of(settings: Settings, resources: ResourceWatch, own: OwnRecord) -> Join:
     """The record of a life; looks at the machine, so not for the event loop's thread."""
     node, found = settings.node, resources.measure()
-    cores = (node.cores or usable_cores()) if node.computes else 0
+    cores = (node.cores or usable_cores()) if node.runs_jobs else 0
     return Join(
         node=node.node_id,
         cores=cores,

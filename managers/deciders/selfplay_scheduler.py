@@ -127,7 +127,7 @@ class SelfplayScheduler:
         """The share of selfplay that each configuration should have; they sum to 1."""
         games = self._settings.active_games
         scores = {game: sum(self.parts(state, game, now).values()) for game in games}
-        floor = self._settings.scheduler.floor(len(games))
+        floor = self._settings.scheduler.share_floor(len(games))
         total = sum(scores.values())
         free = 1.0 - floor * len(games)
         return {game: floor + free * (scores[game] / total if total else 1 / len(games)) for game in games}
@@ -151,7 +151,7 @@ class SelfplayScheduler:
     @property
     def memory_s(self) -> float:
         """How long past selfplay counts: if it counted for less, some configurations would play twice before others."""
-        floor = self._settings.scheduler.floor(len(self._settings.active_games))
+        floor = self._settings.scheduler.share_floor(len(self._settings.active_games))
         job_s = 60 * self._settings.selfplay.minutes_per_job
         return max(MEMORY_S, MEMORY_ROUNDS * job_s / floor) if floor else MEMORY_S
 

@@ -2,7 +2,7 @@
 
 from typing import Literal
 
-from config.changes import Patch, Values, cluster_values, find_differences
+from config.changes import SettingsPatch, Values, cluster_values, find_differences
 from config.environment import ConfigError
 from config.schema import Settings
 from config.scope import MACHINE_OVERRIDES
@@ -12,7 +12,7 @@ from managers.state.settings import ChangeSource, ClusterSettings
 GameAction = Literal["add", "pause", "resume", "remove"]
 
 
-def plan_restart(state: ClusterState, node: str, previous: Values, current: Values) -> Patch:
+def plan_restart(state: ClusterState, node: str, previous: Values, current: Values) -> SettingsPatch:
     """The change that a node makes whose explicit values were `previous` at its last start.
 
     A removed value is unset only by the node that has set it, or by any node once that one has left. So dropping a
@@ -31,10 +31,10 @@ def plan_restart(state: ClusterState, node: str, previous: Values, current: Valu
     changed = current.items() - previous.items() - settings.values.items()
     removed = (key for key, _ in previous.items() & settings.values.items() if key not in current)
     values = {key: value for key, value in sorted(changed) if may_set(key)}
-    return Patch(values, tuple(sorted(filter(is_owner, removed))))
+    return SettingsPatch(values, tuple(sorted(filter(is_owner, removed))))
 
 
-def plan_undo(settings: ClusterSettings, number: int) -> Patch:
+def plan_undo(settings: ClusterSettings, number: int) -> SettingsPatch:
     """The change that reverts one revision; ConfigError if it is unknown, or would revert a later change too."""
     revision = settings.find_revision(number)
     if revision is None:
@@ -50,10 +50,10 @@ def plan_undo(settings: ClusterSettings, number: int) -> Patch:
         raise ConfigError(
             f"revision {number} cannot be undone: a later one has changed {', '.join(overwritten)}; use `config set`"
         )
-    return Patch(revision.before, tuple(key for key in revision.after if key not in revision.before))
+    return SettingsPatch(revision.before, tuple(key for key in revision.after if key not in revision.before))
 
 
-def plan_game_change(settings: Settings, action: GameAction, game: str) -> Patch:
+def plan_game_change(settings: Settings, action: GameAction, game: str) -> SettingsPatch:
     """The change that adds, pauses, resumes or removes a game; ConfigError if the cluster does not train it."""
     games, paused = settings.games, settings.paused_games
     if action == "add":
@@ -68,10 +68,10 @@ def plan_game_change(settings: Settings, action: GameAction, game: str) -> Patch
         paused = tuple(dict.fromkeys((*paused, game)))
     else:
         paused = tuple(other for other in paused if other != game)
-    return Patch(find_differences({"games": games, "paused_games": paused}, cluster_values(settings)))
+    return SettingsPatch(find_differences({"games": games, "paused_games": paused}, cluster_values(settings)))
 
 
-def drop_redundant(settings: ClusterSettings, patch: Patch) -> Patch:
+def drop_redundant(settings: ClusterSettings, patch: SettingsPatch) -> SettingsPatch:
     """An admin's change without what has no effect.
 
     Setting a value that a node has set is not redundant: the value then outlasts that node's flag.
@@ -81,4 +81,4 @@ def drop_redundant(settings: ClusterSettings, patch: Patch) -> Patch:
         for key, value in patch.values.items()
         if (key, value) not in settings.values.items() or settings.origins[key].source.is_node
     }
-    return Patch(values, tuple(key for key in patch.unset if key in settings.values))
+    return SettingsPatch(values, tuple(key for key in patch.unset if key in settings.values))

@@ -3,7 +3,7 @@
 import re
 from dataclasses import dataclass
 
-from config.catalog import yaml_text
+from config.catalog import format_yaml
 from config.changes import Values, cluster_values, explicit_values, parse_patch, validate_patch
 from config.hyperparameters import Hyperparameters
 from config.schema import Settings
@@ -127,7 +127,7 @@ def plan_runs(request: ExperimentRequest, state: ClusterState, settings: Setting
     player, arms = TrialPlayer(search=_default_search(request)), list[PlannedArm]()
     for typed in ({}, *request.variants):
         values = _parse_variant(typed, settings)
-        label = ", ".join(f"{key}={yaml_text(value)}" for key, value in values.items()) or "the base"
+        label = ", ".join(f"{key}={format_yaml(value)}" for key, value in values.items()) or "the base"
         run = _build_run(values, settings, learner, parent, base)
         if twin := next((other for other in arms if other.run == run), None):
             raise InvalidArgumentError(f"{label} would train exactly like {twin.arm.label}; choose another value")

@@ -117,7 +117,7 @@ class AutoScaling:
 
     def _plan_violation(self, plan: RentalPlan, totals: "_Totals", choice: "Choice") -> str:
         request, meter = choice.request, TrafficMeter.start(choice.offer.traffic_price, 0.0)
-        rate, same = totals.rate + choice.offer.dollars_per_hour, totals.machines[request.text]
+        rate, same = totals.rate + choice.offer.dollars_per_hour, totals.machines[request.label]
         if exceeds(rate, plan.max_dollars_per_hour):
             return (
                 f"the total cost would be {rate:.2f} dollars per hour (maximum {plan.max_dollars_per_hour:g}); "
@@ -169,7 +169,7 @@ class _Totals:
         self.dollars += meter.settled_dollars
         self.rate += choice.offer.dollars_per_hour
         self.traffic_rate += meter.dollars_per_hour
-        self.machines[choice.request.text] += 1
+        self.machines[choice.request.label] += 1
 
 
 def useful_machines(ledger: Ledger, cluster: ClusterView) -> int:

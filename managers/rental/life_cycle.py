@@ -36,7 +36,7 @@ def planned(ledger: Ledger, offer: MachineOffer, request: MachineRequest, name: 
     rental = Rental(
         name=name,
         provider=offer.provider,
-        wish=request.text,
+        wish=request.label,
         kind=kind_of(offer),
         host=offer.host,
         spot=offer.spot,

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import TypeVar, cast
 
 from config.schema import Settings
-from config.scope import MACHINE_OVERRIDES, apply_cluster_values, explicit_cluster_values, split_usable
+from config.scope import MACHINE_OVERRIDES, apply_cluster_values, explicit_cluster_values, split_valid_values
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
@@ -109,7 +109,7 @@ def _resolve(local: Settings, values: Mapping[str, object] | None, *, prefer_loc
     if values is None:
         return _Snapshot(None, local, local)
     explicit = explicit_cluster_values(local)
-    usable, unusable = split_usable({**values, **explicit} if prefer_local else values)
+    usable, unusable = split_valid_values({**values, **explicit} if prefer_local else values)
     overrides = {key: explicit[key] for key in MACHINE_OVERRIDES if key in explicit}
     current, for_own_jobs = apply_cluster_values(local, usable), apply_cluster_values(local, {**usable, **overrides})
     return _Snapshot(values, current, for_own_jobs, unusable)

@@ -109,7 +109,7 @@ def memory_refusal(settings: Settings, memory_bytes: int | None = None) -> str |
     """Why `safety.min_memory_gb` forbids this machine to compute at all; None when it may."""
     total = usable_memory().total_bytes if memory_bytes is None else memory_bytes
     wanted = settings.safety.min_memory_gb
-    if total >= wanted * GB or not settings.node.computes:
+    if total >= wanted * GB or not settings.node.runs_jobs:
         return None
     return (
         f"this machine has {total / GB:.0f} GB of memory, but the profile {settings.profile} requires {wanted:g}: "

@@ -10,7 +10,7 @@ from typing import Annotated
 
 from pydantic import Field, StrictBool, StrictFloat, StrictInt, StrictStr
 
-from config.catalog import yaml_text
+from config.catalog import format_yaml
 from managers.state.record import Count, Name, StateRecord, Text, Time
 from managers.state.refusal import CommandRefused, RefusalCode
 
@@ -58,7 +58,7 @@ class Revision(StateRecord):
     @property
     def summary(self) -> str:
         """The changes, for people."""
-        assigned = (f"{key} = {yaml_text(value)}" for key, value in self.after.items())
+        assigned = (f"{key} = {format_yaml(value)}" for key, value in self.after.items())
         return ", ".join((*assigned, *(f"{key} unset" for key in self.before if key not in self.after))) or "none"
 
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from config.environment import ConfigError
-from config.node_section import NodeSettings, host_name
+from config.node_section import NodeSettings, default_node_id
 from managers.runtime.condition import Condition
 from p2p.api.guard import Gate
 from p2p.net.cluster_tokens import ClusterTokens
@@ -109,8 +109,8 @@ def names_of(node: NodeSettings) -> frozenset[str]:
 
     The list of peers may contain this node under its fully qualified name.
     """
-    names = {node.node_id, host_name(), node.host.strip("[]"), *node.allowed_hosts}
-    prefixes = (f"{node.node_id.lower()}.", f"{host_name().lower()}.")
+    names = {node.node_id, default_node_id(), node.host.strip("[]"), *node.allowed_hosts}
+    prefixes = (f"{node.node_id.lower()}.", f"{default_node_id().lower()}.")
     names.update(peer.rpartition(":")[0] for peer in node.peers if peer.lower().startswith(prefixes))
     if node.advertise is not None:
         names.add(node.advertise.rpartition(":")[0].strip("[]"))

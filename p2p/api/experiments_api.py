@@ -6,7 +6,7 @@ from functools import partial
 
 from aiohttp import web
 
-from config.changes import Patch
+from config.changes import SettingsPatch
 from config.environment import ConfigError
 from managers.deciders.settings_changes import plan_undo
 from managers.experiments.arms import TESTABLE
@@ -86,7 +86,7 @@ class ExperimentsApi:
         return await self._settings.write(
             request,
             WriteRequest(reason=f"adopted from experiment {experiment.id}"),
-            lambda _: Patch(variant.settings),
+            lambda _: SettingsPatch(variant.settings),
             wrap=lambda change: AdoptVariant(experiment=experiment.id, variant=variant.number, change=change),
         )
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from config.catalog import yaml_text
+from config.catalog import format_yaml
 from config.changes import cluster_values, explicit_values
 from config.loading import DEFAULT
 from config.schema import Settings
@@ -24,5 +24,5 @@ def describe_sources(
         elif not origin.source.is_node or (key, value) not in explicit.items():
             sources[key] = f"cluster revision {origin.revision}: {origin.source} by {origin.by}"
         if key in MACHINE_OVERRIDES and explicit.get(key, value) != value:
-            sources[key] += f"; jobs on this node use {yaml_text(explicit[key])} from {local_sources[key]}"
+            sources[key] += f"; jobs on this node use {format_yaml(explicit[key])} from {local_sources[key]}"
     return sources

@@ -13,8 +13,16 @@ from typing import Protocol
 
 from aiohttp import web
 
-from config.catalog import catalog
-from config.changes import Patch, Values, cluster_values, effective_values, explicit_values, parse_patch, validate_patch
+from config.catalog import all_settings
+from config.changes import (
+    SettingsPatch,
+    Values,
+    cluster_values,
+    effective_values,
+    explicit_values,
+    parse_patch,
+    validate_patch,
+)
 from config.environment import ConfigError
 from config.loading import DEFAULT
 from config.schema import Settings
@@ -36,7 +44,7 @@ from ringrift_core.game.config_key import ConfigKey
 
 CONFLICT = "revision_conflict"
 
-Plan = Callable[[ClusterSettings], Patch]
+Plan = Callable[[ClusterSettings], SettingsPatch]
 
 
 class LocalValues(Protocol):
@@ -130,7 +138,7 @@ class SettingsApi:
                 patch = drop_redundant(settings, validate_patch(settings.values, plan(settings)))
             except ConfigError as error:
                 raise RequestError(str(error)) from None
-            changed = patch != Patch() and not body.dry_run
+            changed = patch != SettingsPatch() and not body.dry_run
             if changed:
                 command = ChangeSettings(
                     expected=settings.revision,
@@ -188,7 +196,7 @@ def _describe_settings(settings: Settings, provenance: Mapping[str, str]) -> tup
             types=tuple(sorted(setting.types)),
             choices=setting.choices,
         )
-        for key, setting in catalog().items()
+        for key, setting in all_settings().items()
         if key in values
     )
 

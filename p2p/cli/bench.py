@@ -91,9 +91,9 @@ def bench_train(
     as_json: JsonOption = False,
 ) -> None:
     """Compare the speed of training with a bare PyTorch loop; measure each precision and number of threads."""
-    from config.environment import let_waiting_threads_sleep
+    from config.environment import disable_openmp_spinning
 
-    let_waiting_threads_sleep()  # as in a job; torch reads the setting when it is imported
+    disable_openmp_spinning()  # as in a job; torch reads the setting when it is imported
     from ringrift_core.commands.bench_train import bench_train as run
     from ringrift_core.commands.bench_train import text_report
 

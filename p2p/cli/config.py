@@ -188,7 +188,7 @@ for action, summary in GAME_COMMANDS.items():
 
 def _split_assignments(assignments: list[str]) -> dict[str, str]:
     """Values as typed, by key; `KEY VALUE` works for one setting. The node parses them, since it may be newer."""
-    from config.changes import refuse_per_node
+    from config.changes import reject_per_node_key
 
     if len(assignments) == 2 and "=" not in "".join(assignments):
         assignments = ["=".join(assignments)]
@@ -199,7 +199,7 @@ def _split_assignments(assignments: list[str]) -> dict[str, str]:
             raise typer.BadParameter("use KEY=VALUE for each setting, such as training.steps=1500")
         if key in values:
             raise typer.BadParameter(f"{key} is given twice; keep one")
-        refuse_per_node(key)  # its value may be a secret, which should not leave this machine
+        reject_per_node_key(key)  # its value may be a secret, which should not leave this machine
         values[key] = value
     return values
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Set
 from datetime import UTC, datetime
 
-from config.catalog import catalog, unknown
+from config.catalog import all_settings, unknown_setting_error
 from managers.state.schema import FINALIZE_COMMAND
 from p2p.api.answers import ConfigResponse
 from p2p.api.settings_records import ClusterConfig, ConfigHistory, ConfigResult, SettingChange
@@ -15,12 +15,12 @@ def setting_lines(found: ConfigResponse, path: str | None) -> list[str]:
     lines = []
     for name, value in _leaves(found.settings, "", found.provenance.keys()):
         if path is None or name == path or name.startswith(f"{path}."):
-            known = catalog().get(name)
+            known = all_settings().get(name)
             meaning = "unknown to this version" if known is None else known.meaning
             source = value_text(found.provenance.get(name, "default"))
             lines.append(f"{value_text(name)}: {value_text(value)} ({source}): {meaning}")
     if path is not None and not lines:
-        raise unknown(path)
+        raise unknown_setting_error(path)
     return lines
 
 

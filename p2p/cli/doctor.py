@@ -10,7 +10,7 @@ from p2p.cli.options import NodeConfOption, ProfileOption, SetOption, now_s, pee
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from config.loading import Loaded
+    from config.loading import LoadedSettings
     from config.schema import Settings
     from config.yaml_file import Plain
     from managers.runtime.condition import Condition
@@ -115,7 +115,7 @@ def measure_gpus(settings: "Settings", sources: "SettingsFacts", game: str, size
 
 
 def load_settings(
-    load: "Callable[[dict[str, Plain]], Loaded]", data_dir: Path | None
+    load: "Callable[[dict[str, Plain]], LoadedSettings]", data_dir: Path | None
 ) -> "tuple[Settings, SettingsFacts]":
     """Load the settings, or the defaults if they cannot be read; returns them with the problems found."""
     from pydantic import ValidationError

@@ -12,7 +12,7 @@ from p2p.cli.exit_codes import NO_NODE
 from p2p.cli.options import SEED_MAX, BoardOption, NodeConfOption, PlayersOption, ProfileOption, SetOption, prepare
 
 if TYPE_CHECKING:
-    from config.loading import Loaded
+    from config.loading import LoadedSettings
     from config.schema import Settings
     from config.yaml_file import Plain
     from managers.report.status_records import Status
@@ -98,10 +98,10 @@ def settings_of(
     command_line: "Mapping[str, Plain]",
     games: tuple[str, ...] | None,
     node_conf: Path | None = None,
-) -> "Loaded":
+) -> "LoadedSettings":
     """Load the settings from all sources; ConfigError if one is wrong, or given twice on the command line."""
     from config.environment import ConfigError, ensure_temporary_folder
-    from config.loading import load, parse_override
+    from config.loading import load_settings, parse_override
     from config.node_conf import NODE_CONF
 
     overrides = dict(parse_override(text) for text in assignments)
@@ -110,7 +110,7 @@ def settings_of(
         raise ConfigError(f"{twice[0]} is set twice on the command line; set it only once")
     if len(overrides) < len(assignments):
         raise ConfigError("--set specifies the same setting twice; set it only once")
-    loaded = load(file, profile=profile, overrides={**overrides, **own}, node_conf=node_conf or NODE_CONF)
+    loaded = load_settings(file, profile=profile, overrides={**overrides, **own}, node_conf=node_conf or NODE_CONF)
     ensure_temporary_folder(loaded.settings.node.data_dir)
     return loaded
 
@@ -119,7 +119,12 @@ def settings_of(
 
 
 def run(
-    loaded: "Loaded", limits: "NodeRunOptions", *, plain: bool, as_json: bool, prepare: Callable[[], None] | None = None
+    loaded: "LoadedSettings",
+    limits: "NodeRunOptions",
+    *,
+    plain: bool,
+    as_json: bool,
+    prepare: Callable[[], None] | None = None,
 ) -> int:
     """Run a node in the foreground; returns the exit code. Without `prepare` the first job compiles the kernels."""
     settings = loaded.settings
@@ -138,7 +143,7 @@ def run(
 
     if (refusal := memory_refusal(settings)) is not None:
         raise RingriftError(refusal)
-    if settings.node.computes and prepare is not None:
+    if settings.node.runs_jobs and prepare is not None:
         prepare()
     secrets = load_credentials(settings.node, process_environment()).secret_texts()
     logs = NodeFolder(settings.node.data_dir.absolute()).logs

@@ -12,7 +12,16 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
-from config.environment import DEFAULT_URL, URL, URLS, ConfigError, for_message, p2p_url, process_environment, secret_of
+from config.environment import (
+    DEFAULT_URL,
+    URL,
+    URL_VARIABLES,
+    ConfigError,
+    format_value,
+    p2p_url,
+    process_environment,
+    read_secret,
+)
 from ringrift_core.errors import RingriftError
 
 if TYPE_CHECKING:
@@ -53,7 +62,7 @@ def choose_node(url: str | None, data_dir: Path | None, environment: Mapping[str
         return _over_http(check_url(url), variables)
     if data_dir is not None:
         return NodeTarget(data_dir=data_dir)
-    if any(variables.get(name) for name in URLS):
+    if any(variables.get(name) for name in URL_VARIABLES):
         return _over_http(p2p_url(variables), variables)
     from p2p.net.node_socket import read_record
 
@@ -65,7 +74,7 @@ def _over_http(url: str, variables: Mapping[str, str]) -> NodeTarget:
     from p2p.client.node_http import NodeHttp
 
     elsewhere = "specify a running node with --url or --data-dir" if url == DEFAULT_URL else "use another --url"
-    http = NodeHttp(url, secret_of(TOKEN, variables), url_advice=elsewhere)
+    http = NodeHttp(url, read_secret(TOKEN, variables), url_advice=elsewhere)
     if http.token_warning:
         typer.echo(f"warning: {http.token_warning}", err=True)
     return NodeTarget(http)
@@ -74,9 +83,9 @@ def _over_http(url: str, variables: Mapping[str, str]) -> NodeTarget:
 def check_url(text: str) -> str:
     """Check the URL of `--url` and remove a slash at its end; ConfigError if it is invalid."""
     try:
-        return str(URL.read(text))
+        return str(URL.parse(text))
     except ValueError:
-        raise ConfigError(f"--url is {for_message(text)}; use {URL.write}") from None
+        raise ConfigError(f"--url is {format_value(text)}; use {URL.description}") from None
 
 
 def call_node(node: NodeTarget, path: str, method: str = "GET", body: Mapping[str, object] | None = None) -> bytes:

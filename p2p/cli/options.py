@@ -80,10 +80,10 @@ def now_s() -> float:
 
 def peers_of(text: str) -> tuple[str, ...]:
     """Parse peers into HOST:PORT, as the setting `node.peers` does; ConfigError if one is not an address."""
-    from config.addresses import addresses_of
+    from config.addresses import parse_peers
     from config.environment import ConfigError
 
     try:
-        return addresses_of((text,))
+        return parse_peers((text,))
     except ValueError as error:
         raise ConfigError(f"--peers: {error}") from None

@@ -9,7 +9,7 @@ import typer
 from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
 
 if TYPE_CHECKING:
-    from config.loading import Loaded
+    from config.loading import LoadedSettings
     from managers.rental.costs import Costs
     from managers.rental.ledger import Ledger
     from p2p.rental.ledger_file import LedgerFile
@@ -79,20 +79,20 @@ def rent(
         console().print(costs_view(costs))
 
 
-def settings_of(file: Path | None, data_dir: Path | None) -> "Loaded":
+def settings_of(file: Path | None, data_dir: Path | None) -> "LoadedSettings":
     """The settings in the file, for a node that rented machines reach and that only people with its token change."""
-    from config.environment import process_environment, secret_of
-    from config.loading import DEFAULT, load
+    from config.environment import process_environment, read_secret
+    from config.loading import DEFAULT, load_settings
     from config.node_conf import NODE_CONF
     from p2p.net.credentials import ADMIN_VARIABLE
 
     folder = {} if data_dir is None else {"node.data_dir": str(data_dir)}
-    loaded = load(file, overrides=folder, node_conf=NODE_CONF)
+    loaded = load_settings(file, overrides=folder, node_conf=NODE_CONF)
     node = loaded.settings.node
     more = {"node.host": EVERYWHERE} if loaded.provenance["node.host"] == DEFAULT else {}
-    if node.admin_token_file is None and secret_of(ADMIN_VARIABLE, process_environment()) is None:
+    if node.admin_token_file is None and read_secret(ADMIN_VARIABLE, process_environment()) is None:
         more["node.admin_token_file"] = str(node.data_dir / "identity" / "admin.token")
-    return load(file, overrides={**folder, **more}, node_conf=NODE_CONF)
+    return load_settings(file, overrides={**folder, **more}, node_conf=NODE_CONF)
 
 
 def read_costs(
@@ -104,7 +104,7 @@ def read_costs(
     return read(Costs, call_node(target, path, method, body))
 
 
-def read_current_costs(loaded: "Loaded", target: NodeTarget, *, is_remote: bool) -> "Costs":
+def read_current_costs(loaded: "LoadedSettings", target: NodeTarget, *, is_remote: bool) -> "Costs":
     """What the cluster has rented and spent, from its running node or else from the ledger on this disk."""
     import asyncio
 
@@ -125,7 +125,7 @@ def read_current_costs(loaded: "Loaded", target: NodeTarget, *, is_remote: bool)
     return Costs() if ledger is None else costs_of(ledger, "", (), ledger.charged_at, nothing_left=False)
 
 
-def ledger_file(loaded: "Loaded") -> "LedgerFile":
+def ledger_file(loaded: "LoadedSettings") -> "LedgerFile":
     """The ledger of the node with these settings."""
     from managers.runtime.node_folder import NodeFolder
     from p2p.rental.ledger_file import LedgerFile
@@ -133,7 +133,7 @@ def ledger_file(loaded: "Loaded") -> "LedgerFile":
     return LedgerFile(NodeFolder(loaded.settings.node.data_dir.absolute()).rental)
 
 
-def show_forecast(loaded: "Loaded", costs: "Costs", *, as_json: bool, to_stderr: bool) -> None:
+def show_forecast(loaded: "LoadedSettings", costs: "Costs", *, as_json: bool, to_stderr: bool) -> None:
     """Print what the plan in the settings is expected to cost."""
     import asyncio
 
@@ -147,7 +147,7 @@ def show_forecast(loaded: "Loaded", costs: "Costs", *, as_json: bool, to_stderr:
     typer.echo(forecast.model_dump_json() if as_json else "\n".join(forecast_lines(forecast)), err=to_stderr)
 
 
-def warn_of_sleep(loaded: "Loaded", reason: str) -> None:
+def warn_of_sleep(loaded: "LoadedSettings", reason: str) -> None:
     """Tell the user to keep the node's machine awake."""
     typer.echo(
         f"warning: {reason}. Keep the node's machine awake: while it sleeps, rented machines are still billed, and they "
@@ -156,7 +156,7 @@ def warn_of_sleep(loaded: "Loaded", reason: str) -> None:
     )
 
 
-def start(loaded: "Loaded", *, as_json: bool) -> int:
+def start(loaded: "LoadedSettings", *, as_json: bool) -> int:
     """Run a node that rents, in the foreground; returns the exit code."""
     import asyncio
 
@@ -205,7 +205,7 @@ def end_running(target: NodeTarget) -> "Costs":
     return costs
 
 
-def end_alone(loaded: "Loaded") -> int:
+def end_alone(loaded: "LoadedSettings") -> int:
     """Destroy all machines that the node in this folder has rented, without running it; returns the exit code."""
     import asyncio
 

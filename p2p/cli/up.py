@@ -12,7 +12,7 @@ import typer
 from p2p.cli.options import ProfileOption, SetOption
 
 if TYPE_CHECKING:
-    from config.loading import Loaded
+    from config.loading import LoadedSettings
     from config.node_section import NodeSettings
     from config.yaml_file import Plain
     from p2p.local_cluster.nodes import ClusterResult, LocalClusterSpec
@@ -164,7 +164,7 @@ def left_over(plans: "tuple[NodePlan, ...]") -> list[str]:
 
 
 def build_cluster_spec(
-    loaded: "Loaded",
+    loaded: "LoadedSettings",
     plans: "tuple[NodePlan, ...]",
     shared: "SharedOptions",
     minutes: float | None,
@@ -181,7 +181,7 @@ def build_cluster_spec(
 
     settings, folder = loaded.settings, plans[0].folder.parent
     tls = plans[0].tls
-    missing = settings.node.computes and can_cache() and not is_compiled(KernelSet.ALL)
+    missing = settings.node.runs_jobs and can_cache() and not is_compiled(KernelSet.ALL)
     return LocalClusterSpec(
         plans=plans,
         arguments={plan.name: arguments_of(plan, shared) for plan in plans},

@@ -68,12 +68,12 @@ def _find_stopped_node(url: str | None, data_dir: Path | None) -> "Settings | No
 
     Finalizing cannot be undone, so such a folder takes precedence over whichever node has the default port.
     """
-    from config.environment import URLS, process_environment
+    from config.environment import URL_VARIABLES, process_environment
     from managers.runtime.node_folder import NodeFolder
     from p2p.cli.loop import settings_of
     from p2p.net.node_client import NotRunning, fetch
 
-    names_url = url is not None or (data_dir is None and any(map(process_environment().get, URLS)))
+    names_url = url is not None or (data_dir is None and any(map(process_environment().get, URL_VARIABLES)))
     root = (data_dir or Path()).absolute()
     if names_url or not NodeFolder(root).log.exists():
         return None

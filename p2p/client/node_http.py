@@ -16,7 +16,7 @@ from urllib.parse import quote, urlencode, urlsplit
 
 from pydantic import BaseModel, ConfigDict, ValidationError
 
-from config.environment import ConfigError, p2p_url, process_environment, secret_of
+from config.environment import ConfigError, p2p_url, process_environment, read_secret
 from managers.state.line import one_line
 from p2p.client.attached import attached
 from p2p.net.blocking_http import RequestBody, open_response, whole
@@ -192,7 +192,7 @@ def node_http() -> NodeHttp:
     """A client for the node of this process; without one, for the node at `p2p_url()`."""
     if attached() is not None:
         return OwnNode("http://node")
-    http = NodeHttp(p2p_url(), secret_of(TOKEN, process_environment()))
+    http = NodeHttp(p2p_url(), read_secret(TOKEN, process_environment()))
     if http.token_warning:
         warnings.warn(http.token_warning, stacklevel=3)
     return http

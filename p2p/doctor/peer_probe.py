@@ -9,7 +9,7 @@ from email.utils import parsedate_to_datetime
 import aiohttp
 from pydantic import ValidationError
 
-from config.changes import Values, describe_differences, find_ignored
+from config.changes import Values, describe_differences, find_ignored_values
 from managers.state.line import one_line
 from p2p.doctor.facts import PeerFacts
 from p2p.membership.bootstrap import NodeInfo
@@ -131,7 +131,7 @@ async def compare_settings(http: HttpClient, address: str, token: str | None, ex
         raise
     except (aiohttp.ClientError, OSError, ValidationError):
         return ""
-    return one_line(describe_differences(find_ignored(explicit, in_force), in_force, "cluster"))
+    return one_line(describe_differences(find_ignored_values(explicit, in_force), in_force, "cluster"))
 
 
 def _health(content: bytes) -> str:

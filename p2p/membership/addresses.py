@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable, Sequence
 
-from config.environment import rented_address
-from config.node_section import NodeSettings, host_name
+from config.environment import provider_public_address
+from config.node_section import NodeSettings, default_node_id
 from managers.state.members import Member
 
 ANY = frozenset({"0.0.0.0", "::"})  # noqa: S104 - every address of the machine; nothing listens here
@@ -20,8 +20,10 @@ def own_addresses(node: NodeSettings) -> frozenset[str]:
     if node.host in ANY or _bracketed(node.host) in LOOPBACK:
         hosts.update(LOOPBACK)
     if not _bracketed(node.host).startswith("127."):
-        hosts.add(host_name())
-    return frozenset({f"{name}:{node.port}" for name in hosts} | {str(node.advertise), str(rented_address(node.port))})
+        hosts.add(default_node_id())
+    return frozenset(
+        {f"{name}:{node.port}" for name in hosts} | {str(node.advertise), str(provider_public_address(node.port))}
+    )
 
 
 def strangers(peers: Iterable[str], own: frozenset[str]) -> list[str]:
@@ -44,7 +46,7 @@ def names_of(node: NodeSettings, own: Iterable[str]) -> tuple[str, ...]:
     """
     known = {*own_addresses(node), *own}
     listed = [peer for peer in node.peers if peer in known]
-    configured = [address for address in (chosen(node), rented_address(node.port)) if address is not None]
+    configured = [address for address in (chosen(node), provider_public_address(node.port)) if address is not None]
     return tuple(dict.fromkeys([*configured, *listed]))[:PUBLISHED_MAX]
 
 
@@ -58,7 +60,7 @@ def published(node: NodeSettings, reached: Sequence[str] | None) -> tuple[str, .
         return ()
     address = chosen(node)
     if address is None and reached is None:
-        return (rented_address(node.port) or f"{host_name()}:{node.port}",)
+        return (provider_public_address(node.port) or f"{default_node_id()}:{node.port}",)
     return tuple(dict.fromkeys([*([] if address is None else [address]), *(reached or ())]))[:PUBLISHED_MAX]
 
 

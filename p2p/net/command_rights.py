@@ -11,7 +11,7 @@ for a voter that proposes through another voter.
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from config.changes import Patch, validate_patch
+from config.changes import SettingsPatch, validate_patch
 from config.environment import ConfigError
 from managers.state import commands as asked
 from managers.state.bounds import OUT_OF_BOUNDS, excess_of
@@ -110,7 +110,7 @@ def _refuse_settings(payload: asked.ChangeSettings, settings: ClusterSettings) -
     if payload.expected > settings.revision:  # it could apply to values that were not validated with it
         return _not_allowed(f"the settings have no revision {payload.expected}")
     try:
-        validate_patch(settings.values, Patch(payload.values, payload.unset))
+        validate_patch(settings.values, SettingsPatch(payload.values, payload.unset))
     except ConfigError as error:
         return Refusal(OUT_OF_BOUNDS, 403, f"invalid settings: {error}")
     return None

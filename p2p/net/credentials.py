@@ -10,9 +10,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from config.environment import ConfigError, secret_of, without_decoration
+from config.environment import ConfigError, clean_env_value, read_secret
 from config.node_section import NodeSettings
-from config.text_file import read_text
+from config.text_file import decode_text
 from p2p.net.principals import Principal, always
 from p2p.net.private_file import read_private, repair_mode
 from ringrift_core.errors import StorageError
@@ -137,13 +137,13 @@ def load_cluster_tokens(setting: str, path: Path | None, environment: Mapping[st
 
 def _load(variable: str, setting: str, path: Path | None, environment: Mapping[str, str]) -> tuple[str, str] | None:
     """The text of a variable or a file, and where it comes from; None if there is neither."""
-    secret = secret_of(variable, environment)
+    secret = read_secret(variable, environment)
     if secret is not None:
         return secret, variable
     if path is None:
         return None
     try:
-        text = without_decoration(read_text(read_private(path, FILE_BYTES_MAX), str(path)))
+        text = clean_env_value(decode_text(read_private(path, FILE_BYTES_MAX), str(path)))
     except (StorageError, ValueError) as error:
         raise ConfigError(f"{setting}: {error}; {ADVICE}") from error
     if variable in text:  # VARIABLE=TOKEN would pass as a token

@@ -11,7 +11,7 @@ from typing import TypeVar
 from aiohttp import web
 from pydantic import BaseModel, ValidationError
 
-from config.lenient import normalize_fields
+from config.lenient import coerce_fields
 from managers.state.ports import BusyError
 from managers.state.schema import NotFinalizedError
 from ringrift_core.errors import InvariantError, RingriftError, RulesError, StorageError
@@ -92,7 +92,7 @@ def parse_json_body(content: bytes, model: type[Model], *, lenient: bool = False
     try:
         fields = json.loads(content or b"{}")
         if lenient:
-            fields = normalize_fields({} if fields is None else fields, model)
+            fields = coerce_fields({} if fields is None else fields, model)
         return model.model_validate(fields)
     except ValidationError as error:
         faults = error.errors(include_url=False, include_input=False)[:DETAILS_MAX]

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from aiohttp import web
 from pydantic import BaseModel
 
-from config.lenient import normalize
+from config.lenient import coerce_value
 from p2p.net.errors import Handler, RequestError
 
 Handlers = Mapping[str, Handler]  # by method and pattern, such as "GET /jobs/{id}"
@@ -35,7 +35,7 @@ def limit_of(request: web.Request) -> int:
 def number_of(request: web.Request, name: str, least: int, most: int = LIMIT_MAX, usual: int = 0) -> int:
     """A query parameter, `usual` if it is absent; RequestError if it is not a number from `least` to `most`."""
     text = get_query(request, name) or str(usual)
-    number = normalize(text, {"type": "integer"})
+    number = coerce_value(text, {"type": "integer"})
     if not (isinstance(number, int) and least <= number <= most):
         raise RequestError(f"{name} is {text[:20]!r}; use a number from {least} to {most}")
     return number

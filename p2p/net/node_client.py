@@ -7,7 +7,7 @@ from contextlib import suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
-from config.environment import process_environment, secret_of
+from config.environment import process_environment, read_secret
 from p2p.net.blocking_http import RequestBody, open_response, whole
 from p2p.net.credentials import ADMIN_VARIABLE
 from p2p.net.node_errors import fault_in
@@ -111,7 +111,7 @@ def _fetched(connection: _Connection, method: str, path: str, body: RequestBody,
         return content
     fault = fault_in(content)
     if token is None and fault is not None and fault.code in WITH_TOKEN:
-        token = secret_of(ADMIN_VARIABLE, process_environment())
+        token = read_secret(ADMIN_VARIABLE, process_environment())
         if token is not None:
             return _fetched(connection, method, path, body, token)
     from p2p.net.errors import RequestError  # noqa: PLC0415 - loads aiohttp, which commands do without

@@ -56,7 +56,7 @@ class IncidentMonitor:
         self._history = IncidentHistory(local.router, self._store)
         self._saved, self._leader, self._save_error = _SavedState(), "", ""
         sender = ClusterSender(local, node.link.calls, board, self._detector, link)
-        self.notifier = Notifier(local.live_settings.local.notify.receivers, sender, self._tracker, local.clock)
+        self.notifier = Notifier(local.live_settings.local.notify.webhook_urls, sender, self._tracker, local.clock)
         local.conditions.add_source(self._conditions)
 
     @property
@@ -65,7 +65,7 @@ class IncidentMonitor:
         return [
             periodic("INCIDENTS", POLL_S, self._poll, timeout_s=POLL_TIMEOUT_S),
             periodic("INCIDENT_HISTORY", POLL_S, self._save, timeout_s=POLL_TIMEOUT_S),
-            *([self.notifier.service] if self._local.settings.notify.receivers else []),
+            *([self.notifier.service] if self._local.settings.notify.webhook_urls else []),
         ]
 
     @asynccontextmanager

@@ -6,7 +6,7 @@ import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 
-from config.environment import SECRETS, process_environment, secret_of
+from config.environment import SECRETS, process_environment, read_secret
 from config.node_section import NodeSettings
 from managers.events.outcomes import OutcomeLine
 from managers.jobs.log_tail_store import LogTailStore
@@ -293,7 +293,7 @@ class NodeServer:
     def _list_secrets(self) -> list[str]:
         """The values that no log may show when it leaves this node."""
         environment = process_environment()
-        variables = filter(None, (secret_of(name, environment) for name in SECRETS))
+        variables = filter(None, (read_secret(name, environment) for name in SECRETS))
         return [*self._access.credentials.secret_texts(), *variables, *find_secrets(self._local.settings)]
 
     def _url(self) -> str:

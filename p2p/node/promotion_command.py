@@ -9,7 +9,7 @@ from pathlib import Path
 
 import typer
 
-from config.loading import load
+from config.loading import load_settings
 from config.node_conf import NODE_CONF
 from config.schema import Settings
 from config.yaml_file import Plain
@@ -58,7 +58,7 @@ def settings_of(
         if config is None and DAEMON_CONFIG.is_file():
             config = DAEMON_CONFIG
             typer.echo(f"note: using the settings in {config}", err=True)
-    loaded = load(config, overrides=overrides, node_conf=NODE_CONF)
+    loaded = load_settings(config, overrides=overrides, node_conf=NODE_CONF)
     for warning in loaded.remarks:
         typer.echo(f"note: {warning}", err=True)
     return loaded.settings

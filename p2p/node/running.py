@@ -14,7 +14,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
-from config.catalog import catalog, value_at
+from config.catalog import all_settings, get_setting
 from config.environment import process_environment
 from config.loading import DEFAULT
 from config.node_section import NodeSettings
@@ -235,4 +235,6 @@ def killing(node: LocalNode) -> Callable[[], None]:
 def sources_of(settings: Settings) -> Mapping[str, str]:
     """Where settings come from when that was not recorded, by path: `default`, or `said` for any other value."""
     usual = Settings()
-    return {path: DEFAULT if value_at(settings, path) == value_at(usual, path) else "said" for path in catalog()}
+    return {
+        path: DEFAULT if get_setting(settings, path) == get_setting(usual, path) else "said" for path in all_settings()
+    }

@@ -18,7 +18,7 @@ from config.changes import (
     cluster_values,
     describe_differences,
     find_differences,
-    find_ignored,
+    find_ignored_values,
     flatten_cluster_values,
 )
 from config.loading import DEFAULT
@@ -134,7 +134,9 @@ class SettingsConflicts:
         owner, remedy = ("cluster", IGNORED_ADVICE) if is_seeded else ("leader", ELECTION_ADVICE)
         groups: dict[str, list[str]] = defaultdict(list)
         for node, values in compared.items():
-            relevant = values.with_defaults if node in local.state.voters else find_ignored(values.explicit, in_force)
+            relevant = (
+                values.with_defaults if node in local.state.voters else find_ignored_values(values.explicit, in_force)
+            )
             if differences := find_differences(relevant, in_force):
                 groups[describe_differences(differences, in_force, owner)].append(node)
         for details, nodes in groups.items():

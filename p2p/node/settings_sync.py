@@ -13,7 +13,7 @@ from typing import Literal
 
 from pydantic import ValidationError
 
-from config.changes import Patch, Values, effective_values, find_ignored, validate_patch
+from config.changes import SettingsPatch, Values, effective_values, find_ignored_values, validate_patch
 from config.environment import ConfigError
 from managers.deciders.settings_changes import plan_restart
 from managers.local_node import LocalNode
@@ -85,7 +85,7 @@ class SettingsSync:
         settings = self._local.state.settings or ClusterSettings()
         if self._problem:
             reason, remedy = "WriteFailed", "check this node's disk and its connection to the leader; it keeps retrying"
-        elif self._rejection and find_ignored(self.explicit, effective_values(settings.values)):
+        elif self._rejection and find_ignored_values(self.explicit, effective_values(settings.values)):
             reason, remedy = "Rejected", "apply them with `ringrift-p2p config set`, or restart without them"
         else:
             return
@@ -113,7 +113,7 @@ class SettingsSync:
                 return
             self._is_recorded, self._problem = True, ""
             if (settings := self._local.state.settings) is not None:
-                self.ignored = find_ignored(self.explicit, effective_values(settings.values))
+                self.ignored = find_ignored_values(self.explicit, effective_values(settings.values))
 
     def _wake_if_due(self) -> None:
         if self._is_due():
@@ -169,7 +169,7 @@ class SettingsSync:
         patch = plan_restart(state, name, previous, self.explicit)
         for key in sorted((previous.keys() - self.explicit.keys() - set(patch.unset)) & state.settings.values.keys()):
             logger.info("%s is no longer set here; the cluster keeps its value until `config unset %s`", key, key)
-        if patch == Patch():
+        if patch == SettingsPatch():
             return None
         try:
             validate_patch(state.settings.values, patch)

@@ -64,7 +64,7 @@ class Forecast(StateRecord):
 
 async def fetch_forecast(settings: RentalSettings, games: int, keys: Mapping[str, Token], costs: Costs) -> Forecast:
     """The forecast at current offers; an entry whose offers cannot be read counts at its maximum price."""
-    choices, notes, urls = list[Choice](), list[str](), settings.urls
+    choices, notes, urls = list[Choice](), list[str](), settings.provider_urls
     for name in dict.fromkeys(request.provider for request in settings.machines):
         pending, reason = [request for request in settings.machines if request.provider == name], "no API key is set"
         if name in keys:

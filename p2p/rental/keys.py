@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from config.environment import secret_of
+from config.environment import read_secret
 from p2p.net.credentials import Token
 
 KEYS = {"vast": "VAST_API_KEY", "runpod": "RUNPOD_API_KEY"}  # variables, by provider
@@ -10,5 +10,5 @@ KEYS = {"vast": "VAST_API_KEY", "runpod": "RUNPOD_API_KEY"}  # variables, by pro
 
 def keys_of(environment: Mapping[str, str]) -> dict[str, Token]:
     """The keys for providers that are set; ConfigError if one cannot be a key."""
-    found = ((name, variable, secret_of(variable, environment)) for name, variable in KEYS.items())
+    found = ((name, variable, read_secret(variable, environment)) for name, variable in KEYS.items())
     return {name: Token(text, variable) for name, variable, text in found if text is not None}

@@ -223,7 +223,7 @@ class Renting:
         )
 
     def _url(self, provider: str) -> str:
-        return self._settings.urls[provider]
+        return self._settings.provider_urls[provider]
 
     # ---- the ledger ----
 

@@ -66,7 +66,7 @@ async def end_all(
         )
     async with AsyncExitStack() as stack:
         providers = {
-            name: await stack.enter_async_context(open_account(name, key, clock, settings.urls[name]))
+            name: await stack.enter_async_context(open_account(name, key, clock, settings.provider_urls[name]))
             for name, key in keys.items()
         }
         if missing := {it.provider for it in ledger.rentals.values()} - providers.keys():
@@ -85,4 +85,4 @@ async def end_all(
 
 def no_order(request: MachineRequest, name: str, token: str) -> MachineOrder:
     """Nothing is rented."""
-    raise InvariantError(f"{name} is rented while all end ({request.text}, {len(token)})")
+    raise InvariantError(f"{name} is rented while all end ({request.label}, {len(token)})")

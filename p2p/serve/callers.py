@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from config.environment import ConfigError, unquoted
-from config.text_file import read_text
+from config.environment import ConfigError, strip_quotes
+from config.text_file import decode_text
 from p2p.net.credentials import CHARS_MAX, CHARS_MIN, is_token
 from p2p.net.errors import RequestError
 from p2p.net.private_file import read_private
@@ -27,7 +27,7 @@ class Tokens:
     def __init__(self, path: Path) -> None:
         """Read a file with a name and a token on each line; ConfigError names the wrong line, but never a token."""
         try:
-            text = read_text(read_private(path, FILE_BYTES_MAX), str(path))
+            text = decode_text(read_private(path, FILE_BYTES_MAX), str(path))
         except (StorageError, ValueError) as error:
             raise ConfigError(f"--tokens: {error}") from error
         if not text.strip():  # as while it is being rewritten
@@ -37,7 +37,7 @@ class Tokens:
             if not (content := line.partition("#")[0].strip()):
                 continue
             found = LINE.fullmatch(content)
-            if found is None or not is_token(token := unquoted(found[2])):
+            if found is None or not is_token(token := strip_quotes(found[2])):
                 raise ConfigError(
                     f"{path}:{number}: expected a name, a space and a token of {CHARS_MIN} to {CHARS_MAX} letters, "
                     "digits and -._~+/="

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from yarl import URL
 
-from config.addresses import parts_of
-from config.environment import ConfigError, cache_dir, for_message
+from config.addresses import split_list
+from config.environment import ConfigError, cache_dir, format_value
 from config.networks import parse_network
 from p2p.net.tls import is_loopback
 
@@ -46,16 +46,16 @@ class ServeOptions:
                 "allow anyone, or --allow-network for callers that cannot send a token"
             )
         if re.fullmatch(r"auto|cpu|cuda(:[0-9]+)?", self.device) is None:
-            raise ConfigError(f"unknown device {for_message(self.device)}; use auto, cpu, cuda or cuda:0")
+            raise ConfigError(f"unknown device {format_value(self.device)}; use auto, cpu, cuda or cuda:0")
         for origin in self.origins:
             if ORIGIN.fullmatch(origin) is None:
                 raise ConfigError(
-                    f"--allow-origin {for_message(origin)} is not a website origin; use a form such as "
+                    f"--allow-origin {format_value(origin)} is not a website origin; use a form such as "
                     "https://example.org"
                 )
         if self.follow and not self.nodes and (len(self.follow) > 1 or not self._has_folder_or_copies()):
             raise ConfigError(
-                f"--follow {for_message(self.follow[0])}: use one existing folder, or URLs such as http://gpu-1:8770"
+                f"--follow {format_value(self.follow[0])}: use one existing folder, or URLs such as http://gpu-1:8770"
             )
 
     @property
@@ -77,16 +77,16 @@ class ServeOptions:
 def parse_networks(values: Iterable[str]) -> tuple[str, ...]:
     """The values of `--allow-network` in CIDR notation; each may list several networks or addresses."""
     networks = []
-    for text in (part for value in values for part in parts_of(value)):
+    for text in (part for value in values for part in split_list(value)):
         try:
             networks.append(str(parse_network(text)))
         except ValueError as error:
-            raise ConfigError(f"--allow-network {for_message(text)}: {error}") from None
+            raise ConfigError(f"--allow-network {format_value(text)}: {error}") from None
     return tuple(networks)
 
 
 def _node_url(text: str) -> URL:
-    wrong = ConfigError(f"--follow {for_message(text)} is not the URL of a node, such as http://gpu-1:8770")
+    wrong = ConfigError(f"--follow {format_value(text)} is not the URL of a node, such as http://gpu-1:8770")
     try:
         url = URL(text)
     except ValueError:

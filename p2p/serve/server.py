@@ -19,7 +19,7 @@ import numpy as np
 from aiohttp import web
 from pydantic import BaseModel, ValidationError
 
-from config.environment import ConfigError, secret_of
+from config.environment import ConfigError, read_secret
 from config.sections import NotifySettings
 from managers.jobs.move_workers import OPEN_MAX, MoveWorkers
 from managers.runtime.condition import Condition, ConditionRegistry, Severity, Transition
@@ -275,10 +275,10 @@ def _build_notifiers(
     options: ServeOptions, environment: Mapping[str, str], conditions: ConditionRegistry, clock: Callable[[], float]
 ) -> list[Service]:
     """The service that posts conditions to webhooks, if any are set."""
-    if (text := secret_of(NOTIFY_VARIABLE, environment)) is None:
+    if (text := read_secret(NOTIFY_VARIABLE, environment)) is None:
         return []
     try:
-        urls = NotifySettings.model_validate({"urls": text}).receivers.values()
+        urls = NotifySettings.model_validate({"urls": text}).webhook_urls.values()
     except ValidationError:  # its text would show the secret
         raise ConfigError(f"{NOTIFY_VARIABLE} is invalid; use http:// or https:// URLs, separated by commas") from None
     receivers = {f"{NOTIFY_VARIABLE}[{index}]": url for index, url in enumerate(urls)}

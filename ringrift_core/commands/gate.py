@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from config.environment import promotion_rates
+from config.environment import promotion_win_rates
 from ringrift_core.commands.progress import progress
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.strength_gate import (
@@ -33,7 +33,7 @@ def gate(mode: str, game: str | None, model: Path | None, seed: int, output: Pat
     if model is not None and game is not None:
         key = ConfigKey.parse(game)
         agent = model_of(str(model), key)
-        matches = model_matches(key, agent.identity.name, how, Thresholds(**promotion_rates()))
+        matches = model_matches(key, agent.identity.name, how, Thresholds(**promotion_win_rates()))
     else:
         names = (game,) if game else CI_GAMES if how is Mode.CI else NIGHTLY_GAMES
         matches = [match for name in names for match in frozen_matches(ConfigKey.parse(name), how)]

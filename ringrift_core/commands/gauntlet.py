@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from config.environment import gauntlet_games, promotion_rates
+from config.environment import gauntlet_games_min, promotion_win_rates
 from ringrift_core.commands.progress import progress
 from ringrift_core.commands.workers import SIGNALLED
 from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, MatchupProgress, opponents_of
@@ -69,7 +69,7 @@ def gauntlet(arguments: GauntletArguments, *, as_json: bool) -> int:
 
 def settings_of(arguments: GauntletArguments) -> GauntletSettings:
     """The settings of a gauntlet: from the arguments, else from the environment, else the defaults."""
-    games = gauntlet_games() if arguments.games is None else arguments.games
+    games = gauntlet_games_min() if arguments.games is None else arguments.games
     if arguments.games is None and games is not None and arguments.games_max is not None:
         games = min(games, arguments.games_max)
     return GauntletSettings(
@@ -77,7 +77,7 @@ def settings_of(arguments: GauntletArguments) -> GauntletSettings:
         games=games,
         games_max=arguments.games_max,
         candidate_number=arguments.candidate_number,
-        thresholds=Thresholds(**promotion_rates()),
+        thresholds=Thresholds(**promotion_win_rates()),
     )
 
 

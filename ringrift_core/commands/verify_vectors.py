@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from config.text_file import read_text
+from config.text_file import decode_text
 from ringrift_core.commands.paths import files_below
 from ringrift_core.commands.verify_traces import TRACE_REASONS, MismatchError
 from ringrift_core.errors import RulesError, StorageError
@@ -125,7 +125,7 @@ def verify_file(path: Path) -> tuple[VectorCounts, str]:
 
 def _load(path: Path) -> dict[str, Any]:
     try:
-        document = json.loads(read_text(path.read_bytes(), str(path)))
+        document = json.loads(decode_text(path.read_bytes(), str(path)))
     except (OSError, json.JSONDecodeError, RecursionError) as error:
         raise StorageError(f"{path}: {error}") from None
     except ValueError as error:  # its message names the file

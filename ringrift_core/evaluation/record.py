@@ -10,7 +10,7 @@ from typing import Annotated, ClassVar, TypeVar
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationError
 
-from config.text_file import read_text
+from config.text_file import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
@@ -69,7 +69,7 @@ def read_record(path: Path, kind: type[Played], what: str, size_max: int) -> Pla
     content = read_bounded(path, size_max)
     untouched = path.stem == _stem(content)
     try:
-        record = kind.model_validate_json(content if untouched else read_text(content, str(path)))
+        record = kind.model_validate_json(content if untouched else decode_text(content, str(path)))
     except ValidationError as error:
         found = error.errors()[0]
         place = "".join(f"{part}: " for part in (".".join(map(str, found["loc"])),) if part)

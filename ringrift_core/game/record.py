@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from config.text_file import read_text
+from config.text_file import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.older_data import GAMES, describe_older_data, is_older_game, refuse_older_data
@@ -76,7 +76,7 @@ def _games_in(path: Path, first: int, content: bytes) -> Iterator[tuple[int, Gam
             "each game on its own line"
         )
     try:
-        text = read_text(content, str(path) if first == 1 else f"{path} from line {first} on")
+        text = decode_text(content, str(path) if first == 1 else f"{path} from line {first} on")
         for line, value in _json_values(text):
             for record in value if isinstance(value, list) else [value]:
                 if not isinstance(record, dict):

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import numba
 
-from config.environment import is_background_job, let_waiting_threads_sleep
+from config.environment import disable_openmp_spinning, is_background_job
 from ringrift_core.errors import RingriftError
 from ringrift_core.fallback import reporting_fallbacks
 from ringrift_core.jobs.gpu_priority import MatchThrottle
@@ -50,7 +50,7 @@ def main() -> int:
     signal.signal(signal.SIGINT, stop.request_stop)
     end_with_parent(stop.request_stop)
     lower_priority()
-    let_waiting_threads_sleep()
+    disable_openmp_spinning()
     numba.set_num_threads(1)
     args = arguments()
     try:

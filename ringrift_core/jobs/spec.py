@@ -19,10 +19,10 @@ from pydantic import (
 )
 
 from config.hyperparameters import Hyperparameters
-from config.lenient import normalize_fields
+from config.lenient import coerce_fields
 from config.net_types import NetVersion
 from config.networks import parse_private_network
-from config.text_file import read_text
+from config.text_file import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.record import SearchVersion
 from ringrift_core.evaluation.sprt import SprtOutcome
@@ -283,7 +283,7 @@ JOBS: TypeAdapter[AnySpec] = TypeAdapter(Job)
 def read_spec(path: Path) -> AnySpec:
     """Read the spec in a file; StorageError names what is wrong with it."""
     try:
-        return _parse_spec(read_text(read_bounded(path, SPEC_BYTES_MAX), str(path)))
+        return _parse_spec(decode_text(read_bounded(path, SPEC_BYTES_MAX), str(path)))
     except ValidationError as error:
         raise StorageError(f"{path}: {reasons(error)}") from None
     except ValueError as error:
@@ -299,7 +299,7 @@ def _parse_spec(text: str) -> AnySpec:
         kind = keyword(str(fields.get("kind", "selfplay")))
         for model in get_args(AnySpec):
             if kind in get_args(model.model_fields["kind"].annotation):
-                return JOBS.validate_json(json.dumps(normalize_fields(fields, model)))
+                return JOBS.validate_json(json.dumps(coerce_fields(fields, model)))
         raise
 
 

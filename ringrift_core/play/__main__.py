@@ -20,7 +20,7 @@ import numba
 import numpy as np
 from pydantic import BaseModel
 
-from config.environment import let_waiting_threads_sleep
+from config.environment import disable_openmp_spinning
 from ringrift_core.errors import RingriftError, RulesError
 from ringrift_core.kernel_cache import KernelSet, can_cache, ensure_compiled, is_compiled, progress
 from ringrift_core.play.against import decided, match_of
@@ -189,7 +189,7 @@ def end_process(failure: threading.ExceptHookArgs) -> None:
 def main() -> None:
     """Answer the node's requests on the standard streams."""
     os.nice(NICE)
-    let_waiting_threads_sleep()
+    disable_openmp_spinning()
     numba.set_num_threads(1)
     responses = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # so that nothing else gets between the answers

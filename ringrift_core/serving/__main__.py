@@ -21,7 +21,7 @@ from typing import BinaryIO
 
 from pydantic import BaseModel
 
-from config.environment import let_waiting_threads_sleep
+from config.environment import disable_openmp_spinning
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
@@ -158,7 +158,7 @@ def main() -> None:
     """Answer the requests on the standard streams."""
     device, nice, *index = sys.argv[1:]
     os.nice(int(nice))
-    let_waiting_threads_sleep()
+    disable_openmp_spinning()
     responses = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # so that nothing else gets between the answers
     ensure_compiled(KernelSet.ALL, lambda line: print(line, file=sys.stderr, flush=True))  # noqa: T201

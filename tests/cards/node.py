@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from config.environment import cache_dir, process_environment
-from config.loading import load
+from config.loading import load_settings
 from config.yaml_file import Plain
 from managers.jobs.gpu_grants import GpuGrants
 from managers.pipeline import Pipeline
@@ -51,7 +51,7 @@ async def playing_node(
 ) -> AsyncIterator[Pipeline]:
     """A node with this GPU and a champion of this size; `program` is the module of its jobs."""
     base = {"games": (game,), "node.node_id": "a", "node.data_dir": str(folder / "node"), "node.disk_floor_gb": 0}
-    idle = load(environment={}, overrides={**base, "node.disable_local_tasks": True}).settings
+    idle = load_settings(environment={}, overrides={**base, "node.disable_local_tasks": True}).settings
     async with node(idle, World()) as pipeline:
         champion = await add_net(pipeline, folder, game, size, 1)
         promotion = Promote(game=game, candidate=champion, expected=None, how="manual", reason="first")
@@ -66,5 +66,7 @@ async def playing_node(
         patch.setenv("CUDA_VISIBLE_DEVICES", gpu.uuid)
         patch.setitem(GpuProbe.__init__.__kwdefaults__ or {}, "nvml", SimulatedNvml(gpu))
         patch.setattr(GpuGrants.__init__, "__defaults__", tuple(clocked))
-        async with node(load(environment={}, overrides={**base, **overrides}).settings, world, session=2) as pipeline:
+        async with node(
+            load_settings(environment={}, overrides={**base, **overrides}).settings, world, session=2
+        ) as pipeline:
             yield pipeline

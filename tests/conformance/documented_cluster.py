@@ -18,7 +18,7 @@ from typing import Any
 
 import yaml
 
-from config.loading import load
+from config.loading import load_settings
 from managers.promotion.promotion_ticket import Request
 from p2p.node.promotion import promote
 from ringrift_core.game.config_key import ConfigKey
@@ -151,7 +151,7 @@ class DocumentedCluster(Cluster):
     def add_champion(self, game: str = GAME) -> str:
         """Make a new net the champion on all nodes; returns its digest."""
         digest = self.write_net("champion.pth", game)
-        settings = load(overrides={"node.data_dir": str(self.checkout)}, environment={}).settings
+        settings = load_settings(overrides={"node.data_dir": str(self.checkout)}, environment={}).settings
         request = Request.of(ConfigKey.parse(game), self.checkout / "champion.pth", force=True, reason="test setup")
         assert asyncio.run(promote(settings, request, print)).promoted
         self.wait_for_champion(digest, game)

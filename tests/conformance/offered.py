@@ -19,9 +19,9 @@ import config
 import managers
 import p2p
 import ringrift_core
-from config.catalog import catalog
+from config.catalog import all_settings
 from config.environment import VARIABLES
-from config.loading import load
+from config.loading import load_settings
 from managers.events.event import DataEventType
 from managers.events.events import EVENTS
 from managers.report.status import StatusInputs, status_of
@@ -53,7 +53,7 @@ def offered() -> dict[str, Tree]:
             **dict(commands("ringrift-p2p", typer.main.get_command(node_app))),
         },
         "routes": routes(openapi()),
-        "settings": names(catalog()),
+        "settings": names(all_settings()),
         "variables": names(VARIABLES),
         "events": {name: names(EVENTS[kind].model_fields) for name, kind in DataEventType.__members__.items()},
         "metrics": metrics(),
@@ -137,7 +137,7 @@ def joined(trees: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
 
 def metrics() -> Tree:
     """Metrics of a node that has done nothing yet."""
-    settings, state = load(environment={}).settings, StateMachine().initial()
+    settings, state = load_settings(environment={}).settings, StateMachine().initial()
     text = metrics_text(status_of(StatusInputs(state, settings, 0.0, settings.games)), state).decode()
     return names(re.findall(r"(?m)^# TYPE (\S+)", text))
 

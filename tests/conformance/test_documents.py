@@ -17,7 +17,7 @@ import pytest
 import yaml
 
 from config.environment import VARIABLES
-from config.loading import load
+from config.loading import load_settings
 from managers.events.events import make_event
 from p2p import client
 from p2p.client.documented import DEPRECATED, IMPORTS, MODULES, SCRIPTS
@@ -255,7 +255,7 @@ def test_halt_and_resume_reach_all_nodes(cluster, snippet, expected):
 def test_an_exported_variable_is_accepted(cluster, snippet):
     name = re.search(r"RINGRIFT_\w+", snippet.text)[0]
     value = cluster.run_shell(Snippet("bash", f"{snippet.text}; printenv {name}")).strip()
-    loaded = load(environment={name: value})
+    loaded = load_settings(environment={name: value})
     assert not loaded.remarks
     assert loaded.settings.monitoring.debug == (name == "RINGRIFT_DEBUG")
     assert loaded.settings.node.disable_local_tasks == (name == "RINGRIFT_DISABLE_LOCAL_TASKS")

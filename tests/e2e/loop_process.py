@@ -16,7 +16,7 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from config.loading import load
+from config.loading import load_settings
 from config.schema import Settings
 from config.yaml_file import Plain
 from managers.deciders import feedback_loop_controller, training_coordinator
@@ -64,7 +64,7 @@ TINY: Mapping[str, Plain] = {
 def tiny(folder: Path, overrides: Mapping[str, Plain] | None = None) -> Settings:
     """Settings with which each kind of job takes seconds."""
     asked = {**TINY, **(overrides or {}), "node.data_dir": str(folder)}
-    return load(profile="local", overrides=asked, environment={}).settings
+    return load_settings(profile="local", overrides=asked, environment={}).settings
 
 
 def short_gate(settings: Settings) -> GateOptions:

@@ -7,11 +7,11 @@ import weakref
 
 import pytest
 
-from config.catalog import value_at
-from config.loading import load
+from config.catalog import get_setting
+from config.loading import load_settings
 from config.schema import Settings
 from config.scope import cluster_keys
-from config.section_base import Section
+from config.section_base import SettingsSection
 from managers.promotion.model_installer import ModelInstaller
 from managers.state.commands import ChangeSettings
 from managers.state.settings import ChangeSource
@@ -39,12 +39,12 @@ class ReadTracer:
                 self._record(section, inspect.currentframe().f_back)
             return object.__getattribute__(section, name)
 
-        monkeypatch.setattr(Section, "__getattribute__", read, raising=False)
+        monkeypatch.setattr(SettingsSection, "__getattribute__", read, raising=False)
 
     @staticmethod
     def list_fields(settings):
         parts = (key.rpartition(".") for key in cluster_keys())
-        return [(value_at(settings, section) if section else settings, name) for section, _, name in parts]
+        return [(get_setting(settings, section) if section else settings, name) for section, _, name in parts]
 
     def _record(self, section, frame):
         reader = frame.f_code.co_qualname
@@ -68,8 +68,10 @@ def test_no_part_of_a_node_keeps_old_settings(tmp_path, monkeypatch, planted):
     if planted:
         monkeypatch.setattr("managers.local_node.ModelInstaller", StaleInstaller)
     # Explicit values give the local settings sections of their own
-    defaults = {key: value_at(Settings(), key) for key in cluster_keys()}
-    settings = load(overrides={**defaults, "node.data_dir": str(tmp_path), "node.disable_local_tasks": True}).settings
+    defaults = {key: get_setting(Settings(), key) for key in cluster_keys()}
+    settings = load_settings(
+        overrides={**defaults, "node.data_dir": str(tmp_path), "node.disable_local_tasks": True}
+    ).settings
 
     async def find_stale_parts():
         async with running_node(settings) as pipeline:

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from config.loading import load
+from config.loading import load_settings
 from config.schema import Settings
 from config.yaml_file import Plain
 from managers.report.status_board import StatusBoard
@@ -48,7 +48,7 @@ def settings_in(folder: Path) -> Settings:
         "node.disk_floor_gb": 0, "node.metrics_port": 0, "node.health_port": 0, "node.port": 0,
         "log.snapshot_records": 5,
     }  # fmt: skip
-    return load(profile="local", overrides=wished, environment={}).settings
+    return load_settings(profile="local", overrides=wished, environment={}).settings
 
 
 async def with_node(folder: Path, use: Callable[[int], Awaitable[None]]) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from config.loading import load
+from config.loading import load_settings
 from config.yaml_file import Plain
 from p2p.membership.whereabouts import AddressMonitor
 from p2p.node.running import NodeRunOptions, run_node
@@ -41,7 +41,7 @@ def test_the_next_record_of_a_node_names_where_it_was_reached(tmp_path: Path, mo
         "node.data_dir": str(tmp_path), "node.node_id": "here", "node.host": "0.0.0.0", "node.port": port,
         "node.disable_local_tasks": True, "node.disk_floor_gb": 0, "node.metrics_port": 0, "node.health_port": 0,
     }  # fmt: skip
-    settings = load(profile="local", overrides=told, environment={}).settings
+    settings = load_settings(profile="local", overrides=told, environment={}).settings
     assert asyncio.run(run()) == 0
     first, second = (records[session] for session in sorted(records))
     assert ELSEWHERE not in str(first)

@@ -7,7 +7,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from config.environment import VARIABLES, ConfigError
-from config.loading import load
+from config.loading import load_settings
 from config.node_conf import NodeConf, read_node_conf
 from tests.property import SCALE
 
@@ -23,7 +23,7 @@ def read(content: bytes) -> NodeConf | None:
         path = Path(folder) / "node.conf"
         path.write_bytes(content)
         try:
-            load(node_conf=path, environment={})
+            load_settings(node_conf=path, environment={})
             return read_node_conf(path)
         except ConfigError as error:
             message = str(error)

@@ -8,9 +8,9 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from config.catalog import catalog, sections, value_at
+from config.catalog import all_sections, all_settings, get_setting
 from config.environment import ConfigError
-from config.loading import Loaded, load
+from config.loading import LoadedSettings, load_settings
 from tests.property import SCALE
 
 LAYERS = ("default", "file", "variable", "command line")
@@ -18,7 +18,7 @@ SCALARS = st.one_of(st.none(), st.booleans(), st.integers(), st.floats(), st.tex
 VALUES = st.recursive(
     SCALARS, lambda it: st.lists(it, max_size=3) | st.dictionaries(st.text(max_size=8), it, max_size=3), max_leaves=6
 )
-PATHS = st.sampled_from([*catalog(), *sections(), "slurm", "nothing"])
+PATHS = st.sampled_from([*all_settings(), *all_sections(), "slurm", "nothing"])
 # pieces of which files are made that are nearly YAML settings
 PIECES = st.sampled_from([
     "training:", "steps: ", "games: [hex8_2p]", "\n", "\n  ", "- ", "? ", "!!int ", "&a ", "*a", "{", "}", "[", "]",
@@ -27,12 +27,12 @@ PIECES = st.sampled_from([
 ])  # fmt: skip
 
 
-def load_file(content: bytes) -> Loaded | None:
+def load_file(content: bytes) -> LoadedSettings | None:
     with TemporaryDirectory() as folder:
         path = Path(folder) / "s.yaml"
         path.write_bytes(content)
         try:
-            return load(path, environment={})
+            return load_settings(path, environment={})
         except ConfigError as error:
             message = str(error)
     assert all(line.isprintable() and line.startswith(str(path)) for line in message.split("\n"))
@@ -50,9 +50,9 @@ def test_any_bytes_are_settings_or_refused_in_a_line_per_error(content: bytes):
 def test_any_values_are_settings_that_load_again_or_refused_in_a_line_per_error(tree):
     loaded = load_file(yaml.safe_dump(tree).encode())
     if loaded is not None:
-        meant: dict[str, Any] = {path: value_at(loaded.settings, path) for path in tree if path in catalog()}
+        meant: dict[str, Any] = {path: get_setting(loaded.settings, path) for path in tree if path in all_settings()}
         assert all(value == tree[path] for path, value in meant.items() if isinstance(tree[path], int | float))
-        assert load(overrides=meant, environment={}).settings == loaded.settings
+        assert load_settings(overrides=meant, environment={}).settings == loaded.settings
 
 
 @given(st.sets(st.sampled_from(LAYERS[1:])), st.booleans())
@@ -62,7 +62,7 @@ def test_the_last_source_that_speaks_is_believed(speaking, by_profile):
     with TemporaryDirectory() as folder:
         path = Path(folder) / "s.yaml"
         path.write_text("evaluation: {games: 61}" if "file" in speaking else "")
-        loaded = load(
+        loaded = load_settings(
             path,
             profile="demo" if by_profile else None,
             environment={"RINGRIFT_GAUNTLET_GAMES": "62"} if "variable" in speaking else {},

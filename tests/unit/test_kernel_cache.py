@@ -162,10 +162,10 @@ def test_a_disk_without_locks_is_locked_elsewhere_or_not_at_all(
 
     monkeypatch.setattr(fcntl, "flock", without)
     (tmp_path / "spare").mkdir()
-    monkeypatch.setattr(kernel_cache, "spare_cache_dir", lambda: tmp_path / "spare")
+    monkeypatch.setattr(kernel_cache, "fallback_cache_dir", lambda: tmp_path / "spare")
     with compiling() as first, compiling() as second:
         assert (first, second) == (True, False)
-    monkeypatch.setattr(kernel_cache, "spare_cache_dir", lambda: None)
+    monkeypatch.setattr(kernel_cache, "fallback_cache_dir", lambda: None)
     with compiling() as first, compiling() as second:
         assert (first, second) == (True, True)
     ensure_compiled(KernelSet.FIRST, print)

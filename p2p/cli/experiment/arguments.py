@@ -8,7 +8,7 @@ from math import prod
 import typer
 from pydantic import ValidationError
 
-from config.changes import refuse_per_node
+from config.changes import reject_per_node_key
 from managers.experiments.records import ExperimentRequest
 from managers.state.tasks import VARIANTS_MAX
 from p2p.cli.duration import seconds_of
@@ -23,7 +23,7 @@ def expand_variants(assignments: Sequence[str]) -> list[dict[str, str]]:
         key, equals, values = (part.strip() for part in assignment.partition("="))
         if not (key and equals) or "=" in values:
             raise typer.BadParameter("use one --set KEY=VALUE for each setting, such as training.learning_rate=0.003")
-        refuse_per_node(key)  # its value may be a secret, which should not leave this machine
+        reject_per_node_key(key)  # its value may be a secret, which should not leave this machine
         if GROUPED_NUMBER.search(values):
             raise typer.BadParameter(f"{key}: commas separate values; write numbers like 0.003 or 1000")
         grid.setdefault(key, []).extend(value.strip() for value in values.strip("[],").split(","))

@@ -14,7 +14,7 @@ from pathlib import Path
 import typer
 from rich.console import Console
 
-from config.environment import URLS, process_environment
+from config.environment import URL_VARIABLES, process_environment
 from managers.experiments.records import ExperimentReport, ExperimentRequest
 from managers.runtime.node_folder import NodeFolder
 from managers.state.experiments import ExperimentStatus
@@ -118,7 +118,7 @@ def open_session(
     url: str | None, data_dir: Path | None, *, as_json: bool, computes: bool = False, may_create: bool = False
 ) -> Iterator[Session]:
     """A session with the node that the options name. A temporary one runs trials only if the command `computes`."""
-    has_url = url is not None or any(process_environment().get(name) for name in URLS)
+    has_url = url is not None or any(process_environment().get(name) for name in URL_VARIABLES)
     if data_dir is None and not has_url and NodeFolder(Path()).log.exists():
         data_dir = Path()
     node = choose_node(url, data_dir)

@@ -26,7 +26,7 @@ from numba.core.caching import FunctionCache, UserProvidedCacheLocator
 from numba.core.codegen import get_host_cpu_features
 from numba.core.runtime import rtsys
 
-from config.environment import cache_dir, spare_cache_dir
+from config.environment import cache_dir, fallback_cache_dir
 
 COMPLETE = "complete"  # the file that says that every entry is compiled
 FREE_BYTES_MIN = 32 << 20  # that must be free; all entries together take 5 MB
@@ -132,7 +132,7 @@ def cache_folder(folder: Path) -> Path:
     usual = cache_dir() / name
     if is_usable(usual):
         return usual
-    spare = spare_cache_dir()
+    spare = fallback_cache_dir()
     return spare / name if spare is not None and is_usable(spare / name) else usual
 
 

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from config.loading import load
+from config.loading import load_settings
 from managers.pipeline import REQUESTS
 from managers.state.commands import ChangeSettings
 from p2p.cli.node import main
@@ -23,7 +23,7 @@ class Session:
 
     def load(self, **flags):
         node = {"node.data_dir": str(self.folder), "node.node_id": "a", "node.disable_local_tasks": True}
-        return load(overrides={**node, **flags}, environment={}).settings
+        return load_settings(overrides={**node, **flags}, environment={}).settings
 
     def run(self, scenario, *commands, **flags):
         async def run():

@@ -12,7 +12,7 @@ import pytest
 import torch
 
 from config.environment import ConfigError
-from config.loading import load
+from config.loading import load_settings
 from ringrift_core.commands.shards import check_shards
 from ringrift_core.commands.show import show
 from ringrift_core.database import connect
@@ -86,7 +86,7 @@ def test_training_and_the_registry_name_the_format(folder):
 def test_no_message_advises_saving_a_binary_file_as_text(folder):
     for path in set(folder.iterdir()) - {folder / "games.jsonl"}:
         with pytest.raises(ConfigError, match="keep it unchanged"):
-            load(path, environment={})
+            load_settings(path, environment={})
 
 
 def test_cleanup_leaves_them_alone(folder):

@@ -6,8 +6,8 @@ from operator import attrgetter
 
 import pytest
 
-from config.catalog import value_at
-from config.loading import load
+from config.catalog import get_setting
+from config.loading import load_settings
 from config.schema import Settings
 
 NOMINAL = {
@@ -21,7 +21,7 @@ NOMINAL = {
 
 
 def settings_with(overrides):
-    return load(overrides=overrides, environment={}).settings
+    return load_settings(overrides=overrides, environment={}).settings
 
 
 @pytest.mark.parametrize(("path", "number"), NOMINAL.items())
@@ -31,7 +31,7 @@ def test_auto_computes_as_a_number_and_still_equals_auto(path, number):
         assert isinstance(value, type(number))
         assert (value, 2 * value, f"{value}") == (number, 2 * number, f"{number}")
         assert (value == "auto", value != "auto") == (True, False)
-        assert str(value_at(settings, path)) == "auto"
+        assert str(get_setting(settings, path)) == "auto"
 
 
 @pytest.mark.parametrize(("path", "number"), NOMINAL.items())
@@ -40,7 +40,7 @@ def test_setting_the_nominal_number_turns_auto_off(path, number):
     assert attrgetter(path)(fixed) != "auto"
     assert fixed != default
     assert fixed.model_dump() != default.model_dump()
-    assert value_at(fixed, path) != value_at(default, path)
+    assert get_setting(fixed, path) != get_setting(default, path)
 
 
 def test_auto_survives_every_way_of_copying_settings():
@@ -59,4 +59,4 @@ def test_auto_survives_every_way_of_copying_settings():
 
 
 def test_the_production_profile_trains_after_1500_games():
-    assert load(profile="production", environment={}).settings.training.trigger_threshold_games == 1500
+    assert load_settings(profile="production", environment={}).settings.training.trigger_threshold_games == 1500

@@ -6,19 +6,19 @@ from pathlib import Path
 
 import pytest
 
-from config.catalog import catalog
+from config.catalog import all_settings
 from config.environment import (
     VARIABLES,
     ConfigError,
     cache_dir,
+    disable_openmp_spinning,
     environment_warnings,
-    for_message,
-    gauntlet_games,
-    let_waiting_threads_sleep,
-    overridden,
+    format_value,
+    gauntlet_games_min,
+    iter_env_overrides,
     p2p_url,
-    promotion_rates,
-    value_of,
+    promotion_win_rates,
+    read_variable,
 )
 from config.node_section import NodeSettings
 
@@ -60,7 +60,7 @@ def test_every_variable_is_described_and_overrides_a_setting_that_there_is():
         assert name.startswith("RINGRIFT_") or name in NAMES_OF_OTHERS
         assert variable.meaning
         assert bool(variable.default) == (variable.setting is None)
-        assert variable.setting is None or variable.setting in catalog()
+        assert variable.setting is None or variable.setting in all_settings()
 
 
 @pytest.mark.parametrize(
@@ -84,8 +84,8 @@ def test_every_variable_is_described_and_overrides_a_setting_that_there_is():
     ],
 )
 def test_a_variable_overrides_its_setting(name, text, setting, value):
-    assert list(overridden({name: text, "PATH": "x"})) == [(name, setting, value)]
-    assert list(overridden({name: ""})) == []
+    assert list(iter_env_overrides({name: text, "PATH": "x"})) == [(name, setting, value)]
+    assert list(iter_env_overrides({name: ""})) == []
 
 
 @pytest.mark.parametrize(
@@ -93,40 +93,40 @@ def test_a_variable_overrides_its_setting(name, text, setting, value):
     ['"8771"', "'8771'", " 8771\n", "8771 # of the tunnel", "\u00a08771", "\ufeff8771", "\uff18771", '"8771" # "'],
 )
 def test_white_space_quotes_and_a_comment_of_the_file_belong_to_no_value(text):
-    assert value_of("RINGRIFT_P2P_PORT", {"RINGRIFT_P2P_PORT": text}) == 8771
+    assert read_variable("RINGRIFT_P2P_PORT", {"RINGRIFT_P2P_PORT": text}) == 8771
 
 
 @pytest.mark.parametrize("text", ["", " ", '""', "# none"])
 def test_a_variable_without_a_value_is_not_set(text):
-    assert value_of("RINGRIFT_NODE_ID", {"RINGRIFT_NODE_ID": text}) is None
+    assert read_variable("RINGRIFT_NODE_ID", {"RINGRIFT_NODE_ID": text}) is None
 
 
 @pytest.mark.parametrize(
     "value", ["http://u:hunter2@a:1", "u:hunter2@a", ["b:1", "http://u:hunter2@a:1"], ["u:hunter2@a"]]
 )
 def test_a_value_in_a_message_has_no_password(value):
-    assert "hunter2" not in for_message(value)
-    assert for_message("http://u:hunter2@a:1") == "'http://...@a:1'"
+    assert "hunter2" not in format_value(value)
+    assert format_value("http://u:hunter2@a:1") == "'http://...@a:1'"
 
 
 def test_variables_without_a_setting_override_none():
-    assert list(overridden({"RINGRIFT_CACHE_DIR": "/x", "RINGRIFT_UNIFIED_LOOP_LEGACY": "1"})) == []
+    assert list(iter_env_overrides({"RINGRIFT_CACHE_DIR": "/x", "RINGRIFT_UNIFIED_LOOP_LEGACY": "1"})) == []
 
 
 @pytest.mark.parametrize("text", ["true", "1", "yes", "on", "TRUE", " On "])
 def test_words_for_true(text):
-    assert value_of("RINGRIFT_DEBUG", {"RINGRIFT_DEBUG": text}) is True
+    assert read_variable("RINGRIFT_DEBUG", {"RINGRIFT_DEBUG": text}) is True
 
 
 @pytest.mark.parametrize("text", ["false", "0", "no", "off", "FALSE"])
 def test_words_for_false(text):
-    assert value_of("RINGRIFT_DEBUG", {"RINGRIFT_DEBUG": text}) is False
+    assert read_variable("RINGRIFT_DEBUG", {"RINGRIFT_DEBUG": text}) is False
 
 
 @pytest.mark.parametrize("text", ["maybe", "2", "t", "x" * 5000, "\udcff"])
 def test_another_word_for_a_boolean_is_said(text):
     with pytest.raises(ConfigError, match=r"^RINGRIFT_DEBUG is .*; use true or false$") as raised:
-        value_of("RINGRIFT_DEBUG", {"RINGRIFT_DEBUG": text})
+        read_variable("RINGRIFT_DEBUG", {"RINGRIFT_DEBUG": text})
     assert len(str(raised.value)) < 120
 
 
@@ -136,7 +136,7 @@ def test_a_node_has_the_same_names_by_variable_and_by_file(text):
         NodeSettings(node_id=text)
     if text:
         with pytest.raises(ConfigError, match="use a name of up to 64"):
-            value_of("RINGRIFT_NODE_ID", {"RINGRIFT_NODE_ID": text})
+            read_variable("RINGRIFT_NODE_ID", {"RINGRIFT_NODE_ID": text})
 
 
 def test_what_does_nothing_is_remarked_and_foreign_names_are_not():
@@ -152,31 +152,31 @@ def test_what_does_nothing_is_remarked_and_foreign_names_are_not():
 def test_the_rates_of_the_gate_can_be_moved(monkeypatch: pytest.MonkeyPatch):
     for name in VARIABLES:
         monkeypatch.delenv(name, raising=False)
-    assert promotion_rates() == {}
+    assert promotion_win_rates() == {}
     monkeypatch.setenv("RINGRIFT_PROMOTION_RANDOM_WIN_RATE", "0.9")
     monkeypatch.setenv("RINGRIFT_PROMOTION_HEURISTIC_WIN_RATE", "")
     monkeypatch.setenv("RINGRIFT_PROMOTION_VS_PREVIOUS_WIN_RATE", "0.52")
-    assert promotion_rates() == {"random": 0.9, "champion": 0.52}
+    assert promotion_win_rates() == {"random": 0.9, "champion": 0.52}
     monkeypatch.setenv("RINGRIFT_PROMOTION_HEURISTIC_WIN_RATE", "0.7")
-    assert promotion_rates()["heuristic"] == 0.7
+    assert promotion_win_rates()["heuristic"] == 0.7
 
 
 @pytest.mark.parametrize("text", ["85", "0", "1", "-0.5", "nan", "inf", "60%", "much"])
 def test_a_rate_that_is_no_share_is_said(text, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setenv("RINGRIFT_PROMOTION_RANDOM_WIN_RATE", text)
     with pytest.raises(ConfigError, match=r"RINGRIFT_PROMOTION_RANDOM_WIN_RATE is .*; use a fraction between 0 and 1"):
-        promotion_rates()
+        promotion_win_rates()
 
 
 def test_the_games_of_a_gauntlet_can_be_chosen(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.delenv("RINGRIFT_GAUNTLET_GAMES", raising=False)
-    assert gauntlet_games() is None
+    assert gauntlet_games_min() is None
     monkeypatch.setenv("RINGRIFT_GAUNTLET_GAMES", "200")
-    assert gauntlet_games() == 200
+    assert gauntlet_games_min() == 200
     for text in ("0", "-5", "50.0", "many", "9" * 5000):
         monkeypatch.setenv("RINGRIFT_GAUNTLET_GAMES", text)
         with pytest.raises(ConfigError, match="use a number of games"):
-            gauntlet_games()
+            gauntlet_games_min()
 
 
 @pytest.mark.parametrize(
@@ -196,11 +196,11 @@ def test_the_games_of_a_gauntlet_can_be_chosen(monkeypatch: pytest.MonkeyPatch):
 )
 def test_what_a_node_cannot_be_told_is_said(name, text, write):
     with pytest.raises(ConfigError, match=f"^{name} is .*; use {write}$"):
-        list(overridden({name: text}))
+        list(iter_env_overrides({name: text}))
 
 
 def test_variables_that_are_accepted_and_do_nothing():
-    assert list(overridden({"RINGRIFT_EXTRACTED_LOOPS": "true", "USE_P2P_ORCHESTRATOR": "true"})) == []
+    assert list(iter_env_overrides({"RINGRIFT_EXTRACTED_LOOPS": "true", "USE_P2P_ORCHESTRATOR": "true"})) == []
     assert environment_warnings({"RINGRIFT_EXTRACTED_LOOPS": "true"}) == []
     assert environment_warnings({"USE_P2P_ORCHESTRATOR": "false"}) == [
         "USE_P2P_ORCHESTRATOR is ignored: a node coordinates with its peers whenever node.peers is set"
@@ -235,10 +235,10 @@ def test_what_is_no_url_is_said(text):
 
 def test_waiting_threads_sleep_unless_the_user_says_otherwise(monkeypatch):
     monkeypatch.setenv("OMP_WAIT_POLICY", "ACTIVE")
-    let_waiting_threads_sleep()
+    disable_openmp_spinning()
     assert os.environ["OMP_WAIT_POLICY"] == "ACTIVE"
     monkeypatch.delenv("OMP_WAIT_POLICY")
-    let_waiting_threads_sleep()
+    disable_openmp_spinning()
     assert os.environ["OMP_WAIT_POLICY"] == "PASSIVE"
 
 
@@ -253,6 +253,6 @@ def test_variables_that_kubernetes_injects_for_a_service_are_ignored(service: st
         "PORT_8770_TCP_PORT": "8770",
     }
     environment = {f"{service}_{name}": value for name, value in links.items()} | {"RINGRIFT_P2P_HOST": "::"}
-    assert list(overridden(environment)) == [("RINGRIFT_P2P_HOST", "node.host", "::")]
+    assert list(iter_env_overrides(environment)) == [("RINGRIFT_P2P_HOST", "node.host", "::")]
     assert environment_warnings(environment) == []
-    assert value_of("RINGRIFT_P2P_PORT", environment | {"RINGRIFT_P2P_PORT": "9000"}) == 9000
+    assert read_variable("RINGRIFT_P2P_PORT", environment | {"RINGRIFT_P2P_PORT": "9000"}) == 9000

@@ -17,18 +17,21 @@ def read(tmp_path: Path, text: str, encoding: str = "utf-8"):
 
 def test_the_example_is_read_whole():
     found = read_hosts(ROOT / "config" / "distributed_hosts.example.yaml")
-    assert [(it.name, it.reached_at, it.ssh_port) for it in found.hosts] == [
+    assert [(it.name, it.peer_address, it.ssh_port) for it in found.hosts] == [
         ("gpu-1", "198.51.100.11", None),
         ("gpu-2", "10.0.0.12", 2222),
     ]
-    assert found.unread == ()
+    assert found.ignored_entries == ()
 
 
 def test_a_file_with_more_than_is_needed_is_read_and_the_rest_is_named(tmp_path: Path):
     text = "\ufeffp2p_voters: [a]\r\nhosts:\r\n  a:\r\n    ssh_host: 10.0.0.1\r\n    gpu_vram_gb: 80\r\n  b:\r\n"
     found = read(tmp_path, text, "utf-16")
     assert [(it.name, it.ssh_host) for it in found.hosts] == [("a", "10.0.0.1"), ("b", "b")]
-    assert [it.rpartition("hosts.yaml")[2] for it in found.unread] == [":1: 'p2p_voters'", ":5: 'hosts.a.gpu_vram_gb'"]
+    assert [it.rpartition("hosts.yaml")[2] for it in found.ignored_entries] == [
+        ":1: 'p2p_voters'",
+        ":5: 'hosts.a.gpu_vram_gb'",
+    ]
 
 
 @pytest.mark.parametrize(

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from config.catalog import catalog
+from config.catalog import all_settings
 from config.environment import ConfigError
-from config.loading import Loaded, load, parse_override
+from config.loading import LoadedSettings, load_settings, parse_override
 from config.schema import Settings
 from config.yaml_file import DEPTH_MAX, FILE_BYTES_MAX
 from tests.tidy import ROOT
@@ -16,11 +16,11 @@ from tests.tidy import ROOT
 def said(tmp_path: Path):
     """Loads a text as the file `loop.yaml`."""
 
-    def said(text: str | bytes, **arguments) -> Loaded:
+    def said(text: str | bytes, **arguments) -> LoadedSettings:
         path = tmp_path / "loop.yaml"
         path.write_bytes(text if isinstance(text, bytes) else text.encode())
         arguments.setdefault("environment", {})
-        return load(path, **arguments)
+        return load_settings(path, **arguments)
 
     return said
 
@@ -39,15 +39,15 @@ def refused(said, tmp_path: Path):
 
 
 def test_nothing_said_gives_the_defaults():
-    loaded = load(environment={})
+    loaded = load_settings(environment={})
     assert loaded.settings == Settings()
-    assert loaded.provenance == dict.fromkeys(catalog(), "default")
+    assert loaded.provenance == dict.fromkeys(all_settings(), "default")
     assert loaded.remarks == ()
 
 
 def test_the_later_source_goes_before_the_earlier_one(said, tmp_path: Path):
     path, file = "evaluation.games", "profile: demo\nevaluation:\n  games: 70\n"
-    demo = load(profile="demo", environment={})
+    demo = load_settings(profile="demo", environment={})
     assert demo.provenance["selfplay.bootstrap_games"] == "profile demo"
     assert demo.settings.selfplay.bootstrap_games != Settings().selfplay.bootstrap_games
     by_file = said(file)
@@ -72,19 +72,19 @@ def test_a_profile_asked_for_goes_before_that_of_the_file(said):
 
 @pytest.mark.parametrize("name", ["local", "demo", "production"])
 def test_every_profile_loads_and_names_no_profile(name):
-    loaded = load(profile=name, environment={})
+    loaded = load_settings(profile=name, environment={})
     assert loaded.settings.profile == name
     text = (ROOT / "config" / "profiles" / f"{name}.yaml").read_text()
     assert "profile:" not in text
 
 
 def test_production_needs_64_gb_and_local_nothing():
-    assert load(profile="production", environment={}).settings.safety.min_memory_gb == 64
-    assert load(environment={}).settings.safety.min_memory_gb == 0
+    assert load_settings(profile="production", environment={}).settings.safety.min_memory_gb == 64
+    assert load_settings(environment={}).settings.safety.min_memory_gb == 0
 
 
 def test_the_documented_file_writes_down_what_holds_without_it():
-    loaded = load(ROOT / "config" / "unified_loop.yaml", environment={})
+    loaded = load_settings(ROOT / "config" / "unified_loop.yaml", environment={})
     assert loaded.settings == Settings()
     assert sum(source != "default" for source in loaded.provenance.values()) >= 15
 
@@ -261,7 +261,7 @@ def test_a_file_that_cannot_be_read_is_said(tmp_path: Path):
         (tmp_path / "a\nb", r"'.*a\\nb': this file does not exist"),
     ):
         with pytest.raises(ConfigError, match=message):
-            load(path, environment={})
+            load_settings(path, environment={})
 
 
 def test_a_variable_is_refused_by_its_name(refused):
@@ -278,7 +278,7 @@ def test_what_does_not_fit_together_names_both_sources(refused):
 
 
 def test_remarks_come_with_the_settings():
-    assert load(environment={"RINGRIFT_UNIFIED_LOOP_LEGACY": "1"}).remarks == (
+    assert load_settings(environment={"RINGRIFT_UNIFIED_LOOP_LEGACY": "1"}).remarks == (
         "RINGRIFT_UNIFIED_LOOP_LEGACY is ignored: it is no longer needed",
     )
 
@@ -307,7 +307,7 @@ def test_an_override_that_says_nothing_is_refused(text):
 )  # fmt: skip
 def test_overrides_are_settings(path, message):
     with pytest.raises(ConfigError) as raised:
-        load(overrides={path: 1}, environment={})
+        load_settings(overrides={path: 1}, environment={})
     assert str(raised.value) == message
 
 
@@ -325,7 +325,7 @@ def test_a_setting_is_explained_with_its_source(said, tmp_path: Path):
 
 def test_the_process_environment_is_read_where_none_is_given(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setenv("RINGRIFT_NODE_ID", "node-7")
-    assert load().settings.node.node_id == "node-7"
+    assert load_settings().settings.node.node_id == "node-7"
 
 
 def test_looking_for_wins_is_accepted_with_a_warning(said):

@@ -8,11 +8,11 @@ import pytest
 from typer.testing import CliRunner
 
 from config import older_settings, older_variables
-from config.catalog import catalog
+from config.catalog import all_settings
 from config.changes import read_cluster_file
 from config.environment import VARIABLES, ConfigError
 from config.hosts_file import read_hosts
-from config.loading import load
+from config.loading import load_settings
 from config.node_conf import read_node_conf
 from p2p.cli.node import app
 from tests.tidy import ROOT
@@ -77,7 +77,9 @@ def write(name: str, text: str) -> Path:
 
 
 def load_file(path: Path, environment=HOOK, **arguments):
-    return load(environment=environment, **{"node_conf" if path.suffix == ".conf" else "file": path}, **arguments)
+    return load_settings(
+        environment=environment, **{"node_conf" if path.suffix == ".conf" else "file": path}, **arguments
+    )
 
 
 def convert(*arguments: str) -> str:
@@ -99,7 +101,7 @@ def test_a_loop_file_sets_exactly_the_equivalent_settings():
         "evaluation.shadow_games_per_config": 7,
         "slurm.options": ("--account=lab", "--constraint=a100", "-pgpu", "--exclusive"),
     }
-    assert load_file(write("loop.yaml", LOOP)).settings == load(overrides=expected, environment={}).settings
+    assert load_file(write("loop.yaml", LOOP)).settings == load_settings(overrides=expected, environment={}).settings
 
 
 def test_hundreds_of_ignored_names_make_one_warning_without_values():
@@ -117,7 +119,7 @@ def test_a_daemon_file_takes_its_webhook_from_the_environment():
     path = write("daemon.yaml", DAEMON)
     settings = load_file(path).settings
     assert (settings.evaluation.games, settings.promotion.heuristic_win_rate) == (12, 0.55)
-    assert settings.notify.receivers == {"notify.url": HOOK["HOOK"]}
+    assert settings.notify.webhook_urls == {"notify.url": HOOK["HOOK"]}
     assert load_file(path, {}).settings.notify.url is None
     with pytest.raises(ConfigError, match=r"slack_webhook\): notify.url is not valid; use a URL"):
         load_file(path, {"HOOK": "hunter2"})
@@ -161,7 +163,7 @@ def test_all_errors_of_both_files_are_reported_at_once(is_older):
     conf = "RINGRIFT_P2PPORT=1\nhunter2\nRINGRIFT_DEBUG=maybe\nRINGRIFT_P2P_PEERS=a:b\n"
     file, node_conf = write("a.yaml", text + "log_dir: x" * is_older), write("b.conf", conf + "NODE_ID=a" * is_older)
     with pytest.raises(ConfigError) as raised:
-        load(file, node_conf=node_conf, environment={})
+        load_settings(file, node_conf=node_conf, environment={})
     places = sorted(line[:8] for line in str(raised.value).splitlines())
     assert places == [*(f"a.yaml:{line}" for line in range(1, 8)), *(f"b.conf:{line}" for line in range(1, 5))]
     assert "hunter2" not in str(raised.value)
@@ -169,7 +171,7 @@ def test_all_errors_of_both_files_are_reported_at_once(is_older):
 
 def test_hosts_get_their_addresses_and_each_ignored_field_is_listed_once():
     hosts = read_hosts(write("hosts.yaml", HOSTS))
-    assert [(host.ssh_host, host.ssh_user, host.ssh_port, host.reached_at) for host in hosts.hosts] == [
+    assert [(host.ssh_host, host.ssh_user, host.ssh_port, host.peer_address) for host in hosts.hosts] == [
         ("gateway.example.org", None, None, "127.0.0.2"),
         ("127.0.0.3", None, None, "127.0.0.3"),
         ("127.0.0.4", None, None, "127.0.0.5"),
@@ -222,7 +224,7 @@ def test_convert_overwrites_nothing_and_drops_no_typo():
 def test_each_mapped_name_has_a_target_and_is_in_the_guide():
     guide = (ROOT / "docs/guide/migration.md").read_text()
     for old, new in (older_settings.TARGETS | older_variables.RENAMED).items():
-        assert new in {*catalog(), *VARIABLES}
+        assert new in {*all_settings(), *VARIABLES}
         assert any(f"`{old}" in row and f"`{new}" in row for row in guide.splitlines()), old
 
 

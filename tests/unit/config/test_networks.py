@@ -3,13 +3,13 @@
 import pytest
 
 from config.environment import ConfigError
-from config.loading import load, parse_override
+from config.loading import load_settings, parse_override
 from config.networks import is_in_network
 
 
 def parse(text):
     overrides = dict([parse_override(f"training.trusted_network={text}")])
-    return load(overrides=overrides, environment={}).settings.training.trusted_network
+    return load_settings(overrides=overrides, environment={}).settings.training.trusted_network
 
 
 @pytest.mark.parametrize(

@@ -6,19 +6,19 @@ import pytest
 
 from config import node_conf
 from config.environment import ConfigError
-from config.loading import Loaded, load
-from config.node_conf import FILE_BYTES_MAX, NODE_CONF, NOTHING, read_node_conf
+from config.loading import LoadedSettings, load_settings
+from config.node_conf import EMPTY_CONF, FILE_BYTES_MAX, NODE_CONF, read_node_conf
 
 
 @pytest.fixture
 def said(tmp_path: Path):
     """Loads a text as `node.conf`."""
 
-    def said(text: str | bytes, **arguments) -> Loaded:
+    def said(text: str | bytes, **arguments) -> LoadedSettings:
         path = tmp_path / "node.conf"
         path.write_bytes(text if isinstance(text, bytes) else text.encode())
         arguments.setdefault("environment", {})
-        return load(node_conf=path, **arguments)
+        return load_settings(node_conf=path, **arguments)
 
     return said
 
@@ -152,7 +152,7 @@ def test_the_file_at_the_standard_place_need_not_be_there(tmp_path: Path, monkey
     with pytest.raises(ConfigError, match="this file does not exist"):
         read_node_conf(tmp_path / "node.conf")
     monkeypatch.setattr(node_conf, "NODE_CONF", tmp_path / "node.conf")
-    assert read_node_conf(tmp_path / "node.conf") is NOTHING
+    assert read_node_conf(tmp_path / "node.conf") is EMPTY_CONF
     assert Path("/etc/ringrift/node.conf") == NODE_CONF
 
 
@@ -165,4 +165,4 @@ def test_a_folder_and_an_impossible_path_are_refused(tmp_path: Path):
 
 def test_no_file_is_read_where_none_is_named(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("config.loading.parse_node_conf", lambda *_: pytest.fail("read"))
-    assert load(environment={}).remarks == ()
+    assert load_settings(environment={}).remarks == ()

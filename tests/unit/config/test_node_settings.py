@@ -4,7 +4,7 @@ import pytest
 from pydantic import ValidationError
 
 from config.environment import ConfigError
-from config.loading import load
+from config.loading import load_settings
 from config.node_section import PEERS_MAX, NodeSettings
 
 
@@ -50,14 +50,14 @@ def test_what_others_are_told_is_one_whole_address(address):
 )
 def test_peers_are_a_list_or_a_text_of_addresses_and_urls(said):
     peers = ("10.0.0.1:8770", "gpu-2:8771", "[::1]:8770")
-    assert load(overrides={"node.peers": said}, environment={}).settings.node.peers == peers
+    assert load_settings(overrides={"node.peers": said}, environment={}).settings.node.peers == peers
 
 
 def test_a_peer_over_https_needs_a_node_with_tls():
     with pytest.raises(ConfigError, match=r"'https://a:1' needs TLS, which is off on this node; use http://, or set"):
-        load(overrides={"node.peers": "https://a:1"}, environment={})
+        load_settings(overrides={"node.peers": "https://a:1"}, environment={})
     tls = {"node.tls_cert": "cert.pem", "node.tls_key": "key.pem"}
-    assert load(overrides={"node.peers": "https://a:1", **tls}, environment={}).settings.node.peers == ("a:1",)
+    assert load_settings(overrides={"node.peers": "https://a:1", **tls}, environment={}).settings.node.peers == ("a:1",)
 
 
 def test_the_refusal_says_what_to_write():
@@ -65,11 +65,11 @@ def test_the_refusal_says_what_to_write():
         ConfigError,
         match=r"'::1:8770' is ambiguous, because it may end in a port; put the IPv6 address in brackets: \[::1\]:8770",
     ):
-        load(overrides={"node.peers": ("::1:8770",)}, environment={})
+        load_settings(overrides={"node.peers": ("::1:8770",)}, environment={})
     with pytest.raises(ConfigError, match=r"node\.advertise is 'a'; 'a' is not an address; use HOST:PORT"):
-        load(overrides={"node.advertise": "a"}, environment={})
+        load_settings(overrides={"node.advertise": "a"}, environment={})
     with pytest.raises(ConfigError, match=r"node\.host is '1\.2'; '1\.2' is not an IPv4 address"):
-        load(overrides={"node.host": "1.2"}, environment={})
+        load_settings(overrides={"node.host": "1.2"}, environment={})
 
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "::", "gpu-1", "127.0.0.1"])
@@ -89,16 +89,16 @@ def test_peers_are_bounded():
 
 def test_gossip_can_be_left_out_and_raft_by_a_single_node_only():
     off = {"RINGRIFT_SWIM_ENABLED": "false"}
-    assert load(environment=off, overrides={"node.peers": ("a:8770",)}).settings.node.swim_enabled is False
+    assert load_settings(environment=off, overrides={"node.peers": ("a:8770",)}).settings.node.swim_enabled is False
     off = {"RINGRIFT_RAFT_ENABLED": "false"}
-    assert load(environment=off).settings.node.raft_enabled is False
+    assert load_settings(environment=off).settings.node.raft_enabled is False
     with pytest.raises(ConfigError, match="raft_enabled is false, but peers are set; set it to true, or remove"):
-        load(environment=off, overrides={"node.peers": ("a:8770",)})
+        load_settings(environment=off, overrides={"node.peers": ("a:8770",)})
 
 
 @pytest.mark.parametrize(
     ("name", "computes"), [("RINGRIFT_IS_COORDINATOR", False), ("RINGRIFT_DISABLE_LOCAL_TASKS", False)]
 )
 def test_a_coordinator_never_computes_and_neither_does_who_disables_local_tasks(name, computes):
-    assert load(environment={name: "true"}).settings.node.computes is computes
-    assert load(environment={name: "false"}).settings.node.computes is True
+    assert load_settings(environment={name: "true"}).settings.node.runs_jobs is computes
+    assert load_settings(environment={name: "false"}).settings.node.runs_jobs is True

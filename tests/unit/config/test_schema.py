@@ -6,17 +6,17 @@ from typing import get_args
 import pytest
 from pydantic import ValidationError
 
-from config.catalog import catalog, sections, yaml_text
+from config.catalog import all_sections, all_settings, format_yaml
 from config.net_types import NetSize
-from config.node_section import host_name
-from config.older_sections import OLDER_SECTIONS
+from config.node_section import default_node_id
+from config.older_sections import RETIRED_SECTIONS
 from config.schema import ALIASES, BOARD_TYPES, Settings
 from config.sections import (
     EvaluationSettings,
+    PriorityWeights,
     PromotionSettings,
     RollbackSettings,
     SchedulerSettings,
-    ScoreWeights,
     SelfplaySettings,
     TrainingSettings,
 )
@@ -75,25 +75,25 @@ def test_the_names_of_the_games_and_nets_are_those_of_the_engine():
 
 
 def test_every_setting_is_described_and_has_a_range():
-    for path, setting in catalog().items():
+    for path, setting in all_settings().items():
         assert setting.meaning, path
         assert setting.allowed, path
         assert setting.default or path == "node.node_id"
-    for path, meaning in sections().items():
+    for path, meaning in all_sections().items():
         assert meaning.endswith("."), path
 
 
 def test_the_documents_names_stand_for_settings_and_are_none_themselves():
-    known = {*catalog(), *sections()}
-    assert set(ALIASES.values()) <= set(catalog())
-    assert not known & {*ALIASES, *OLDER_SECTIONS}
+    known = {*all_settings(), *all_sections()}
+    assert set(ALIASES.values()) <= set(all_settings())
+    assert not known & {*ALIASES, *RETIRED_SECTIONS}
 
 
 def test_what_replaces_an_older_section_exists():
     named = {
-        path for instead in OLDER_SECTIONS.values() for path in re.findall(r"(?<![\w/.-])[a-z_]+[.][a-z_]+", instead)
+        path for instead in RETIRED_SECTIONS.values() for path in re.findall(r"(?<![\w/.-])[a-z_]+[.][a-z_]+", instead)
     }
-    assert named <= {*catalog(), *sections()}
+    assert named <= {*all_settings(), *all_sections()}
 
 
 def test_records_are_frozen_and_refuse_what_they_do_not_know():
@@ -116,17 +116,17 @@ def test_a_number_is_finite_and_in_its_range(value):
 
 
 def test_scores_count_by_their_proportions():
-    assert sum(dict(ScoreWeights().normalised).values()) == pytest.approx(1)
-    weights = ScoreWeights(staleness=3, elo_velocity=1, curriculum=0, quality=0, data_deficit=0).normalised
+    assert sum(dict(PriorityWeights().normalised).values()) == pytest.approx(1)
+    weights = PriorityWeights(staleness=3, elo_velocity=1, curriculum=0, quality=0, data_deficit=0).normalised
     assert (weights.staleness, weights.elo_velocity, weights.quality) == (0.75, 0.25, 0)
     with pytest.raises(ValidationError, match="every weight is 0"):
-        ScoreWeights(staleness=0, elo_velocity=0, curriculum=0, quality=0, data_deficit=0)
+        PriorityWeights(staleness=0, elo_velocity=0, curriculum=0, quality=0, data_deficit=0)
 
 
 def test_the_least_shares_of_all_games_never_exceed_the_whole():
-    assert SchedulerSettings().floor(2) == 0.1
-    assert SchedulerSettings().floor(12) == 1 / 12
-    assert SchedulerSettings(minimum_share=1).floor(4) == 0.25
+    assert SchedulerSettings().share_floor(2) == 0.1
+    assert SchedulerSettings().share_floor(12) == 1 / 12
+    assert SchedulerSettings(minimum_share=1).share_floor(4) == 0.25
 
 
 def test_sections_say_what_does_not_fit_together():
@@ -139,11 +139,11 @@ def test_sections_say_what_does_not_fit_together():
 def test_the_host_name_can_name_a_node(monkeypatch: pytest.MonkeyPatch):
     for name, node in {"gpu 1.lan": "gpu-1.lan", "": "node", "-x": "x", "\u00e4": "node", "a" * 99: "a" * 64}.items():
         monkeypatch.setattr("platform.node", lambda name=name: name)
-        assert host_name() == node
+        assert default_node_id() == node
         Settings()
 
 
 def test_values_are_shown_as_yaml_has_them():
-    assert [yaml_text(it) for it in (None, True, 0.1, 2.0, ("a", "b"), 1e-4)] == [
+    assert [format_yaml(it) for it in (None, True, 0.1, 2.0, ("a", "b"), 1e-4)] == [
         "null", "true", "0.1", "2", "[a, b]", "0.0001",
     ]  # fmt: skip

@@ -4,47 +4,47 @@ import json
 
 import pytest
 
-from config.catalog import catalog
+from config.catalog import all_settings
 from config.environment import ConfigError
-from config.loading import load
+from config.loading import load_settings
 from config.schema import Settings
 from config.scope import (
-    DECLARATIONS,
+    KEYS_BY_SCOPE,
     MACHINE_OVERRIDES,
-    Scope,
+    SettingScope,
     apply_cluster_values,
     cluster_keys,
     explicit_cluster_values,
     get_scope,
-    split_usable,
+    split_valid_values,
 )
 
 
 def load_local(overrides, profile=None):
-    return load(overrides=overrides, profile=profile, environment={}).settings
+    return load_settings(overrides=overrides, profile=profile, environment={}).settings
 
 
 def test_every_setting_is_declared_exactly_once():
-    assert {get_scope(key) for key in catalog()} == set(Scope)
+    assert {get_scope(key) for key in all_settings()} == set(SettingScope)
 
 
 def test_an_undeclared_setting_is_detected(monkeypatch):
-    monkeypatch.delitem(DECLARATIONS[Scope.CLUSTER], "safety")
+    monkeypatch.delitem(KEYS_BY_SCOPE[SettingScope.CLUSTER], "safety")
     with pytest.raises(AssertionError, match=r"declare safety\.max_consecutive_failures"):
         get_scope("safety.max_consecutive_failures")
 
 
 def test_declarations_name_only_real_settings():
-    for scope, sections in DECLARATIONS.items():
+    for scope, sections in KEYS_BY_SCOPE.items():
         for section, names in sections.items():
-            if (scope, names) != (Scope.NODE, "*"):
-                assert {f"{section}.{name}".lstrip(".") for name in names.split()} <= set(catalog())
+            if (scope, names) != (SettingScope.NODE, "*"):
+                assert {f"{section}.{name}".lstrip(".") for name in names.split()} <= set(all_settings())
     assert set(MACHINE_OVERRIDES) <= set(cluster_keys())
 
 
 def test_no_free_text_is_cluster_wide_because_it_may_be_a_secret_a_path_or_a_command():
     validated = ["games", "paused_games", "training.trusted_network", "training.size", "training.distilled_size"]
-    assert [key for key in cluster_keys() if catalog()[key].types & {"string", "array"}] == validated
+    assert [key for key in cluster_keys() if all_settings()[key].types & {"string", "array"}] == validated
 
 
 def test_explicit_values_include_the_profile_and_values_equal_to_the_default():
@@ -85,6 +85,6 @@ def test_a_bad_value_is_refused_or_set_aside(key, value, message):
     good = {"selfplay.heuristic_share": 0.6, "evaluation.games": 5, "evaluation.games_max": 6}
     with pytest.raises(ConfigError, match=message):
         apply_cluster_values(Settings(), {**good, key: value})
-    usable, errors = split_usable({**good, key: value})
+    usable, errors = split_valid_values({**good, key: value})
     assert (usable, list(errors)) == (good, [key])
     assert message in errors[key]

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from config.catalog import value_at
+from config.catalog import get_setting
 from config.environment import ConfigError
-from config.loading import load, parse_override
+from config.loading import load_settings, parse_override
 
 
 @pytest.fixture
@@ -16,7 +16,7 @@ def said(tmp_path: Path):
     def said(path: str, written: str) -> object:
         file = tmp_path / "loop.yaml"
         file.write_text(f"{path}: {written}\n", encoding="utf-8")
-        return value_at(load(file, environment={}).settings, path)
+        return get_setting(load_settings(file, environment={}).settings, path)
 
     return said
 
@@ -72,7 +72,7 @@ def test_a_value_that_is_not_clear_is_refused_with_what_to_write(said, path, wri
 def test_json_with_tabs_is_yaml(tmp_path: Path):
     file = tmp_path / "loop.json"
     file.write_text('{\n\t"training": {\n\t\t"steps": 5\n\t}\n}\n\t\n')
-    assert load(file, environment={}).settings.training.steps == 5
+    assert load_settings(file, environment={}).settings.training.steps == 5
 
 
 def test_a_name_on_the_command_line_needs_no_quotes_of_yaml():

@@ -4,7 +4,7 @@ import codecs
 
 import pytest
 
-from config.text_file import read_text
+from config.text_file import decode_text
 
 TEXT = "größe: 1\nb: 2\n"
 
@@ -23,7 +23,7 @@ TEXT = "größe: 1\nb: 2\n"
     ],
 )
 def test_a_text_is_the_same_in_every_encoding_that_it_names_and_with_every_line_end(content):
-    assert read_text(content, "f") == TEXT
+    assert decode_text(content, "f") == TEXT
 
 
 @pytest.mark.parametrize(
@@ -43,7 +43,7 @@ def test_a_text_is_the_same_in_every_encoding_that_it_names_and_with_every_line_
 )
 def test_an_encoding_that_is_not_certain_is_refused_with_its_cause(content, message):
     with pytest.raises(ValueError, match="save the file as UTF-8") as raised:
-        read_text(content, "f")
+        decode_text(content, "f")
     assert message in str(raised.value)
 
 
@@ -60,4 +60,4 @@ def test_an_encoding_that_is_not_certain_is_refused_with_its_cause(content, mess
     ],
 )
 def test_no_break_spaces_are_white_space_between_values_only(written, text):
-    assert read_text(written.encode(), "f") == text
+    assert decode_text(written.encode(), "f") == text

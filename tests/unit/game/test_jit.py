@@ -22,7 +22,7 @@ def _apart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Entries of these tests are not among those of the product, nor in its cache."""
     monkeypatch.setattr(jit, "ENTRIES", {})
     monkeypatch.setattr(kernel_folder, "cache_dir", lambda: tmp_path / "cache")
-    monkeypatch.setattr(kernel_folder, "spare_cache_dir", lambda: tmp_path / "spare")
+    monkeypatch.setattr(kernel_folder, "fallback_cache_dir", lambda: tmp_path / "spare")
     yield
     kernel_folder.cache_folder.cache_clear()
     kernel_folder.can_cache.cache_clear()

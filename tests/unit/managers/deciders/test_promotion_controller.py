@@ -2,7 +2,7 @@
 
 import pytest
 
-from config.loading import load
+from config.loading import load_settings
 from config.schema import Settings
 from config.sections import PromotionSettings
 from managers.deciders.decision import Decision
@@ -187,7 +187,7 @@ def test_promotions_by_hand_do_not_count_for_the_day():
 
 
 def by(**variables: str) -> Settings:
-    return load(environment=variables).settings
+    return load_settings(environment=variables).settings
 
 
 def test_ringrift_auto_promote_false_waits_for_a_person():

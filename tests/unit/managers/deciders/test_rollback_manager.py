@@ -2,7 +2,7 @@
 
 import pytest
 
-from config.loading import load
+from config.loading import load_settings
 from config.schema import Settings
 from config.sections import RollbackSettings
 from managers.deciders.decision import Decision
@@ -126,7 +126,9 @@ def test_rollbacks_by_hand_do_not_count_for_the_day():
 
 
 def test_the_thresholds_are_those_of_the_settings():
-    manager = RollbackManager(load(overrides={"rollback.min_games_for_evaluation": 500}, environment={}).settings)
+    manager = RollbackManager(
+        load_settings(overrides={"rollback.min_games_for_evaluation": 500}, environment={}).settings
+    )
     assert manager.decide(with_learner(reigning(A, B), seen=seen(LOST)), LATER) == Decision()
 
 

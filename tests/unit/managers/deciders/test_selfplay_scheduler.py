@@ -159,7 +159,7 @@ def test_one_core_plays_every_configuration_and_none_less_than_its_floor(games, 
         cluster.later(60 * minutes)
         cluster.counted(10 * counts[game], game=game)
         cluster.do(Cancel(job=name, reason="over"))
-    least = settings.scheduler.floor(len(games))
+    least = settings.scheduler.share_floor(len(games))
     assert min(counts.values()) >= 0.7 * least * turns - 1, counts
 
 

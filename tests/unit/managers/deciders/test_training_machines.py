@@ -2,7 +2,7 @@
 
 import pytest
 
-from config.loading import load
+from config.loading import load_settings
 from managers.deciders.training_machines import concurrent_runs, helpers_for, machines_for
 from managers.state.commands import Drain
 from managers.state.members import CLOCK_SESSION_MIN
@@ -70,7 +70,7 @@ def test_half_of_the_gpus_may_train_different_games_unless_a_limit_is_set(prefix
 
 
 def test_loaded_default_settings_set_no_limit():
-    assert load(environment={}).settings.training.concurrency_limit is None
+    assert load_settings(environment={}).settings.training.concurrency_limit is None
 
 
 @pytest.mark.parametrize(("prefix", "machines"), [("own.10", 8), ("guest.10", 2)])

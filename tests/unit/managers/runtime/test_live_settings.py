@@ -2,7 +2,7 @@
 
 import pytest
 
-from config.loading import load
+from config.loading import load_settings
 from managers.deciders.decider_set import DeciderSet
 from managers.deciders.training_machines import machines_max
 from managers.rental.demand import DemandLimit, find_demand_limit
@@ -23,7 +23,7 @@ def cluster():
 
 def follow(cluster, local=(), **options):
     return LiveSettings(
-        load(overrides={"node.node_id": "b", **dict(local)}, environment={}).settings, cluster, **options
+        load_settings(overrides={"node.node_id": "b", **dict(local)}, environment={}).settings, cluster, **options
     )
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from config.catalog import catalog
+from config.catalog import all_settings
 from managers.events.event_journal import EventJournal
 from managers.events.event_source import events_of
 from managers.state.commands import Drain, Fail, HaltAll, Join
@@ -144,7 +144,7 @@ def test_settings_are_told_with_who_said_them():
         assert found["settings"]["games"] == [GAME]
         assert found["settings"]["node"]["port"] == SETTINGS.node.port
         assert found["provenance"] == {"games": "command line"}
-        assert {path.partition(".")[0] for path in catalog()} == found["settings"].keys()
+        assert {path.partition(".")[0] for path in all_settings()} == found["settings"].keys()
 
     run_with_client(answering(FakeFacade()), use)
 

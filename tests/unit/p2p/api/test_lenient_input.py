@@ -9,13 +9,13 @@ from typing import get_args
 import pytest
 from pydantic import BaseModel, ValidationError
 
-from config.catalog import catalog, value_at
+from config.catalog import all_settings, get_setting
 from config.environment import ConfigError
 from config.hosts_file import SshHost, read_hosts
-from config.lenient import Schema, expand_options, normalize_fields
-from config.loading import load
+from config.lenient import Schema, coerce_fields, schema_alternatives
+from config.loading import load_settings
 from config.rental import MachineRequest
-from config.schema import Configuration
+from config.schema import GameConfigEntry
 from p2p.api.promotion_forms import PromoteRequest
 from p2p.api.routes import ROUTES
 from p2p.net.errors import NODE_PATHS, RequestError, body_of, parse_json_body
@@ -39,7 +39,7 @@ PROMOTE = {"board_type": "HEX8", "num_players": "2", "dry_run": "True", "reason"
 
 def variants(schema: Schema, definitions: Schema, name: str = "") -> Iterator[tuple[object, object]]:
     """Pairs of what a person may write, and what it means."""
-    for option in expand_options(schema, definitions):
+    for option in schema_alternatives(schema, definitions):
         kind = option.get("type")
         if choices := option.get("enum", [option["const"]] if "const" in option else []):
             yield from ((str(choice).upper(), choice) for choice in choices)
@@ -58,21 +58,21 @@ def variants(schema: Schema, definitions: Schema, name: str = "") -> Iterator[tu
         }.get(kind, ())
 
 
-@pytest.mark.parametrize("model", [*BODIES, SshHost, Configuration, *get_args(AnySpec)])
+@pytest.mark.parametrize("model", [*BODIES, SshHost, GameConfigEntry, *get_args(AnySpec)])
 def test_every_field_is_normalized(model: type[BaseModel]):
     schema = model.model_json_schema()
     sent, meant = zip(*variants(schema, schema.get("$defs", {})), strict=True)
-    assert [repr(normalize_fields(fields, model)) for fields in sent] == list(map(repr, meant))
+    assert [repr(coerce_fields(fields, model)) for fields in sent] == list(map(repr, meant))
 
 
 def test_every_setting_may_be_quoted_in_capitals_or_null(tmp_path: Path):
-    path, defaults = tmp_path / "settings.yaml", load(environment={}).settings
-    scalars = [key for key, setting in catalog().items() if not setting.types & {"string", "array"}]
-    quoted = {key: str(value).upper() for key in scalars if (value := value_at(defaults, key)) is not None}
-    nulls = {key: None for key, setting in catalog().items() if "null" not in setting.types}
+    path, defaults = tmp_path / "settings.yaml", load_settings(environment={}).settings
+    scalars = [key for key, setting in all_settings().items() if not setting.types & {"string", "array"}]
+    quoted = {key: str(value).upper() for key in scalars if (value := get_setting(defaults, key)) is not None}
+    nulls = {key: None for key, setting in all_settings().items() if "null" not in setting.types}
     for values in (quoted, nulls):
         path.write_text(json.dumps(values))
-        assert load(path, environment={}).settings == defaults
+        assert load_settings(path, environment={}).settings == defaults
 
 
 def test_files_accept_ordinary_forms_and_name_a_wrong_field(tmp_path: Path):
@@ -80,12 +80,12 @@ def test_files_accept_ordinary_forms_and_name_a_wrong_field(tmp_path: Path):
     path.write_text('hosts: {a: {ssh_host: null, ssh_port: "2222", status: null}}')
     assert read_hosts(path).hosts == (SshHost(name="a", ssh_host="a", ssh_port=2222),)
     path.write_text('rental: {machines: [{provider: Vast, gpu: null, max_dollars_per_hour: "0.45", disk_gb: 30.7}]}')
-    assert load(path).settings.rental.machines == (
+    assert load_settings(path).settings.rental.machines == (
         MachineRequest(provider="vast", max_dollars_per_hour=0.45, disk_gb=31),
     )
     path.write_text('rental: {machines: [{provider: vast}, {provider: vast, max_dollars_per_hour: "0,45"}]}')
     with pytest.raises(ConfigError, match=r"rental\.machines, entry 2: .?max_dollars_per_hour"):
-        load(path)
+        load_settings(path)
     spec = {
         "kind": "Selfplay",
         "game": "Hex8_2P",

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from config.environment import PORT_MAX, ConfigError
-from config.loading import load, parse_override
+from config.loading import load_settings, parse_override
 from config.node_section import NodeSettings
 from p2p.local_cluster.plan import NodePlan, SharedOptions, arguments_of, assigned, plan_of
 
@@ -87,7 +87,7 @@ def test_what_a_node_is_told_are_settings_and_no_secrets(tmp_path: Path):
     assert (found["--node-id"], found["--profile"], found["--game"]) == ("node-2", "demo", "hex8_2p,square8_2p")
     sets = {path: value for path, value in found.items() if not path.startswith("--")}
     overrides = {**sets, "node.peers": plan.peers, "node.node_id": plan.name}
-    settings = load(overrides=overrides, environment={}).settings  # type: ignore[arg-type]
+    settings = load_settings(overrides=overrides, environment={}).settings  # type: ignore[arg-type]
     assert (settings.node.metrics_port, settings.jobs.stop_seconds) == (0, 1)
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from config.node_section import NodeSettings, host_name
+from config.node_section import NodeSettings, default_node_id
 from p2p.membership.addresses import names_of, own_addresses, published, raft_address
 
 IP, OTHER = "198.51.100.11:8770", "10.0.0.1:8770"
@@ -14,7 +14,7 @@ IP, OTHER = "198.51.100.11:8770", "10.0.0.1:8770"
         ({"host": "0.0.0.0"}, (IP, OTHER), (IP, OTHER), IP),
         ({"host": "::"}, ("[2001:db8::1]:8770",), ("[2001:db8::1]:8770",), "[2001:db8::1]:8770"),
         ({"host": "0.0.0.0"}, (), (), ""),
-        ({"host": "0.0.0.0"}, None, (f"{host_name()}:8770",), f"{host_name()}:8770"),
+        ({"host": "0.0.0.0"}, None, (f"{default_node_id()}:8770",), f"{default_node_id()}:8770"),
         ({"host": "127.0.0.2"}, (), ("127.0.0.2:8770",), "127.0.0.2:8770"),
         ({"host": "10.0.0.1"}, (OTHER,), (OTHER,), OTHER),
         ({"host": "::1"}, None, ("[::1]:8770",), "[::1]:8770"),
@@ -56,7 +56,7 @@ def test_a_rented_container_has_the_others_try_what_its_provider_says(
         monkeypatch.setenv(name, value)
     node = NodeSettings(host="0.0.0.0", node_id="gpu-1", peers=("198.51.100.7:33526",))
     assert names_of(node, ()) == (() if address is None else (address,))
-    assert published(node, None) == (address or f"{host_name()}:8770",)
+    assert published(node, None) == (address or f"{default_node_id()}:8770",)
     assert published(node, ()) == ()
     assert (address in own_addresses(node)) == (address is not None)
 

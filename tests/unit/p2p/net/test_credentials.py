@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from config.environment import SECRETS, ConfigError, overridden, secret_of
-from config.loading import load
+from config.environment import SECRETS, ConfigError, iter_env_overrides, read_secret
+from config.loading import load_settings
 from config.node_section import NodeSettings
 from managers.jobs.job_environment import job_environment
 from managers.state.ports import LaunchRequest
@@ -128,13 +128,13 @@ def test_a_token_never_shows_itself():
 
 def test_a_secret_is_no_setting_has_no_source_and_is_in_no_remark():
     variables = dict.fromkeys(SECRETS, ADMIN) | {"RINGRIFT_ADMIN_TOKENS": ADMIN}
-    loaded = load(environment=variables)
-    assert list(overridden(variables)) == []
+    loaded = load_settings(environment=variables)
+    assert list(iter_env_overrides(variables)) == []
     assert ADMIN not in repr(loaded)
     assert ADMIN not in loaded.settings.model_dump_json()
     assert ADMIN not in "\n".join(loaded.explain(section) for section in ("node", "monitoring"))
     assert loaded.remarks == ("'RINGRIFT_ADMIN_TOKENS' is ignored; did you mean RINGRIFT_ADMIN_TOKEN?",)
-    assert [secret_of(name, variables) for name in SECRETS] == [ADMIN] * len(SECRETS)
+    assert [read_secret(name, variables) for name in SECRETS] == [ADMIN] * len(SECRETS)
 
 
 def test_a_job_gets_no_secret():

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from config.environment import ConfigError, spare_cache_dir
+from config.environment import ConfigError, fallback_cache_dir
 from config.node_section import NodeSettings
 from config.schema import Settings
 from p2p.doctor.node_probe import tokens_found
@@ -28,7 +28,7 @@ def apply_fs_group(volume: Path) -> None:
 
 def test_a_node_repairs_its_private_files_on_an_fs_group_volume(tmp_path, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    key, cache, token = node_key(tmp_path), spare_cache_dir(), tmp_path / "identity" / "admin.token"
+    key, cache, token = node_key(tmp_path), fallback_cache_dir(), tmp_path / "identity" / "admin.token"
     write_new_private(token, TOKEN.encode())
     make_private(tmp_path / "sockets")
     node = NodeSettings(data_dir=tmp_path, admin_token_file=token)
@@ -37,7 +37,7 @@ def test_a_node_repairs_its_private_files_on_an_fs_group_volume(tmp_path, monkey
     assert not tokens_found(Settings(node=node), {})[0].readable_by_others
     assert load_credentials(node, {}).admin.matches(TOKEN)
     assert node_key(tmp_path).public == key.public
-    assert spare_cache_dir() == cache
+    assert fallback_cache_dir() == cache
     make_private(tmp_path / "sockets")
     assert [path for path in tmp_path.rglob("*") if path.stat().st_mode & 0o077] == []
 

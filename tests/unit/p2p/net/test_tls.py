@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from config.environment import ConfigError
-from config.loading import load
+from config.loading import load_settings
 from p2p.net.tls import server_context, warning_for
 from tests.certificates import write_certificate
 
@@ -57,8 +57,8 @@ def test_on_loopback_nobody_listens(host: str):
 
 def test_certificate_and_key_belong_together_in_the_settings():
     with pytest.raises(ConfigError, match="set both tls_cert and tls_key"):
-        load(overrides={"node.tls_cert": "a.pem"}, environment={})
-    node = load(overrides={"node.tls_cert": "a.pem", "node.tls_key": "~/a.key"}, environment={}).settings.node
+        load_settings(overrides={"node.tls_cert": "a.pem"}, environment={})
+    node = load_settings(overrides={"node.tls_cert": "a.pem", "node.tls_key": "~/a.key"}, environment={}).settings.node
     assert node.tls_key == Path.home() / "a.key"
     with pytest.raises(ConfigError, match=r"node.admin_token_file is ''; use a file"):
-        load(overrides={"node.admin_token_file": ""}, environment={})
+        load_settings(overrides={"node.admin_token_file": ""}, environment={})

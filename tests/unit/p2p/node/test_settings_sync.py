@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from config.changes import explicit_values
-from config.loading import load
+from config.loading import load_settings
 from managers.local_node import LocalStatus
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import ChangeSettings, Finalize, Found, Join, Leave, SetVoters, TakeRole
@@ -188,7 +188,7 @@ def test_the_leader_seeds_an_upgraded_cluster_at_finalization(tmp_path):
 def test_before_finalization_explicit_values_and_the_defaults_of_voters_conflict(tmp_path):
     cluster, requests, checks = Nodes(tmp_path, schema=1), [], {}
     flags = {"a": {"seed": 2}, "voter": {}, "plain": {}, "flagged": {"seed": 7}}
-    loaded = {name: load(overrides=values, environment={}) for name, values in flags.items()}
+    loaded = {name: load_settings(overrides=values, environment={}) for name, values in flags.items()}
 
     async def ask(node, *_, **__):
         requests.append(node)
@@ -215,7 +215,7 @@ def test_a_comparison_that_keeps_failing_is_logged_once(tmp_path, caplog):
 
     cluster = Nodes(tmp_path, schema=1)
     cluster.create("b", {})
-    local, sync = cluster.create("a", {}, settings=load(environment={}).settings, status=LocalStatus())
+    local, sync = cluster.create("a", {}, settings=load_settings(environment={}).settings, status=LocalStatus())
     check = SettingsConflicts(local, sync, SimpleNamespace(request=ask), iter(range(0, 10**6, 1000)).__next__)
     caplog.set_level("WARNING", "p2p.node.settings_conflicts")
     warnings = []
