@@ -39,7 +39,7 @@ async def write(node: LocalNode) -> None:
     claim = TakeRole(role=ROLE, node=node.name, session=node.session, lease_s=1.0)
     while True:
         await asyncio.sleep(PAUSE_S)
-        if node.leads and any(it.champion for it in node.consensus.state.learners.values()):
+        if node.is_leader and any(it.champion for it in node.consensus.state.learners.values()):
             began = monotonic()
             await node.proposer(ROLE).propose(claim)
             tell("written", ms=1000 * (monotonic() - began))

@@ -46,28 +46,28 @@ from managers.state.ports import Launcher, LedConsensus, Report
 from managers.state.proposer import Clock, Proposer
 from ringrift_core.errors import StorageError
 
-WRITE_S = 2.5  # for an order; the user gets an answer within 3 s even if there is no majority
+WRITE_TIMEOUT_S = 2.5  # for an order; the user gets an answer within 3 s even if there is no majority
 
 logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class LocalStatus:
+class LocalObservations:
     """What the services of this node have found out and the replicated state does not hold."""
 
     waits: dict[str, tuple[Condition, ...]] = field(default_factory=dict)  # by controller
     champion_files: tuple[Condition, ...] = ()  # canonical files that are not the champions
     silent_s: Mapping[str, float] = field(default_factory=dict)  # by silent member; set while leading
-    voters_wait: str = ""  # set while leading: what a change of voters waits for
-    dangers: tuple[Condition, ...] = ()  # what endangers the state of the cluster
+    voter_change_wait: str = ""  # set while leading: what a change of voters waits for
+    state_risks: tuple[Condition, ...] = ()  # what endangers the state of the cluster
     settings_conflicts: tuple[Condition, ...] = ()  # local settings that differ from those in force
     better_leader: str | None = None  # set while leading: the voter that should lead in this node's place
-    probed: Mapping[str, str] = field(default_factory=dict)  # set while leading: what silent nodes do when asked
+    probe_results: Mapping[str, str] = field(default_factory=dict)  # set while leading: what silent nodes do when asked
     gpu_efficiency: GpuEfficiency | None = None  # set while leading
 
 
 @dataclass(frozen=True, slots=True)
-class NodeRun:
+class NodeSession:
     """One session of a node: its member record, its clock and its events."""
 
     own: OwnRecord
@@ -82,7 +82,7 @@ class LocalNode:
         self,
         settings: LiveSettings,
         folder: NodeFolder,
-        run: NodeRun,
+        run: NodeSession,
         consensus: LedConsensus[ClusterState, Result],
         launcher: Launcher,
         gossip: GossipReports,
@@ -95,7 +95,7 @@ class LocalNode:
         self._breaker = breaker
         self._proposers: dict[str, Proposer] = {}
         self.report_listeners: list[OnReport] = []  # called with every report of every job; they must not raise
-        self.status = LocalStatus()
+        self.status = LocalObservations()
         self.conditions = ConditionRegistry(run.clock)
         self.duties = DutyRegistry(self.conditions, run.clock, self.name)
         self.supervisors: list[Supervisor] = []  # that of the pipeline, then that of the services around it
@@ -105,7 +105,7 @@ class LocalNode:
         self.leadership = Leadership(consensus, self.name, self.session)
         self.machine = LocalMachine(NodePause(run.clock))
         gpus = GpuGrants.of(settings, self.machine.gpus, self.machine.memory_bytes)
-        self.jobs = JobManager(identity, settings, folder, launcher, self.proposer, self._on_report, gpus)
+        self.jobs = JobManager(identity, settings, folder, launcher, self.proposer, self._on_job_report, gpus)
         self.membership = Membership(identity, settings, self.jobs, self.leadership, gossip)
         self.installer = ModelInstaller(settings, folder)
         self._fallbacks = GpuFallbacks(self.name, time.monotonic)
@@ -131,7 +131,7 @@ class LocalNode:
         return self.consensus.state
 
     @property
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         """Whether this node is the leader and may decide."""
         return self.leadership.leads
 
@@ -141,20 +141,20 @@ class LocalNode:
 
     def proposer(self, name: str) -> Proposer:
         """The proposer with this client name; made once and then shared, except those for attempts of jobs."""
-        proposer = self._proposers.get(name) or Proposer(self.consensus, self._client(name), self.clock)
+        proposer = self._proposers.get(name) or Proposer(self.consensus, self._client_name(name), self.clock)
         return proposer if name.startswith("jobs/") else self._proposers.setdefault(name, proposer)
 
     def leader_proposer(self, name: str) -> Proposer:
         """A proposer for a leader's decisions: the state refuses its commands once their epoch has ended."""
         if name not in self._proposers:
-            self._proposers[name] = Proposer(self.consensus, self._client(name), self.clock, self.leadership)
+            self._proposers[name] = Proposer(self.consensus, self._client_name(name), self.clock, self.leadership)
         return self._proposers[name]
 
     async def write(self, body: CommandPayload) -> Result:
         """Write a user's order to the replicated state; StorageError if that is impossible now."""
         work = self.proposer("ADMIN").propose(body)
         try:
-            return await wait_while_possible(work, lambda: self.consensus.write_problem, WRITE_S)
+            return await wait_while_possible(work, lambda: self.consensus.write_problem, WRITE_TIMEOUT_S)
         except TimeoutError as error:
             raise StorageError(
                 f"the {body.kind} command could not be saved in time ({error}); it may still take effect, but try "
@@ -165,17 +165,17 @@ class LocalNode:
         """An exclusive role of the cluster, for work of this node."""
         return ClusterRole(name, self.name, self.session, self.consensus, self.proposer(name).propose_once, self.clock)
 
-    def observe_time(self, peer_time: float) -> None:
+    def observe_peer_time(self, peer_time: float) -> None:
         """Take the date of another node's command; it may confirm that this node's clock has missed a pause."""
         if isinstance(self.clock, SteadyClock) and (step_s := self.clock.catch_up(peer_time)):
             logger.warning("this machine was suspended or its clock was corrected: skipping ahead %.0f s", step_s)
 
-    def _client(self, name: str) -> str:
+    def _client_name(self, name: str) -> str:
         return f"{self.name}/{self.session}/{name}"
 
     # ---- services ----
 
-    def supervise(self, services: Sequence[Service]) -> Supervisor:
+    def create_supervisor(self, services: Sequence[Service]) -> Supervisor:
         """Create a supervisor for some of this node's services; `async with` runs them."""
         rng, events = np.random.default_rng(self.session), ServiceEvents(self.router, self.name)
         self.supervisors.append(Supervisor(services, rng, on_change=events))
@@ -189,12 +189,12 @@ class LocalNode:
     # ---- machines and jobs, as far as this node knows ----
 
     @property
-    def silent(self) -> Mapping[str, str]:
+    def silent_nodes(self) -> Mapping[str, str]:
         """Other nodes that have been silent for a full lease period, each with a message saying for how long."""
         return self.membership.silent(self.state, self.membership.known_until(time.monotonic()))
 
     @property
-    def unfit(self) -> Mapping[str, str]:
+    def unfit_nodes(self) -> Mapping[str, str]:
         """Nodes that get no jobs now, and why."""
         at = self.membership.known_until(time.monotonic())
         found, own = self.membership.unfit(self.state, at), self.machine.unfit
@@ -214,7 +214,7 @@ class LocalNode:
     @property
     def member_conditions(self) -> tuple[Condition, ...]:
         """The conditions that the other live members have reported; only the leader has them."""
-        return tuple(collect_member_conditions(self.state, self.membership.reports, self.silent))
+        return tuple(collect_member_conditions(self.state, self.membership.reports, self.silent_nodes))
 
     @property
     def machines(self) -> Mapping[str, NodeCapacity]:
@@ -222,11 +222,11 @@ class LocalNode:
         return capacities(self.reports)
 
     @property
-    def waits(self) -> tuple[Condition, ...]:
+    def wait_conditions(self) -> tuple[Condition, ...]:
         """What every controller waits for, and why."""
         return tuple(wait for waits in self.status.waits.values() for wait in waits)
 
-    def _on_report(self, job: Job, report: Report) -> None:
+    def _on_job_report(self, job: Job, report: Report) -> None:
         self.events.publish_progress(job, report)
         if (running := self.jobs.running.get(job.id)) is not None and running.gpus:
             self._fallbacks.record(job.id, report)

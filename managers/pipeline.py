@@ -61,10 +61,10 @@ from managers.state.proposer import Proposer
 from ringrift_core.errors import RingriftError, StorageError
 
 PASS_S = 1.0  # between two passes of a controller while the state does not change
-PASS_LEAST_S = 0.05  # between two passes while it changes often
+PASS_MIN_S = 0.05  # between two passes while it changes often
 WAKE_S_PER_MEMBER = 0.005  # between two early passes in a large cluster, where each pass visits all members and jobs
-TOGETHER_MAX = 128  # commands of a decision that the leader proposes at the same time
-REST_S = 5.0  # between checks of the disk while the node is idle; also how long it must be idle
+PROPOSALS_MAX = 128  # commands of a decision that the leader proposes at the same time
+IDLE_S = 5.0  # between checks of the disk while the node is idle; also how long it must be idle
 MEASURE_S = 4.0  # between two measurements of the machine: one for each heartbeat
 STEP_TIMEOUT_S = 120.0  # for one pass; disks are slow at times
 ROLLBACK_S = 5.0  # between two evaluations of the canary games; each costs some milliseconds
@@ -73,7 +73,7 @@ MONITOR_S = 5.0  # between two updates of the learning duties; each visits all j
 CLEAN_S = 300.0  # between two clean-ups of job folders, and of unfinished files
 
 # A node's duty: the services that it runs without being asked
-REQUESTS = frozenset({"AUTO_PROMOTION"})  # only of nets that people submit
+REQUESTED_PROMOTIONS = frozenset({"AUTO_PROMOTION"})  # only of nets that people submit
 EVALUATION = frozenset({"FEEDBACK_LOOP", "SHADOW_TOURNAMENT", "AUTO_PROMOTION", "ROLLBACK"})
 EXPERIMENTS = frozenset({"EXPERIMENTS"})
 EVERYTHING = EVALUATION | EXPERIMENTS | {
@@ -90,7 +90,7 @@ Decide = Callable[[ClusterState, float], Decision]
 Tick = Callable[[], Awaitable[None]]
 
 
-class SharedFiles(Protocol):
+class FileExchange(Protocol):
     """What the pipeline needs of the exchange of files with other nodes (p2p/exchange/exchange.py)."""
 
     @property
@@ -110,7 +110,7 @@ class SharedFiles(Protocol):
         """Digests of the champions that other nodes have installed, by node and configuration."""
 
     @property
-    def all_awaited(self) -> Mapping[str, Mapping[str, AwaitedNet]]:
+    def awaited_nets(self) -> Mapping[str, Mapping[str, AwaitedNet]]:
         """Champions that are not installed yet, by node and digest."""
 
     @property
@@ -132,7 +132,7 @@ class SharedFiles(Protocol):
 class Pipeline:
     """The learning loop of one node; `async with` runs it, leaving it stops all jobs and gives them back."""
 
-    def __init__(self, node: LocalNode, files: SharedFiles, duty: frozenset[str] = EVERYTHING) -> None:
+    def __init__(self, node: LocalNode, files: FileExchange, duty: frozenset[str] = EVERYTHING) -> None:
         settings, consensus, clock = node.live_settings, node.consensus, node.clock
         self.node, self.files, self.duty = node, files, duty
         self.consensus, self.router, self.journal = consensus, node.router, node.router.journal  # documented names
@@ -141,7 +141,7 @@ class Pipeline:
         self._was_member = False
         self._write_problem = ""  # why the latest decision could not be written
         self._worked_at = time.monotonic()  # when a job last ran here
-        self._settled: object = None  # what the state said of champions when they were all installed
+        self._installed_champions: object = None  # what the state said of champions when they were all installed
         self._done_at = {"job folders": time.monotonic()}  # by task; not at the start: the state may lack jobs then
         self._weights: Mapping[str, float] = {}  # of the curriculum, as last published
         self._damaged: tuple[Condition, ...] = ()  # canonical files, at the last check
@@ -164,12 +164,12 @@ class Pipeline:
 
         # monitoring of outcomes
         self._counting = node.duties.register(
-            COUNTING, lambda: files.counter.deadline_s, is_pending=self._is_counting, is_blocked=node.is_cut_off
+            COUNTING, lambda: files.counter.deadline_s, is_pending=self._is_counting_games, is_blocked=node.is_cut_off
         )
         self._learning = LearningDuties(node.duties)
         node.duties.add_observer(self._monitor_learning)
 
-        self.supervisor = node.supervise(self._services())
+        self.supervisor = node.create_supervisor(self._build_services())
         self._stack, self._work = AsyncExitStack(), asyncio.TaskGroup()
 
     async def __aenter__(self) -> Self:
@@ -188,7 +188,7 @@ class Pipeline:
             for hook in self.start_hooks:
                 await hook()
         await self._stack.enter_async_context(self._work)
-        self._stack.push_async_callback(self._give_back)  # runs after the supervisor has stopped
+        self._stack.push_async_callback(self._release_jobs)  # runs after the supervisor has stopped
         await self._stack.enter_async_context(self.supervisor)
         return self
 
@@ -197,7 +197,7 @@ class Pipeline:
     ) -> None:
         await self._stack.__aexit__(kind, error, trace)
 
-    async def _give_back(self) -> None:
+    async def _release_jobs(self) -> None:
         await self.own_selfplay.end()
         await self.node.jobs.close(self.node.state, lambda: self.consensus.write_problem)
 
@@ -221,7 +221,7 @@ class Pipeline:
         """What all nodes report of the champions' nets."""
         installed = self.node.membership.champions(self.node.state, self.files.champions)
         own = {self.node.name: self.node.installer.installed}
-        return NetReports(installed | own, self.files.all_awaited, self.node.silent, self.files.all_receipts)
+        return NetReports(installed | own, self.files.awaited_nets, self.node.silent_nodes, self.files.all_receipts)
 
     @property
     def lost(self) -> Mapping[str, str]:
@@ -241,7 +241,7 @@ class Pipeline:
         yield from lost_net_conditions(self.node.state, self.lost)
         yield from group_conditions(self.node.state, self.node.settings, self.node.clock())
 
-    def _note_write_problem(self, reason: str) -> None:
+    def _record_write_problem(self, reason: str) -> None:
         if reason and not self._write_problem:
             logger.error(
                 "cannot save the cluster state; no new decisions will be made until saving works again: %s", reason
@@ -250,70 +250,75 @@ class Pipeline:
 
     # ---- services ----
 
-    def _services(self) -> list[Service]:
+    def _build_services(self) -> list[Service]:
         node = self.node
         controllers: Mapping[str, Decide] = {
-            "QUEUE_POPULATOR": lambda state, now: self.deciders.populator.decide(state, now, node.unfit, node.machines),
-            "TRAINING_COORDINATOR": lambda state, now: self.training.decide(
-                state, now, has_gpu=self.has_usable_gpu, silent=node.silent
+            "QUEUE_POPULATOR": lambda state, now: self.deciders.populator.decide(
+                state, now, node.unfit_nodes, node.machines
             ),
-            "RUN_HELPER": lambda state, now: decide_helpers(node.settings, state, now, node.silent),
+            "TRAINING_COORDINATOR": lambda state, now: self.training.decide(
+                state, now, has_gpu=self.has_usable_gpu, silent=node.silent_nodes
+            ),
+            "RUN_HELPER": lambda state, now: decide_helpers(node.settings, state, now, node.silent_nodes),
             "RIVAL_TRAINING": lambda state, now: decide_rivals(node.settings, self.deciders.training, state, now),
-            "FEEDBACK_LOOP": self._decide_with(lambda deciders: deciders.feedback.decide),
-            "SHADOW_TOURNAMENT": self._decide_with(lambda deciders: deciders.shadow.decide),
+            "FEEDBACK_LOOP": self._bind_decider(lambda deciders: deciders.feedback.decide),
+            "SHADOW_TOURNAMENT": self._bind_decider(lambda deciders: deciders.shadow.decide),
             "EXPERIMENTS": self._decide_experiments,
-            "DISPATCHER": self._dispatch,
+            "DISPATCHER": self._dispatch_jobs,
             "GAUNTLET_SPLITTER": lambda state, now: self.deciders.splitter.decide(
-                state, now, self._chunks_ahead(state), self.node.unfit
+                state, now, self._remaining_chunks(state), self.node.unfit_nodes
             ),
         }
-        decide_promotions = partial(self.promotions.decide, only_requested=self.duty == REQUESTS)
+        decide_promotions = partial(self.promotions.decide, only_requested=self.duty == REQUESTED_PROMOTIONS)
         promote = partial(self._run_controller, "AUTO_PROMOTION", decide_promotions, in_thread=True)
-        decide_rollbacks = self._decide_with(lambda deciders: deciders.rollbacks.decide)
+        decide_rollbacks = self._bind_decider(lambda deciders: deciders.rollbacks.decide)
         roll_back = partial(self._run_controller, "ROLLBACK", decide_rollbacks, in_thread=True)
         choose_voters = partial(self._run_controller, "VOTER_POLICY", partial(self._choose_voters, VoterPolicy()))
         services = [
-            self._service("JOB_MANAGER", self._run_jobs, critical=True),
-            self._service("MEMBERSHIP", self._ensure_membership, critical=True),
-            *(self._service(name, partial(self._run_controller, name, decide)) for name, decide in controllers.items()),
-            self._service("AUTO_PROMOTION", promote, wake=False),
-            self._service("ROLLBACK", roll_back, wake=False, interval_s=ROLLBACK_S),
-            self._service("VOTER_POLICY", choose_voters, wake=False),
-            self._service("CURRICULUM", self._report_curriculum, wake=False),
-            self._service("JOB_REAPER", self._reap_jobs),
-            self._service("MODEL_DISTRIBUTION", self._install_champions),
-            self._service("DATA_COUNTER", self._count_data, wake=False),
-            self._service("RESOURCE_WATCH", self._watch_resources, wake=False, interval_s=MEASURE_S),
-            self._service("OWN_SELFPLAY", self._run_own_selfplay, wake=False),
+            self._periodic_service("JOB_MANAGER", self._reconcile_jobs, critical=True),
+            self._periodic_service("MEMBERSHIP", self._ensure_membership, critical=True),
+            *(
+                self._periodic_service(name, partial(self._run_controller, name, decide))
+                for name, decide in controllers.items()
+            ),
+            self._periodic_service("AUTO_PROMOTION", promote, wake=False),
+            self._periodic_service("ROLLBACK", roll_back, wake=False, interval_s=ROLLBACK_S),
+            self._periodic_service("VOTER_POLICY", choose_voters, wake=False),
+            self._periodic_service("CURRICULUM", self._report_curriculum, wake=False),
+            self._periodic_service("JOB_REAPER", self._reap_jobs),
+            self._periodic_service("MODEL_DISTRIBUTION", self._install_champions),
+            self._periodic_service("DATA_COUNTER", self._count_new_games, wake=False),
+            self._periodic_service("RESOURCE_WATCH", self._watch_resources, wake=False, interval_s=MEASURE_S),
+            self._periodic_service("OWN_SELFPLAY", self._run_own_selfplay, wake=False),
             Service(name="PROMOTION_DESK", run=self.promotion.run),
             self.evidence.service,
-            *self._distillation(),
+            *self._distillation_services(),
             FirstNets(node.live_settings, self.intake, self.promotion, node, node.leadership).service,
         ]
         return [service for service in services if service.name not in EVERYTHING - self.duty]
 
-    def _distillation(self) -> tuple[Service, ...]:
+    def _distillation_services(self) -> tuple[Service, ...]:
         """What trains small nets; a guest may hold no role for it."""
         if self.node.own_record.is_guest:
             return ()
         role = self.node.role(DISTILLATION_LEADER)
         return (Distillation(self._own_training, role, self.node.clock).service,)
 
-    def _service(
+    def _periodic_service(
         self, name: str, tick: Tick, *, critical: bool = False, wake: bool = True, interval_s: float = PASS_S
     ) -> Service:
         """A service that calls `tick` at fixed intervals and, with `wake`, on every state change."""
-        run = partial(self._every, tick, wake=wake, interval_s=interval_s)
+        run = partial(self._run_periodically, tick, wake=wake, interval_s=interval_s)
         return Service(name=name, run=run, critical=critical, progress_s=10 * PASS_S)
 
-    async def _every(self, action: Tick, beat: Beat, *, wake: bool = True, interval_s: float = PASS_S) -> None:
+    async def _run_periodically(
+        self, action: Tick, beat: Beat, *, wake: bool = True, interval_s: float = PASS_S
+    ) -> None:
         event = asyncio.Event()
         if wake:
             self._wakes.add(event)
         try:
-            await every(
-                interval_s, action, timeout_s=STEP_TIMEOUT_S, wake=event, min_interval_s=PASS_LEAST_S, beat=beat
-            )
+            await every(interval_s, action, timeout_s=STEP_TIMEOUT_S, wake=event, min_interval_s=PASS_MIN_S, beat=beat)
         finally:
             self._wakes.discard(event)
 
@@ -342,42 +347,42 @@ class Pipeline:
         """Whether any node can train on a GPU, as far as this one knows."""
         node = self.node
         quarantined = filter(node.state.is_guest, node.membership.reliability.quarantined)
-        return has_usable_gpu(node.state, node.settings, {*node.unfit, *quarantined}, node.machines)
+        return has_usable_gpu(node.state, node.settings, {*node.unfit_nodes, *quarantined}, node.machines)
 
     def _build_deciders(self, settings: Settings) -> DeciderSet:
         reliance = self.node.membership.reliability
         return DeciderSet(settings, self.evidence.is_refuted, self.files.withdrawn_since, lambda: reliance.quarantined)
 
-    def _decide_with(self, select: Callable[[DeciderSet], Decide]) -> Decide:
+    def _bind_decider(self, select: Callable[[DeciderSet], Decide]) -> Decide:
         def decide(state: ClusterState, now: float) -> Decision:
             return select(self.deciders)(state, now)
 
         return decide
 
     async def _run_controller(self, name: str, decide: Decide, *, in_thread: bool = False) -> None:
-        if not self.node.leads:
+        if not self.node.is_leader:
             self.node.status.waits.pop(name, None)
             return
         state, now = without_lost(self.node.state, self.files.lost), self.node.clock()
         decision = await asyncio.to_thread(decide, state, now) if in_thread else decide(state, now)
-        await self._carry_out(name, self.node.leader_proposer(name), decision)
+        await self._propose_decision(name, self.node.leader_proposer(name), decision)
 
-    async def _carry_out(self, name: str, proposer: Proposer, decision: Decision) -> str:
+    async def _propose_decision(self, name: str, proposer: Proposer, decision: Decision) -> str:
         """Propose the commands of a decision, and return why one was not applied, or "".
 
         Stops when the log cannot be written: the next pass decides again.
         """
         problem = ""
         self.node.status.waits[name] = decision.waits
-        step = TOGETHER_MAX if self.node.leads else 1
+        step = PROPOSALS_MAX if self.node.is_leader else 1
         for first in range(0, len(decision.bodies), step):
             bodies = decision.bodies[first : first + step]
             try:
                 results = await proposer.propose_together(bodies)
             except StorageError as error:
-                self._note_write_problem(str(error))
+                self._record_write_problem(str(error))
                 return str(error)
-            self._note_write_problem("")
+            self._record_write_problem("")
             for payload, result in zip(bodies, results, strict=True):
                 if not result.accepted:
                     logger.info("%s: %s was refused: %s", name, payload.kind, result.reason)
@@ -387,25 +392,29 @@ class Pipeline:
     def _decide_experiments(self, state: ClusterState, now: float) -> Decision:
         if not any(experiment.is_running for experiment in state.experiments.values()):
             return Decision()
-        return decide_experiments(self.node.settings, state, now, self.node.unfit, self.files.withdrawn_since())
+        return decide_experiments(self.node.settings, state, now, self.node.unfit_nodes, self.files.withdrawn_since())
 
-    def _dispatch(self, state: ClusterState, now: float) -> Decision:
-        dispatcher, unfit = self.deciders.dispatcher, self.node.unfit
+    def _dispatch_jobs(self, state: ClusterState, now: float) -> Decision:
+        dispatcher, unfit = self.deciders.dispatcher, self.node.unfit_nodes
         reason = unfit.get(self.node.name)
         waits = tuple(waiting(game, "jobs", reason) for game in self.node.settings.active_games if reason)
-        return dispatcher.decide(self._dispatched_here(state), now, unfit, self.node.machines) + Decision(waits=waits)
+        return dispatcher.decide(self._filter_dispatchable(state), now, unfit, self.node.machines) + Decision(
+            waits=waits
+        )
 
-    def _dispatched_here(self, state: ClusterState) -> ClusterState:
+    def _filter_dispatchable(self, state: ClusterState) -> ClusterState:
         """The state without the queued jobs that this node does not dispatch."""
-        resting = {kind for kind, service in QUEUED_BY.items() if service not in self.duty}
-        resting |= {"gauntlet"} if self.duty <= EXPERIMENTS else set()
+        disabled = {kind for kind, service in QUEUED_BY.items() if service not in self.duty}
+        disabled |= {"gauntlet"} if self.duty <= EXPERIMENTS else set()
         active = {
             name: job for name, job in state.jobs.active.items()
-            if job.status is not JobStatus.QUEUED or job.kind not in resting
+            if job.status is not JobStatus.QUEUED or job.kind not in disabled
         }  # fmt: skip
-        return state.model_copy(update={"jobs": state.jobs.model_copy(update={"active": active})}) if resting else state
+        return (
+            state.model_copy(update={"jobs": state.jobs.model_copy(update={"active": active})}) if disabled else state
+        )
 
-    def _chunks_ahead(self, state: ClusterState) -> Mapping[str, Ahead]:
+    def _remaining_chunks(self, state: ClusterState) -> Mapping[str, Ahead]:
         """The chunks that each running gauntlet has yet to play, by job, as its node last reported them."""
         own = {name: ahead_of(it.progress) for name, it in self.node.jobs.running.items() if it.job.kind == "gauntlet"}
         return {**self.node.membership.ahead(state), **own}
@@ -413,14 +422,14 @@ class Pipeline:
     def _choose_voters(self, policy: VoterPolicy, state: ClusterState, now: float) -> Decision:
         absent_s = self.node.membership.absent_s(state, time.monotonic())
         self.node.status.silent_s = {node: for_s for node, for_s in absent_s.items() if for_s}
-        self.node.status.voters_wait = waits_for(state, absent_s)
+        self.node.status.voter_change_wait = waits_for(state, absent_s)
         decision = policy.decide(state, now, absent_s)
         self.node.status.better_leader = better_leader(state, policy.stable)
         return decision
 
     # ---- the other services ----
 
-    async def _run_jobs(self) -> None:
+    async def _reconcile_jobs(self) -> None:
         if self.node.jobs.running or self.own_selfplay.playing:
             self._worked_at = time.monotonic()
         self.node.jobs.pause = self.node.machine.pause.reason
@@ -430,35 +439,35 @@ class Pipeline:
     async def _reap_jobs(self) -> None:
         self.node.membership.update(self.node.state, time.monotonic())
         decision = self.node.membership.expired(self.node.state, time.monotonic(), self.files.accused)
-        if self.node.leads:
-            self.node.membership.reliability.note_lost(self.node.state, self.lost, self.node.silent)
-        await self._carry_out("JOB_REAPER", self.node.leader_proposer("JOB_REAPER"), decision)
+        if self.node.is_leader:
+            self.node.membership.reliability.note_lost(self.node.state, self.lost, self.node.silent_nodes)
+        await self._propose_decision("JOB_REAPER", self.node.leader_proposer("JOB_REAPER"), decision)
         if self._is_due("job folders", CLEAN_S):
             await asyncio.to_thread(self.node.jobs.cleanup_completed_jobs, self.node.state)
 
-    async def _count_data(self) -> None:
+    async def _count_new_games(self) -> None:
         if self._is_due("unfinished files", CLEAN_S):
             count = await asyncio.to_thread(self.files.counter.discard_leftovers, self.node.clock())
             if count:
                 logger.info("removed %d unfinished files left by killed processes", count)
-        rests = time.monotonic() - self._worked_at >= REST_S
-        if not (self.files.counter.is_due and self._is_due("data", REST_S - PASS_S / 2 if rests else 0.0)):
+        is_idle = time.monotonic() - self._worked_at >= IDLE_S
+        if not (self.files.counter.is_due and self._is_due("data", IDLE_S - PASS_S / 2 if is_idle else 0.0)):
             return
         with self._counting.attempt():
             decision = await asyncio.to_thread(self.files.counter.decide, self.node.state)
-            refusal = await self._carry_out("DATA_COUNTER", self.node.proposer("DATA_COUNTER"), decision)
+            refusal = await self._propose_decision("DATA_COUNTER", self.node.proposer("DATA_COUNTER"), decision)
             if error := self.files.counter.error or refusal:
                 self._counting.record_failure(error)
 
-    def _is_counting(self) -> bool:
+    def _is_counting_games(self) -> bool:
         return "DATA_COUNTER" in self.duty and self.files.counter.counts_own_games(self.node.state)
 
     def _monitor_learning(self) -> None:
         node, state = self.node, self.node.state
-        if self.duty != EVERYTHING or not (node.leads or node.name in state.voters):
+        if self.duty != EVERYTHING or not (node.is_leader or node.name in state.voters):
             self._learning.update(None)
         elif self._is_due("learning duties", MONITOR_S):
-            unfit = node.unfit
+            unfit = node.unfit_nodes
             has_cores = any(member.cores and name not in unfit for name, member in state.members.items())
             snapshot = LearningSnapshot(
                 without_lost(state, self.files.lost),
@@ -466,7 +475,7 @@ class Pipeline:
                 node.clock(),
                 node.membership.job_progress(state),
                 can_run_jobs=has_cores and not node.is_cut_off(),
-                promotion_waits=node.status.waits.get("AUTO_PROMOTION", ()) if node.leads else None,
+                promotion_waits=node.status.waits.get("AUTO_PROMOTION", ()) if node.is_leader else None,
                 dispatch_waits=node.status.waits.get("DISPATCHER", ()),
             )
             self._learning.update(snapshot)
@@ -474,12 +483,12 @@ class Pipeline:
     async def _watch_resources(self) -> None:
         node, machine = self.node, self.node.machine
         before = machine.resources
-        machine.resources = await asyncio.to_thread(self._measure)
+        machine.resources = await asyncio.to_thread(self._measure_resources)
         if machine.unfit and (before is None or not before.unfit):
             logger.error("not starting any jobs: %s", machine.unfit)
             node.events.publish_low_resources(machine.resources, str(node.folder.root))
 
-    def _measure(self) -> Resources:
+    def _measure_resources(self) -> Resources:
         return self._resources.measure(gpu_use_of(self.node.jobs, self.node.live_settings.for_own_jobs))
 
     async def _run_own_selfplay(self) -> None:
@@ -496,7 +505,7 @@ class Pipeline:
     async def _install_champions(self) -> None:
         state, now = self.node.state, self.node.clock()
         champions = [(it.game, it.reign, it.blocked, it.rollbacks) for it in state.learners.values()]
-        if champions == self._settled and not self._is_due("champions", REST_S - PASS_S / 2):
+        if champions == self._installed_champions and not self._is_due("champions", IDLE_S - PASS_S / 2):
             return
         found = await asyncio.to_thread(self.node.installer.install, state, now)
         if self._is_due("canonical files", CHECK_S):
@@ -504,7 +513,7 @@ class Pipeline:
         for condition in (*found, *self._damaged):
             self._report_file_condition(condition)
         self.node.status.champion_files = (*(it for it in found if it.reason != "Installed"), *self._damaged)
-        self._settled = None if self.node.status.champion_files else champions
+        self._installed_champions = None if self.node.status.champion_files else champions
 
     def _report_file_condition(self, condition: Condition) -> None:
         """Log a new condition, and emit an event for a damaged file; one that differs only in its text is not new."""

@@ -7,7 +7,7 @@ from config.schema import Settings
 from managers.cluster.silence import NoGossip
 from managers.files.shard_table import ShardTable
 from managers.jobs.data_counter import DataCounter
-from managers.local_node import LocalNode, NodeRun
+from managers.local_node import LocalNode, NodeSession
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.condition import ConditionRegistry
@@ -21,7 +21,7 @@ from p2p.api.node_facade import NodeFacade
 
 
 class NoSharedFiles:
-    """The SharedFiles of a node that has all files, and knows of no other node's."""
+    """The FileExchange of a node that has all files, and knows of no other node's."""
 
     def __init__(self, node: LocalNode) -> None:
         self.inputs, self.counter = NO_INPUTS, DataCounter(node.name, node.folder, ShardTable(node.folder))
@@ -59,7 +59,7 @@ class StandIn:
 def lone_pipeline(
     settings: Settings,
     folder: NodeFolder,
-    run: NodeRun,
+    run: NodeSession,
     consensus: LedConsensus[ClusterState, Result],
     launcher: Launcher,
     duty: frozenset[str] = EVERYTHING,

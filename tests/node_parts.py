@@ -7,9 +7,9 @@ from config.schema import Settings
 from managers.cluster.own_record import OwnRecord
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
-from managers.local_node import NodeRun
+from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
-from managers.pipeline import REQUESTS
+from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
@@ -34,7 +34,7 @@ async def resting_node(settings: Settings) -> AsyncIterator[Node]:
         yield Node(
             link,
             LiveSettings(link.basics.settings, link.consensus),
-            NodeRun(OwnRecord(session=1), wall, router),
+            NodeSession(OwnRecord(session=1), wall, router),
             launcher,
-            REQUESTS,
+            REQUESTED_PROMOTIONS,
         )

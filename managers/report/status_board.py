@@ -113,7 +113,7 @@ class StatusBoard:
             outputs=self._meter.outputs(now),
             reports={**heard.reports, node: self._node.report},
             health={**heard.health, **degraded, node: own_health.summary},
-            probed=self._node.status.probed,
+            probed=self._node.status.probe_results,
         )
 
     def health(self) -> Health:
@@ -139,7 +139,7 @@ class StatusBoard:
     def _sample_conditions(self) -> Iterator[Condition]:
         node = self._node
         yield from self._pipeline.conditions
-        yield from node.status.dangers if self.uptime_s >= SETTLED_S else ()
+        yield from node.status.state_risks if self.uptime_s >= SETTLED_S else ()
         yield from node.status.settings_conflicts
         yield from node.membership.schemas.conditions(self.state, self._monotonic())
         for condition in node.machine.conditions:
@@ -171,7 +171,7 @@ class StatusBoard:
     @property
     def unasked_s(self) -> float:
         """How old the status may get without a request: its cost grows with the cluster. The leader's stays fresh."""
-        is_spared = is_large(self.state) and not self._node.leads
+        is_spared = is_large(self.state) and not self._node.is_leader
         return min(UNASKED_MAX_S, NODE_S * len(self.state.members)) if is_spared else 0.0
 
     async def freshen(self) -> None:
@@ -198,7 +198,7 @@ class StatusBoard:
         self._forwarded = select_conditions(self._node.member_conditions, CONDITIONS_MAX)
         active = self._node.conditions.refresh()
         services = tuple(self._node.services.values())
-        silent, known_nodes = self._node.silent, self._known_nodes(self._health(services))
+        silent, known_nodes = self._node.silent_nodes, self._known_nodes(self._health(services))
         self._ailing = ailing_nodes(silent, known_nodes.unfit)
         schemas, at = self._node.membership.schemas, self._monotonic()
         lease_start = at - self._node.settings.jobs.lease_seconds
@@ -214,7 +214,7 @@ class StatusBoard:
             health=self._health(services),
             clock_apart_s=self._node.clock.machine_ahead_s if isinstance(self._node.clock, SteadyClock) else 0.0,
             services=services,
-            waits=self._node.waits,
+            waits=self._node.wait_conditions,
             conditions=(*self._component_conditions(), *self._forwarded),
             condition_since={condition.key: condition.since for condition in active},
             resumed_at=self._resume_times.update(self.state, self._node.settings.active_games, now),
@@ -232,7 +232,7 @@ class StatusBoard:
             voters=self._network.voters.voting,
             missing_voters=self._network.voters.missing,
             addresses=self.addresses,
-            can_finalize=self._node.leads and schemas.can_finalize(self.state, self._node.name, lease_start),
+            can_finalize=self._node.is_leader and schemas.can_finalize(self.state, self._node.name, lease_start),
             notes=self._notes,
             missing=pipeline.files.counter.shards.missing,
             gpu_efficiency=self._measure_efficiency(known_nodes, silent),
@@ -241,7 +241,7 @@ class StatusBoard:
 
     def _measure_efficiency(self, known_nodes: Seen, silent: Mapping[str, str]) -> GpuEfficiency | None:
         """Only the leader has the heartbeats for this; a node that leads again starts afresh."""
-        if self._node.leads:
+        if self._node.is_leader:
             withdrawn = self._pipeline.files.withdrawn_since()
             self._efficiency.record(self._monotonic(), self.state, known_nodes.reports, silent, withdrawn)
         else:

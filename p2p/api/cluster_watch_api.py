@@ -73,7 +73,7 @@ def cluster_watch_handlers(
                 code="behind",
             )
         command = _decode_request(content, consensus.state)
-        node.local.observe_time(command.at)
+        node.local.observe_peer_time(command.at)
         sender = request[SENDER]
         refusal = refusal_of(
             command, sender, consensus.state, clock=node.clock(), wall=wall(), may_count=may_count(sender)

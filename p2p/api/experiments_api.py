@@ -65,7 +65,7 @@ class ExperimentsApi:
         require_schema(node.state.schema_version, Experiment.SINCE, "an experiment")
         async with self._start_lock:
             try:
-                plan = await asyncio.to_thread(plan_experiment, body, node.state, node.settings, node.local.unfit)
+                plan = await asyncio.to_thread(plan_experiment, body, node.state, node.settings, node.local.unfit_nodes)
             except (RulesError, ConfigError) as error:
                 raise RequestError(str(error)) from None
             # The first report is slow. If the client gives up meanwhile, nothing has started.

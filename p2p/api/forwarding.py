@@ -99,7 +99,7 @@ class Forwarder:
         """A handler that runs here if this node leads, and otherwise forwards the request to the leader."""
 
         async def handle(request: web.Request) -> web.StreamResponse:
-            if not self._local.leads:
+            if not self._local.is_leader:
                 return await self._forward(request, translation)
             if request.method not in SAFE_METHODS:
                 await self._require_admin_token(request)

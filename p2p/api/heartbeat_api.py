@@ -22,7 +22,7 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
         report, node = await body_of(request, NodeReport), request[SENDER]
         if excess := excess_of(report):
             raise RequestError(f"the heartbeat of {node} is implausible: {excess}", code=OUT_OF_BOUNDS)
-        if not leader.local.leads:
+        if not leader.local.is_leader:
             raise RequestError("this node is not the leader", 409, code="not_leader")
         state, at = leader.state, clocks.monotonic()
         member, known = state.members.get(node), is_session(state, node, report.session)

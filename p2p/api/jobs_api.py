@@ -109,7 +109,7 @@ def require_job_node(source: NodeFacade, job: Job) -> str:
 def _detail(source: NodeFacade, job: Job) -> Callable[[], JobResponse]:
     """A function for a thread that makes the answer from what is known now."""
     local, doubted = source.local, source.local.membership.reliability.quarantined
-    around = Surroundings(source.state, source.clock(), local.unfit, local.machines, source.settings, doubted)
+    around = Surroundings(source.state, source.clock(), local.unfit_nodes, local.machines, source.settings, doubted)
     work, entries = source.work.get(job.id), source.journal.latest(KEPT_MAX)
     return lambda: JobResponse(**dict(job_detail(job, work, around, entries)))
 

@@ -82,7 +82,7 @@ class LogsApi:
         """The lines of a job from a byte offset, from its node or else a saved tail; RequestError without either."""
         job = known_job(self._source, request)
         # A call to a machine that has vanished takes seconds to fail
-        is_silent = self._find_node(job) in self._source.local.silent
+        is_silent = self._find_node(job) in self._source.local.silent_nodes
         page = await self._read_saved_page(request, job, first) if is_silent else None
         try:
             page = page or await self._read_live_page(request, job, first)
@@ -164,7 +164,7 @@ class LogsApi:
             except RequestError:
                 unavailable.append(holder)
 
-        holders = rank_holders(self._source.state, self._source.local.silent)[:HOLDERS_QUERIED]
+        holders = rank_holders(self._source.state, self._source.local.silent_nodes)[:HOLDERS_QUERIED]
         await asyncio.gather(*(query(holder) for holder in holders if self._elsewhere.should_query(request, holder)))
         tails.sort(key=lambda tail: (tail.fence, tail.failure is not None, tail.end))
         by_attempt = {tail.fence: tail for tail in tails}

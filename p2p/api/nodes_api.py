@@ -75,8 +75,8 @@ class NodeTable:
 
     def _maker(self, state: ClusterState) -> Callable[[], tuple[NodeRow, ...]]:
         source = self._source
-        own, silent = source.settings.node.node_id, source.local.silent
-        place = SlowdownInputs(state, source.board.known_nodes(), source.clock(), source.local.waits)
+        own, silent = source.settings.node.node_id, source.local.silent_nodes
+        place = SlowdownInputs(state, source.board.known_nodes(), source.clock(), source.local.wait_conditions)
         return lambda: explained(node_rows(state, own, silent, PRESENT, place.seen), place)
 
 

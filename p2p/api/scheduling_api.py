@@ -82,12 +82,14 @@ def _rank_nodes(node: NodeFacade, command: Enqueue) -> tuple[Ranked, ...]:
     pinned = Counter(
         other.pinned_node for other in node.state.jobs.active.values() if other.pinned_node and other.kind == "selfplay"
     )
-    return NodeSelector(node.state, node.local.unfit, trust).rank_nodes(job, pinned)
+    return NodeSelector(node.state, node.local.unfit_nodes, trust).rank_nodes(job, pinned)
 
 
 def _describe_schedule(node: NodeFacade, command: Enqueue) -> SchedulingResponse:
     scheduler, machines, rows = SelfplayScheduler(node.settings), node.local.machines, []
-    configs = scheduler.pick_configs(node.state, node.clock(), node.local.unfit) if node.settings.active_games else {}
+    configs = (
+        scheduler.pick_configs(node.state, node.clock(), node.local.unfit_nodes) if node.settings.active_games else {}
+    )
     for ranked in _rank_nodes(node, command):
         member = node.state.members[ranked.node]
         usable = {"gpus": gpus_of(member, machines.get(member.node)), "cores": member.cores if ranked.parts else 0}

@@ -52,7 +52,7 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
             return raw_json_response(source.board.content)
         async with asyncio.timeout(THREAD_S):
             return raw_json_response(
-                await asyncio.to_thread(with_all_peers, source.board.status, source.state, source.local.silent)
+                await asyncio.to_thread(with_all_peers, source.board.status, source.state, source.local.silent_nodes)
             )
 
     async def scrape(_request: web.Request) -> web.Response:

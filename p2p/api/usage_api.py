@@ -63,7 +63,7 @@ class UsageApi:
 
     async def _record(self) -> None:
         local = self._local
-        self._history.record(local.clock(), self._measure() if local.leads else {}, local.state.members)
+        self._history.record(local.clock(), self._measure() if local.is_leader else {}, local.state.members)
 
     def _measure(self) -> dict[str, bytes]:
         """The samples of this node, and of those whose heartbeat it has received within a lease period."""
@@ -86,7 +86,7 @@ class UsageApi:
 
     async def _query_cluster(self, leader: str | None) -> str | bytes:
         samples, note = self._measure(), ""
-        if not self._local.leads:
+        if not self._local.is_leader:
             note = "The use of other machines is unknown, because no leader is responding."
         if leader is not None:
             with suppress(RequestError):
@@ -111,7 +111,7 @@ class UsageApi:
             return await made(
                 lambda: NodeUsageResponse(**dict(downsample(pack_stored(stored, totals) if totals else ())))
             )
-        if self._elsewhere.should_query(request, node) and node not in local.silent:
+        if self._elsewhere.should_query(request, node) and node not in local.silent_nodes:
             with suppress(RequestError):
                 return json_response(await self._elsewhere.read(node, path, NodeUsageResponse))
         if (leader := self._find_remote_leader(request)) is not None:

@@ -99,7 +99,7 @@ class Exchange(NodeFiles):
         receipts = self.fetcher.receipts
         return {sha256: receipts[sha256] for sha256 in self.node.installer.installed.values() if sha256 in receipts}
 
-    # ---- for the pipeline: SharedFiles ----
+    # ---- for the pipeline: FileExchange ----
 
     @property
     def accused(self) -> Mapping[str, str]:
@@ -112,7 +112,7 @@ class Exchange(NodeFiles):
         return self.peers.champions
 
     @property
-    def all_awaited(self) -> Mapping[str, Mapping[str, AwaitedNet]]:
+    def awaited_nets(self) -> Mapping[str, Mapping[str, AwaitedNet]]:
         """Champions that are not installed yet, by node and digest."""
         return {**self.peers.awaited, self.node.name: self.awaited()}
 

@@ -109,7 +109,7 @@ class LogShipper:
         jobs = self._take_due_jobs(now)
         if not failures and not jobs:
             return
-        holders = rank_holders(self._local.state, self._local.silent)[:COPIES]
+        holders = rank_holders(self._local.state, self._local.silent_nodes)[:COPIES]
         others = [holder for holder in holders if holder != self._local.name]
         await asyncio.gather(
             *(self._ship_failure(failure, holders) for failure in failures),

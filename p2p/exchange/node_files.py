@@ -67,7 +67,7 @@ class NodeFiles:
     def alive(self) -> LivingNodes:
         """Return this node and all members that are alive."""
         node = self.node
-        members, silent = node.state.members, node.silent
+        members, silent = node.state.members, node.silent_nodes
         others = (it.node for it in members.values() if it.node not in silent)
         nodes = frozenset(others) | {node.name}
         # Nodes that tell everybody of their files by gossip are of an older version, and copy as in a small cluster.

@@ -56,10 +56,10 @@ class AdminToken:
 
     async def check(self) -> None:
         """Write what has changed."""
-        if not self._voters.is_voter or (self._node.state.admin_token is None and not self._node.leads):
+        if not self._voters.is_voter or (self._node.state.admin_token is None and not self._node.is_leader):
             return
         digest = await self._tokens.own_digest()
-        for payload in changes(self._node.state, self._node.name, digest, leads=self._node.leads):
+        for payload in changes(self._node.state, self._node.name, digest, leads=self._node.is_leader):
             try:
                 result = await self._node.proposer("ADMIN_TOKEN").propose_once(payload)
             except StorageError:

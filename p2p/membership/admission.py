@@ -178,7 +178,7 @@ class Admission:
         state = self._node.state
         if (refusal := refuse_outdated(node, schema, state.schema_version)) is not None:
             self._node.membership.schemas.record(state, node, schema, self._monotonic())
-            raise AdmissionRefused(refusal if self._node.leads else Refusal("refused", 409, refusal.message))
+            raise AdmissionRefused(refusal if self._node.is_leader else Refusal("refused", 409, refusal.message))
 
     def _late(self, request: JoinRequest) -> Refusal | None:
         now, at = self._wall(), float(request.timestamp)

@@ -92,7 +92,7 @@ class MemberAdmin:
         member = self._member(node)
         if member.draining:
             await self._do(Drain(node=node, draining=False))
-        if (reason := self._local.silent.get(node)) is not None:
+        if (reason := self._local.silent_nodes.get(node)) is not None:
             text = f"{node} is {reason}; it will get jobs again when it is back, unless it is paused"
             return MemberResponse(node=node, done=True, text=text)
         return await self._send_pause_request(node, SetPausedRequest(paused=False))
@@ -147,7 +147,7 @@ class MemberAdmin:
         others = self._others(node)
         if len(others) == len(self._local.state.acting_voters):
             return
-        silent = self._local.silent
+        silent = self._local.silent_nodes
         heard = [it for it in others if it not in silent]
         if not others:
             raise RequestError(
@@ -170,7 +170,7 @@ class MemberAdmin:
 
     def _substitutes(self, state: ClusterState) -> list[str]:
         """Nodes that VoterPolicy can make voters."""
-        silent = self._local.silent
+        silent = self._local.silent_nodes
         return [
             it.node for it in state.members.values()
             if is_able(it) and it.node not in state.voters and it.node not in silent
@@ -190,13 +190,13 @@ class MemberAdmin:
 
     def _meanwhile(self, node: str) -> str:
         """Which nodes must stay on while a drained voter that keeps its vote is off."""
-        voters, silent = self._local.state.voters, self._local.silent
+        voters, silent = self._local.state.voters, self._local.silent_nodes
         heard = [it for it in self._others(node) if it not in silent]
         is_needed = node in voters and len(heard) == len(voters) // 2 + 1
         return f"; it keeps its vote, so {' and '.join(heard)} must stay online in the meantime" if is_needed else ""
 
     async def _files(self, node: str) -> list[str]:
-        if (reason := self._local.silent.get(node)) is not None:
+        if (reason := self._local.silent_nodes.get(node)) is not None:
             return [f"{node} is {reason}: cannot copy the files that exist only on that node"]
         files = await self._exchange.handover.only_at(node)
         if files is None:

@@ -53,7 +53,7 @@ class ClusterUpgrade:
         """The status of all members; queries those that have not called this node within a lease."""
         since = time.monotonic() - self._local.settings.jobs.lease_seconds
         unknown = {node for node, schema in self._known_support(since).items() if schema is None}
-        await self._probe_all(unknown - self._local.silent.keys())
+        await self._probe_all(unknown - self._local.silent_nodes.keys())
         return build_upgrade_status(self._local.state.schema_version, self._known_support(since))
 
     async def require_ready(self, *, ignore_offline: bool) -> UpgradeStatus:

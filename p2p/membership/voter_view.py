@@ -116,8 +116,8 @@ class VoterView:
             term=term,
             serves=serves,
             trouble=one_line(seat.write_problem),
-            waits_for=self._waits_for() if node.leads else "",
-            silent_s=dict(node.status.silent_s) if node.leads else {},
+            waits_for=self._waits_for() if node.is_leader else "",
+            silent_s=dict(node.status.silent_s) if node.is_leader else {},
             contacts=contacts_in(state),
         )
 
@@ -129,7 +129,7 @@ class VoterView:
 
     def _waits_for(self) -> str:
         """What the choice of voters waits for, and which members cannot vote because no other node can dial them."""
-        waits, members = self._node.status.voters_wait, self._seat.state.members.values()
+        waits, members = self._node.status.voter_change_wait, self._seat.state.members.values()
         unreachable = ", ".join(it.node for it in members if not it.addresses)
         if not (waits and unreachable and len(members) > 1):
             return waits

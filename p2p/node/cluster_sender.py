@@ -48,7 +48,7 @@ class ClusterSender(Sender):
 
     def is_first(self) -> bool:
         """Whether this node leads."""
-        return self._node.leads
+        return self._node.is_leader
 
     def delay_s(self, condition: Condition, /) -> float | None:
         """Restarts get time to finish."""

@@ -109,7 +109,7 @@ class IncidentMonitor:
         self._record_leader()
         has_quorum = not self._voters.cluster_write_problem
         members, unreachable = local.state.members, self._reachability.unreachable
-        observer = Observer(local.name, local.leads, has_quorum, members, unreachable, local.duties.statuses)
+        observer = Observer(local.name, local.is_leader, has_quorum, members, unreachable, local.duties.statuses)
         changes = self._tracker.update(now, self._collect(), observer)
         for change in changes:
             self._record(change)
@@ -126,10 +126,10 @@ class IncidentMonitor:
         return [*self._outages, *(condition for condition in problems if condition.type not in OUTAGE_TYPES)]
 
     def _observe(self) -> Connectivity:
-        local, contact, unfit = self._local, self._reachability, self._local.unfit
+        local, contact, unfit = self._local, self._reachability, self._local.unfit_nodes
         disconnected = self._voters.missing if self._gossip.peers() else local.state.members
         lease_s = local.settings.jobs.lease_seconds
-        contact.update(local.state, time.monotonic(), lease_s, is_leader=local.leads, disconnected=disconnected)
+        contact.update(local.state, time.monotonic(), lease_s, is_leader=local.is_leader, disconnected=disconnected)
         self._paused &= contact.unreachable  # a silent node no longer says that it is paused
         self._paused |= {node for node, reason in unfit.items() if resolve_reason("", reason) in INTENDED}
         return Connectivity(

@@ -30,7 +30,7 @@ async def local_services(node: LocalNode, link: ClusterLink, board: StatusBoard)
     )
 
     async def probe_silent() -> None:
-        node.status.probed = await checks.probe_silent(node.silent if node.leads else {})
+        node.status.probe_results = await checks.probe_silent(node.silent_nodes if node.is_leader else {})
 
     async def probe(beat: Beat) -> None:
         await every(PROBE_S, probe_silent, timeout_s=PROBE_TIMEOUT_S, beat=beat)

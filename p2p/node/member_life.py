@@ -195,7 +195,7 @@ class MemberLifecycle:
     # ---- as the leader ----
 
     async def _forget(self, silent_s: Mapping[str, float]) -> None:
-        if not self._local.leads:
+        if not self._local.is_leader:
             return
         with suppress(StorageError):  # the next count decides again
             policy = MemberPolicy(self._local.settings)

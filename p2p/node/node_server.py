@@ -155,7 +155,7 @@ class NodeServer:
                     self._display.show_message(
                         f"halted by {halt.by}: {halt.reason}; resume with `ringrift loop --resume`"
                     )
-                async with self._local.supervise(services):
+                async with self._local.create_supervisor(services):
                     attach(node.pipeline)
                     yield
         finally:

@@ -21,7 +21,7 @@ from config.schema import Settings
 from managers.deciders.trust import is_vouched
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LauncherSettings, LocalLauncher, job_command
-from managers.local_node import LocalNode, NodeRun
+from managers.local_node import LocalNode, NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.promotion.net_intake import NetIntake
@@ -171,7 +171,7 @@ async def working(link: ClusterLink, duty: frozenset[str], paths: PathWatch | No
             new_id = link.cluster_id or secrets.token_hex(ID_BYTES)
             await adopt(consensus, basics.store, founder, folder, new_id, settings.node.initial_schema or SCHEMA_NEWEST)
         await basics.store.save_state({NAME_FACT: name})
-        node = Node(link, live, NodeRun(own, clock, router), launcher, duty, paths)
+        node = Node(link, live, NodeSession(own, clock, router), launcher, duty, paths)
         node.local.machine.pause.load(await basics.store.load_state())
         async with node.pipeline:
             yield node
@@ -184,7 +184,7 @@ class Node:
         self,
         link: ClusterLink,
         live: LiveSettings,
-        run: NodeRun,
+        run: NodeSession,
         launcher: Launcher,
         duty: frozenset[str],
         paths: PathWatch | None = None,
@@ -254,8 +254,8 @@ class Node:
             local.conditions.add_source(partial(backup.list_conditions, local.name))
         pipeline.start_hooks.append(self.settings_sync.reconcile)
         link.on_moved(pipeline.wake_controllers)  # the winner of an election claims leadership
-        consensus.on_applied(lambda _before, after, _result: local.observe_time(after.now))
-        consensus.on_snapshot(lambda _version, _before, after: local.observe_time(after.now))
+        consensus.on_applied(lambda _before, after, _result: local.observe_peer_time(after.now))
+        consensus.on_snapshot(lambda _version, _before, after: local.observe_peer_time(after.now))
         consensus.on_applied(lambda before, after, _result: exchange.models.on_state_change(before, after))
         exchange.models.wake_installer = pipeline.wake_controllers
         self._report.wakes(self._heartbeat.wake)
@@ -294,7 +294,7 @@ class Node:
             local = self.local
             self.voters.update()
             self._voter_checks.update_may_lead()
-            local.status.dangers = tuple(state_dangers(local.state, local.name, self.voters.copies, self._peers))
+            local.status.state_risks = tuple(state_dangers(local.state, local.name, self.voters.copies, self._peers))
             await self._voter_sync.reconcile()
 
         await every(VOTING_S, poll, timeout_s=VOTING_TIMEOUT_S, beat=beat)

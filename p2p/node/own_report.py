@@ -49,7 +49,7 @@ class OwnReport:
             return Health.FAILING, "services"
         if self._node.machine.pause.reason:
             return Health.DEGRADED, "paused"
-        if self._node.name in self._node.unfit:
+        if self._node.name in self._node.unfit_nodes:
             return Health.DEGRADED, "no room for jobs"
         return (Health.DEGRADED, "services") if found.degraded else (Health.OK, "")
 

@@ -20,7 +20,7 @@ from managers.events.outcomes import outcomes_of
 from managers.jobs.job_outcome import outcome_of
 from managers.jobs.job_spec import spec_of
 from managers.local_node import LocalNode
-from managers.pipeline import EVALUATION, REQUESTS, Pipeline
+from managers.pipeline import EVALUATION, REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import GatePlan, PromotionResult, dry_run_result, gate_plan
@@ -64,7 +64,7 @@ async def promote(
         request = await asyncio.to_thread(_registered, settings, request)
     with suppress(NotRunning):
         return await promotion_client(http, settings.node.data_dir).promote(request, show_message)
-    async with _own_node(settings, REQUESTS) as pipeline:
+    async with _own_node(settings, REQUESTED_PROMOTIONS) as pipeline:
         pipeline.node.report_listeners.append(lambda _job, report: _show_report(show_message, report))
         return await pipeline.promotion.promote(request)
 
@@ -106,7 +106,7 @@ async def rollback(settings: Settings, request: RollbackSection, http: NodeHttp 
     """Make an earlier version champion again and block the present champion."""
     with suppress(NotRunning):
         return await promotion_client(http, settings.node.data_dir).roll_back(request)
-    async with _own_node(settings, REQUESTS) as node:
+    async with _own_node(settings, REQUESTED_PROMOTIONS) as node:
         return await node.rollback.rollback_model(request.game, request.to_version, request.reason, request.to_sha256)
 
 
@@ -248,7 +248,7 @@ def _applied(show_message: ShowMessage, _before: ClusterState, after: ClusterSta
 
 def _status_line(node: LocalNode) -> str:
     jobs = [job.id for job in node.consensus.state.jobs.active.values() if job.kind in {"gauntlet", "canary"}]
-    waits = [f"{wait.game}: {wait.subject}: {wait.message}" for wait in node.waits]
+    waits = [f"{wait.game}: {wait.subject}: {wait.message}" for wait in node.wait_conditions]
     return "; ".join([f"jobs: {', '.join(jobs) or 'none'}", *waits])
 
 

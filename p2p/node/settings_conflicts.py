@@ -101,7 +101,7 @@ class SettingsConflicts:
 
     def _nodes_to_fetch(self) -> list[str]:
         local, state = self._local, self._local.state
-        if local.leads:
+        if local.is_leader:
             return [node for node in state.members if node != local.name and not state.is_guest(node)]
         leader = state.roles.get(LEADER)
         if state.settings is not None or leader is None or state.is_guest(local.name):
@@ -126,7 +126,7 @@ class SettingsConflicts:
         if is_seeded:
             ignored = self._sync.ignored or {}
             compared = {local.name: NodeValues(ignored, ignored), **others}
-        elif local.leads or not others:
+        elif local.is_leader or not others:
             compared = others
         else:
             compared = {local.name: NodeValues(self._sync.explicit, in_force)}

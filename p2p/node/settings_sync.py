@@ -126,7 +126,7 @@ class SettingsSync:
             return False  # a state without this session may be an outdated copy
         if state.schema_version < ClusterSettings.SINCE:
             return not self._is_recorded
-        return state.settings is not None or local.leads
+        return state.settings is not None or local.is_leader
 
     async def _write(self) -> bool:
         """Propose what this start changes, and record the start; False if another change came first."""
@@ -163,7 +163,7 @@ class SettingsSync:
     def _build_command(self, previous: Values) -> ChangeSettings | None:
         state, name = self._local.state, self._local.name
         if state.settings is None:
-            if state.schema_version < ClusterSettings.SINCE or not self._local.leads:
+            if state.schema_version < ClusterSettings.SINCE or not self._local.is_leader:
                 return None
             return ChangeSettings(expected=0, values=dict(self.explicit), by=name, source=ChangeSource.SEED)
         patch = plan_restart(state, name, previous, self.explicit)

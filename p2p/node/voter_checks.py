@@ -56,7 +56,7 @@ class VoterChecks:
 
         After it has given up the leadership it should not until the next leader accepts its heartbeat.
         """
-        leads, engine = self._local.leads, self._consensus.engine
+        leads, engine = self._local.is_leader, self._consensus.engine
         if leads != (self._leads_since is not None):
             self._leads_since = self._monotonic() if leads else None
             self._others.problems, self._is_outvoted = {}, False
@@ -94,7 +94,7 @@ class VoterChecks:
     async def check(self) -> None:
         """Find out what is wrong with nodes: on the leader with all, else with this one."""
         problem = self._heartbeat.trouble
-        if self._local.leads:
+        if self._local.is_leader:
             self._others.problems = await self._find_voter_problems()
         else:
             found = (

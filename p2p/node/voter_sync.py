@@ -51,7 +51,7 @@ class VoterSync:
             left_out = not chosen and status is not None and self._node not in status.voters
             if left_out or await self._removed(status, state):
                 await self._follow()
-            elif self._local.leads:
+            elif self._local.is_leader:
                 await self._change_group(engine, state)
         elif state.voters and isinstance(engine, LocalConsensus):  # even if it is to leave the group at once
             await self._found()

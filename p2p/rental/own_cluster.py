@@ -42,7 +42,7 @@ class OwnCluster:
         self._orders = orders
         self._apis = apis
         self._package = package
-        self._observe = observe or (lambda: Observations(silent=node.silent))
+        self._observe = observe or (lambda: Observations(silent=node.silent_nodes))
 
     def may_rent(self) -> bool:
         """Whether this node has the role, and will have it while an order is carried out."""

@@ -40,7 +40,7 @@ def _bar_guests(node: LocalNode, guests: frozenset[str]) -> None:
     trust, reliance = Trust.of(node.settings), node.membership.reliability
     if trust.trained_by is trust.judged_by is Origin.INVITED:
         guests = frozenset()
-    for guest in sorted(guests - reliance.not_rented - node.silent.keys()):
+    for guest in sorted(guests - reliance.not_rented - node.silent_nodes.keys()):
         logger.warning(
             "%s counts as rented but is not in the ledger; after `%s` it is an invited guest", guest, FINALIZE_COMMAND
         )

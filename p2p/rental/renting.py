@@ -166,7 +166,7 @@ class Renting:
     def _observe(self) -> Observations:
         node = self._node
         return Observations(
-            node.silent, self._withdrawn, node.reports, self._traffic.readings, node.status.gpu_efficiency
+            node.silent_nodes, self._withdrawn, node.reports, self._traffic.readings, node.status.gpu_efficiency
         )
 
     # ---- who rents ----

@@ -59,7 +59,7 @@ while [ -e "$file" ]; do sleep 0.2; done
 exec "$@"
 """
 SHORT_DELAYS = {
-    "managers.pipeline.MONITOR_S": 0, "managers.pipeline.REST_S": 0, "managers.deciders.decision.PAUSE_S": 0.2,
+    "managers.pipeline.MONITOR_S": 0, "managers.pipeline.IDLE_S": 0, "managers.deciders.decision.PAUSE_S": 0.2,
     "managers.cluster.learning_duties.QUIET_SHARE": 0, "managers.report.status_board.FRESH_S": 0,
     "managers.report.incidents.DEBOUNCE_S": 0.01, "managers.report.incidents.QUIET_START_S": 0,
     "managers.report.incidents.STALE_S": 0, "managers.report.notifications.THROTTLED_S": 0,

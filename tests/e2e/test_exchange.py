@@ -214,7 +214,7 @@ def test_every_node_knows_how_far_a_champion_is_on_the_others_and_why_it_does_no
 
         async def told() -> AwaitedNet | None:
             await first.peers.refresh()
-            return first.all_awaited["n2"].get(blob.sha256)
+            return first.awaited_nets["n2"].get(blob.sha256)
 
         await second.models.fetch_missing()
         found = await told()

@@ -83,7 +83,9 @@ def test_no_part_of_a_node_keeps_old_settings(tmp_path, monkeypatch, planted):
             constructed, previous = weakref.WeakSet(tracer.constructed), weakref.ref(node.settings)
             await change(node, {"games": ("square8_3p",)})
             tracer.outdated = [section for section, _ in tracer.list_fields(settings)]
-            await until(lambda: {wait.game for wait in node.waits if wait.subject == "training"} == {"square8_3p"})
+            await until(
+                lambda: {wait.game for wait in node.wait_conditions if wait.subject == "training"} == {"square8_3p"}
+            )
             gc.collect()
             # The status board reads the settings for its first status, which it replaces every second
             parts = {type(part).__name__ for part in constructed} - {"StatusBoard"}

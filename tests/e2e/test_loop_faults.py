@@ -19,7 +19,7 @@ from config.schema import Settings
 from managers.cluster.own_record import OwnRecord
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import JOB_COMMAND, LauncherSettings, LocalLauncher
-from managers.local_node import NodeRun
+from managers.local_node import NodeSession
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus
 from managers.log.log_files import DiskFile, DiskFiles
@@ -121,7 +121,7 @@ async def node(settings: Settings, world: World, session: int = 1) -> AsyncItera
             EventRouter(settings.node.node_id, str(session), clock) as router,
             launcher,
             lone_pipeline(
-                settings, folder, NodeRun(OwnRecord(session=session), clock, router), consensus, launcher
+                settings, folder, NodeSession(OwnRecord(session=session), clock, router), consensus, launcher
             ) as pipeline,
         ):
             pipeline.node.report_listeners.append(on_report)
@@ -143,7 +143,7 @@ def pid_of(pipeline: Pipeline, job: str) -> int:
 
 def waits(pipeline: Pipeline, what: str) -> str:
     """What is waited for."""
-    return "; ".join(wait.message for wait in pipeline.node.waits if wait.subject == what)
+    return "; ".join(wait.message for wait in pipeline.node.wait_conditions if wait.subject == what)
 
 
 def test_a_hanging_child_is_replaced_while_the_others_go_on(tmp_path: Path):

@@ -152,7 +152,7 @@ class Leader:
         gossip: Any = Unheard()
         membership, clock = self.membership, lambda: self.at
         node: Any = StandIn(self.log, "v", consensus=consensus, clock=clock, leads=True, write=self._admit)
-        node.observe_time = lambda _at: None
+        node.observe_peer_time = lambda _at: None
         node.membership = SimpleNamespace(
             sightings=SimpleNamespace(twins=SimpleNamespace(hear=lambda *_: False)),
             hear_report=membership.hear_report,

@@ -56,7 +56,7 @@ class AuditCoordinator:
 
     def _has_unverified_games(self) -> bool:
         state = self._node.state
-        return self._node.leads and any(
+        return self._node.is_leader and any(
             state.learner(job.game).data.get(job.node, NO_GAMES).newest_at > self._verified_at
             for job in state.jobs.active.values()
             if job.kind == "selfplay" and job.node is not None and self._files.policy.may_count(job.node)
@@ -66,7 +66,7 @@ class AuditCoordinator:
         """Start the audits that are due, as tasks of a group."""
         self._scheduled_at = self._node.clock()
         alive, audited = frozenset[str](), set[str]()
-        if self._node.leads:
+        if self._node.is_leader:
             alive = self._files.alive().nodes
             audited = set(filter(self._files.policy.may_count, alive))
         for audit in self._schedule.start_due(self._node.state, alive, audited, self._node.clock()):

@@ -96,7 +96,7 @@ class AuditPolicySync:
     async def update(self) -> None:
         """Decide the policy as the leader, or else poll the leader when that is due."""
         members = self._node.state.members
-        if self._node.leads and self._node.state.settings is None:
+        if self._node.is_leader and self._node.state.settings is None:
             await self._probe_members()
             self._leader_choice = Origin.OWN if self._outdated else self._trust.trained_by
             return
@@ -125,7 +125,7 @@ class AuditPolicySync:
 
     async def _probe_members(self) -> None:
         """Find out which of the nodes that may train run an earlier release, if a guest is among them."""
-        absent, now = {self._node.name, *self._node.silent}, self._node.clock()
+        absent, now = {self._node.name, *self._node.silent_nodes}, self._node.clock()
         trainers = [it for it in self._node.state.members.values()
                     if it.node not in absent and not self._trust.refusal(it.origin, "training")]  # fmt: skip
         sessions = [(it.node, it.session) for it in trainers] if any(it.is_guest for it in trainers) else []

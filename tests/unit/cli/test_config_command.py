@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from config.loading import load_settings
-from managers.pipeline import REQUESTS
+from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.state.commands import ChangeSettings
 from p2p.cli.node import main
 from p2p.net.node_client import fetch
@@ -150,7 +150,7 @@ def test_a_restart_applies_its_flags_before_any_service_runs_and_a_one_off_comma
             return node.local.settings.seed, node.local.state.settings.values["seed"]
 
     assert asyncio.run(start(2)) == (2, 2)
-    assert asyncio.run(start(3, duty=REQUESTS)) == (3, 2)
+    assert asyncio.run(start(3, duty=REQUESTED_PROMOTIONS)) == (3, 2)
     assert asyncio.run(start(3)) == (3, 3)
 
 

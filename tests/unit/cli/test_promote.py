@@ -16,9 +16,9 @@ from config.sections import PromotionSettings
 from managers.cluster.own_record import OwnRecord
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
-from managers.local_node import NodeRun
+from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
-from managers.pipeline import EVALUATION, EVERYTHING, REQUESTS, Pipeline
+from managers.pipeline import EVALUATION, EVERYTHING, REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.promotion_result import PromotionResult, gate_plan
 from managers.promotion.promotion_ticket import Progress, Request, Ticket, number_of
@@ -332,7 +332,7 @@ def beside_a_loop(root: Path, ask: Callable[[Pipeline], Awaitable[Any]], *, serv
             pipeline = lone_pipeline(
                 settings(root),
                 folder,
-                NodeRun(OwnRecord(session=1), lambda: START, EventRouter("n", "1", lambda: START)),
+                NodeSession(OwnRecord(session=1), lambda: START, EventRouter("n", "1", lambda: START)),
                 consensus,
                 launcher,
             )
@@ -493,7 +493,7 @@ def test_a_new_leader_of_an_earlier_version_gets_the_request_again(monkeypatch, 
 # ---- duties ----
 
 
-@pytest.mark.parametrize(("duty", "kept"), [(EVERYTHING, 1), (EVALUATION, 0), (REQUESTS, 0)])
+@pytest.mark.parametrize(("duty", "kept"), [(EVERYTHING, 1), (EVALUATION, 0), (REQUESTED_PROMOTIONS, 0)])
 def test_a_node_that_only_judges_starts_no_selfplay_that_a_loop_has_left(tmp_path, duty, kept):
     world = Gated()
     world.do(Enqueue(task=SelfplayTask(game=GAME, model="heuristic", sims=1), priority=50))
@@ -505,7 +505,7 @@ def test_a_node_that_only_judges_starts_no_selfplay_that_a_loop_has_left(tmp_pat
         pipeline = lone_pipeline(
             settings(tmp_path),
             folder,
-            NodeRun(OwnRecord(session=1), lambda: START, EventRouter("n", "1", lambda: START)),
+            NodeSession(OwnRecord(session=1), lambda: START, EventRouter("n", "1", lambda: START)),
             consensus,
             launcher,
             duty=duty,
@@ -513,8 +513,8 @@ def test_a_node_that_only_judges_starts_no_selfplay_that_a_loop_has_left(tmp_pat
         names = set(pipeline.supervisor.status())
         assert ("QUEUE_POPULATOR" in names, "TRAINING_COORDINATOR" in names) == (bool(kept), bool(kept))
         assert {"DISPATCHER", "JOB_MANAGER", "MODEL_DISTRIBUTION", "PROMOTION_DESK"} <= names
-        assert ("FEEDBACK_LOOP" in names) == (duty != REQUESTS)
-        return len(pipeline._dispatched_here(world.state).jobs.active)
+        assert ("FEEDBACK_LOOP" in names) == (duty != REQUESTED_PROMOTIONS)
+        return len(pipeline._filter_dispatchable(world.state).jobs.active)
 
     assert asyncio.run(main()) == kept
 

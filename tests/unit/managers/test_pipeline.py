@@ -8,7 +8,7 @@ from managers.cluster.own_report import resources_of
 from managers.cluster.sightings import NodeReport
 from managers.cluster.versions import PRESENT
 from managers.events.event_router import EventRouter
-from managers.local_node import NodeRun
+from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import Pipeline
 from managers.promotion.model_installer import file_condition
@@ -34,7 +34,7 @@ def pipeline_of(cluster: Commanded, folder: Path) -> Pipeline:
     return lone_pipeline(
         settings_of(node={"node_id": "a"}, jobs={"lease_seconds": 30}),
         NodeFolder(folder),
-        NodeRun(OwnRecord(session=1), lambda: cluster.now, EventRouter("a", "1", lambda: cluster.now)),
+        NodeSession(OwnRecord(session=1), lambda: cluster.now, EventRouter("a", "1", lambda: cluster.now)),
         LocalConsensus(StateMachine(), None),
         FakeLauncher(),
     )
@@ -53,9 +53,9 @@ def test_silent_nodes_those_not_heard_yet_and_a_node_without_room_get_no_jobs_an
     pipeline.node.membership.hear_report("b", NodeReport(session=1, versions=PRESENT), 1000.0)
     assert pipeline.node.membership.unfit(cluster.state, 1030.0) == {}
     assert pipeline.node.membership.unfit(cluster.state, 1031.0) == {"b": "silent for 31 s"}
-    assert pipeline.node.unfit == {}
+    assert pipeline.node.unfit_nodes == {}
     pipeline.node.machine.resources = FULL
-    assert pipeline.node.unfit == {"a": FULL.unfit}
+    assert pipeline.node.unfit_nodes == {"a": FULL.unfit}
 
 
 def test_people_are_told_what_is_wrong_with_files_and_members_but_not_of_a_net_on_its_way(tmp_path: Path):
@@ -79,7 +79,7 @@ def test_controllers_look_at_once_when_an_election_is_won_though_the_state_is_th
         async def look() -> None:
             looks.append(time())
 
-        looking = asyncio.create_task(pipeline._every(look, lambda: None))
+        looking = asyncio.create_task(pipeline._run_periodically(look, lambda: None))
         await asyncio.sleep(0.4)
         pipeline.wake_controllers()
         await asyncio.sleep(0.1)

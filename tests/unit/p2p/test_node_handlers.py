@@ -10,9 +10,9 @@ from managers.cluster.own_record import OwnRecord
 from managers.events.event_journal import LAST
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
-from managers.local_node import NodeRun
+from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
-from managers.pipeline import REQUESTS
+from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Assign, Drain, Enqueue, Join
 from managers.state.machine import StateMachine
@@ -78,10 +78,10 @@ def test_a_node_alone_tells_which_jobs_its_restart_has_ended(tmp_path: Path):
                 lone_pipeline(
                     settings,
                     folder,
-                    NodeRun(OwnRecord(session=2), time.monotonic, router),
+                    NodeSession(OwnRecord(session=2), time.monotonic, router),
                     consensus,
                     launcher,
-                    duty=REQUESTS,
+                    duty=REQUESTED_PROMOTIONS,
                 ),
             ):
                 lost = [event.payload["work_id"] for event in router.get_recent_events() if event.type == "WORK_LOST"]

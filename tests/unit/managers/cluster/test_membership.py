@@ -144,4 +144,4 @@ def test_a_node_that_has_just_resumed_takes_nobody_for_silent(tmp_path: Path):
     cluster = led_by("b")
     node = pipeline_of(cluster, tmp_path).node
     node.membership.update(cluster.state, time.monotonic() - 300)
-    assert node.silent == node.unfit == {}
+    assert node.silent_nodes == node.unfit_nodes == {}

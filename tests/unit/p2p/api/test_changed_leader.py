@@ -15,7 +15,7 @@ from config.schema import Settings
 from managers.cluster.own_record import OwnRecord
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
-from managers.local_node import NodeRun
+from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import EVALUATION, Pipeline
 from managers.promotion.promotion_result import PromotionResult
@@ -59,12 +59,12 @@ class Node:
 async def node(name: str, root: Path, shared: Consensus, world: Gated) -> AsyncIterator[Node]:
     folder, seat = NodeFolder(root / name), Seat(shared)
     settings = Settings.model_validate({"node": {"node_id": name, "data_dir": folder.root}})
-    run = NodeRun(OwnRecord(session=1), lambda: START, EventRouter(name, "1", lambda: START))
+    run = NodeSession(OwnRecord(session=1), lambda: START, EventRouter(name, "1", lambda: START))
     pipeline = lone_pipeline(settings, folder, run, seat, LocalLauncher(folder.jobs, folder.logs), duty=EVALUATION)
     pipeline.promotions._read = world.read
     app = Application(middlewares=[error_middleware])
     app.add_routes(mounted(promotion_handlers(facade_of(pipeline))))
-    services = [asyncio.create_task(it.run(lambda: None)) for it in pipeline._services() if it.name in AT_WORK]
+    services = [asyncio.create_task(it.run(lambda: None)) for it in pipeline._build_services() if it.name in AT_WORK]
     try:
         async with TestClient(TestServer(app)) as client:
             yield Node(seat, pipeline, client)

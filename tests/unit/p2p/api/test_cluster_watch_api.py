@@ -37,7 +37,9 @@ async def voter(
         feed = WatchFeed(consensus, machine.dump)
         walls = iter([WALL - slept_s])
         clock = SteadyClock(wall=lambda: next(walls, WALL), monotonic=lambda: 0.0)
-        node = SimpleNamespace(local=SimpleNamespace(consensus=consensus, observe_time=clock.catch_up), clock=clock)
+        node = SimpleNamespace(
+            local=SimpleNamespace(consensus=consensus, observe_peer_time=clock.catch_up), clock=clock
+        )
         handlers = cluster_watch_handlers(node, SimpleNamespace(is_voter=serves, copies=set()), feed, lambda: WALL)
         async with mesh.serving("v", handlers), mesh.calls("w") as calls:
             yield consensus, calls

@@ -13,9 +13,9 @@ from config.schema import Settings
 from managers.cluster.own_record import OwnRecord
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
-from managers.local_node import NodeRun
+from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
-from managers.pipeline import REQUESTS, Pipeline
+from managers.pipeline import REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion import manual_promotion
 from managers.promotion.promotion_ticket import number_of
 from managers.runtime.node_folder import NodeFolder
@@ -57,10 +57,10 @@ def asked(
             pipeline = lone_pipeline(
                 Settings(),
                 folder,
-                NodeRun(OwnRecord(session=1), lambda: START, router),
+                NodeSession(OwnRecord(session=1), lambda: START, router),
                 consensus,
                 launcher,
-                duty=REQUESTS,
+                duty=REQUESTED_PROMOTIONS,
             )
             installer = pipeline.node.installer
             consensus.on_applied(lambda _before, after, _result: void(installer.install(after, START)))

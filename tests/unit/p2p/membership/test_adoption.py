@@ -8,7 +8,7 @@ import pytest
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.pipeline import REQUESTS
+from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from managers.state.cluster_state import ClusterState
@@ -27,7 +27,7 @@ def life(folder: Path) -> ClusterState:
     """The state of a node that was started and ended."""
 
     async def run() -> ClusterState:
-        async with whole_node(settings_of(folder), duty=REQUESTS) as node:
+        async with whole_node(settings_of(folder), duty=REQUESTED_PROMOTIONS) as node:
             return node.pipeline.consensus.state
 
     return asyncio.run(run())

@@ -35,7 +35,7 @@ def build_upgrade(state, responses):
     local = SimpleNamespace(
         name="a",
         state=state,
-        silent={},
+        silent_nodes={},
         membership=SimpleNamespace(schemas=SchemaSupport()),
         settings=SimpleNamespace(jobs=SimpleNamespace(lease_seconds=30)),
         consensus=SimpleNamespace(write_problem="no majority"),

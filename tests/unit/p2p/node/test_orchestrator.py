@@ -9,7 +9,7 @@ import pytest
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.pipeline import REQUESTS
+from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from managers.runtime.supervisor import ServiceFailedError
@@ -27,7 +27,7 @@ def test_a_refusal_in_the_block_comes_out_as_it_is(tmp_path: Path):
     settings = Settings(node=NodeSettings(data_dir=tmp_path, node_id="node", cores=1))
 
     async def ask() -> None:
-        async with whole_node(settings, duty=REQUESTS):
+        async with whole_node(settings, duty=REQUESTED_PROMOTIONS):
             raise RulesError("unknown version 7 of hex8_2p")
 
     with pytest.raises(RulesError, match="unknown version 7"):

@@ -8,7 +8,7 @@ import pytest
 
 from config.changes import explicit_values
 from config.loading import load_settings
-from managers.local_node import LocalStatus
+from managers.local_node import LocalObservations
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import ChangeSettings, Finalize, Found, Join, Leave, SetVoters, TakeRole
 from p2p.backup.restore import for_new_cluster
@@ -196,7 +196,9 @@ def test_before_finalization_explicit_values_and_the_defaults_of_voters_conflict
         return json.dumps({"settings": settings, "provenance": dict(loaded[node].provenance)})
 
     for name, own in loaded.items():
-        local, sync = cluster.create(name, explicit_values(own.settings), settings=own.settings, status=LocalStatus())
+        local, sync = cluster.create(
+            name, explicit_values(own.settings), settings=own.settings, status=LocalObservations()
+        )
         checks[name] = local, SettingsConflicts(local, sync, SimpleNamespace(request=ask), lambda: cluster.later(1000))
     cluster.do(TakeRole(role="LEADER", node="a", session=1, lease_s=60))
     cluster.do(SetVoters(voters=("a", "voter")))
@@ -215,7 +217,7 @@ def test_a_comparison_that_keeps_failing_is_logged_once(tmp_path, caplog):
 
     cluster = Nodes(tmp_path, schema=1)
     cluster.create("b", {})
-    local, sync = cluster.create("a", {}, settings=load_settings(environment={}).settings, status=LocalStatus())
+    local, sync = cluster.create("a", {}, settings=load_settings(environment={}).settings, status=LocalObservations())
     check = SettingsConflicts(local, sync, SimpleNamespace(request=ask), iter(range(0, 10**6, 1000)).__next__)
     caplog.set_level("WARNING", "p2p.node.settings_conflicts")
     warnings = []
