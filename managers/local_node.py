@@ -14,10 +14,10 @@ from config.schema import Settings
 from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.member_conditions import collect_member_conditions
 from managers.cluster.membership import Membership
-from managers.cluster.own_record import OwnRecord
-from managers.cluster.own_report import report_of
-from managers.cluster.sightings import NodeReport, capacities
-from managers.cluster.silence import GossipReports
+from managers.cluster.own_record import OwnMemberFields
+from managers.cluster.own_report import build_node_report
+from managers.cluster.sightings import NodeReport, reported_capacities
+from managers.cluster.silence import GossipView
 from managers.deciders.room import NodeCapacity
 from managers.events.event_router import EventRouter
 from managers.events.node_events import NodeEvents
@@ -70,7 +70,7 @@ class LocalObservations:
 class NodeSession:
     """One session of a node: its member record, its clock and its events."""
 
-    own: OwnRecord
+    own: OwnMemberFields
     clock: Clock
     router: EventRouter
 
@@ -85,7 +85,7 @@ class LocalNode:
         run: NodeSession,
         consensus: LedConsensus[ClusterState, Result],
         launcher: Launcher,
-        gossip: GossipReports,
+        gossip: GossipView,
         breaker: CircuitBreaker,
     ) -> None:
         """`breaker` is that of this node's calls to the others."""
@@ -191,20 +191,22 @@ class LocalNode:
     @property
     def silent_nodes(self) -> Mapping[str, str]:
         """Other nodes that have been silent for a full lease period, each with a message saying for how long."""
-        return self.membership.silent(self.state, self.membership.known_until(time.monotonic()))
+        return self.membership.silent_reasons(self.state, self.membership.observation_time(time.monotonic()))
 
     @property
     def unfit_nodes(self) -> Mapping[str, str]:
         """Nodes that get no jobs now, and why."""
-        at = self.membership.known_until(time.monotonic())
-        found, own = self.membership.unfit(self.state, at), self.machine.unfit
+        at = self.membership.observation_time(time.monotonic())
+        found, own = self.membership.unfit_nodes(self.state, at), self.machine.unfit
         return found | {self.name: own} if own else found
 
     @property
     def report(self) -> NodeReport:
         """This node's machine, jobs and installed champions now."""
         progress = self.membership.own_progress()
-        return report_of(self.session, self.machine, self.jobs, progress, self.installer.installed, self._breaker)
+        return build_node_report(
+            self.session, self.machine, self.jobs, progress, self.installer.installed, self._breaker
+        )
 
     @property
     def reports(self) -> Mapping[str, NodeReport]:
@@ -219,7 +221,7 @@ class LocalNode:
     @property
     def machines(self) -> Mapping[str, NodeCapacity]:
         """The free memory, GPUs and running jobs in those reports."""
-        return capacities(self.reports)
+        return reported_capacities(self.reports)
 
     @property
     def wait_conditions(self) -> tuple[Condition, ...]:

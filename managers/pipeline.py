@@ -17,10 +17,10 @@ from types import TracebackType
 from typing import Protocol, Self
 
 from config.schema import Settings
-from managers.cluster.learning_duties import LearningDuties, LearningSnapshot
-from managers.cluster.net_reports import AwaitedNet, NetReports, Receipts
-from managers.cluster.own_record import join_of
-from managers.cluster.size import SMALL_MAX
+from managers.cluster.learning_duties import LearningSnapshot, LearningWatchdog
+from managers.cluster.net_reports import NetReports, PendingNetDownload, Receipts
+from managers.cluster.own_record import build_join_command
+from managers.cluster.size import SMALL_CLUSTER_MAX
 from managers.deciders.child_jobs import decide_rivals
 from managers.deciders.curriculum import curriculum_weights
 from managers.deciders.decider_set import DeciderSet
@@ -110,7 +110,7 @@ class FileExchange(Protocol):
         """Digests of the champions that other nodes have installed, by node and configuration."""
 
     @property
-    def awaited_nets(self) -> Mapping[str, Mapping[str, AwaitedNet]]:
+    def awaited_nets(self) -> Mapping[str, Mapping[str, PendingNetDownload]]:
         """Champions that are not installed yet, by node and digest."""
 
     @property
@@ -166,7 +166,7 @@ class Pipeline:
         self._counting = node.duties.register(
             COUNTING, lambda: files.counter.deadline_s, is_pending=self._is_counting_games, is_blocked=node.is_cut_off
         )
-        self._learning = LearningDuties(node.duties)
+        self._learning = LearningWatchdog(node.duties)
         node.duties.add_observer(self._monitor_learning)
 
         self.supervisor = node.create_supervisor(self._build_services())
@@ -219,7 +219,7 @@ class Pipeline:
     @property
     def net_reports(self) -> NetReports:
         """What all nodes report of the champions' nets."""
-        installed = self.node.membership.champions(self.node.state, self.files.champions)
+        installed = self.node.membership.installed_champions(self.node.state, self.files.champions)
         own = {self.node.name: self.node.installer.installed}
         return NetReports(installed | own, self.files.awaited_nets, self.node.silent_nodes, self.files.all_receipts)
 
@@ -417,10 +417,10 @@ class Pipeline:
     def _remaining_chunks(self, state: ClusterState) -> Mapping[str, Ahead]:
         """The chunks that each running gauntlet has yet to play, by job, as its node last reported them."""
         own = {name: ahead_of(it.progress) for name, it in self.node.jobs.running.items() if it.job.kind == "gauntlet"}
-        return {**self.node.membership.ahead(state), **own}
+        return {**self.node.membership.pending_chunks(state), **own}
 
     def _choose_voters(self, policy: VoterPolicy, state: ClusterState, now: float) -> Decision:
-        absent_s = self.node.membership.absent_s(state, time.monotonic())
+        absent_s = self.node.membership.non_votable_s(state, time.monotonic())
         self.node.status.silent_s = {node: for_s for node, for_s in absent_s.items() if for_s}
         self.node.status.voter_change_wait = waits_for(state, absent_s)
         decision = policy.decide(state, now, absent_s)
@@ -438,9 +438,9 @@ class Pipeline:
 
     async def _reap_jobs(self) -> None:
         self.node.membership.update(self.node.state, time.monotonic())
-        decision = self.node.membership.expired(self.node.state, time.monotonic(), self.files.accused)
+        decision = self.node.membership.decide_revocations(self.node.state, time.monotonic(), self.files.accused)
         if self.node.is_leader:
-            self.node.membership.reliability.note_lost(self.node.state, self.lost, self.node.silent_nodes)
+            self.node.membership.reliability.record_lost_nets(self.node.state, self.lost, self.node.silent_nodes)
         await self._propose_decision("JOB_REAPER", self.node.leader_proposer("JOB_REAPER"), decision)
         if self._is_due("job folders", CLEAN_S):
             await asyncio.to_thread(self.node.jobs.cleanup_completed_jobs, self.node.state)
@@ -541,7 +541,8 @@ class Pipeline:
         member = self.node.state.members.get(self.node.name)
         if member is None or member.session < self.node.session:
             await self._propose_required(
-                proposer, await asyncio.to_thread(join_of, self.node.settings, self._resources, self.node.own_record)
+                proposer,
+                await asyncio.to_thread(build_join_command, self.node.settings, self._resources, self.node.own_record),
             )
         if (claim := self.node.leadership.claim_due(self.node.clock())) is not None:
             await self._propose_required(proposer, claim)
@@ -558,7 +559,7 @@ class Pipeline:
         only_counts = [it.what for it in result.transitions] == [TransitionKind.DATA_COUNTED]
         if not result.accepted or only_counts:  # counts come all the time, and can wait for the next pass
             return
-        if len(after.members) <= SMALL_MAX or self._is_due("wake", WAKE_S_PER_MEMBER * len(after.members)):
+        if len(after.members) <= SMALL_CLUSTER_MAX or self._is_due("wake", WAKE_S_PER_MEMBER * len(after.members)):
             self.wake_controllers()
 
     def _on_snapshot(self, _version: int, before: ClusterState, after: ClusterState) -> None:

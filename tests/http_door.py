@@ -12,7 +12,7 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.cluster.sightings import NOTHING, Seen
+from managers.cluster.sightings import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.deciders.room import NodeCapacity
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
@@ -72,7 +72,7 @@ class FakeFacade:
         self.unfit: Mapping[str, str] = {}
         self.membership = SimpleNamespace(reliability=SimpleNamespace(quarantined={}))
         self.machines: Mapping[str, NodeCapacity] = {}
-        self.seen = NOTHING
+        self.seen = EMPTY_SNAPSHOT
         self.uptime_s = 12.5
         self.waits: tuple[Condition, ...] = ()
         self.folder = NodeFolder(folder)
@@ -102,7 +102,7 @@ class FakeFacade:
     def baseline_elo(self, _game: str) -> None:
         return None
 
-    def known_nodes(self) -> Seen:
+    def known_nodes(self) -> NodesSnapshot:
         return self.seen
 
     async def request(

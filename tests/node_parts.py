@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from config.schema import Settings
-from managers.cluster.own_record import OwnRecord
+from managers.cluster.own_record import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
 from managers.local_node import NodeSession
@@ -34,7 +34,7 @@ async def resting_node(settings: Settings) -> AsyncIterator[Node]:
         yield Node(
             link,
             LiveSettings(link.basics.settings, link.consensus),
-            NodeSession(OwnRecord(session=1), wall, router),
+            NodeSession(OwnMemberFields(session=1), wall, router),
             launcher,
             REQUESTED_PROMOTIONS,
         )

@@ -4,7 +4,7 @@ from config.schema import Settings
 from managers.cluster.gpu_efficiency import POLL_S, EfficiencyMeter, GpuEfficiency
 from managers.cluster.machine_records import GpuReport, NodeGpus
 from managers.cluster.sightings import NodeReport, RunningJob
-from managers.cluster.versions import PRESENT
+from managers.cluster.versions import OWN_VERSIONS
 from managers.jobs.job_progress import JobGauge, JobProgress
 from managers.report.status import StatusInputs, status_of
 from managers.report.status_records import Status
@@ -47,7 +47,7 @@ class Fleet:
             trouble="", jobs=tuple(running.job for running in jobs),
         )  # fmt: skip
         devices = NodeGpus(devices=(gpu,) * gpus)
-        self.reports[node] = NodeReport(session=CLOCK_SESSION_MIN, versions=PRESENT, jobs=jobs, gpus=devices)
+        self.reports[node] = NodeReport(session=CLOCK_SESSION_MIN, versions=OWN_VERSIONS, jobs=jobs, gpus=devices)
 
     def start_all(self, **how) -> "Fleet":
         for node in self.nodes:

@@ -18,7 +18,7 @@ TRAINED_S = 1500.0  # for counted games to be trained on: a run of each configur
 
 
 @dataclass(slots=True)
-class _Batch:
+class _GameBatch:
     """The games that were finished between two polls, and the GPU time that they took."""
 
     at: float
@@ -31,15 +31,15 @@ class UncountedGames:
 
     def __init__(self, counted: int) -> None:
         self._counted = counted
-        self._batches: deque[_Batch] = deque()
+        self._batches: deque[_GameBatch] = deque()
 
     def add(self, at: float, gpu_s: float, games: float) -> None:
         """Add selfplay; time in which no game ended is charged to the next games that do."""
         last = self._batches[-1] if self._batches else None
         if last is None or (last.games and last.at != at):
-            self._batches.append(_Batch(at, gpu_s, games))
+            self._batches.append(_GameBatch(at, gpu_s, games))
         else:
-            self._batches[-1] = _Batch(at if games else last.at, last.gpu_s + gpu_s, last.games + games)
+            self._batches[-1] = _GameBatch(at if games else last.at, last.gpu_s + gpu_s, last.games + games)
 
     def pop_counted(self, counted: int) -> float:
         """Take the machine's total in the state; returns the GPU seconds of the games by which it has grown."""
@@ -49,7 +49,7 @@ class UncountedGames:
             batch = self._batches.popleft()
             if batch.games > games:
                 left = 1 - games / batch.games
-                self._batches.appendleft(_Batch(batch.at, left * batch.gpu_s, left * batch.games))
+                self._batches.appendleft(_GameBatch(batch.at, left * batch.gpu_s, left * batch.games))
                 return gpu_s + (1 - left) * batch.gpu_s
             games, gpu_s = games - batch.games, gpu_s + batch.gpu_s
         return gpu_s
@@ -85,22 +85,22 @@ class UntrainedSamples:
         self._totals.append((at, learner.total.rows))
         if (new := learner.trained_rows - self._trained) > 0:
             window = replay_window_size(learner.trained_rows)
-            draws = self._spare_draws + (_latest_draws(state, learner) or window)
+            draws = self._spare_draws + (_latest_run_samples(state, learner) or window)
             used = min(new, window, draws)
             self._spare_draws = min(window, new * SPARE_RUNS, draws - used)
-            share, samples = used / new, self._resolve(learner.trained_rows)
+            share, samples = used / new, self._settle_up_to(learner.trained_rows)
             trained, skipped = share * samples, (1 - share) * samples
         self._trained = learner.trained_rows
         while self._totals[0][0] < at - TRAINED_S:
-            overdue += self._resolve(self._totals.popleft()[1])
+            overdue += self._settle_up_to(self._totals.popleft()[1])
         return SampleOutcomes(trained, skipped, overdue)
 
-    def _resolve(self, total: int) -> int:
+    def _settle_up_to(self, total: int) -> int:
         before, self._resolved = self._resolved, max(self._resolved, total)
         return self._resolved - before
 
 
-def _latest_draws(state: ClusterState, learner: Learner) -> int:
+def _latest_run_samples(state: ClusterState, learner: Learner) -> int:
     """How many samples the latest run drew; 0 if unknown."""
     job = state.jobs.get(next((net.job for net in reversed(learner.nets.values()) if net.job), ""))
     return job.task.steps * job.task.batch if job is not None and isinstance(job.task, TrainingTask) else 0

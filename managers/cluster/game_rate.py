@@ -6,7 +6,7 @@ from itertools import pairwise
 
 WINDOW_S = 600.0  # over which games are counted
 SHARD_S = 90.0  # between two counts while games are played; after this the time without counts is part of the measure
-LEAST_S = 20.0  # between the first and the last count, for a rate to be given
+SPAN_MIN_S = 20.0  # between the first and the last count, for a rate to be given
 IDLE_S = 20.0  # without selfplay and without new games, after which the rate is 0; a job is replaced faster
 POINTS_MAX = 128
 PARTS = 3  # of the counted time, whose rates show how steady the rate is
@@ -32,24 +32,27 @@ class GameRate:
         while len(self._points) > 1 and now - self._points[1][0] > WINDOW_S:
             self._points.popleft()
 
-    def per_h(self, now: float) -> float | None:
+    def games_per_h(self, now: float) -> float | None:
         """The latest games per hour; None before enough was measured."""
         if self._is_idle:
             return 0.0
         if len(self._points) < 2:
             return None
-        (began, first), (ended, last) = self._points[0], self._points[-1]
+        (started, first), (ended, last) = self._points[0], self._points[-1]
         quiet_s = now - ended
         if quiet_s > WINDOW_S:
             return 0.0
-        span_s = ended - began if quiet_s <= SHARD_S else now - began
-        return None if span_s < LEAST_S else (last - first) * 3600 / span_s
+        span_s = ended - started if quiet_s <= SHARD_S else now - started
+        return None if span_s < SPAN_MIN_S else (last - first) * 3600 / span_s
 
     def range_per_h(self, now: float) -> tuple[float, float] | None:
         """The lowest and the highest rate among the parts of the counted time; None while there are few counts."""
-        latest, last = self.per_h(now), len(self._points) - 1
+        latest, last = self.games_per_h(now), len(self._points) - 1
         if not latest or last < 2 * PARTS:
             return None
         marks = [self._points[last * part // PARTS] for part in range(PARTS + 1)]
-        rates = [latest, *((games - before) * 3600 / (at - began) for (began, before), (at, games) in pairwise(marks))]
+        rates = [
+            latest,
+            *((games - before) * 3600 / (at - started) for (started, before), (at, games) in pairwise(marks)),
+        ]
         return min(rates), max(rates)

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from typing import TypeVar
 
 from managers.cluster.backlogs import SampleOutcomes, UncountedGames, UntrainedSamples
-from managers.cluster.gpu_time import Waste, Work, classify_gpu_time
+from managers.cluster.gpu_time import UsefulWork, WasteCause, classify_gpu_time
 from managers.cluster.sightings import NodeReport
 from managers.jobs.data_counter import COUNTS_PER_S_MAX, PAUSE_S
 from managers.state.cluster_state import ClusterState
@@ -43,12 +43,12 @@ class GpuEfficiency(StateRecord):
 
 
 @dataclass(slots=True)
-class _Interval:
+class _PollInterval:
     """The GPU seconds between two polls, and the outcomes of earlier ones that became known."""
 
     began: float
-    wasted: dict[Waste, float] = field(default_factory=lambda: defaultdict(float))
-    startup: dict[tuple[str, Waste], float] = field(default_factory=dict)  # of `wasted`: on new machines, by node
+    wasted: dict[WasteCause, float] = field(default_factory=lambda: defaultdict(float))
+    startup: dict[tuple[str, WasteCause], float] = field(default_factory=dict)  # of `wasted`: on new machines, by node
     worked: dict[str | None, float] = field(default_factory=lambda: defaultdict(float))  # by Work.selfplay_game
     worked_by_node: dict[str, float] = field(default_factory=lambda: defaultdict(float))
     counted_s: float = 0.0
@@ -62,7 +62,7 @@ class EfficiencyMeter:
     def __init__(self) -> None:
         self._polled_at: float | None = None
         self._elapsed_s = 0.0  # without gaps; all other times here are on this scale
-        self._intervals: deque[_Interval] = deque()
+        self._intervals: deque[_PollInterval] = deque()
         self._rented_at: dict[str, float] = {}
         self._uncounted: dict[str, dict[str, UncountedGames]] = {}  # by node and configuration
         self._untrained: dict[str, UntrainedSamples] = {}
@@ -83,7 +83,7 @@ class EfficiencyMeter:
         if self._polled_at is not None and at - self._polled_at < POLL_S:
             return
         passed_s = 0.0 if self._polled_at is None or at - self._polled_at > GAP_MAX_S else at - self._polled_at
-        self._intervals.append(_Interval(self._elapsed_s))
+        self._intervals.append(_PollInterval(self._elapsed_s))
         self._polled_at, self._elapsed_s = at, self._elapsed_s + passed_s
         while self._intervals[0].began < self._elapsed_s - PERIOD_S:
             self._intervals.popleft()
@@ -93,21 +93,25 @@ class EfficiencyMeter:
         self._rented_at = {node: self._rented_at.get(node, self._elapsed_s) for node in nodes}
         jobs, all_gpus = state.jobs.by_node(), len(starting)
         for node in starting:
-            self._charge(state, node, Waste.STARTING, passed_s, passed_s)
+            self._charge_gpu_time(state, node, WasteCause.STARTING, passed_s, passed_s)
         for member in rented:
             node, gpus = member.node, max(1, member.gpus) if member.is_real else 1
             all_gpus += gpus
             if node in withdrawn or node in silent:
-                self._intervals[-1].wasted[Waste.RETRACTED if node in withdrawn else Waste.SILENT] += gpus * passed_s
+                self._intervals[-1].wasted[WasteCause.RETRACTED if node in withdrawn else WasteCause.SILENT] += (
+                    gpus * passed_s
+                )
                 continue
             for use, share in classify_gpu_time(member, jobs.get(node, ()), reports.get(node)):
-                self._charge(state, node, use, share * gpus * passed_s, passed_s)
+                self._charge_gpu_time(state, node, use, share * gpus * passed_s, passed_s)
         self._update_backlogs(state, withdrawn)
         self.efficiency = self._summarize(withdrawn, all_gpus)
 
-    def _charge(self, state: ClusterState, node: str, use: Waste | Work, gpu_s: float, passed_s: float) -> None:
+    def _charge_gpu_time(
+        self, state: ClusterState, node: str, use: WasteCause | UsefulWork, gpu_s: float, passed_s: float
+    ) -> None:
         interval = self._intervals[-1]
-        if isinstance(use, Waste):
+        if isinstance(use, WasteCause):
             interval.wasted[use] += gpu_s
             if gpu_s and self._elapsed_s - self._rented_at[node] <= START_S:
                 interval.startup[node, use] = gpu_s
@@ -136,16 +140,16 @@ class EfficiencyMeter:
             interval.samples[game] = self._untrained[game].update(now, state, game)
 
     def _summarize(self, withdrawn: Collection[str], gpus: int) -> GpuEfficiency | None:
-        wasted = _add_up(pair for interval in self._intervals for pair in interval.wasted.items())
-        worked = _add_up(pair for interval in self._intervals for pair in interval.worked.items())
+        wasted = _sum_by_key(pair for interval in self._intervals for pair in interval.wasted.items())
+        worked = _sum_by_key(pair for interval in self._intervals for pair in interval.worked.items())
         paid_s = sum(wasted.values()) + sum(worked.values())
         if not paid_s:
             return None
-        wasted = _add_up((*wasted.items(), *self._wasted_work(worked, withdrawn)))
+        wasted = _sum_by_key((*wasted.items(), *self._wasted_work(worked, withdrawn)))
         useful_s = max(0.0, paid_s - sum(wasted.values()))
         # The start of a machine that is gone again is not excused, or machines could fail to start for ever
         starts = (pair for interval in self._intervals for pair in interval.startup.items())
-        excused = _add_up((cause, gpu_s) for (node, cause), gpu_s in starts if node in self._rented_at)
+        excused = _sum_by_key((cause, gpu_s) for (node, cause), gpu_s in starts if node in self._rented_at)
         expected_s = paid_s - sum(excused.values())
         needs_attention = bool(gpus) and expected_s >= gpus * WARN_AFTER_S and useful_s < TARGET_SHARE * expected_s
         causes = sorted(wasted, key=lambda cause: -wasted[cause])
@@ -161,24 +165,24 @@ class EfficiencyMeter:
 
     def _wasted_work(
         self, worked: Mapping[str | None, float], withdrawn: Collection[str]
-    ) -> Iterable[tuple[Waste, float]]:
+    ) -> Iterable[tuple[WasteCause, float]]:
         """The GPU seconds of jobs that the later stages lose, at the rates of the period."""
         intervals = self._intervals
         retracted_s = sum(interval.worked_by_node.get(node, 0.0) for interval in intervals for node in withdrawn)
-        yield Waste.RETRACTED, retracted_s
+        yield WasteCause.RETRACTED, retracted_s
         valid = 1 - _ratio(retracted_s, sum(worked.values()))
         uncounted_s = sum(interval.uncounted_s for interval in intervals)
         uncounted = _ratio(uncounted_s, uncounted_s + sum(interval.counted_s for interval in intervals))
         for game, gpu_s in worked.items():
             if game is None:
                 continue
-            yield Waste.UNCOUNTED, gpu_s * valid * uncounted
+            yield WasteCause.UNCOUNTED, gpu_s * valid * uncounted
             outcomes = [interval.samples[game] for interval in intervals if game in interval.samples]
             skipped, overdue = sum(each.skipped for each in outcomes), sum(each.overdue for each in outcomes)
             samples = skipped + overdue + sum(each.trained for each in outcomes)
             counted_s = gpu_s * valid * (1 - uncounted)
-            yield Waste.TRAINING_BEHIND, counted_s * _ratio(skipped, samples)
-            yield Waste.TRAINING_STALLED, counted_s * _ratio(overdue, samples)
+            yield WasteCause.TRAINING_BEHIND, counted_s * _ratio(skipped, samples)
+            yield WasteCause.TRAINING_STALLED, counted_s * _ratio(overdue, samples)
 
 
 def _counted_games(state: ClusterState, node: str, game: str) -> int:
@@ -186,7 +190,7 @@ def _counted_games(state: ClusterState, node: str, game: str) -> int:
     return 0 if count is None else count.games
 
 
-def _add_up(amounts: Iterable[tuple[Key, float]]) -> defaultdict[Key, float]:
+def _sum_by_key(amounts: Iterable[tuple[Key, float]]) -> defaultdict[Key, float]:
     sums = defaultdict[Key, float](float)
     for key, amount in amounts:
         sums[key] += amount

@@ -11,7 +11,7 @@ from managers.state.jobs import Job, JobStatus
 from managers.state.members import Member
 
 
-class Waste(StrEnum):
+class WasteCause(StrEnum):
     """Why paid GPU time did not reach training."""
 
     STARTING = "starting"  # the machine is rented, and its node is not running yet
@@ -27,7 +27,7 @@ class Waste(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Work:
+class UsefulWork:
     """What a running job computes."""
 
     selfplay_game: str | None  # None: training or evaluation
@@ -36,26 +36,32 @@ class Work:
 
 def classify_gpu_time(
     member: Member, jobs: Sequence[Job], report: NodeReport | None
-) -> Iterator[tuple[Waste | Work, float]]:
+) -> Iterator[tuple[WasteCause | UsefulWork, float]]:
     """Split the time of a responsive machine into shares that add up to 1; its `jobs` share it by their cores."""
     if report is None or report.session != member.session:
-        yield Waste.STARTING, 1.0
+        yield WasteCause.STARTING, 1.0
         return
     progress = {(running.job, running.fence): running.word for running in report.jobs}
     started = [job for job in jobs if job.status is JobStatus.RUNNING and (job.id, job.fence) in progress]
     if not started:
         is_downloading = any((job.id, job.fence) in progress for job in jobs)
-        yield Waste.DRAINING if member.draining else Waste.DOWNLOADING if is_downloading else Waste.IDLE, 1.0
+        yield (
+            WasteCause.DRAINING if member.draining else WasteCause.DOWNLOADING if is_downloading else WasteCause.IDLE,
+            1.0,
+        )
         return
-    used, cores = _used_share(member, report), sum(job.cores for job in started)
-    yield Waste.GPU_UNUSED, 1.0 - used
+    used, cores = _gpu_utilization(member, report), sum(job.cores for job in started)
+    yield WasteCause.GPU_UNUSED, 1.0 - used
     for job in started:
         gauge = progress[job.id, job.fence].gauge
         games_per_s = 0.0 if gauge is None else gauge.per_s or 0.0
-        yield Work(job.game, games_per_s) if job.kind == "selfplay" else Work(None), used * job.cores / cores
+        yield (
+            UsefulWork(job.game, games_per_s) if job.kind == "selfplay" else UsefulWork(None),
+            used * job.cores / cores,
+        )
 
 
-def _used_share(member: Member, report: NodeReport) -> float:
+def _gpu_utilization(member: Member, report: NodeReport) -> float:
     """The share of a machine's GPUs that its jobs use; 1 for a machine that has none, or does not report them."""
     if report.gpus is None:
         return 1.0
@@ -63,10 +69,10 @@ def _used_share(member: Member, report: NodeReport) -> float:
     if not devices:
         has_broken_driver = report.machine is not None and any(found.kind == "gpu" for found in report.machine.lacks)
         return 0.0 if member.gpus or has_broken_driver else 1.0
-    return sum(map(_device_share, devices)) / len(devices)
+    return sum(map(_device_utilization, devices)) / len(devices)
 
 
-def _device_share(device: GpuReport) -> float:
+def _device_utilization(device: GpuReport) -> float:
     """A GPU always waits for its jobs at times, so its load matters only when it is mostly idle."""
     if device.trouble or not device.jobs:
         return 0.0

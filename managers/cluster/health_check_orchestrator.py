@@ -60,7 +60,7 @@ class NodeHealth(StateRecord):
 
 
 @dataclass(frozen=True, slots=True)
-class OwnCondition:
+class LocalHealthInputs:
     """What this node knows of itself."""
 
     health: Health
@@ -73,7 +73,7 @@ class HealthCheckOrchestrator:
     def __init__(
         self,
         node: str,
-        own: Callable[[], OwnCondition],
+        own: Callable[[], LocalHealthInputs],
         members: Callable[[], Collection[str]],
         probe: NodeProbe,
         breaker: CircuitBreaker,
@@ -89,32 +89,32 @@ class HealthCheckOrchestrator:
         self._breaker = breaker
         self._clock = clock
         self._monotonic = monotonic
-        self._turns = asyncio.Semaphore(PROBES_MAX)
+        self._probe_slots = asyncio.Semaphore(PROBES_MAX)
 
     async def check_node_health(self, node_id: str) -> NodeHealth:
         """The current health of a node. RulesError if it is not a member."""
         if node_id == self._node:
-            return self._combine(node_id, own_checks(self._own()))
+            return self._combine_checks(node_id, check_local_health(self._own()))
         if node_id not in self._members():
             raise InvalidArgumentError(f"unknown node {node_id[:100]!r}; `/status` lists the members")
-        async with self._turns:
-            return self._combine(node_id, (await self._probe_node(node_id),))
+        async with self._probe_slots:
+            return self._combine_checks(node_id, (await self._probe_node(node_id),))
 
     async def check_all(self) -> tuple[NodeHealth, ...]:
         """How every member is, by name; of a very large cluster the first CHECKED_MAX."""
-        return await self._check(sorted({self._node, *self._members()})[:CHECKED_MAX])
+        return await self._check_nodes(sorted({self._node, *self._members()})[:CHECKED_MAX])
 
     async def probe_silent(self, silent: Collection[str]) -> dict[str, str]:
         """What nodes do that send no heartbeats, when they are asked: it tells a dead node from a cut connection."""
-        found = await self._check(sorted(silent)[:SILENT_MAX])
+        found = await self._check_nodes(sorted(silent)[:SILENT_MAX])
         return {it.node: "; ".join(check.reason for check in it.checks) or "it is responding" for it in found}
 
-    async def _check(self, names: Sequence[str]) -> tuple[NodeHealth, ...]:
+    async def _check_nodes(self, names: Sequence[str]) -> tuple[NodeHealth, ...]:
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(self._present(name)) for name in names]
+            tasks = [group.create_task(self._check_if_member(name)) for name in names]
         return tuple(found for task in tasks if (found := task.result()) is not None)
 
-    async def _present(self, name: str) -> NodeHealth | None:
+    async def _check_if_member(self, name: str) -> NodeHealth | None:
         try:
             return await self.check_node_health(name)
         except RulesError:  # it has left meanwhile
@@ -123,16 +123,16 @@ class HealthCheckOrchestrator:
     async def _probe_node(self, node: str) -> HealthCheck:
         if not self._breaker.can_execute(node):
             return HealthCheck(name="probe", status="unknown", reason=self._skip_reason(node))
-        began = self._monotonic()
+        started = self._monotonic()
         try:
             async with asyncio.timeout(PROBE_S):
                 response = await self._probe.health(node, PROBE_S)
         except (ProbeError, TimeoutError) as error:
             reason = str(error) or f"no answer in {PROBE_S:g} s"
             self._breaker.record_failure(node, reason)
-            return HealthCheck(name="probe", status="unhealthy", reason=reason, latency_ms=self._since(began))
+            return HealthCheck(name="probe", status="unhealthy", reason=reason, latency_ms=self._elapsed_ms(started))
         self._breaker.record_success(node)
-        return check_of("probe", response, self._since(began))
+        return health_to_check("probe", response, self._elapsed_ms(started))
 
     def _skip_reason(self, node: str) -> str:
         found = next((it for it in self._breaker.status() if it.target == node), None)
@@ -140,19 +140,19 @@ class HealthCheckOrchestrator:
             return "not checked"
         return f"next check in {found.retry_in_s:.0f} s: failed {found.failures} times, last error: {found.reason}"
 
-    def _since(self, began: float) -> float:
-        return 1000 * (self._monotonic() - began)
+    def _elapsed_ms(self, started: float) -> float:
+        return 1000 * (self._monotonic() - started)
 
-    def _combine(self, node: str, checks: tuple[HealthCheck, ...]) -> NodeHealth:
+    def _combine_checks(self, node: str, checks: tuple[HealthCheck, ...]) -> NodeHealth:
         found = {check.status for check in checks}
         worst = next(status for status in WORST_FIRST if status in found)
         reasons = tuple(f"{check.name}: {check.reason}" for check in checks if check.reason)
         return NodeHealth(node=node, status=worst, reasons=reasons, checks=checks, at=self._clock())
 
 
-def own_checks(own: OwnCondition) -> tuple[HealthCheck, ...]:
+def check_local_health(own: LocalHealthInputs) -> tuple[HealthCheck, ...]:
     """What this node finds when it looks at itself."""
-    services, found = check_of("services", own.health), own.resources
+    services, found = health_to_check("services", own.health), own.resources
     if found is None:
         return services, HealthCheck(name="machine", status="unknown", reason="not checked yet")
     problems = {"machine": found.unfit, "gpus": describe_gpu_problems(found)}
@@ -168,7 +168,7 @@ def describe_gpu_problems(found: Resources) -> str:
     return "; ".join(filter(None, (found.gpus.trouble, *broken)))
 
 
-def check_of(name: str, health: Health, latency_ms: float = 0.0) -> HealthCheck:
+def health_to_check(name: str, health: Health, latency_ms: float = 0.0) -> HealthCheck:
     """The answer of `/health` as a check; a node that is halted works, but not on jobs."""
     halted = ["halted"] if health.status == "halted" else []
     reasons = health.reasons or (*halted, *health.degraded)

@@ -6,7 +6,7 @@ from typing import Annotated, TypeVar
 
 from pydantic import Field
 
-from managers.cluster.size import SMALL_MAX
+from managers.cluster.size import SMALL_CLUSTER_MAX
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.condition import Reason
 from managers.state.line import LINE_MAX, one_line
@@ -18,13 +18,13 @@ JOBS_MAX = 100  # no status shows more
 GUESTS_SILENT_MAX, GUESTS_UNFIT_MAX = 16_000, 2_000
 Value = TypeVar("Value")
 SILENT_S_MAX = 1e9
-Silence = Annotated[float, Field(ge=0, le=SILENT_S_MAX)]
+SilenceSeconds = Annotated[float, Field(ge=0, le=SILENT_S_MAX)]
 
 
 class LeaderSummary(StateRecord):
     """The cluster as its leader sees it; of too many nodes or jobs the first."""
 
-    silent_s: Annotated[dict[Name, Silence], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
+    silent_s: Annotated[dict[Name, SilenceSeconds], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
     unfit: Annotated[
         dict[Name, Annotated[str, Field(max_length=LINE_MAX)]], Field(max_length=NODES_MAX)
     ] = Field(default_factory=dict)  # fmt: skip
@@ -35,7 +35,7 @@ class LeaderSummary(StateRecord):
     )
 
 
-def summary_of(
+def build_summary(
     silent_s: Mapping[str, float],
     unfit: Mapping[str, str],
     jobs: Mapping[str, JobProgress],
@@ -56,13 +56,13 @@ def trim_summary(summary: LeaderSummary, node: str, members: int, *, is_guest: b
     The leader may have a household's uplink. So guests of a large cluster get no progress of jobs, which only people
     read, and fewer entries about others as the cluster grows: they know by gossip who is silent.
     """
-    if members <= SMALL_MAX or not is_guest:
+    if members <= SMALL_CLUSTER_MAX or not is_guest:
         return summary
     return LeaderSummary(
-        silent_s=_first_and_own(summary.silent_s, GUESTS_SILENT_MAX // members, node),
-        unfit=_first_and_own(summary.unfit, GUESTS_UNFIT_MAX // members, node),
+        silent_s=_trim_keeping_node(summary.silent_s, GUESTS_SILENT_MAX // members, node),
+        unfit=_trim_keeping_node(summary.unfit, GUESTS_UNFIT_MAX // members, node),
     )
 
 
-def _first_and_own(entries: Mapping[str, Value], count: int, node: str) -> dict[str, Value]:
+def _trim_keeping_node(entries: Mapping[str, Value], count: int, node: str) -> dict[str, Value]:
     return {name: entries[name] for name in (*islice(entries, count), node) if name in entries}

@@ -1,4 +1,4 @@
-"""LearningDuties: monitors selfplay, training, evaluation and promotion of each game by their outcomes in the state.
+"""LearningWatchdog: monitors selfplay, training, evaluation and promotion of each game by their outcomes in the state.
 
 All voters do this, so a condition outlasts a change of leader. Failures are read from the finished jobs, so they also
 outlast a restart, and end only with a success.
@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 
 from config.schema import Settings
-from managers.cluster.stalled import plays_games
+from managers.cluster.stalled import is_playing_games
 from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.feedback_loop_controller import FeedbackLoopController, newest_candidate
 from managers.deciders.promotion_controller import passed_nets
@@ -108,7 +108,7 @@ class _GameDuty:
             self.duty.record_failure(message, MEMORY_REMEDY)
 
 
-class LearningDuties:
+class LearningWatchdog:
     """Call `update` every few seconds."""
 
     def __init__(self, duties: DutyRegistry) -> None:
@@ -132,8 +132,10 @@ class LearningDuties:
         unevaluated = {payload.game for payload in feedback.decide(state, now).bodies if payload.kind == "judge"}
         for game in self._games:
             self._update_selfplay(snapshot, game, is_playing=game in playing, is_busy=_is_any_running(jobs))
-            self._update_jobs(snapshot, game, "training", jobs, is_due=training.wait_reason(state, game, now) is None)
-            self._update_jobs(snapshot, game, "gauntlet", jobs, is_due=game in unevaluated)
+            self._update_job_duty(
+                snapshot, game, "training", jobs, is_due=training.wait_reason(state, game, now) is None
+            )
+            self._update_job_duty(snapshot, game, "gauntlet", jobs, is_due=game in unevaluated)
             self._update_promotion(snapshot, game)
         for wait in snapshot.dispatch_waits:
             if wait.reason == INSUFFICIENT_MEMORY and wait.subject in DUTY_OF_JOB and wait.game in self._games:
@@ -181,7 +183,7 @@ class LearningDuties:
         entry.is_pending = not SelfplayScheduler(snapshot.settings).bootstrapped(snapshot.state, game, snapshot.now)
         entry.is_blocked = is_busy and not is_playing
 
-    def _update_jobs(
+    def _update_job_duty(
         self, snapshot: LearningSnapshot, game: str, kind: str, others: Sequence[Job], *, is_due: bool
     ) -> None:
         """Update the duty for a kind of job; `others` are all active jobs except selfplay."""
@@ -201,7 +203,7 @@ class LearningDuties:
             if report.progress not in {"", entry.progress[job.id]}:
                 entry.progress[job.id], entry.progressed_at = report.progress, snapshot.now
                 entry.duty.record_progress()
-            elif not report.progress or plays_games(job, report):  # it is active, but has no figure to report yet
+            elif not report.progress or is_playing_games(job, report):  # it is active, but has no figure to report yet
                 entry.progressed_at = entry.progressed_at or snapshot.now
                 entry.is_blocked |= snapshot.now - entry.progressed_at < GAMES_DEADLINE_S
 

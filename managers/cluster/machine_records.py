@@ -26,7 +26,7 @@ CONDITION_TYPES = {  # type and reason of a condition, by its kind in a heartbea
 CONDITION_KINDS = {identity: kind for kind, identity in CONDITION_TYPES.items()}
 
 
-class Versions(StateRecord):
+class NodeVersions(StateRecord):
     """The versions that a node runs."""
 
     ringrift: str
@@ -78,7 +78,7 @@ class MachineCondition(StateRecord):
     for_s: Annotated[float, Field(ge=0, le=FOR_S_MAX)] = 0.0  # how long it has lasted
 
     @classmethod
-    def encode(cls, condition: Condition, now: float) -> "MachineCondition":
+    def from_condition(cls, condition: Condition, now: float) -> "MachineCondition":
         """The row for one of `LocalMachine.conditions`."""
         kind = CONDITION_KINDS.get(
             (condition.type, condition.reason), "disk"
@@ -86,7 +86,7 @@ class MachineCondition(StateRecord):
         for_s = min(max(0.0, now - (condition.since or now)), FOR_S_MAX)
         return cls(kind=kind, text=condition.summary.removeprefix(f"{kind}: "), value=condition.value, for_s=for_s)
 
-    def decode(self, now: float) -> Condition:
+    def to_condition(self, now: float) -> Condition:
         """The condition, with its remedy as part of the message."""
         kind, reason = CONDITION_TYPES.get(self.kind, (ConditionType.UNKNOWN, ""))
         return Condition(type=kind, reason=reason, message=self.text, value=self.value, since=max(0, now - self.for_s))

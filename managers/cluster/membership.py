@@ -8,13 +8,13 @@ replicated state says who the members are.
 import math
 from collections.abc import Mapping
 
-from managers.cluster.leader_summary import LeaderSummary, summary_of
+from managers.cluster.leader_summary import LeaderSummary, build_summary
 from managers.cluster.observation import champions_digest
 from managers.cluster.reliance import MemberReliability
 from managers.cluster.schema_support import TOO_OLD, SchemaSupport
-from managers.cluster.sightings import HeartbeatTable, NodeReport, Seen
-from managers.cluster.silence import GossipReports, Silence
-from managers.cluster.stalled import StalledJobs
+from managers.cluster.sightings import HeartbeatTable, NodeReport, NodesSnapshot
+from managers.cluster.silence import ContactTracker, GossipView
+from managers.cluster.stalled import StalledJobReaper
 from managers.deciders.decision import Decision
 from managers.deciders.gauntlet_parts import Ahead
 from managers.deciders.job_reaper import expired_leases
@@ -26,7 +26,7 @@ from managers.state.jobs import Job
 from managers.state.leadership import Leadership
 from managers.state.members import Member
 
-UNHEARD = "it has not sent a heartbeat yet"
+NO_HEARTBEAT = "it has not sent a heartbeat yet"
 VOTER_SILENCE_MAX_S = 20.0  # a node that has been silent for longer is not made a voter
 FRESH_S = 1.0  # all nodes that ask for the leader's summary meanwhile get the same
 
@@ -35,7 +35,7 @@ class Membership:
     """Who is silent, who gets no jobs and why, and what the others' machines can take; `at` is monotonic seconds."""
 
     def __init__(
-        self, own: NodeIdentity, settings: LiveSettings, jobs: JobManager, leadership: Leadership, gossip: GossipReports
+        self, own: NodeIdentity, settings: LiveSettings, jobs: JobManager, leadership: Leadership, gossip: GossipView
     ) -> None:
         self._own = own
         self._jobs = jobs
@@ -46,8 +46,8 @@ class Membership:
         self.schemas = SchemaSupport()
         self.problems: Mapping[str, str] = {}  # nodes that do not work, as this one has found out, and what to do
         self.reliability = MemberReliability(settings)
-        self._stalled = StalledJobs(settings)
-        self._silence = Silence()
+        self._stalled = StalledJobReaper(settings)
+        self._silence = ContactTracker()
         self._summary = LeaderSummary()  # the latest of another leader
         self._made, self._made_at = LeaderSummary(), -math.inf  # the latest that this node made as the leader
 
@@ -60,15 +60,17 @@ class Membership:
     def update(self, state: ClusterState, at: float) -> None:
         """Take in what gossip has found out; call it once a second."""
         self.sightings.keep(state.members)
-        self._silence.heard(self._own.node, self._own.session, at)
-        self._silence.update(state, self.gossip, at, ignored=self.schemas.outdated(state, at))
+        self._silence.record_contact(self._own.node, self._own.session, at)
+        self._silence.update(state, self.gossip, at, ignored=self.schemas.outdated_nodes(state, at))
 
-    def hear_report(self, node: str, report: NodeReport, at: float) -> None:
+    def record_heartbeat(self, node: str, report: NodeReport, at: float) -> None:
         """Take a heartbeat that a member has sent to this node as the leader."""
         if self.sightings.heard(node, report, at):
-            self._silence.heard(node, report.session, at)
+            self._silence.record_contact(node, report.session, at)
 
-    def hear_leader(self, state: ClusterState, leader: str, summary: LeaderSummary | None, at: float) -> None:
+    def record_leader_response(
+        self, state: ClusterState, leader: str, summary: LeaderSummary | None, at: float
+    ) -> None:
         """Take the leader's answer to a heartbeat; None: it has answered without a summary."""
         if summary is not None:
             self._summary = summary
@@ -76,30 +78,30 @@ class Membership:
         for member in state.members.values():
             if member.node == leader or (summary is not None and member.node not in observed):
                 ago_s = 0.0 if member.node == leader or summary is None else summary.silent_s.get(member.node, 0.0)
-                self._silence.heard(member.node, member.session, at - ago_s)
+                self._silence.record_contact(member.node, member.session, at - ago_s)
 
     # ---- who is online ----
 
-    def known_until(self, at: float) -> float:
+    def observation_time(self, at: float) -> float:
         """The time for queries between updates; just after a pause of this node, all others would seem silent."""
-        return self._silence.known_until(at)
+        return self._silence.observation_time(at)
 
     def silent_s(self, state: ClusterState, at: float) -> dict[str, float]:
         """Other nodes that were not heard for a whole lease, and for how long."""
-        return self._silent_for(self._lease_s, state, at)
+        return self._silent_longer_than(self._lease_s, state, at)
 
-    def silent(self, state: ClusterState, at: float) -> dict[str, str]:
+    def silent_reasons(self, state: ClusterState, at: float) -> dict[str, str]:
         """The same in words."""
         return {node: f"silent for {for_s:.0f} s" for node, for_s in self.silent_s(state, at).items()}
 
-    def absent_s(self, state: ClusterState, at: float) -> dict[str, float]:
+    def non_votable_s(self, state: ClusterState, at: float) -> dict[str, float]:
         """Nodes that are not made voters: they are silent, or have sent this leader no heartbeat yet (0 s)."""
         known = {self._own.node, *self.sightings.latest, *state.voters}
         new = {node: 0.0 for node in state.members if node not in known}
-        return new | self._silent_for(VOTER_SILENCE_MAX_S, state, at)
+        return new | self._silent_longer_than(VOTER_SILENCE_MAX_S, state, at)
 
-    def _silent_for(self, seconds: float, state: ClusterState, at: float) -> dict[str, float]:
-        found = self._silence.longer_than(seconds, state, at)
+    def _silent_longer_than(self, seconds: float, state: ClusterState, at: float) -> dict[str, float]:
+        found = self._silence.silent_longer_than(seconds, state, at)
         found.pop(self._own.node, None)
         return found
 
@@ -107,7 +109,7 @@ class Membership:
         """Whether a later process of a member, as the leader knows it, is gone, while this `session` is alive."""
         return member.session > session and member.node in self._summary.silent_s
 
-    def expired(self, state: ClusterState, at: float, suspects: Mapping[str, str] | None = None) -> Decision:
+    def decide_revocations(self, state: ClusterState, at: float, suspects: Mapping[str, str] | None = None) -> Decision:
         """The leases that end now, because nodes are silent or jobs are stuck; nothing while another node leads.
 
         Members that this node has `suspects`, or that others have, get no more jobs.
@@ -116,20 +118,22 @@ class Membership:
             return Decision()
         progress, listened = self.job_progress(state), self._silence.listening_time(at)
         reporting = {node for node, heartbeat in self.sightings.latest.items() if at - heartbeat.at <= self._lease_s}
-        late = self.reliability.take_back(state, progress, listened)
+        late = self.reliability.reclaim_unstarted(state, progress, listened)
         late += self._stalled.decide(state, progress, reporting, listened)
-        false = self.reliability.stop(state, {**self.sightings.accused(state), **(suspects or {})})
-        return expired_leases(state, self.silent_s(state, at)) + late + false
+        drains = self.reliability.drain_suspects(state, {**self.sightings.accused(state), **(suspects or {})})
+        return expired_leases(state, self.silent_s(state, at)) + late + drains
 
     # ---- who gets jobs ----
 
-    def unfit(self, state: ClusterState, at: float) -> dict[str, str]:
+    def unfit_nodes(self, state: ClusterState, at: float) -> dict[str, str]:
         """Nodes that get no jobs now, and why."""
         if not self._leadership.leads:
-            return {**self._with_own(self._summary.unfit), **self.silent(state, at)}
-        heard = {node for node, it in self.sightings.latest.items() if is_session(state, node, it.report.session)}
-        found = dict.fromkeys(state.members.keys() - heard, UNHEARD)
-        found |= {**self._unfit_here(state, at), **self.silent(state, at)}
+            return {**self._add_own_unfit(self._summary.unfit), **self.silent_reasons(state, at)}
+        heard = {
+            node for node, it in self.sightings.latest.items() if is_current_session(state, node, it.report.session)
+        }
+        found = dict.fromkeys(state.members.keys() - heard, NO_HEARTBEAT)
+        found |= {**self._unfit_as_leader(state, at), **self.silent_reasons(state, at)}
         found.pop(self._own.node, None)  # it needs no heartbeat from itself
         return found
 
@@ -138,7 +142,9 @@ class Membership:
         """The latest report of each other node; only the leader has them."""
         return {node: it.report for node, it in self.sightings.latest.items()} if self._leadership.leads else {}
 
-    def champions(self, state: ClusterState, listed: Mapping[str, Mapping[str, str]]) -> dict[str, Mapping[str, str]]:
+    def installed_champions(
+        self, state: ClusterState, listed: Mapping[str, Mapping[str, str]]
+    ) -> dict[str, Mapping[str, str]]:
         """Digests of the champions that the others have installed, by node and configuration.
 
         Gossip tells who has all current ones. What the rest have is known from their heartbeats, or else from their
@@ -146,40 +152,48 @@ class Membership:
         """
         present = {it.game: it.champion for it in state.learners.values() if it.champion is not None}
         digest, observed = champions_digest(present), self.gossip.observations().items()
-        complete = (node for node, it in observed if it.champions == digest and is_session(state, node, it.session))
+        complete = (
+            node for node, it in observed if it.champions == digest and is_current_session(state, node, it.session)
+        )
         reported = {node: it.champions for node, it in self.reports.items()}
         return {**listed, **reported, **dict.fromkeys(complete, present)}
 
-    def files_of(self, node: str) -> str:
+    def files_digest(self, node: str) -> str:
         """A digest that changes with the files and champions of another node; "" if gossip does not tell."""
         found = self.gossip.observations().get(node)
         return "" if found is None else found.files
 
-    def ahead(self, state: ClusterState) -> Mapping[str, Ahead]:
+    def pending_chunks(self, state: ClusterState) -> Mapping[str, Ahead]:
         """The chunks that the gauntlets of other nodes have yet to play, by job."""
         return self.sightings.ahead(state)
 
     # ---- for the status ----
 
-    def seen(self, state: ClusterState, at: float) -> Seen:
+    def nodes_snapshot(self, state: ClusterState, at: float) -> NodesSnapshot:
         """All that is known of other nodes."""
         leads, others = self._leadership.leads, [it for it in state.members.values() if it.node != self._own.node]
-        return Seen(
+        return NodesSnapshot(
             reports=self.reports,
-            unfit=self._with_own(self._unfit_here(state, at) if leads else self._summary.unfit),
+            unfit=self._add_own_unfit(self._unfit_as_leader(state, at) if leads else self._summary.unfit),
             unfit_reasons=self._unfit_reasons(state) if leads else self._summary.unfit_reasons,
-            heard_ago_s={it.node: self._silence.ago_s(it.node, it.session, at) for it in others},
-            health={node: it.health_text for node, it in self.gossip.observations().items() if it.is_heard},
+            heard_ago_s={it.node: self._silence.since_contact_s(it.node, it.session, at) for it in others},
+            health={node: it.health_text for node, it in self.gossip.observations().items() if it.is_alive},
         )
 
-    def summary(self, state: ClusterState, at: float) -> LeaderSummary:
+    def leader_summary(self, state: ClusterState, at: float) -> LeaderSummary:
         """What this node tells the others as their leader; at most FRESH_S old."""
         if not self._made_at <= at < self._made_at + FRESH_S:
-            unfit = self._with_own(self._unfit_here(state, at))
+            unfit = self._add_own_unfit(self._unfit_as_leader(state, at))
             progress = self.job_progress(state)
             # A summary has room for few jobs, and the forecasts need those that are not selfplay
-            first = {it.id: progress[it.id] for it in state.jobs.active.values() if it.id in progress and _is_rare(it)}
-            self._made = summary_of(self.silent_s(state, at), unfit, first | dict(progress), self._unfit_reasons(state))
+            first = {
+                it.id: progress[it.id]
+                for it in state.jobs.active.values()
+                if it.id in progress and _is_priority_job(it)
+            }
+            self._made = build_summary(
+                self.silent_s(state, at), unfit, first | dict(progress), self._unfit_reasons(state)
+            )
             self._made_at = at
         return self._made
 
@@ -188,18 +202,18 @@ class Membership:
         own, others = self.own_progress(), self.sightings.words(state) if self._leadership.leads else self._summary.jobs
         return own | {job: progress for job, progress in others.items() if job not in own}
 
-    def _unfit_here(self, state: ClusterState, at: float) -> dict[str, str]:
+    def _unfit_as_leader(self, state: ClusterState, at: float) -> dict[str, str]:
         """The nodes that get no jobs, by what this one knows as the leader."""
         listened = self._silence.listening_time(at)
-        outdated = {node: TOO_OLD for node in self.schemas.outdated(state, at) if node in state.members}
-        unreliable = {**self.reliability.unfit(listened), **self._stalled.unfit(listened)}
+        outdated = {node: TOO_OLD for node in self.schemas.outdated_nodes(state, at) if node in state.members}
+        unreliable = {**self.reliability.unfit_nodes(listened), **self._stalled.penalized_nodes(listened)}
         return {**unreliable, **self.sightings.unfit(state), **outdated}
 
     def _unfit_reasons(self, state: ClusterState) -> dict[str, str]:
-        conditions = self.sightings.unschedulable(state)
+        conditions = self.sightings.unschedulable_nodes(state)
         return {node: condition.reason for node, condition in conditions.items() if node not in self.problems}
 
-    def _with_own(self, others: Mapping[str, str]) -> dict[str, str]:
+    def _add_own_unfit(self, others: Mapping[str, str]) -> dict[str, str]:
         """The nodes that get no jobs, and why; this node is among them while it is paused."""
         paused = self._jobs.pause
         return {**others, **self.problems, **({self._own.node: paused} if paused else {})}
@@ -216,11 +230,11 @@ class Membership:
         }
 
 
-def is_session(state: ClusterState, node: str, session: int) -> bool:
+def is_current_session(state: ClusterState, node: str, session: int) -> bool:
     """Whether a node is a member with this session."""
     member = state.members.get(node)
     return member is not None and member.session == session
 
 
-def _is_rare(job: Job) -> bool:
+def _is_priority_job(job: Job) -> bool:
     return job.kind in {"training", "gauntlet", "canary", "helper", "rival", "trial"}

@@ -12,7 +12,7 @@ from managers.state.record import Count, Name, StateRecord, Time
 SENDERS_MAX = 4  # in a receipt; those that sent the most
 
 
-class AwaitedNet(StateRecord):
+class PendingNetDownload(StateRecord):
     """A champion's net that a node has not installed yet."""
 
     model_config = ConfigDict(extra="ignore")  # later versions may say more
@@ -25,7 +25,7 @@ class AwaitedNet(StateRecord):
         return self.problem or f"{self.share:.0%} downloaded"
 
 
-class NetReceipt(StateRecord):
+class NetDownloadReceipt(StateRecord):
     """A node's report of how it has downloaded a net."""
 
     model_config = ConfigDict(extra="ignore")
@@ -35,7 +35,7 @@ class NetReceipt(StateRecord):
     bytes_from: Annotated[dict[Name, Count], Field(max_length=SENDERS_MAX)]  # uncompressed, in the last attempt
 
 
-Receipts = Mapping[str, NetReceipt]  # by digest
+Receipts = Mapping[str, NetDownloadReceipt]  # by digest
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class NetReports:
     """The reports of all nodes, this one included."""
 
     installed: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # verified digests, by node and game
-    awaited: Mapping[str, Mapping[str, AwaitedNet]] = field(default_factory=dict)  # by node and digest
+    awaited: Mapping[str, Mapping[str, PendingNetDownload]] = field(default_factory=dict)  # by node and digest
     silent: Mapping[str, str] = field(default_factory=dict)  # nodes without recent contact, and for how long
     receipts: Mapping[str, Receipts] = field(default_factory=dict)  # by node
 

@@ -1,4 +1,4 @@
-"""NodeOutput: what each node produces over time, measured from the counts of games in the replicated state."""
+"""NodeThroughput: what each node produces over time, measured from the counts of games in the replicated state."""
 
 from dataclasses import dataclass
 
@@ -7,13 +7,13 @@ from managers.state.cluster_state import ClusterState
 
 
 @dataclass(frozen=True, slots=True)
-class NodeOutput:
+class NodeThroughput:
     """The measured figures of one node; None: not measured yet."""
 
     games_per_h: float | None = None
 
 
-class OutputMeter:
+class ThroughputMeter:
     """Measures the output of all members; times are unix seconds that never fall."""
 
     def __init__(self) -> None:
@@ -27,6 +27,6 @@ class OutputMeter:
             counts = (it.data.get(node) for it in state.learners.values())
             rate.record(now, sum(it.games for it in counts if it is not None), is_playing=node in playing)
 
-    def outputs(self, now: float) -> dict[str, NodeOutput]:
+    def by_node(self, now: float) -> dict[str, NodeThroughput]:
         """The latest figures, by node."""
-        return {node: NodeOutput(rate.per_h(now)) for node, rate in self._rates.items()}
+        return {node: NodeThroughput(rate.games_per_h(now)) for node, rate in self._rates.items()}

@@ -1,4 +1,4 @@
-"""Observation: what this node knows of another member by gossip, without asking the leader."""
+"""GossipObservation: what this node knows of another member by gossip, without asking the leader."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -8,11 +8,11 @@ CHAMPIONS_BYTES = 16
 
 
 @dataclass(frozen=True, slots=True)
-class Observation:
+class GossipObservation:
     """The latest record of a member, and whether it is online."""
 
     session: int  # in which it has signed the record
-    is_heard: bool  # False: it is suspected, dead, or has left
+    is_alive: bool  # False: it is suspected, dead, or has left
     has_left: bool = False  # in good order
     addresses: tuple[str, ...] = ()
     health: str = "ok"  # ok, degraded or failing, by its own judgement

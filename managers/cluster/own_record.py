@@ -10,7 +10,7 @@ from ringrift_core.capacity import usable_cores
 
 
 @dataclass(frozen=True, slots=True)
-class OwnRecord:
+class OwnMemberFields:
     """The fields of a member record that the node's settings and files decide (managers/state/members.py)."""
 
     session: int  # greater than that of any earlier life of the node
@@ -28,7 +28,7 @@ class OwnRecord:
         return self.origin is not Origin.OWN
 
 
-def join_of(settings: Settings, resources: ResourceWatch, own: OwnRecord) -> Join:
+def build_join_command(settings: Settings, resources: ResourceWatch, own: OwnMemberFields) -> Join:
     """The record of a life; looks at the machine, so not for the event loop's thread."""
     node, found = settings.node, resources.measure()
     cores = (node.cores or usable_cores()) if node.runs_jobs else 0

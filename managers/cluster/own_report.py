@@ -19,7 +19,7 @@ from managers.cluster.machine_records import (
     NodeResources,
 )
 from managers.cluster.sightings import JOBS_MAX, NodeReport, RunningJob
-from managers.cluster.versions import PRESENT
+from managers.cluster.versions import OWN_VERSIONS
 from managers.deciders.gauntlet_parts import ahead_of
 from managers.jobs.job_manager import JobManager
 from managers.jobs.job_progress import JobProgress
@@ -32,7 +32,7 @@ from managers.state.line import one_line
 REASON_CHARS_MAX = 200  # characters of the reason why a node starts no jobs
 
 
-def report_of(
+def build_node_report(
     session: int,
     machine: LocalMachine,
     jobs: JobManager,
@@ -44,17 +44,17 @@ def report_of(
     gpus = build_gpu_reports(machine.resources, {name: it.gpus for name, it in jobs.running.items()})
     return NodeReport(
         session=session,
-        versions=PRESENT,
+        versions=OWN_VERSIONS,
         resources=None
         if machine.resources is None
-        else resources_of(machine.resources, machine.unfit, jobs.gpus.usable),
+        else summarize_resources(machine.resources, machine.unfit, jobs.gpus.usable),
         jobs=tuple(
             RunningJob(job=name, fence=it.job.fence, ahead=ahead_of(it.progress), word=progress[name])
             for name, it in islice(jobs.running.items(), JOBS_MAX)
         ),
         champions=dict(champions),
         gpus=NodeGpus(devices=gpus, astray=one_line(jobs.device_mismatch)),
-        machine=_machine(machine, breaker),
+        machine=_build_machine_report(machine, breaker),
         unfit_reason=machine.unfit_reason,
     )
 
@@ -75,7 +75,7 @@ def build_gpu_reports(found: Resources | None, granted: Mapping[str, tuple[int, 
     )
 
 
-def resources_of(found: Resources, unfit: str, gpus: int | None = None) -> NodeResources:
+def summarize_resources(found: Resources, unfit: str, gpus: int | None = None) -> NodeResources:
     """A measurement of the machine in short; `unfit` says why it runs no jobs, `gpus` how many jobs can use."""
     return NodeResources(
         cpu_percent=found.cpu_percent,
@@ -88,11 +88,11 @@ def resources_of(found: Resources, unfit: str, gpus: int | None = None) -> NodeR
     )
 
 
-def _machine(machine: LocalMachine, breaker: CircuitBreaker) -> MachineReport:
+def _build_machine_report(machine: LocalMachine, breaker: CircuitBreaker) -> MachineReport:
     """What the machine is and lacks, and which nodes it could not call several times in a row."""
     failing = (it for it in breaker.status() if it.circuit is Circuit.OPEN)
     unreached, found = {it.target: it.reason for it in islice(failing, UNREACHED_MAX)}, machine.resources
     if found is None:
         return MachineReport(unreached=unreached)
-    conditions = tuple(MachineCondition.encode(condition, wall_time()) for condition in machine.conditions)
+    conditions = tuple(MachineCondition.from_condition(condition, wall_time()) for condition in machine.conditions)
     return MachineReport(**asdict(found.hardware), lacks=conditions[:CONDITIONS_MAX], unreached=unreached)

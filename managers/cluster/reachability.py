@@ -33,7 +33,7 @@ class Reachability:
             for node, observation in membership.gossip.observations().items()
             if node in others and observation.session >= state.members[node].session
         }
-        alive = {node for node, observation in observed.items() if observation.is_heard}
+        alive = {node for node, observation in observed.items() if observation.is_alive}
         self._suspected_at = {node: self._suspected_at.get(node, at) for node in observed.keys() - alive}
         self.stopped = {node for node in self._suspected_at if observed[node].has_left}
         reporting = {
@@ -41,7 +41,7 @@ class Reachability:
             for node, heartbeat in membership.sightings.latest.items()
             if heartbeat.at > max(at - lease_s, self._suspected_at.get(node, at - lease_s))
         }
-        missing = {*self._suspected_at, *membership.silent_s(state, membership.known_until(at))} - alive
+        missing = {*self._suspected_at, *membership.silent_s(state, membership.observation_time(at))} - alive
         if membership.gossip.is_cut_off:  # gossip probes only neighbours, so its view of the rest is out of date
             missing |= (others - alive) | (others & membership.sightings.latest.keys() if is_leader else set())
             missing |= others.intersection(disconnected)

@@ -7,7 +7,7 @@ have trained nets that no node can fetch, or send games that do not match their 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from time import monotonic
 
-from managers.cluster.unstarted import UnstartedJobs
+from managers.cluster.unstarted import UnstartedJobReaper
 from managers.deciders.decision import Decision
 from managers.deciders.doubts import Quarantine
 from managers.deciders.trust import maker_of
@@ -24,7 +24,7 @@ class MemberReliability:
     def __init__(self, settings: LiveSettings, clock: Callable[[], float] = monotonic) -> None:
         self.quarantine = Quarantine()
         self.not_rented = frozenset[str]()  # guests that the state presumes to be rented, but the ledger lacks
-        self._unstarted = UnstartedJobs(settings)
+        self._unstarted = UnstartedJobReaper(settings)
         self._clock = clock
         self._lost: Mapping[str, str] = {}
         self._stopped = set[str]()  # accused members, each stopped once, because a person may let it continue
@@ -49,15 +49,15 @@ class MemberReliability:
                 node=node,
             )
 
-    def unfit(self, at: float) -> Mapping[str, str]:
+    def unfit_nodes(self, at: float) -> Mapping[str, str]:
         """Members that get no jobs at all for now, and why."""
-        return self._unstarted.unfit(at)
+        return self._unstarted.penalized_nodes(at)
 
-    def take_back(self, state: ClusterState, named: Collection[str], at: float) -> Decision:
+    def reclaim_unstarted(self, state: ClusterState, named: Collection[str], at: float) -> Decision:
         """Take back the jobs that did not start in time; `named` are those that their nodes say they have."""
         return self._unstarted.decide(state, named, at)
 
-    def stop(self, state: ClusterState, suspects: Mapping[str, str]) -> Decision:
+    def drain_suspects(self, state: ClusterState, suspects: Mapping[str, str]) -> Decision:
         """Give members no more jobs whose games are not by the player that they name."""
         found = [node for node in suspects if node in state.members and node not in self._stopped]
         self._stopped = set(suspects)
@@ -65,12 +65,14 @@ class MemberReliability:
             self.quarantine.note(node, f"its games failed verification: {suspects[node]}", self._clock())
         return Decision(tuple(Drain(node=node) for node in found if not state.members[node].draining))
 
-    def note_lost(self, state: ClusterState, lost: Mapping[str, str], silent: Collection[str]) -> None:
+    def record_lost_nets(self, state: ClusterState, lost: Mapping[str, str], silent: Collection[str]) -> None:
         """Doubt members that are here, but not the nets that they say they have trained; `lost` has those by game."""
         for game, sha256 in lost.items() - self._lost.items():
-            maker = maker_of(state, game, sha256)
-            if maker in state.members and maker not in silent:
+            trainer = maker_of(state, game, sha256)
+            if trainer in state.members and trainer not in silent:
                 self.quarantine.note(
-                    maker, f"the net {sha256[:16]}, which it reported having trained, is not on any node", self._clock()
+                    trainer,
+                    f"the net {sha256[:16]}, which it reported having trained, is not on any node",
+                    self._clock(),
                 )
         self._lost = lost

@@ -38,7 +38,7 @@ class SchemaSupport:
         if len(self._reports) > MEMBERS_MAX:
             del self._reports[next(iter(self._reports))]
 
-    def supported(self, state: ClusterState, node: str, since: float) -> int | None:
+    def newest_supported(self, state: ClusterState, node: str, since: float) -> int | None:
         """What a node supports; None without a report from its current session after the time `since`."""
         report = self._reports.get(node)
         if report is None or report.at < since or report.session != _current_session(state, node):
@@ -50,17 +50,17 @@ class SchemaSupport:
         if state.schema_version >= SCHEMA_NEWEST:
             return False
         others = state.members.keys() - {own_node}
-        return all((self.supported(state, node, since) or 0) >= SCHEMA_NEWEST for node in others)
+        return all((self.newest_supported(state, node, since) or 0) >= SCHEMA_NEWEST for node in others)
 
-    def outdated(self, state: ClusterState, at: float) -> list[str]:
+    def outdated_nodes(self, state: ClusterState, at: float) -> list[str]:
         """The nodes, members or not, that are too old for the cluster's schema."""
         needed = state.schema_version
         too_old = (node for node, report in self._reports.items() if report.schema < needed)
-        return sorted(node for node in too_old if self.supported(state, node, at - OUTDATED_S) is not None)
+        return sorted(node for node in too_old if self.newest_supported(state, node, at - OUTDATED_S) is not None)
 
     def conditions(self, state: ClusterState, at: float) -> Iterator[Condition]:
         """The first outdated nodes, for `/advice`."""
-        for node in self.outdated(state, at)[:NAMED_MAX]:
+        for node in self.outdated_nodes(state, at)[:NAMED_MAX]:
             text = f"the node {node} is too old for this cluster, which uses state schema {state.schema_version}"
             remedy = f"upgrade RingRift on {node} and restart it with the same data folder"
             yield Condition(type=ConditionType.NODE_OUTDATED, message=text, remedy=remedy, node=node)

@@ -12,10 +12,10 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.cluster.machine_records import MachineReport, NodeGpus, NodeResources, Versions
-from managers.cluster.node_output import NodeOutput
-from managers.cluster.twins import Twins
-from managers.cluster.versions import PRESENT, PROTOCOL_OLDEST
+from managers.cluster.machine_records import MachineReport, NodeGpus, NodeResources, NodeVersions
+from managers.cluster.node_output import NodeThroughput
+from managers.cluster.twins import DuplicateNodeDetector
+from managers.cluster.versions import OWN_VERSIONS, PROTOCOL_OLDEST
 from managers.deciders.gauntlet_parts import Ahead
 from managers.deciders.room import NodeCapacity
 from managers.jobs.job_progress import JobProgress
@@ -30,9 +30,9 @@ from managers.state.record import Count, Digest, Game, Name, StateRecord
 
 JOBS_MAX = 256  # that a node tells of
 # Fields of a report that leaders may refuse: a node then leaves them out
-OPTIONAL = frozenset({"gpus", "machine", "accused"})
+OPTIONAL_FIELDS = frozenset({"gpus", "machine", "accused"})
 # Fields that releases up to 0.3 refuse: a node sends them once its leader has said that it reads them
-EXTENDED = ("conditions", "unfit_reason")
+EXTENDED_FIELDS = ("conditions", "unfit_reason")
 FORWARDED_MAX = 5  # conditions in a heartbeat
 ACCUSED_MAX = 64
 CHAMPIONS_MAX = 64
@@ -53,14 +53,14 @@ class NodeReport(StateRecord):
     """The machine and the jobs of a node; own_report.py makes it."""
 
     session: Count
-    versions: Versions
+    versions: NodeVersions
     resources: NodeResources | None = None  # None: not looked yet
     jobs: Annotated[tuple[RunningJob, ...], Field(max_length=JOBS_MAX)] = ()
     manifest: Annotated[str, Field(max_length=128)] = ""  # only older nodes send it, and nothing reads it
     champions: Annotated[dict[Game, Digest], Field(max_length=CHAMPIONS_MAX)] = Field(default_factory=dict)  # installed
     round_trip_s: Seconds | None = None  # of its heartbeat before
     clock_ahead_s: Seconds | None = None  # of its clock before the leader's, by that one
-    gpus: NodeGpus | None = None  # None: it does not say; see OPTIONAL
+    gpus: NodeGpus | None = None  # None: it does not say; see OPTIONAL_FIELDS
     machine: MachineReport | None = None  # as for `gpus`
     # guests whose games are not by the player that they name, and what is wrong (p2p/exchange/shard_source.py)
     accused: Annotated[dict[Name, Line], Field(max_length=ACCUSED_MAX)] = Field(default_factory=dict)
@@ -77,14 +77,14 @@ class HeartbeatRecord:
 
 
 @dataclass(frozen=True)
-class Seen:
+class NodesSnapshot:
     """What is known of nodes at a moment, for rows of a status."""
 
     reports: Mapping[str, NodeReport] = field(default_factory=dict)  # of this node and, while it leads, of the others
     unfit: Mapping[str, str] = field(default_factory=dict)
     heard_ago_s: Mapping[str, float] = field(default_factory=dict)  # seconds since each was heard
     health: Mapping[str, str] = field(default_factory=dict)  # as each judges itself
-    outputs: Mapping[str, NodeOutput] = field(default_factory=dict)  # by node, as counted here
+    outputs: Mapping[str, NodeThroughput] = field(default_factory=dict)  # by node, as counted here
     probed: Mapping[str, str] = field(default_factory=dict)  # what silent nodes do when they are asked directly
     unfit_reasons: Mapping[str, str] = field(default_factory=dict)  # `unfit` for programs, where known
 
@@ -99,10 +99,10 @@ class Seen:
         return {node: it.machine for node, it in self.reports.items() if it.machine is not None}
 
 
-NOTHING = Seen()
+EMPTY_SNAPSHOT = NodesSnapshot()
 
 
-TWIN = unschedulable(DUPLICATE_KEY, ", because its data folder was copied", "stop one of them")
+DUPLICATE_NODE = unschedulable(DUPLICATE_KEY, ", because its data folder was copied", "stop one of them")
 
 
 class HeartbeatTable:
@@ -110,7 +110,7 @@ class HeartbeatTable:
 
     def __init__(self) -> None:
         self._latest: dict[str, HeartbeatRecord] = {}
-        self.twins = Twins()
+        self.twins = DuplicateNodeDetector()
 
     @property
     def latest(self) -> Mapping[str, HeartbeatRecord]:
@@ -129,13 +129,13 @@ class HeartbeatTable:
 
     def ahead(self, state: ClusterState) -> Mapping[str, Ahead]:
         """What nodes tell of the gauntlets that they have now, by job."""
-        return {job.id: running.ahead for job, running in self._running(state) if job.kind == "gauntlet"}
+        return {job.id: running.ahead for job, running in self._reported_jobs(state) if job.kind == "gauntlet"}
 
     def words(self, state: ClusterState) -> Mapping[str, JobProgress]:
         """What nodes tell of the jobs that they have now, by job."""
-        return {job.id: running.word for job, running in self._running(state)}
+        return {job.id: running.word for job, running in self._reported_jobs(state)}
 
-    def _running(self, state: ClusterState) -> Iterator[tuple[Job, RunningJob]]:
+    def _reported_jobs(self, state: ClusterState) -> Iterator[tuple[Job, RunningJob]]:
         for node, heartbeat in self._latest.items():
             for running in heartbeat.report.jobs:
                 job = state.jobs.active.get(running.job)
@@ -159,9 +159,9 @@ class HeartbeatTable:
 
     def unfit(self, state: ClusterState) -> Mapping[str, str]:
         """Members that should get no jobs for what they are or say, and why."""
-        return {node: condition.summary for node, condition in self.unschedulable(state).items()}
+        return {node: condition.summary for node, condition in self.unschedulable_nodes(state).items()}
 
-    def unschedulable(self, state: ClusterState) -> dict[str, Condition]:
+    def unschedulable_nodes(self, state: ClusterState) -> dict[str, Condition]:
         """The same as conditions."""
         return {
             node: condition
@@ -170,8 +170,8 @@ class HeartbeatTable:
         }
 
     def _unschedulable_reason(self, member: Member) -> Condition | None:
-        if self.twins.runs_twice(member):
-            return TWIN
+        if self.twins.is_running_twice(member):
+            return DUPLICATE_NODE
         if not member.is_real:
             return unschedulable("ImplausibleRecord", unreal_text(member))
         heartbeat = self._latest.get(member.node)
@@ -185,14 +185,14 @@ class HeartbeatTable:
             return unschedulable(
                 PROTOCOL_TOO_OLD, f"{protocol}, but the oldest supported version is {PROTOCOL_OLDEST}", "update it"
             )
-        if rules and rules != PRESENT.rules:
+        if rules and rules != OWN_VERSIONS.rules:
             return unschedulable(
-                RULES_DIFFER, f"({rules[:12]}, but this node's rules are {PRESENT.rules[:12]})", "update it"
+                RULES_DIFFER, f"({rules[:12]}, but this node's rules are {OWN_VERSIONS.rules[:12]})", "update it"
             )
         return Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=message) if message else None
 
 
-def capacities(reports: Mapping[str, NodeReport]) -> dict[str, NodeCapacity]:
+def reported_capacities(reports: Mapping[str, NodeReport]) -> dict[str, NodeCapacity]:
     """What nodes have for jobs; a node that says nothing of its GPUs gives none to its jobs."""
     return {
         node: NodeCapacity(

@@ -1,4 +1,4 @@
-"""Silence: how long each member has been out of contact. Leases, `/status` and voter selection depend on it.
+"""ContactTracker: how long each member has been out of contact. Leases, `/status` and voter selection depend on it.
 
 Contact is normally observed through gossip. For members that do not gossip, such as nodes of version 0.1.0, the leader
 relies on their heartbeats, and other nodes on the leader's summary. Pure: times are arguments, in monotonic seconds.
@@ -7,21 +7,21 @@ relies on their heartbeats, and other nodes on the leader's summary. Pure: times
 from collections.abc import Collection, Mapping
 from typing import Protocol
 
-from managers.cluster.observation import Observation
+from managers.cluster.observation import GossipObservation
 from managers.state.cluster_state import ClusterState
 
 STANDSTILL_S = 5.0  # between two looks, which are a second apart; a longer pause means that this node stood still
 PAIR = 2  # members; neither can tell whether the other one is gone or it is cut off itself
 
 
-class GossipReports(Protocol):
+class GossipView(Protocol):
     """What the gossip of this node has found out."""
 
     @property
     def is_cut_off(self) -> bool:
         """Whether so many members are missing at once that the fault may be this node's."""
 
-    def observations(self) -> Mapping[str, Observation]:
+    def observations(self) -> Mapping[str, GossipObservation]:
         """The other members by name."""
 
 
@@ -30,12 +30,12 @@ class NoGossip:
 
     is_cut_off = False
 
-    def observations(self) -> Mapping[str, Observation]:
+    def observations(self) -> Mapping[str, GossipObservation]:
         """Nothing."""
         return {}
 
 
-class Silence:
+class ContactTracker:
     """When each member was last heard, by its session."""
 
     def __init__(self, standstill_s: float = STANDSTILL_S) -> None:
@@ -44,11 +44,11 @@ class Silence:
         self._polled_at: float | None = None
         self._excused_s = 0.0
 
-    def heard(self, node: str, session: int, at: float) -> None:
+    def record_contact(self, node: str, session: int, at: float) -> None:
         """A member was there at this time."""
         self._heard_at[node, session] = max(at, self._heard_at.get((node, session), at))
 
-    def update(self, state: ClusterState, gossip: GossipReports, at: float, ignored: Collection[str] = ()) -> None:
+    def update(self, state: ClusterState, gossip: GossipView, at: float, ignored: Collection[str] = ()) -> None:
         """Take in what gossip knows; call it once a second.
 
         A new member counts as heard. Time in which this node was stalled, or may itself have been cut off, does not
@@ -62,10 +62,10 @@ class Silence:
         members = ((it.node, it.session) for it in state.members.values())
         self._heard_at = {who: min(at, self._heard_at.get(who, at) + excused_s) for who in members}
         for node, found in gossip.observations().items():
-            if found.is_heard and node not in ignored and (node, found.session) in self._heard_at:
+            if found.is_alive and node not in ignored and (node, found.session) in self._heard_at:
                 self._heard_at[node, found.session] = at
 
-    def known_until(self, at: float) -> float:
+    def observation_time(self, at: float) -> float:
         """`at`, or the time of the last update if this node has been stalled since and has yet to excuse that."""
         return self._polled_at if self._polled_at is not None and at - self._polled_at > self._standstill_s else at
 
@@ -73,11 +73,11 @@ class Silence:
         """A time without the periods in which this node was stalled or cut off; for deadlines of other nodes."""
         return at - self._excused_s
 
-    def ago_s(self, node: str, session: int, at: float) -> float:
+    def since_contact_s(self, node: str, session: int, at: float) -> float:
         """Seconds since a member was heard; 0 for one that is new."""
         return max(0.0, at - self._heard_at.get((node, session), at))
 
-    def longer_than(self, seconds: float, state: ClusterState, at: float) -> dict[str, float]:
+    def silent_longer_than(self, seconds: float, state: ClusterState, at: float) -> dict[str, float]:
         """Members that have not been heard for more than `seconds`, and for how long."""
-        found = {it.node: self.ago_s(it.node, it.session, at) for it in state.members.values()}
+        found = {it.node: self.since_contact_s(it.node, it.session, at) for it in state.members.values()}
         return {node: ago_s for node, ago_s in found.items() if ago_s > seconds}

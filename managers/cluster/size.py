@@ -2,9 +2,9 @@
 
 from managers.state.cluster_state import ClusterState
 
-SMALL_MAX = 12  # nodes that all read each other's lists of files
+SMALL_CLUSTER_MAX = 12  # nodes that all read each other's lists of files
 
 
-def is_large(state: ClusterState) -> bool:
-    """Whether the cluster has more than SMALL_MAX nodes, silent ones included."""
-    return len(state.members) > SMALL_MAX
+def is_large_cluster(state: ClusterState) -> bool:
+    """Whether the cluster has more than SMALL_CLUSTER_MAX nodes, silent ones included."""
+    return len(state.members) > SMALL_CLUSTER_MAX

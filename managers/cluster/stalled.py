@@ -1,4 +1,4 @@
-"""StalledJobs: takes back started jobs that their node no longer reports, or that make no progress. Pure.
+"""StalledJobReaper: takes back started jobs that their node no longer reports, or that make no progress. Pure.
 
 A node stops a hung job itself after `jobs.hang_seconds`; these deadlines are for nodes that fail to. An own node is
 believed while it reports activity, because a job may wait in a Slurm queue for days. A guest's job must also advance.
@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from managers.cluster.sightings import JOBS_MAX
-from managers.cluster.unstarted import SILENT_S, Lapses, add_lapse
+from managers.cluster.unstarted import UNREPORTED_S, NodePenalty, extend_penalty
 from managers.deciders.decision import Decision
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.live_settings import LiveSettings
@@ -28,32 +28,32 @@ PAUSE_FACTOR = 4  # of the longest pause after which a job has advanced again
 
 
 @dataclass(slots=True)
-class _Attempt:
+class _AttemptProgress:
     """When a running job was last named in a heartbeat, and when it last advanced."""
 
-    named_at: float
+    reported_at: float
     advanced_at: float
     text: str = ""  # its progress then
     pause_max_s: float = 0.0
 
 
-class StalledJobs:
+class StalledJobReaper:
     """Watches running jobs while this node leads; `at` is monotonic seconds."""
 
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
         self._epoch = 0
-        self._attempts: dict[tuple[str, int], _Attempt] = {}  # by job and fence
+        self._attempts: dict[tuple[str, int], _AttemptProgress] = {}  # by job and fence
         self._stalls = Counter[str]()  # by job
-        self._lapses: dict[str, Lapses] = {}
+        self._penalties: dict[str, NodePenalty] = {}
 
     @property
-    def _unnamed_s(self) -> float:
-        return max(SILENT_S, 2 * self._settings.current.jobs.lease_seconds)
+    def _unreported_limit_s(self) -> float:
+        return max(UNREPORTED_S, 2 * self._settings.current.jobs.lease_seconds)
 
     @property
-    def _stall_s(self) -> float:
-        return max(STALL_MIN_S, HANG_PERIODS * self._settings.current.jobs.hang_seconds, self._unnamed_s)
+    def _stall_limit_s(self) -> float:
+        return max(STALL_MIN_S, HANG_PERIODS * self._settings.current.jobs.hang_seconds, self._unreported_limit_s)
 
     def decide(
         self, state: ClusterState, progress: Mapping[str, JobProgress], reporting: Collection[str], at: float
@@ -70,42 +70,48 @@ class StalledJobs:
             for job in jobs:
                 if job.status is not JobStatus.RUNNING or (len(jobs) > JOBS_MAX and job.id not in progress):
                     continue  # a heartbeat has no room for more jobs
-                attempt = self._attempts[job.id, job.fence] = known.get((job.id, job.fence)) or _Attempt(at, at)
+                attempt = self._attempts[job.id, job.fence] = known.get((job.id, job.fence)) or _AttemptProgress(at, at)
                 if job.id in progress or node not in reporting:
-                    attempt.named_at = at
-                if reason := self._check(job, attempt, progress.get(job.id), at, is_guest=state.is_guest(node)):
+                    attempt.reported_at = at
+                if reason := self._check_progress(
+                    job, attempt, progress.get(job.id), at, is_guest=state.is_guest(node)
+                ):
                     releases.append(Release(job=job.id, fence=job.fence, reason=reason))
-            if len(releases) > before and node not in self.unfit(at):
-                self._lapses[node] = add_lapse(self._lapses.get(node), at)
+            if len(releases) > before and node not in self.penalized_nodes(at):
+                self._penalties[node] = extend_penalty(self._penalties.get(node), at)
         return Decision(tuple(releases))
 
-    def _check(self, job: Job, attempt: _Attempt, progress: JobProgress | None, at: float, *, is_guest: bool) -> str:
+    def _check_progress(
+        self, job: Job, attempt: _AttemptProgress, progress: JobProgress | None, at: float, *, is_guest: bool
+    ) -> str:
         """Record a job's progress; returns why the job is taken back, "" if it is not."""
-        if at - attempt.named_at > self._unnamed_s:
+        if at - attempt.reported_at > self._unreported_limit_s:
             return f"{job.node} started the job but stopped reporting it"
-        if progress is not None and (progress.silent_s or 0.0) > self._stall_s:
+        if progress is not None and (progress.silent_s or 0.0) > self._stall_limit_s:
             return f"the job showed no activity on {job.node} for {progress.silent_s:.0f} s"
         paused_s = at - attempt.advanced_at
         if progress is not None and progress.progress != attempt.text:
             attempt.text, attempt.advanced_at = progress.progress, at
             attempt.pause_max_s = max(attempt.pause_max_s, paused_s)
             return ""
-        limit_s = backoff_s(self._stall_s * (GAMES_FACTOR if plays_games(job, progress) else 1), self._stalls[job.id])
+        limit_s = backoff_s(
+            self._stall_limit_s * (GAMES_FACTOR if is_playing_games(job, progress) else 1), self._stalls[job.id]
+        )
         if paused_s <= max(limit_s, PAUSE_FACTOR * attempt.pause_max_s) or not is_guest:
             return ""
         self._stalls[job.id] += 1
         return f"the job made no progress on {job.node} for {paused_s:.0f} s"
 
-    def unfit(self, at: float) -> Mapping[str, str]:
+    def penalized_nodes(self, at: float) -> Mapping[str, str]:
         """The nodes that get no jobs now because one has stalled there."""
         return {
-            node: f"a job stalled there and was requeued; it will get another job in {lapses.until - at:.0f} s"
-            for node, lapses in self._lapses.items()
-            if lapses.until > at
+            node: f"a job stalled there and was requeued; it will get another job in {penalty.until - at:.0f} s"
+            for node, penalty in self._penalties.items()
+            if penalty.until > at
         }
 
 
-def plays_games(job: Job, progress: JobProgress | None) -> bool:
+def is_playing_games(job: Job, progress: JobProgress | None) -> bool:
     """Whether progress is counted in games; a training run in which two sizes compete begins and ends with matches."""
     if job.kind not in {"training", "rival"}:
         return True

@@ -1,7 +1,7 @@
 """Unstarted jobs: reclaims jobs that a node was assigned but does not start, so that another gets them. Pure.
 
 A node starts a job once it has fetched what the job needs, and lists the job in its heartbeats in the meantime. A node
-that does not even list it loses the job after SILENT_S. A node that lets several jobs lapse in a row waits longer and
+that does not even list it loses the job after UNREPORTED_S. A node that lets several jobs lapse in a row waits longer and
 longer for the next ones.
 """
 
@@ -14,62 +14,62 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Release
 from managers.state.jobs import Job, JobStatus
 
-SILENT_S = 120.0  # for a node to name the job in a heartbeat; at least two leases, in which four heartbeats come
+UNREPORTED_S = 120.0  # for a node to name the job in a heartbeat; at least two leases, in which four heartbeats come
 FETCH_S = 2000.0  # to fetch and start it: nodes give up after 1,800 s of fetching themselves
 PAUSE_S = 60.0  # after the first lapse; four times as long after each further one
 PAUSE_MAX_S = 3600.0
 
 
 @dataclass(frozen=True, slots=True)
-class Lapses:
+class NodePenalty:
     """The jobs that a node let lapse in a row, and until when it gets no other."""
 
     count: int
     until: float
 
 
-def add_lapse(known: Lapses | None, at: float) -> Lapses:
+def extend_penalty(known: NodePenalty | None, at: float) -> NodePenalty:
     """A node's record after one more lapse; old ones are forgotten."""
     count = 1 if known is None or at - known.until > PAUSE_MAX_S else known.count + 1
-    return Lapses(count, at + min(PAUSE_S * 4 ** min(count - 1, 10), PAUSE_MAX_S))
+    return NodePenalty(count, at + min(PAUSE_S * 4 ** min(count - 1, 10), PAUSE_MAX_S))
 
 
-class UnstartedJobs:
+class UnstartedJobReaper:
     """Watches leased jobs while this node leads; `at` is monotonic seconds."""
 
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
         self._since: dict[tuple[str, int], float] = {}  # by job and fence
-        self._lapses: dict[str, Lapses] = {}
+        self._penalties: dict[str, NodePenalty] = {}
 
-    def decide(self, state: ClusterState, named: Collection[str], at: float) -> Decision:
-        """Take back the jobs that did not start in time; `named` are those that their nodes say they have."""
+    def decide(self, state: ClusterState, reported: Collection[str], at: float) -> Decision:
+        """Take back the jobs that did not start in time; `reported` are those that their nodes say they have."""
         if state.halt is not None:  # then nobody starts any
             self._since = {}
             return Decision()
         active = state.jobs.active.values()
         for job in active:
-            if job.status is JobStatus.RUNNING and job.node in self._lapses and (job.id, job.fence) in self._since:
-                del self._lapses[job.node]  # it has started one
+            if job.status is JobStatus.RUNNING and job.node in self._penalties and (job.id, job.fence) in self._since:
+                del self._penalties[job.node]  # it has started one
         leased = {(job.id, job.fence): job for job in active if job.status is JobStatus.LEASED}
         self._since = {key: self._since.get(key, at) for key in leased}
-        silent_s = max(SILENT_S, 2 * self._settings.current.jobs.lease_seconds)
+        silent_s = max(UNREPORTED_S, 2 * self._settings.current.jobs.lease_seconds)
         late = [
             job for key, job in leased.items()
-            if at - self._since[key] > (FETCH_S if job.id in named else silent_s)
+            if at - self._since[key] > (FETCH_S if job.id in reported else silent_s)
         ]  # fmt: skip
         for node in {job.node for job in late if job.node is not None}:
-            self._lapses[node] = add_lapse(self._lapses.get(node), at)
-        return Decision(tuple(_taken(job) for job in late))
+            self._penalties[node] = extend_penalty(self._penalties.get(node), at)
+        return Decision(tuple(_release_unstarted(job) for job in late))
 
-    def unfit(self, at: float) -> Mapping[str, str]:
+    def penalized_nodes(self, at: float) -> Mapping[str, str]:
         """The nodes that get no jobs now because they let some lapse."""
         return {
             node: f"failed to start {it.count} jobs in a row; it will get another job in {it.until - at:.0f} s"
-            for node, it in self._lapses.items()
+            for node, it in self._penalties.items()
             if it.until > at
         }
 
 
-def _taken(job: Job) -> Release:
+def _release_unstarted(job: Job) -> Release:
     return Release(job=job.id, fence=job.fence, reason=f"{job.node} did not start the job in time")

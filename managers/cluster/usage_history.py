@@ -26,7 +26,7 @@ Percent = Annotated[int, Field(ge=0, le=100)] | None
 Timeline = Sequence[tuple[float, bytes]]  # unix seconds and a packed sample, the oldest first
 
 
-class Usage(StateRecord):
+class MachineUsage(StateRecord):
     """Use of a machine in percent; null: not measured. `gpu` is the mean load of its working GPUs."""
 
     cpu: Percent = None
@@ -35,7 +35,7 @@ class Usage(StateRecord):
     gpu: Percent = None
 
 
-class UsageSample(Usage):
+class UsageSample(MachineUsage):
     """The mean use around a time."""
 
     at: Time
@@ -64,7 +64,7 @@ class UsageHistory:
             for node, packed in self._series.items()
             if node in members or node == CLUSTER
         }
-        for node, sample in ({**samples, CLUSTER: average(samples.values())} if samples else {}).items():
+        for node, sample in ({**samples, CLUSTER: average_samples(samples.values())} if samples else {}).items():
             series[node] = series.get(node, GAP)[:-WIDTH] + sample
         self._minute, self._series = minute, series
 
@@ -75,30 +75,30 @@ class UsageHistory:
         samples = (((first + at // WIDTH) * MINUTE_S, packed[at : at + WIDTH]) for at in range(0, len(packed), WIDTH))
         return [(at, sample) for at, sample in samples if at >= since and sample != GAP]
 
-    def recent(self, node: str, minutes: int) -> dict[str, list[int | None]]:
+    def recent_minutes(self, node: str, minutes: int) -> dict[str, list[int | None]]:
         """A value for each of the last minutes, by resource; resources without any are left out."""
         packed = self._series.get(node, b"")[-WIDTH * minutes :]
         columns = {name: packed[index::WIDTH] for index, name in enumerate(RESOURCES)}
-        return {name: list(map(_decode, column)) for name, column in columns.items() if column.strip(GAP)}
+        return {name: list(map(_decode_percent, column)) for name, column in columns.items() if column.strip(GAP)}
 
 
-def pack_report(resources: NodeResources, gpus: Iterable[GpuReport]) -> bytes:
+def pack_heartbeat_usage(resources: NodeResources, gpus: Iterable[GpuReport]) -> bytes:
     """The sample in a heartbeat."""
     loads = [gpu.busy_percent for gpu in gpus if gpu.busy_percent is not None and not gpu.trouble]
-    return _pack(resources, resources, sum(loads) / len(loads) if loads else None)
+    return _pack_sample(resources, resources, sum(loads) / len(loads) if loads else None)
 
 
-def pack_stored(samples: Iterable[ResourceSample], totals: NodeResources) -> Timeline:
+def pack_stored_samples(samples: Iterable[ResourceSample], totals: NodeResources) -> Timeline:
     """The samples that a node has stored about itself; they lack the size of its memory and disk."""
-    return [(sample.at, _pack(sample, totals, sample.gpu_busy_percent)) for sample in samples]
+    return [(sample.at, _pack_sample(sample, totals, sample.gpu_busy_percent)) for sample in samples]
 
 
-def unpack(sample: bytes) -> Usage:
+def unpack_sample(sample: bytes) -> MachineUsage:
     """The percentages of a packed sample."""
-    return Usage(**dict(zip(RESOURCES, map(_decode, sample), strict=True)))
+    return MachineUsage(**dict(zip(RESOURCES, map(_decode_percent, sample), strict=True)))
 
 
-def average(samples: Iterable[bytes]) -> bytes:
+def average_samples(samples: Iterable[bytes]) -> bytes:
     """The mean of each resource, over the samples that have it."""
     packed = b"".join(samples)
     columns = (packed[index::WIDTH].replace(GAP[:1], b"") for index in range(WIDTH))
@@ -113,16 +113,16 @@ def downsample(timeline: Timeline) -> UsageSeries:
     buckets = defaultdict[float, list[bytes]](list)
     for at, sample in timeline:
         buckets[at // step_s * step_s].append(sample)
-    samples = (UsageSample(at=at, **dict(unpack(average(bucket)))) for at, bucket in buckets.items())
+    samples = (UsageSample(at=at, **dict(unpack_sample(average_samples(bucket)))) for at, bucket in buckets.items())
     return UsageSeries(samples=tuple(samples), step_s=step_s)
 
 
-def _pack(measured: NodeResources | ResourceSample, totals: NodeResources, gpu_percent: float | None) -> bytes:
+def _pack_sample(measured: NodeResources | ResourceSample, totals: NodeResources, gpu_percent: float | None) -> bytes:
     sizes = ((measured.memory_free_bytes, totals.memory_bytes), (measured.disk_free_bytes, totals.disk_bytes))
     used = (100 * (1 - free / total) if total > 0 else None for free, total in sizes)
     percents = (measured.cpu_percent, *used, gpu_percent)
     return bytes(UNKNOWN if percent is None else round(min(100, max(0, percent))) for percent in percents)
 
 
-def _decode(value: int) -> int | None:
+def _decode_percent(value: int) -> int | None:
     return None if value == UNKNOWN else value

@@ -3,11 +3,13 @@
 import platform
 
 from config.version import full_version
-from managers.cluster.machine_records import Versions
+from managers.cluster.machine_records import NodeVersions
 from ringrift_core.game.rules_digest import RULES_DIGEST
 
 PROTOCOL = 2  # what nodes say to each other
 PROTOCOL_OLDEST = 2  # that is still understood
 
 
-PRESENT = Versions(ringrift=full_version(), protocol=PROTOCOL, rules=RULES_DIGEST, python=platform.python_version())
+OWN_VERSIONS = NodeVersions(
+    ringrift=full_version(), protocol=PROTOCOL, rules=RULES_DIGEST, python=platform.python_version()
+)

@@ -11,7 +11,7 @@ from math import ceil
 from config.schema import Settings
 from managers.cluster.backlogs import TRAINED_S
 from managers.cluster.gpu_efficiency import START_S, GpuEfficiency
-from managers.cluster.gpu_time import Waste
+from managers.cluster.gpu_time import WasteCause
 from managers.deciders.decision import failure_streak
 from managers.deciders.learning_pace import LearningPace
 from managers.deciders.trust import Trust
@@ -23,11 +23,11 @@ BOOTSTRAP_MAX = 100  # machines; ordering and starting this many takes about as 
 SIMS_USEFUL = 256  # machines on order and larger nets deepen it further, until many games are never finished
 PROBES = 2  # machines that may be rented despite a problem, because other machines may not have it
 SHARED_BOTTLENECKS = {  # waste that another machine would add to; other causes end when a machine is replaced
-    Waste.IDLE: "rented machines are waiting for jobs",
-    Waste.DOWNLOADING: "rented machines are waiting for downloads",
-    Waste.UNCOUNTED: "the games of rented machines are not being counted",
-    Waste.TRAINING_BEHIND: "training cannot keep up with the games",
-    Waste.TRAINING_STALLED: "training runs are not finishing",
+    WasteCause.IDLE: "rented machines are waiting for jobs",
+    WasteCause.DOWNLOADING: "rented machines are waiting for downloads",
+    WasteCause.UNCOUNTED: "the games of rented machines are not being counted",
+    WasteCause.TRAINING_BEHIND: "training cannot keep up with the games",
+    WasteCause.TRAINING_STALLED: "training runs are not finishing",
 }
 
 
@@ -99,9 +99,9 @@ def _output_limits(
     due = [member for member in rented if state.now - member.joined_at > START_S + count_delay_s(state)]
     counted = sum(counted_games(state, member.node) > 0 for member in due)
     if len(due) - counted > max(1, counted):  # one machine may do nothing but train
-        yield DemandLimit(max(PROBES, counted), SHARED_BOTTLENECKS[Waste.UNCOUNTED])
+        yield DemandLimit(max(PROBES, counted), SHARED_BOTTLENECKS[WasteCause.UNCOUNTED])
     if efficiency is None or not efficiency.needs_attention or efficiency.bottleneck is None:
         return
-    if reason := SHARED_BOTTLENECKS.get(Waste(efficiency.bottleneck)):
+    if reason := SHARED_BOTTLENECKS.get(WasteCause(efficiency.bottleneck)):
         affected = efficiency.share + efficiency.wasted.get(efficiency.bottleneck, 0.0)
         yield DemandLimit(max(PROBES, ceil(len(rented) * efficiency.share / (affected or 1.0))), reason)

@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
-from managers.cluster.gpu_time import Waste
+from managers.cluster.gpu_time import WasteCause
 from managers.report.advice_records import RESUME, Advice, AdviceRow, Remedy
 from managers.report.condition_rows import FINDING_KINDS
 from managers.report.diagnosis import LEARNING, join_reasons, list_conditions
@@ -193,7 +193,7 @@ def _special_button(status: Status, group: Sequence[Condition]) -> Remedy | None
         case ConditionType.WORK_STUCK if first.subject in {"promotion", "rollback"}:
             return MODELS
         case ConditionType.GPU_TIME_WASTED if efficiency is not None:
-            return JOBS if efficiency.bottleneck in {Waste.TRAINING_BEHIND, Waste.TRAINING_STALLED} else None
+            return JOBS if efficiency.bottleneck in {WasteCause.TRAINING_BEHIND, WasteCause.TRAINING_STALLED} else None
     return None
 
 

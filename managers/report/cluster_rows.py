@@ -3,11 +3,11 @@
 from collections.abc import Iterable, Iterator, Mapping
 
 from config.schema import Settings
-from managers.cluster.machine_records import Versions
-from managers.cluster.net_reports import AwaitedNet, NetReports
-from managers.cluster.node_output import NodeOutput
-from managers.cluster.sightings import NOTHING, Seen
-from managers.cluster.size import SMALL_MAX
+from managers.cluster.machine_records import NodeVersions
+from managers.cluster.net_reports import NetReports, PendingNetDownload
+from managers.cluster.node_output import NodeThroughput
+from managers.cluster.sightings import EMPTY_SNAPSHOT, NodesSnapshot
+from managers.cluster.size import SMALL_CLUSTER_MAX
 from managers.deciders.net_traffic import installs_champions
 from managers.deciders.node_selector import NodeSelector
 from managers.deciders.sync_strategy import get_selected_strategy
@@ -34,14 +34,18 @@ WAITING = (NetStatus.PASSED, NetStatus.CANDIDATE)  # nearest to promotion first
 
 
 def node_rows(
-    state: ClusterState, own: str, silent: Mapping[str, str], versions: Versions, seen: Seen = NOTHING
+    state: ClusterState,
+    own: str,
+    silent: Mapping[str, str],
+    versions: NodeVersions,
+    seen: NodesSnapshot = EMPTY_SNAPSHOT,
 ) -> Iterator[NodeRow]:
     """The members, in the order of joining; only the leader knows versions and resources of others."""
     selector = NodeSelector(state)
     for member in state.members.values():
         mine = member.node == own
         report = None if mine else seen.reports.get(member.node)
-        output = seen.outputs.get(member.node, NodeOutput())
+        output = seen.outputs.get(member.node, NodeThroughput())
         yield NodeRow(
             node_id=member.node,
             self=mine,
@@ -105,7 +109,7 @@ def distribution(
     has = {node for node in members if nets.installed.get(node, {}).get(learner.game) == champion}
     missing = tuple(sorted(node for node in members - has if installs_champions(state, node)))
     awaited = {node: found for node in missing if (found := nets.awaited.get(node, {}).get(champion)) is not None}
-    awaited |= {node: AwaitedNet(problem=nets.silent[node]) for node in missing if node in nets.silent}
+    awaited |= {node: PendingNetDownload(problem=nets.silent[node]) for node in missing if node in nets.silent}
     receipts = [
         (node, by_net[champion]) for node, by_net in nets.receipts.items() if node in has and champion in by_net
     ]
@@ -114,7 +118,7 @@ def distribution(
         missing=missing,
         awaited=awaited,
         strategy=get_selected_strategy(settings, learner, champion),
-        receipts=dict(receipts[:SMALL_MAX]),
+        receipts=dict(receipts[:SMALL_CLUSTER_MAX]),
     )
 
 

@@ -3,49 +3,49 @@
 import math
 
 from managers.cluster.gpu_efficiency import GpuEfficiency
-from managers.cluster.gpu_time import Waste
+from managers.cluster.gpu_time import WasteCause
 from managers.report.status_records import GpuEfficiencyStatus
 from managers.report.words import counted
 
 BOTTLENECKS = {  # what the time was lost to, and the remedy
-    Waste.STARTING: (
+    WasteCause.STARTING: (
         "machines that were still starting",
         "Check that rented machines can reach this cluster (`ringrift-p2p doctor`), or rent hosts with faster links.",
     ),
-    Waste.SILENT: (
+    WasteCause.SILENT: (
         "machines that were not responding",
         "Check the leader's network connection. If spot machines are often reclaimed, rent on-demand machines.",
     ),
-    Waste.DRAINING: (
+    WasteCause.DRAINING: (
         "machines that were being drained",
         "Run `ringrift-p2p nodes` to see which machines are still handing over their files.",
     ),
-    Waste.IDLE: (
+    WasteCause.IDLE: (
         "machines without jobs",
         "Run `ringrift-p2p nodes` to see why they get no jobs, or rent fewer machines.",
     ),
-    Waste.DOWNLOADING: (
+    WasteCause.DOWNLOADING: (
         "jobs that were waiting for downloads",
         "Rent hosts with faster links, and check that the machines can reach each other (`ringrift-p2p nodes`).",
     ),
-    Waste.GPU_UNUSED: (
+    WasteCause.GPU_UNUSED: (
         "jobs that hardly used their GPUs",
         "Run `ringrift-p2p nodes` to check for GPU faults. Otherwise rent more cores per GPU, or use a larger net.",
     ),
-    Waste.UNCOUNTED: (
+    WasteCause.UNCOUNTED: (
         "games that were played but not counted",
         "Run `ringrift-p2p nodes` to check for full disks and outdated nodes. If jobs.trained_by excludes rented "
         "machines, your own must verify every game: change it, or rent fewer.",
     ),
-    Waste.RETRACTED: (
+    WasteCause.RETRACTED: (
         "machines whose games were retracted",
         "Remove the machines that failed verification (`ringrift-p2p nodes remove`), and rent from other hosts.",
     ),
-    Waste.TRAINING_BEHIND: (
+    WasteCause.TRAINING_BEHIND: (
         "games that training could not keep up with",
         "Leave selfplay.sims and training.steps on auto, or rent fewer machines.",
     ),
-    Waste.TRAINING_STALLED: (
+    WasteCause.TRAINING_STALLED: (
         "games that no training run used in time",
         "Run `ringrift-p2p jobs` to see why training is waiting or failing.",
     ),
@@ -59,7 +59,7 @@ def describe_efficiency(efficiency: GpuEfficiency) -> GpuEfficiencyStatus:
     percent = math.floor(round(100 * efficiency.share, 6))  # so that a share below the target never reads as 80 %
     text, why, remedy = f"{percent} % of the paid GPU time reached training in the last {period}.", "", ""
     if efficiency.bottleneck is not None:
-        lost_to, remedy = BOTTLENECKS[Waste(efficiency.bottleneck)]
+        lost_to, remedy = BOTTLENECKS[WasteCause(efficiency.bottleneck)]
         why = f"{100 * efficiency.wasted[efficiency.bottleneck]:.0f} % went to {lost_to}."
     return GpuEfficiencyStatus(
         **dict(efficiency), text=text, why=why, remedy=remedy if efficiency.needs_attention else ""

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from statistics import median_high
 
 from managers.cluster.machine_records import GpuReport, MachineReport
-from managers.cluster.sightings import Seen
+from managers.cluster.sightings import NodesSnapshot
 from managers.report.condition_rows import CAUSE_KINDS, SlowdownCause, render_causes
 from managers.report.status_records import NodeRow
 from managers.report.words import counted, lasting, listed
@@ -44,7 +44,7 @@ class SlowdownInputs:
     """What the causes depend on, apart from the nodes' rows."""
 
     state: ClusterState
-    seen: Seen
+    seen: NodesSnapshot
     now: float
     waits: Sequence[Condition] = ()  # of the deciders; only the leader has them
 
@@ -147,7 +147,7 @@ class CauseFinder:
         machine = self._inputs.seen.machines.get(row.node_id)
         for condition in () if machine is None else machine.lacks:
             if condition.kind in CAUSE_KINDS.values():
-                yield condition.decode(self._inputs.now)
+                yield condition.to_condition(self._inputs.now)
 
     def _connection(self, row: NodeRow) -> Iterator[Condition]:
         if callers := self._callers.get(row.node_id):

@@ -11,11 +11,11 @@ from itertools import islice
 
 from config.schema import Settings
 from managers.cluster.gpu_efficiency import GpuEfficiency
-from managers.cluster.machine_records import Versions
+from managers.cluster.machine_records import NodeVersions
 from managers.cluster.net_reports import NO_REPORTS, NetReports
 from managers.cluster.own_report import build_gpu_reports
-from managers.cluster.sightings import NOTHING, Seen
-from managers.cluster.versions import PRESENT
+from managers.cluster.sightings import EMPTY_SNAPSHOT, NodesSnapshot
+from managers.cluster.versions import OWN_VERSIONS
 from managers.deciders.learning_pace import LearningPace
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.signal_computer import UnifiedSignalComputer
@@ -130,11 +130,13 @@ class StatusInputs:
     promotions: Mapping[int, Ticket] = field(default_factory=dict)  # requests that this node has accepted
     nets: NetReports = NO_REPORTS
     silent: Mapping[str, str] = field(default_factory=dict)  # other nodes without heartbeats, and for how long
-    known_nodes: Seen = NOTHING  # other nodes, as far as this one knows them; the leader has their heartbeats
+    known_nodes: NodesSnapshot = (
+        EMPTY_SNAPSHOT  # other nodes, as far as this one knows them; the leader has their heartbeats
+    )
     voters: tuple[str, ...] = ()  # nodes that vote in the consensus now
     missing_voters: tuple[str, ...] = ()  # those that this node, as a voter, is not connected to
     addresses: tuple[str, ...] = ()
-    versions: Versions = PRESENT
+    versions: NodeVersions = OWN_VERSIONS
     notes: tuple[str, ...] = ()
     can_finalize: bool = False
     missing: tuple[MissingShards, ...] = ()

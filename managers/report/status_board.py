@@ -15,9 +15,9 @@ from typing import Protocol
 from managers.cluster.game_rate import GameRate
 from managers.cluster.gpu_efficiency import EfficiencyMeter, GpuEfficiency
 from managers.cluster.member_conditions import LEADER_TYPES
-from managers.cluster.node_output import OutputMeter
-from managers.cluster.sightings import Seen
-from managers.cluster.size import is_large
+from managers.cluster.node_output import ThroughputMeter
+from managers.cluster.sightings import NodesSnapshot
+from managers.cluster.size import is_large_cluster
 from managers.events.outcomes import OutcomeLine, outcomes_of
 from managers.pipeline import Pipeline
 from managers.report.curves import Sample, Sampler
@@ -74,7 +74,7 @@ class StatusBoard:
         self._began = monotonic()
         self._rates = defaultdict[str, GameRate](GameRate)
         self._samplers = defaultdict[str, Sampler](Sampler)
-        self._meter = OutputMeter()
+        self._meter = ThroughputMeter()
         self._efficiency = EfficiencyMeter()
         self._recent: deque[OutcomeLine] = deque(maxlen=OUTCOMES_MAX)
         self._notes: tuple[str, ...] = ()
@@ -96,13 +96,13 @@ class StatusBoard:
         """The replicated state as it is now."""
         return self._pipeline.consensus.state
 
-    def known_nodes(self) -> Seen:
+    def known_nodes(self) -> NodesSnapshot:
         """All that this node knows about other nodes now, and about itself."""
         return self._known_nodes(self.health())
 
-    def _known_nodes(self, own_health: Health) -> Seen:
+    def _known_nodes(self, own_health: Health) -> NodesSnapshot:
         now, node = self._node.clock(), self._node.name
-        heard = self._node.membership.seen(self.state, self._monotonic())
+        heard = self._node.membership.nodes_snapshot(self.state, self._monotonic())
         degraded = {  # gossip carries only a short code, and only for services
             condition.node: f"degraded: {condition.message}"
             for condition in reversed(self._forwarded)
@@ -110,7 +110,7 @@ class StatusBoard:
         }
         return replace(
             heard,
-            outputs=self._meter.outputs(now),
+            outputs=self._meter.by_node(now),
             reports={**heard.reports, node: self._node.report},
             health={**heard.health, **degraded, node: own_health.summary},
             probed=self._node.status.probe_results,
@@ -171,7 +171,7 @@ class StatusBoard:
     @property
     def unasked_s(self) -> float:
         """How old the status may get without a request: its cost grows with the cluster. The leader's stays fresh."""
-        is_spared = is_large(self.state) and not self._node.is_leader
+        is_spared = is_large_cluster(self.state) and not self._node.is_leader
         return min(UNASKED_MAX_S, NODE_S * len(self.state.members)) if is_spared else 0.0
 
     async def freshen(self) -> None:
@@ -220,7 +220,7 @@ class StatusBoard:
             resumed_at=self._resume_times.update(self.state, self._node.settings.active_games, now),
             resources=self._node.machine.resources,
             work=work_of(pipeline),
-            games_per_h={game: rate.per_h(now) for game, rate in self._rates.items()},
+            games_per_h={game: rate.games_per_h(now) for game, rate in self._rates.items()},
             games_spread={game: rate.range_per_h(now) for game, rate in self._rates.items()},
             recent=tuple(self._recent),
             events=pipeline.journal.latest(EVENTS_MAX),
@@ -239,7 +239,7 @@ class StatusBoard:
             duties=self._node.duties.statuses,
         )
 
-    def _measure_efficiency(self, known_nodes: Seen, silent: Mapping[str, str]) -> GpuEfficiency | None:
+    def _measure_efficiency(self, known_nodes: NodesSnapshot, silent: Mapping[str, str]) -> GpuEfficiency | None:
         """Only the leader has the heartbeats for this; a node that leads again starts afresh."""
         if self._node.is_leader:
             withdrawn = self._pipeline.files.withdrawn_since()

@@ -8,8 +8,8 @@ from typing import Literal
 from pydantic import Field
 
 from managers.cluster.gpu_efficiency import GpuEfficiency
-from managers.cluster.machine_records import GpuReport, NodeResources, Versions
-from managers.cluster.net_reports import AwaitedNet, NetReceipt
+from managers.cluster.machine_records import GpuReport, NodeResources, NodeVersions
+from managers.cluster.net_reports import NetDownloadReceipt, PendingNetDownload
 from managers.events.event_journal import EventRow
 from managers.events.outcomes import OutcomeLine
 from managers.files.shard_table import MissingShards
@@ -199,9 +199,11 @@ class Distribution(StateRecord):
 
     nodes: tuple[str, ...]  # whose canonical file has its digest
     missing: tuple[str, ...]  # other nodes, which should have it
-    awaited: dict[str, AwaitedNet] = Field(default_factory=dict)  # what those nodes report
+    awaited: dict[str, PendingNetDownload] = Field(default_factory=dict)  # what those nodes report
     strategy: str = "hybrid"  # selected for this net
-    receipts: dict[str, NetReceipt] = Field(default_factory=dict)  # by node; in a large cluster only of neighbours
+    receipts: dict[str, NetDownloadReceipt] = Field(
+        default_factory=dict
+    )  # by node; in a large cluster only of neighbours
 
 
 class EloStatus(StateRecord):
@@ -233,7 +235,7 @@ class NodeRow(StateRecord):
     draining: bool
     joined_at: float
     public_key: str  # Ed25519, base64url; "": unknown
-    versions: Versions | None  # None: unknown
+    versions: NodeVersions | None  # None: unknown
     voter: bool = False  # votes in the consensus
     spot: bool = False  # a machine that its provider may take away at any time
     addresses: tuple[Line, ...] = ()  # at which other nodes reach it, the best first
@@ -298,7 +300,7 @@ class Status(StateRecord):
     alive_peer_count: int
     peers: tuple[NodeRow, ...]  # the other nodes
     self: SelfStatus
-    versions: Versions
+    versions: NodeVersions
     session: int
     pid: int | None
     data_dir: str

@@ -2,7 +2,7 @@
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from managers.cluster.usage_history import Usage, UsageSeries
+from managers.cluster.usage_history import MachineUsage, UsageSeries
 from managers.events.event_journal import EventRow
 from managers.jobs.log_tail_store import LogTail
 from managers.promotion.promotion_result import GatePlan, PromotionResult
@@ -111,7 +111,7 @@ class NodeUsageRow(StateRecord):
 
     role: str  # leader, voter, worker, guest or rented
     jobs: dict[str, int]  # assigned jobs, by kind
-    now: Usage
+    now: MachineUsage
     recent: dict[str, list[int | None]]  # by resource, a percentage for each minute up to now
 
 

@@ -3,7 +3,7 @@
 from aiohttp import web
 
 from managers.cluster.leader_summary import trim_summary
-from managers.cluster.membership import is_session
+from managers.cluster.membership import is_current_session
 from managers.cluster.sightings import NodeReport
 from managers.state.bounds import OUT_OF_BOUNDS, excess_of
 from p2p.api.guard import SENDER
@@ -25,12 +25,14 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
         if not leader.local.is_leader:
             raise RequestError("this node is not the leader", 409, code="not_leader")
         state, at = leader.state, clocks.monotonic()
-        member, known = state.members.get(node), is_session(state, node, report.session)
-        if member is not None and membership.sightings.twins.hear(member, report.session, at):
+        member, known = state.members.get(node), is_current_session(state, node, report.session)
+        if member is not None and membership.sightings.twins.record_heartbeat(member, report.session, at):
             raise RequestError(f"another process is running as {node}, with a copy of its data folder", 409, code=TWIN)
         if known:
-            membership.hear_report(node, report, at)
-        summary = trim_summary(membership.summary(state, at), node, len(state.members), is_guest=state.is_guest(node))
+            membership.record_heartbeat(node, report, at)
+        summary = trim_summary(
+            membership.leader_summary(state, at), node, len(state.members), is_guest=state.is_guest(node)
+        )
         wants_gauges, is_extended = GAUGES in request.query, EXTENDED_QUERY in request.query
         if not is_extended:
             summary = summary.model_copy(update={"unfit_reasons": {}})

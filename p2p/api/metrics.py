@@ -13,7 +13,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
 from config.schema import BOARD_TYPES
-from managers.cluster.gpu_time import Waste
+from managers.cluster.gpu_time import WasteCause
 from managers.report.advice import MEMBER_ROW, build_advice_rows
 from managers.report.condition_rows import CANONICAL
 from managers.report.diagnosis import has_majority, idle_machines
@@ -165,7 +165,7 @@ class NodeCollector:
             yield plain(
                 "gpu_efficiency_ratio", "Share of recent paid GPU time that reached training.", efficiency.share
             )
-            wasted = ((cause.value, efficiency.wasted.get(cause, 0.0)) for cause in Waste)
+            wasted = ((cause.value, efficiency.wasted.get(cause, 0.0)) for cause in WasteCause)
             yield gauge("gpu_waste_ratio", "Share of recent paid GPU time that was lost, by cause.", "cause", wasted)
 
     def _of_the_node(self) -> Iterator[Metric]:

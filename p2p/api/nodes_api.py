@@ -14,7 +14,7 @@ from typing import get_args
 
 from aiohttp import web
 
-from managers.cluster.versions import PRESENT
+from managers.cluster.versions import OWN_VERSIONS
 from managers.report.cluster_rows import node_rows
 from managers.report.condition_rows import CauseKind
 from managers.report.node_causes import SlowdownInputs, explained
@@ -77,7 +77,7 @@ class NodeTable:
         source = self._source
         own, silent = source.settings.node.node_id, source.local.silent_nodes
         place = SlowdownInputs(state, source.board.known_nodes(), source.clock(), source.local.wait_conditions)
-        return lambda: explained(node_rows(state, own, silent, PRESENT, place.seen), place)
+        return lambda: explained(node_rows(state, own, silent, OWN_VERSIONS, place.seen), place)
 
 
 def nodes_handlers(source: NodeFacade, elsewhere: Elsewhere, table: NodeTable) -> Handlers:

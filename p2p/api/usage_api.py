@@ -12,7 +12,15 @@ from functools import partial
 
 from aiohttp import web
 
-from managers.cluster.usage_history import CLUSTER, GAP, UsageHistory, downsample, pack_report, pack_stored, unpack
+from managers.cluster.usage_history import (
+    CLUSTER,
+    GAP,
+    UsageHistory,
+    downsample,
+    pack_heartbeat_usage,
+    pack_stored_samples,
+    unpack_sample,
+)
 from managers.runtime.every import periodic
 from managers.runtime.node_store import HOUR_S, SAMPLES_S, ResourceSample
 from managers.runtime.service import Service
@@ -71,7 +79,7 @@ class UsageApi:
         oldest = time.monotonic() - local.settings.jobs.lease_seconds
         reports = {node: beat.report for node, beat in local.membership.sightings.latest.items() if beat.at >= oldest}
         return {
-            node: pack_report(report.resources, report.gpus.devices if report.gpus else ())
+            node: pack_heartbeat_usage(report.resources, report.gpus.devices if report.gpus else ())
             for node, report in (reports | {local.name: local.report}).items()
             if report.resources is not None
         }
@@ -94,7 +102,7 @@ class UsageApi:
             with suppress(RequestError):
                 rows = (await self._elsewhere.read(leader, "/nodes", NodesResponse, LEADER_S)).nodes
                 samples |= {
-                    row.node_id: pack_report(row.resources, row.gpu_devices)
+                    row.node_id: pack_heartbeat_usage(row.resources, row.gpu_devices)
                     for row in rows
                     if row.alive and row.resources is not None
                 }
@@ -109,7 +117,7 @@ class UsageApi:
         if node == local.name:
             stored, totals = await self._read_samples(since), local.report.resources
             return await made(
-                lambda: NodeUsageResponse(**dict(downsample(pack_stored(stored, totals) if totals else ())))
+                lambda: NodeUsageResponse(**dict(downsample(pack_stored_samples(stored, totals) if totals else ())))
             )
         if self._elsewhere.should_query(request, node) and node not in local.silent_nodes:
             with suppress(RequestError):
@@ -131,8 +139,8 @@ def build_cluster_usage(
         node: NodeUsageRow(
             role=_name_role(state, member),
             jobs=Counter(job.kind for job in jobs.get(node, ())),
-            now=unpack(samples.get(node, GAP)),
-            recent=history.recent(node, minutes),
+            now=unpack_sample(samples.get(node, GAP)),
+            recent=history.recent_minutes(node, minutes),
         )
         for node, member in state.members.items()
     }

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
-from managers.cluster.net_reports import AwaitedNet
+from managers.cluster.net_reports import PendingNetDownload
 from managers.report.status_records import Status
 from p2p.client.node_http import node_http
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError
@@ -30,7 +30,7 @@ class Availability:
 
     nodes: dict[str, bool]
     alive: frozenset[str]
-    reports: dict[str, AwaitedNet]
+    reports: dict[str, PendingNetDownload]
 
     @property
     def awaited(self) -> list[str]:
@@ -88,6 +88,6 @@ def _availability(model: str) -> Availability:
     return Availability(nodes, frozenset((found.node_id, *found.alive_peers)), where.awaited)
 
 
-def with_reports(nodes: Iterable[str], reports: Mapping[str, AwaitedNet]) -> list[str]:
+def with_reports(nodes: Iterable[str], reports: Mapping[str, PendingNetDownload]) -> list[str]:
     """The nodes, each followed by what is known of a net that it does not have."""
     return [f"{node} ({reports[node]})" if node in reports else node for node in nodes]

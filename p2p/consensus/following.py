@@ -20,7 +20,7 @@ from typing import Protocol, Self
 
 from pydantic import ValidationError
 
-from managers.cluster.size import is_large
+from managers.cluster.size import is_large_cluster
 from managers.log.replica import Machine, Replica
 from managers.runtime.task_group import leave_group
 from managers.state.cluster_state import ClusterState, Result
@@ -307,7 +307,7 @@ class NonVoterConsensus(Replica[ClusterState, Result], LedConsensus[ClusterState
         leadership = self._state.roles.get(LEADER)
         if leadership is None or leadership.node != voter or self._spared == self._state.epoch:
             return False
-        if is_large(self._state):
+        if is_large_cluster(self._state):
             self._spared = self._state.epoch
         return self._spared == self._state.epoch
 

@@ -15,7 +15,7 @@ from time import monotonic
 
 from aiohttp import web
 
-from managers.cluster.net_reports import AwaitedNet, Receipts
+from managers.cluster.net_reports import PendingNetDownload, Receipts
 from managers.files.ref import KINDS, Kind
 from p2p.exchange.arriving import ArrivingFile, ArrivingFiles
 from p2p.exchange.byte_planes import ENCODING, encode_frame
@@ -38,7 +38,7 @@ NOT_HERE_YET = "not_here_yet"  # error code: the chunk is still being fetched
 def blob_handlers(
     catalogue: Catalogue,
     champions: Callable[[], Mapping[str, str]],
-    awaited: Callable[[], Mapping[str, AwaitedNet]],
+    awaited: Callable[[], Mapping[str, PendingNetDownload]],
     withdrawn: Callable[[], Mapping[str, Withdrawal]],
     arriving: ArrivingFiles,
     speed: SendSpeed,

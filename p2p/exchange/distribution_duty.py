@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 
-from managers.cluster.net_reports import AwaitedNet
+from managers.cluster.net_reports import PendingNetDownload
 from managers.local_node import LocalNode
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
@@ -19,7 +19,7 @@ DISTRIBUTION = DutySpec(
 class DistributionDuty:
     """Compares the installed champions with those in the state at every poll."""
 
-    def __init__(self, node: LocalNode, get_awaited: Callable[[], Mapping[str, AwaitedNet]]) -> None:
+    def __init__(self, node: LocalNode, get_awaited: Callable[[], Mapping[str, PendingNetDownload]]) -> None:
         """`get_awaited` returns the champions that are not installed yet, by digest."""
         self._node, self._get_awaited = node, get_awaited
         self._shares: dict[str, float] = {}  # the most that has arrived of each awaited net

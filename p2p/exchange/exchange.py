@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable, Iterator, Mapping, Set
 
-from managers.cluster.net_reports import AwaitedNet, Receipts
+from managers.cluster.net_reports import PendingNetDownload, Receipts
 from managers.deciders.net_traffic import installs_champions
 from managers.jobs.data_counter import DataCounter
 from managers.local_node import LocalNode
@@ -86,7 +86,7 @@ class Exchange(NodeFiles):
         """The digest over the list of files that this node holds, as of the last scan; for heartbeats."""
         return self.catalogue.latest.root
 
-    def awaited(self) -> dict[str, AwaitedNet]:
+    def awaited(self) -> dict[str, PendingNetDownload]:
         """The champions that are not installed here yet, by digest."""
         if not installs_champions(self.node.state, self.node.name):
             return {}
@@ -112,7 +112,7 @@ class Exchange(NodeFiles):
         return self.peers.champions
 
     @property
-    def awaited_nets(self) -> Mapping[str, Mapping[str, AwaitedNet]]:
+    def awaited_nets(self) -> Mapping[str, Mapping[str, PendingNetDownload]]:
         """Champions that are not installed yet, by node and digest."""
         return {**self.peers.awaited, self.node.name: self.awaited()}
 

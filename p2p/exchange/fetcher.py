@@ -27,7 +27,7 @@ from weakref import WeakValueDictionary
 from pydantic import ValidationError
 
 from config.sections import SyncStrategyName
-from managers.cluster.net_reports import SENDERS_MAX, NetReceipt
+from managers.cluster.net_reports import SENDERS_MAX, NetDownloadReceipt
 from managers.files.ref import SIZE_MAX, Kind, Ref
 from managers.runtime.machine_conditions import wall_time
 from managers.state.record import with_newest
@@ -92,7 +92,7 @@ class Fetcher:
         self._limits = limits
         self._plans = plans
         self.arriving = ArrivingFiles()
-        self.receipts: dict[str, NetReceipt] = {}  # by digest
+        self.receipts: dict[str, NetDownloadReceipt] = {}  # by digest
         self._slots = TransferSlots(FETCHES_MAX)
         self._shard_slots = TransferSlots(SHARD_FETCHES_MAX)
         self._locks = WeakValueDictionary[str, asyncio.Lock]()  # by digest, as long as it has callers
@@ -162,7 +162,7 @@ class Fetcher:
 
     def _record_receipt(self, wanted: _Wanted, arriving: ArrivingFile) -> None:
         bytes_from = dict(arriving.bytes_from.most_common(SENDERS_MAX))
-        receipt = NetReceipt(strategy=wanted.strategy, at=round(wall_time(), 2), bytes_from=bytes_from)
+        receipt = NetDownloadReceipt(strategy=wanted.strategy, at=round(wall_time(), 2), bytes_from=bytes_from)
         self.receipts = with_newest(self.receipts, wanted.sha256, receipt, RECEIPTS_MAX)
 
     def _pace(self, kind: Kind, throttle: Throttle) -> Throttle:

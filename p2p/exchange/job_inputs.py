@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from managers.cluster.size import is_large
+from managers.cluster.size import is_large_cluster
 from managers.files.ref import Ref
 from managers.files.shard_table import shard_path
 from managers.jobs.distillation import NAME as DISTILLATION
@@ -82,7 +82,7 @@ class ExchangeInputs:
         try:
             await self.net(job.game, sha256)
         except FetchError:
-            if job.kind == "selfplay" or not is_large(self._node.state):  # all nodes play, and must not all ask
+            if job.kind == "selfplay" or not is_large_cluster(self._node.state):  # all nodes play, and must not all ask
                 raise
             await self._refresh(self._files.others())
             await self.net(job.game, sha256)

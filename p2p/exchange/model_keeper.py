@@ -18,8 +18,8 @@ from dataclasses import dataclass, replace
 from itertools import chain
 from time import monotonic
 
-from managers.cluster.net_reports import AwaitedNet
-from managers.cluster.size import is_large
+from managers.cluster.net_reports import PendingNetDownload
+from managers.cluster.size import is_large_cluster
 from managers.deciders.net_traffic import installs_champions
 from managers.deciders.promotion_controller import promotable
 from managers.deciders.trust import maker_of
@@ -146,12 +146,12 @@ class ModelReplicator:
             nodes = self._files.peers.holders_by_stem(file.name) or ((file.maker,) if file.maker else ())
             yield PlannedFile(kind=file.kind, game=file.game, name=file.name, nodes=nodes)
 
-    def awaited(self, sha256: str) -> AwaitedNet:
+    def awaited(self, sha256: str) -> PendingNetDownload:
         """How much of a champion's net is here, and why the latest attempt to fetch it failed."""
         file = self._files.fetcher.arriving.get(sha256)
         share = 1.0 if sha256 in self._here else 0.0 if file is None else file.share
         problem = next((problem for file, problem in self._problems.items() if file.name == sha256), "")
-        return AwaitedNet(share=share, problem=problem)
+        return PendingNetDownload(share=share, problem=problem)
 
     def _missing(self, state: ClusterState) -> list[MissingFile]:
         wanted = missing_files(state)
@@ -159,7 +159,7 @@ class ModelReplicator:
             wanted = chain(wanted, files_of_leader(state, self._node.folder))
         elif not installs_champions(state, self._node.name):
             return []
-        elif is_large(state) and self._node.name not in state.voters:  # it cannot be the next leader
+        elif is_large_cluster(state) and self._node.name not in state.voters:  # it cannot be the next leader
             wanted = (file for file in wanted if file.kind == "net")
         files = {file.name: file for file in wanted}
         if self._node.name in state.acting_voters:

@@ -5,7 +5,7 @@ import logging
 from collections.abc import Callable, Iterable
 
 from config.sections import SyncStrategyName
-from managers.cluster.size import is_large
+from managers.cluster.size import is_large_cluster
 from managers.deciders.sync_strategy import choose_net_strategy
 from managers.deciders.trust import maker_of
 from managers.files.guest_shard_rules import BUILT_IN_PLAYERS, RequestedSelfplay
@@ -52,7 +52,7 @@ class NodeFiles:
             calls,
             self.others,
             self._is_guest,
-            node.membership.files_of,
+            node.membership.files_digest,
             lambda: champions_of(node.state),
             self.withdrawn.take,
         )
@@ -71,7 +71,7 @@ class NodeFiles:
         others = (it.node for it in members.values() if it.node not in silent)
         nodes = frozenset(others) | {node.name}
         # Nodes that tell everybody of their files by gossip are of an older version, and copy as in a small cluster.
-        on_ring = (it for it in nodes if not node.membership.files_of(it)) if is_large(node.state) else ()
+        on_ring = (it for it in nodes if not node.membership.files_digest(it)) if is_large_cluster(node.state) else ()
         known = [members[it] for it in nodes if it in members]
         return LivingNodes(
             node.name,
@@ -109,7 +109,7 @@ class NodeFiles:
                 logger.info("trying all nodes, because no rented machine has sent the net: %s", error)
             else:
                 return
-        candidates = dict.fromkeys([*likely, *(() if is_large(state) else sorted(others))])
+        candidates = dict.fromkeys([*likely, *(() if is_large_cluster(state) else sorted(others))])
         holders = [node for node in candidates if node is not None and node in others]
         await self.fetcher.fetch(sha256, "net", game, holders, strategy=strategy)
 

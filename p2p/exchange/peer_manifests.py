@@ -18,7 +18,7 @@ from dataclasses import dataclass, field, replace
 
 from pydantic import ValidationError
 
-from managers.cluster.net_reports import AwaitedNet, Receipts
+from managers.cluster.net_reports import PendingNetDownload, Receipts
 from managers.files.ref import Kind, Ref
 from p2p.exchange.refs import PAGE_MAX, ManifestPage, Withdrawal, root_of
 from p2p.net.node_calls import CallError, NodeCalls
@@ -55,7 +55,9 @@ class PeerManifest:
     root: str = ""
     refs: Mapping[str, Ref] = field(default_factory=dict)  # by digest
     champions: Mapping[str, str] = field(default_factory=dict)
-    awaited: Mapping[str, AwaitedNet] = field(default_factory=dict)  # champions that are not installed there yet
+    awaited: Mapping[str, PendingNetDownload] = field(
+        default_factory=dict
+    )  # champions that are not installed there yet
     is_cut: bool = False  # it lists more files than are remembered
 
     def cut_to(self, most: int) -> "PeerManifest":
@@ -173,7 +175,7 @@ class PeerManifests:
         return {node: known.champions for node, known in self._manifests.items()}
 
     @property
-    def awaited(self) -> Mapping[str, Mapping[str, AwaitedNet]]:
+    def awaited(self) -> Mapping[str, Mapping[str, PendingNetDownload]]:
         """The champions that each node has not installed yet, by node and digest."""
         return {node: known.awaited for node, known in self._manifests.items()}
 

@@ -11,7 +11,7 @@ from typing import Annotated
 
 from pydantic import AfterValidator, Field
 
-from managers.cluster.net_reports import AwaitedNet, NetReceipt
+from managers.cluster.net_reports import NetDownloadReceipt, PendingNetDownload
 from managers.cluster.sightings import CHAMPIONS_MAX
 from managers.files.ref import SIZE_MAX, PeerMessage, Ref
 from managers.state.line import Line
@@ -62,9 +62,9 @@ class ManifestPage(PeerMessage):
     since: Digest | None = None
     gone: Annotated[tuple[Digest, ...], Field(max_length=PAGE_MAX)] = ()
     champions: dict[Game, Digest] = Field(default_factory=dict)  # installed there and verified, by configuration
-    awaited: dict[str, AwaitedNet] = Field(default_factory=dict)  # champions that are not installed there yet
+    awaited: dict[str, PendingNetDownload] = Field(default_factory=dict)  # champions that are not installed there yet
     withdrawn: Withdrawals = Field(default_factory=dict)  # by guest
-    receipts: dict[Digest, NetReceipt] = Field(  # of `champions`; only on request
+    receipts: dict[Digest, NetDownloadReceipt] = Field(  # of `champions`; only on request
         default_factory=dict, max_length=CHAMPIONS_MAX, exclude_if=lambda receipts: not receipts
     )
 

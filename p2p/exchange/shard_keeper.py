@@ -10,7 +10,7 @@ import asyncio
 import logging
 from collections.abc import Collection, Iterable, Iterator
 
-from managers.cluster.size import is_large
+from managers.cluster.size import is_large_cluster
 from managers.files.ref import Ref
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
@@ -94,7 +94,7 @@ class ShardReplicator:
 
     async def _fetch_missing(self) -> int:
         alive = self._files.alive().without_audited
-        followed = alive.neighbours if is_large(self._node.state) else self._files.others()
+        followed = alive.neighbours if is_large_cluster(self._node.state) else self._files.others()
         if followed:
             await self._files.catalogue.contents()  # others ask for this list when gossip reports that it has changed
         await self._files.peers.follow(followed)

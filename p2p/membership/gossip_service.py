@@ -18,9 +18,9 @@ from functools import partial
 from random import Random  # noqa: TID251 - the protocol needs its own generator
 from types import MappingProxyType
 
-from managers.cluster.observation import Observation
+from managers.cluster.observation import GossipObservation
 from managers.cluster.silence import PAIR
-from managers.cluster.size import is_large
+from managers.cluster.size import is_large_cluster
 from managers.jobs.job_manager import NodeIdentity
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
@@ -89,7 +89,7 @@ class GossipService:
         self._keys = MemberKeys(lambda: source.state, own.node)
         self._core: Gossip | None = None  # None: it has not begun
         self._incarnation = 0  # of the next record that begins a run; grows when the service is restarted
-        self._observed: dict[str, Observation] = {}
+        self._observed: dict[str, GossipObservation] = {}
         self._sockets: dict[str, list[MemberSocket]] = {}  # by member, the newest last
         self._tasks: set[asyncio.Task[None]] = set()
         self._timer: asyncio.TimerHandle | None = None
@@ -99,7 +99,7 @@ class GossipService:
 
     # ---- what it knows ----
 
-    def observations(self) -> Mapping[str, Observation]:
+    def observations(self) -> Mapping[str, GossipObservation]:
         """Every member that this node has heard of, by name, itself left out."""
         return MappingProxyType(self._observed)
 
@@ -317,15 +317,15 @@ def dial_probability(missing: int, state: ClusterState) -> float:
 
     All nodes miss a newcomer at the same time. In a large cluster about one of them dials it, so it is not flooded.
     """
-    return missing / len(state.members) if is_large(state) else min(1, missing)
+    return missing / len(state.members) if is_large_cluster(state) else min(1, missing)
 
 
-def observation(status: Status, record: Record) -> Observation:
+def observation(status: Status, record: Record) -> GossipObservation:
     """What the rest of the node wants to know of a member."""
     about = record.about
-    return Observation(
+    return GossipObservation(
         session=record.identity.epoch,
-        is_heard=status is Status.ALIVE,
+        is_alive=status is Status.ALIVE,
         has_left=status is Status.LEFT,
         addresses=about.addresses,
         health=about.health.name.lower(),

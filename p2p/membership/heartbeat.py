@@ -7,7 +7,7 @@ They do so four times per lease, at once when the leader changes, and only twice
 while they have no jobs and gossip tells all nodes who is online.
 
 Older nodes refuse the gauges of jobs. So a node asks for them in its query, which older leaders ignore, and sends its
-own once the leader has answered that it reads them. The EXTENDED fields are negotiated in the same way.
+own once the leader has answered that it reads them. The EXTENDED_FIELDS fields are negotiated in the same way.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from typing import Any, Protocol
 from pydantic import Field, ValidationError
 
 from managers.cluster.leader_summary import LeaderSummary
-from managers.cluster.sightings import EXTENDED, OPTIONAL, SECONDS_MAX, NodeReport
+from managers.cluster.sightings import EXTENDED_FIELDS, OPTIONAL_FIELDS, SECONDS_MAX, NodeReport
 from managers.log.replica import Listener, SnapshotListener
 from managers.runtime.every import every
 from managers.runtime.service import Beat
@@ -120,7 +120,7 @@ class Heartbeat:
         self._response: HeartbeatResponse | None = None
         self._reads_less = ("", 0)  # node and session of the leader that has refused a whole report
         self._reads_gauges = ("", 0)  # the same of the leader that reads the gauges of jobs
-        self._reads_extended = ("", 0)  # and of the one that reads the EXTENDED fields
+        self._reads_extended = ("", 0)  # and of the one that reads the EXTENDED_FIELDS fields
         self.trouble = ""  # why the leader did not hear the latest one
         self.refusals: frozenset[str] = frozenset()  # codes with which that one was refused
         consensus.on_applied(self._applied)
@@ -187,12 +187,12 @@ class Heartbeat:
                     raise
                 if error.code != OUT_OF_BOUNDS:  # that may be a transient driver glitch
                     self._reads_less = session
-        return await self._called(session, OPTIONAL)
+        return await self._called(session, OPTIONAL_FIELDS)
 
     async def _called(self, session: tuple[str, int], without: Collection[str] = ()) -> HeartbeatResponse:
         leader, report = session[0], self._report(self._measured)
         if self._reads_extended != session or without:
-            without = (*without, *EXTENDED)
+            without = (*without, *EXTENDED_FIELDS)
         left_out = {**dict.fromkeys(without, True), **({} if self._reads_gauges == session else NO_GAUGES)}
         body = report.model_dump_json(exclude=left_out, exclude_defaults=True).encode()
         wall, began = self._clocks.wall(), self._clocks.monotonic()

@@ -88,7 +88,7 @@ class ClusterUpgrade:
 
     def _known_support(self, since: float) -> dict[str, int | None]:
         state = self._local.state
-        supported = {node: self._support.supported(state, node, since) for node in state.members}
+        supported = {node: self._support.newest_supported(state, node, since) for node in state.members}
         return supported | {self._local.name: SCHEMA_NEWEST}
 
     async def _probe_all(self, nodes: Iterable[str]) -> None:

@@ -16,8 +16,8 @@ from dataclasses import dataclass
 
 from config.environment import ConfigError
 from config.node_section import NodeSettings
-from managers.cluster.own_record import OwnRecord, join_of
-from managers.cluster.versions import PRESENT
+from managers.cluster.own_record import OwnMemberFields, build_join_command
+from managers.cluster.versions import OWN_VERSIONS
 from managers.runtime.gpu_probe import own_probe
 from managers.runtime.resource_watch import ResourceWatch
 from managers.runtime.state_manager import StateManager
@@ -135,7 +135,7 @@ async def join(basics: NodeBasics, arrive: Arrive, hindered: str) -> Entry:
     resources = ResourceWatch(settings, basics.folder.root, own_probe())
 
     async def record(session: int) -> Join:
-        return await asyncio.to_thread(join_of, settings, resources, await own_record(basics, session))
+        return await asyncio.to_thread(build_join_command, settings, resources, await own_record(basics, session))
 
     entry = await arrive(settings.node, store, basics.key, record, hindered)
     if entry.kind is not EntryKind.FOUNDER:
@@ -143,18 +143,18 @@ async def join(basics: NodeBasics, arrive: Arrive, hindered: str) -> Entry:
     return entry
 
 
-async def own_record(basics: NodeBasics, session: int, *, is_known_guest: bool = False) -> OwnRecord:
+async def own_record(basics: NodeBasics, session: int, *, is_known_guest: bool = False) -> OwnMemberFields:
     """What this node says of itself in a session; its addresses are those at which others have reached it."""
     node = basics.settings.node
     addresses = published(node, await load_own_addresses(basics.store))
-    return OwnRecord(
+    return OwnMemberFields(
         session=session,
         public_key=basics.key.text,
         addresses=addresses,
         raft_address="" if basics.is_guest else raft_address(node, addresses),
         spot=node.spot or basics.is_guest,
-        protocol=PRESENT.protocol,
-        rules=PRESENT.rules,
+        protocol=OWN_VERSIONS.protocol,
+        rules=OWN_VERSIONS.rules,
         origin=Origin.INVITED if basics.is_guest or is_known_guest else Origin.OWN,
     )
 

@@ -1,6 +1,6 @@
 """What a running node stores for itself at intervals, and the health checks of other nodes (docs/design/runtime.md)."""
 
-from managers.cluster.health_check_orchestrator import HealthCheckOrchestrator, OwnCondition
+from managers.cluster.health_check_orchestrator import HealthCheckOrchestrator, LocalHealthInputs
 from managers.local_node import LocalNode
 from managers.report.status_board import StatusBoard
 from managers.runtime.circuit_breaker import CircuitBreaker
@@ -22,7 +22,7 @@ async def local_services(node: LocalNode, link: ClusterLink, board: StatusBoard)
     node.conditions.add_source(lambda: recorder.conditions(node.name))
     checks = HealthCheckOrchestrator(
         node.name,
-        lambda: OwnCondition(board.health(), node.machine.resources),
+        lambda: LocalHealthInputs(board.health(), node.machine.resources),
         lambda: node.state.members,
         HttpNodeProbe(lambda other: next(iter(link.addresses_of(other)), None), link.basics.tls, link.find_pin),
         breaker,

@@ -208,7 +208,7 @@ class Node:
         self._heartbeat = Heartbeat(
             name, calls, consensus, report.heartbeat, Clocks(wall, time.monotonic),
             lambda: live.current.jobs.lease_seconds,
-            hear=lambda *answer: local.membership.hear_leader(local.state, *answer), is_calm=report.is_calm,
+            hear=lambda *answer: local.membership.record_leader_response(local.state, *answer), is_calm=report.is_calm,
         )  # fmt: skip
         self.event_broadcast = EventBroadcaster(
             run.router, calls, self.gossip, local, EventSeal(name, basics.key, local), wall

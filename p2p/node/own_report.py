@@ -7,7 +7,7 @@ from itertools import islice
 from managers.cluster.member_conditions import select_forwarded
 from managers.cluster.observation import champions_digest
 from managers.cluster.sightings import ACCUSED_MAX, NodeReport
-from managers.cluster.size import is_large
+from managers.cluster.size import is_large_cluster
 from managers.pipeline import Pipeline
 from managers.runtime.health import health_of
 from managers.state.jobs import Job
@@ -55,7 +55,7 @@ class OwnReport:
 
     def _manifest(self) -> bytes:
         """The root of this node's list of files; none in a large cluster, where only its neighbours read the list."""
-        if is_large(self._node.state):
+        if is_large_cluster(self._node.state):
             return b""
         root, now = bytes.fromhex(self._exchange.root), self._monotonic()
         if root != self._sent and now - self._sent_at >= ROOT_CHANGE_S * len(self._node.state.members):

@@ -77,7 +77,7 @@ class VoterChecks:
         patience_s = max(self._local.settings.jobs.lease_seconds, SILENCE_S)
         if self._leads_since is None or now - self._leads_since < patience_s:
             return True
-        alive = connected | {node for node, it in self._others.gossip.observations().items() if it.is_heard}
+        alive = connected | {node for node, it in self._others.gossip.observations().items() if it.is_alive}
         heard = {node for node, it in self._others.sightings.latest.items() if now - it.at < patience_s}
         return 2 * (1 + len(alive & heard)) > 1 + len(alive)
 
@@ -130,7 +130,7 @@ class VoterChecks:
     def _doubtful(self, voters: Sequence[str], connected: Collection[str]) -> list[str]:
         """The voters to ask: those that may be in trouble, and now and then one of the others in turn."""
         observed, problems = self._others.gossip.observations(), self._others.problems
-        well = {node for node, it in observed.items() if it.is_heard and it.health == "ok"}
+        well = {node for node, it in observed.items() if it.is_alive and it.health == "ok"}
         doubtful = [it for it in voters if it not in well or it not in connected or it in problems]
         rest = [it for it in voters if it not in doubtful]
         self._polls += 1

@@ -66,7 +66,7 @@ class LostCluster:
     async def check(self) -> None:
         """Shut down the machine if it is time; after a failure the next check tries again."""
         observed = self._node.membership.gossip.observations()  # empty if gossip is off
-        gossip = any(it.is_heard and not self._node.state.is_guest(node) for node, it in observed.items())
+        gossip = any(it.is_alive and not self._node.state.is_guest(node) for node, it in observed.items())
         hears = gossip or not self._node.consensus.write_problem
         self._loneliness.update(self._monotonic(), hears=hears)
         if self._loneliness.seconds < self._limit_s:

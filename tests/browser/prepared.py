@@ -9,9 +9,9 @@ from pydantic import BaseModel
 
 from config.rental import RentalPlan
 from managers.cluster.gpu_efficiency import GpuEfficiency
-from managers.cluster.net_reports import AwaitedNet
-from managers.cluster.usage_history import Usage, UsageSample
-from managers.cluster.versions import PRESENT
+from managers.cluster.net_reports import PendingNetDownload
+from managers.cluster.usage_history import MachineUsage, UsageSample
+from managers.cluster.versions import OWN_VERSIONS
 from managers.events.event_journal import EventRow
 from managers.events.outcomes import OutcomeLine, Weight
 from managers.jobs.log_tail_store import LogTail
@@ -195,7 +195,7 @@ class Cluster:
         """The status of node-004."""
         status = plain_status()
         nodes = tuple(name_of(number) for number in range(min(self.machines, 60)))
-        awaited = {node: AwaitedNet(share=0.4) for node in nodes[:1]}
+        awaited = {node: PendingNetDownload(share=0.4) for node in nodes[:1]}
         where = Distribution(nodes=nodes[1:], missing=nodes[:1], awaited=awaited)
         spread = {digest(game, len(CHAMPIONS[game])): where for game in GAMES}
         recent = [self._outcome(number) for number in range(0 if self.is_empty else 9)]
@@ -279,7 +279,7 @@ class Cluster:
         minutes = min(60, 10_000 // max(1, self.machines))
         recent = {"cpu": [60 + minute * 7 % 30 for minute in range(minutes)], "gpu": [95, 90, None, 10, 97]}
         roles = dict(enumerate(("voter", "leader", "voter")))
-        now = Usage(cpu=83, memory=41, disk=67, gpu=97)
+        now = MachineUsage(cpu=83, memory=41, disk=67, gpu=97)
         nodes = {
             name_of(number): NodeUsageRow(
                 role=roles.get(number, "rented"), jobs={"selfplay": 2}, now=now, recent=recent
@@ -313,7 +313,7 @@ class Cluster:
             causes = (SlowdownCause(kind="work", text="paused for its owner", remedy=resume),)
         return NodeRow(
             node_id=name, self=number == 3, session=1, cores=16, gpus=1, memory_bytes=1 << 36, alive=share > 0,
-            draining=False, joined_at=self.now - DAY_S, public_key="", versions=PRESENT, voter=number < 3,
+            draining=False, joined_at=self.now - DAY_S, public_key="", versions=OWN_VERSIONS, voter=number < 3,
             addresses=(f"10.0.0.{number % 250 + 1}:8770",), heard_ago_s=1.0 if share else 840.0, hardware=hardware,
             games_per_h=round(expected * share), expected_per_h=expected, speed=share, causes=causes, health="ok",
         )  # fmt: skip

@@ -2,7 +2,7 @@
 
 import time
 
-from managers.cluster.versions import PRESENT
+from managers.cluster.versions import OWN_VERSIONS
 from tests.browser.prepared import Cluster
 from tests.browser.test_dashboard import browse, go
 from tests.browser.test_numbers import shows
@@ -14,7 +14,7 @@ async def machines_have_roles_and_histories(page, prepared):
     await go(page, "machines/10.0.0.2:8770")
     await page.until("document.querySelectorAll('.usage > div').length === 1")
     row = " ".join((await page.js("document.querySelector('.machines tbody').innerText")).split())
-    assert row.startswith(f"node-002 leader {PRESENT.ringrift} · 10.0.0.2:8770")
+    assert row.startswith(f"node-002 leader {OWN_VERSIONS.ringrift} · 10.0.0.2:8770")
     assert "CPU 83% Memory 41% Disk 67% GPU 97%" in row
     await page.js("document.querySelector('.name').click()")
     await page.until(f"{DIALOG}.querySelectorAll('.plot').length === 4")

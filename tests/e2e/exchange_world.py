@@ -128,7 +128,7 @@ class Local:
         self.clock = lambda: NOON.timestamp() + world.elapsed_s
         self.conditions = ConditionRegistry(self.clock)
         self.duties, self.is_cut_off = DutyRegistry(self.conditions, self.clock, self.name), lambda: False
-        self.membership = SimpleNamespace(files_of=lambda _node: "")
+        self.membership = SimpleNamespace(files_digest=lambda _node: "")
         self.machine = SimpleNamespace(unfit="", gpus=tuple)
         self.events = SimpleNamespace(publish_copied=lambda _game, _games: None)
 

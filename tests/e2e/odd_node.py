@@ -34,11 +34,11 @@ def miss_a_halt() -> None:
 
 if __name__ == "__main__":
     changes = {"rules": os.environ.get("ODD_RULES"), "protocol": int(os.environ.get("ODD_PROTOCOL", versions.PROTOCOL))}
-    odd = versions.PRESENT.model_copy(update={name: value for name, value in changes.items() if value is not None})
-    true = versions.PRESENT
+    odd = versions.OWN_VERSIONS.model_copy(update={name: value for name, value in changes.items() if value is not None})
+    true = versions.OWN_VERSIONS
     for module in list(sys.modules.values()):  # all that import it tell the same
-        if getattr(module, "PRESENT", None) is true:
-            setattr(module, "PRESENT", odd)  # noqa: B010 - mypy knows no such attribute
+        if getattr(module, "OWN_VERSIONS", None) is true:
+            setattr(module, "OWN_VERSIONS", odd)  # noqa: B010 - mypy knows no such attribute
     if patience := os.environ.get("ODD_PATIENCE_S"):
         setattr(voter_policy, "PATIENCE_S", float(patience))  # noqa: B010 - mypy refuses to assign to a Final
         setattr(voter_policy, "STABLE_S", float(patience))  # noqa: B010

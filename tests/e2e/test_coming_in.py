@@ -10,7 +10,7 @@ import aiohttp
 import pytest
 
 from config.node_section import NodeSettings
-from managers.cluster.versions import PRESENT, PROTOCOL
+from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
 from managers.runtime.state_manager import StateManager
 from managers.state.commands import Found, Join
 from p2p.api.access import Access
@@ -49,7 +49,7 @@ async def entering(node: NodeSettings, said: list[str], token: str | None = TOKE
     key = key_of(node.node_id)
 
     async def record(session: int) -> Join:
-        text, rules = key.text, PRESENT.rules
+        text, rules = key.text, OWN_VERSIONS.rules
         return Join(node=node.node_id, session=session, cores=1, public_key=text, protocol=PROTOCOL, rules=rules)
 
     node.data_dir.mkdir(exist_ok=True)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from config.node_section import NodeSettings
-from managers.cluster.net_reports import AwaitedNet
+from managers.cluster.net_reports import PendingNetDownload
 from managers.jobs.job_spec import spec_of
 from managers.state.commands import Cancel, Leave
 from managers.state.ports import LaunchError
@@ -212,7 +212,7 @@ def test_every_node_knows_how_far_a_champion_is_on_the_others_and_why_it_does_no
         blob, digests = chunk_digests(net)
         world.mesh.cluster.crowned(blob.sha256)
 
-        async def told() -> AwaitedNet | None:
+        async def told() -> PendingNetDownload | None:
             await first.peers.refresh()
             return first.awaited_nets["n2"].get(blob.sha256)
 
@@ -232,7 +232,7 @@ def test_every_node_knows_how_far_a_champion_is_on_the_others_and_why_it_does_no
             assert first.peers.version == version, "nobody compares all shards again because of that"
         world["n2"].put_net(net.read_bytes())
         await second.models.fetch_missing()
-        assert await told() == AwaitedNet(share=1.0)
+        assert await told() == PendingNetDownload(share=1.0)
         world["n2"].champions[GAME] = blob.sha256
         assert await told() is None
 

@@ -20,7 +20,7 @@ NAMES = tuple(f"n{number}" for number in range(1, 11))
 
 @pytest.fixture(autouse=True)
 def large(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(size, "SMALL_MAX", 3)
+    monkeypatch.setattr(size, "SMALL_CLUSTER_MAX", 3)
 
 
 def copies(world: World) -> Counter[str]:

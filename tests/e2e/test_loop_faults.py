@@ -16,7 +16,7 @@ import pytest
 
 from config.environment import process_environment
 from config.schema import Settings
-from managers.cluster.own_record import OwnRecord
+from managers.cluster.own_record import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import JOB_COMMAND, LauncherSettings, LocalLauncher
 from managers.local_node import NodeSession
@@ -121,7 +121,7 @@ async def node(settings: Settings, world: World, session: int = 1) -> AsyncItera
             EventRouter(settings.node.node_id, str(session), clock) as router,
             launcher,
             lone_pipeline(
-                settings, folder, NodeSession(OwnRecord(session=session), clock, router), consensus, launcher
+                settings, folder, NodeSession(OwnMemberFields(session=session), clock, router), consensus, launcher
             ) as pipeline,
         ):
             pipeline.node.report_listeners.append(on_report)

@@ -17,7 +17,7 @@ import pytest
 from aiohttp.test_utils import TestServer
 
 from managers.cluster.sightings import NodeReport
-from managers.cluster.versions import PRESENT
+from managers.cluster.versions import OWN_VERSIONS
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Command, CommandPayload, Complete, CountData, Join, Start
@@ -107,7 +107,7 @@ class Liar:
             await asyncio.sleep(0.5)
 
     async def beat(self) -> None:
-        await self.post("/cluster/heartbeat", NodeReport(session=self.session, versions=PRESENT).model_dump_json())
+        await self.post("/cluster/heartbeat", NodeReport(session=self.session, versions=OWN_VERSIONS).model_dump_json())
 
     def invented(self, task: GauntletTask) -> GauntletOutcome:
         """The strong one plays for the candidate, and the random one for all others."""
@@ -155,7 +155,7 @@ async def joined(cluster: Cluster, folder: Path) -> AsyncIterator[Liar]:
         liar = Liar(cluster, name, folder, calls)
         address = f"127.0.0.1:{server.port}"
         await liar.say(Join(node=name, session=liar.session, cores=4, memory_bytes=1 << 34, public_key=key.text,
-                            addresses=(address,), protocol=PRESENT.protocol, rules=PRESENT.rules))  # fmt: skip
+                            addresses=(address,), protocol=OWN_VERSIONS.protocol, rules=OWN_VERSIONS.rules))  # fmt: skip
         yield liar
 
 

@@ -47,7 +47,7 @@ class Machine(Node):
         self.live_settings = self.jobs.host.live_settings
         self.settings, self.folder, self.clock = self.jobs.host.settings, self.jobs.host.folder, lambda: 0.0
         self.proposer = cache(lambda client: Proposer(self.consensus, f"{name}/1/{client}", self.clock))
-        self.membership = SimpleNamespace(files_of=lambda _: "")
+        self.membership = SimpleNamespace(files_digest=lambda _: "")
         self.duties, self.is_cut_off = DutyRegistry(ConditionRegistry(self.clock), self.clock), lambda: False
         self.installer = SimpleNamespace(installed={})
 

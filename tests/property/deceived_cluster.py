@@ -14,7 +14,7 @@ from typing import Any
 from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.cluster.membership import Membership
-from managers.cluster.sightings import capacities
+from managers.cluster.sightings import reported_capacities
 from managers.cluster.silence import NoGossip
 from managers.deciders.curriculum import curriculum_weights
 from managers.deciders.decision import Decision
@@ -154,9 +154,9 @@ class Leader:
         node: Any = StandIn(self.log, "v", consensus=consensus, clock=clock, leads=True, write=self._admit)
         node.observe_peer_time = lambda _at: None
         node.membership = SimpleNamespace(
-            sightings=SimpleNamespace(twins=SimpleNamespace(hear=lambda *_: False)),
-            hear_report=membership.hear_report,
-            summary=membership.summary,
+            sightings=SimpleNamespace(twins=SimpleNamespace(record_heartbeat=lambda *_: False)),
+            record_heartbeat=membership.record_heartbeat,
+            leader_summary=membership.leader_summary,
         )
         voters: Any = SimpleNamespace(is_voter=True, copies=set())
         alone: Any = SimpleNamespace(peers=tuple)
@@ -190,10 +190,12 @@ class Leader:
         )  # fmt: skip
         return (
             *((lambda state, it=it: it.decide(state, self.at)) for it in plain),
-            lambda state: dispatcher.decide(state, self.at, seen.unfit(state, self.at), capacities(seen.reports)),
-            lambda state: splitter.decide(state, self.at, seen.ahead(state), seen.unfit(state, self.at)),
-            lambda state: voters.decide(state, self.at, seen.absent_s(state, self.at)),
-            lambda state: seen.expired(state, self.at),
+            lambda state: dispatcher.decide(
+                state, self.at, seen.unfit_nodes(state, self.at), reported_capacities(seen.reports)
+            ),
+            lambda state: splitter.decide(state, self.at, seen.pending_chunks(state), seen.unfit_nodes(state, self.at)),
+            lambda state: voters.decide(state, self.at, seen.non_votable_s(state, self.at)),
+            lambda state: seen.decide_revocations(state, self.at),
         )
 
     def do(self, body: CommandPayload) -> Result:
@@ -245,10 +247,10 @@ class Leader:
         """The status of the node, after all that reads the state for people."""
         state = self.log.state
         curriculum_weights(state, self.settings, self.at)
-        waits_for(state, self.membership.absent_s(state, self.at))
+        waits_for(state, self.membership.non_votable_s(state, self.at))
         sight = StatusInputs(
-            state, self.settings, self.at, (GAME,), running=True, known_nodes=self.membership.seen(state, self.at),
-            silent=self.membership.silent(state, self.at),
+            state, self.settings, self.at, (GAME,), running=True, known_nodes=self.membership.nodes_snapshot(state, self.at),
+            silent=self.membership.silent_reasons(state, self.at),
         )  # fmt: skip
         status = status_of(sight)
         assert list(NodeCollector(status, state, NOTHING, {}).collect())

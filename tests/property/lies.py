@@ -12,7 +12,7 @@ from pydantic import BaseModel, ValidationError
 
 from managers.cluster.machine_records import GpuReport, MachineCondition, MachineReport, NodeGpus, NodeResources
 from managers.cluster.sightings import NodeReport, RunningJob
-from managers.cluster.versions import PRESENT, PROTOCOL
+from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
 from managers.deciders.gauntlet_parts import AheadChunk
 from managers.jobs.job_progress import JobGauge, JobProgress, RunTime
 from managers.state import commands as asked
@@ -168,7 +168,7 @@ class Member:
     def _join(self, session: int) -> asked.Join:
         return asked.Join(
             node=self.name, session=session, cores=self._cores, gpus=1, memory_bytes=1 << 37, protocol=PROTOCOL,
-            public_key=key_of(self.name).text, addresses=(f"{self.name}:8770",), rules=PRESENT.rules,
+            public_key=key_of(self.name).text, addresses=(f"{self.name}:8770",), rules=OWN_VERSIONS.rules,
         )  # fmt: skip
 
     def _about_itself(self) -> asked.CommandPayload:
@@ -233,7 +233,7 @@ class Member:
         lack = MachineCondition(kind="heat", text="it is hot", value=90.0, for_s=5.0)
         return NodeReport(
             session=self.session,
-            versions=PRESENT,
+            versions=OWN_VERSIONS,
             resources=NodeResources(
                 cpu_percent=50.0, memory_free_bytes=1 << 36, memory_bytes=1 << 37, disk_free_bytes=1 << 40,
                 disk_bytes=1 << 41, gpus=1,

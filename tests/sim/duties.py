@@ -5,7 +5,7 @@ Running gauntlets count as active. Training runs report no steps, so each must e
 
 from collections import Counter
 
-from managers.cluster.learning_duties import LearningDuties, LearningSnapshot
+from managers.cluster.learning_duties import LearningSnapshot, LearningWatchdog
 from managers.jobs.job_progress import JobProgress
 from managers.rental.duties import find_upkeep_error
 from managers.runtime.condition import ConditionRegistry
@@ -21,7 +21,7 @@ class SimulatedDuties:
         self._fleet, self._now = fleet, fleet.sim.now()
         self._conditions = ConditionRegistry(lambda: self._now)
         self._registry = DutyRegistry(self._conditions, lambda: self._now)
-        self._learning, self._rental = LearningDuties(self._registry), self._registry.register(RENTAL, STEP_S)
+        self._learning, self._rental = LearningWatchdog(self._registry), self._registry.register(RENTAL, STEP_S)
         self.reported: dict[tuple[str, str], str] = {}  # messages, by duty and game
         self.waiting_s_max = Counter[str]()
 

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from time import process_time
 from typing import TYPE_CHECKING
 
-from managers.cluster.size import SMALL_MAX
+from managers.cluster.size import SMALL_CLUSTER_MAX
 from managers.pipeline import PASS_MIN_S, WAKE_S_PER_MEMBER
 from managers.state.cluster_state import Result, TransitionKind
 from p2p.membership.heartbeat import BEATS_PER_LEASE
@@ -55,7 +55,9 @@ class LeaderLoad:
         self._commands += 1
         if TransitionKind.MEMBER_JOINED in kinds and sim.state.members[result.transitions[0].node].cores:
             sim.owner.link.up.carry(sim.t, JOIN_BYTES, "joins")
-        pause_s = WAKE_S_PER_MEMBER * len(sim.state.members) if len(sim.state.members) > SMALL_MAX else PASS_MIN_S
+        pause_s = (
+            WAKE_S_PER_MEMBER * len(sim.state.members) if len(sim.state.members) > SMALL_CLUSTER_MAX else PASS_MIN_S
+        )
         if kinds - {TransitionKind.DATA_COUNTED} and sim.t >= self._woken_t + pause_s:
             self._wakes, self._woken_t = self._wakes + 1, sim.t
 

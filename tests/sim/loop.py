@@ -19,8 +19,8 @@ import numpy as np
 
 from config.schema import Settings
 from managers.cluster.reliance import MemberReliability
-from managers.cluster.silence import NoGossip, Silence
-from managers.cluster.size import is_large
+from managers.cluster.silence import ContactTracker, NoGossip
+from managers.cluster.size import is_large_cluster
 from managers.deciders.child_jobs import decide_rivals
 from managers.deciders.decision import Decision
 from managers.deciders.dispatcher import Dispatcher
@@ -180,7 +180,7 @@ class Loop(Timeline):
         if (nodes, draining) != (before.nodes, before.draining):
             guests = frozenset(filter(self.state.is_known_guest, nodes))
             audited = frozenset(name for name in guests if self.nodes[name].is_audited)
-            on_ring = nodes if is_large(self.state) else frozenset()
+            on_ring = nodes if is_large_cluster(self.state) else frozenset()
             self.living = LivingNodes(self.owner.name, nodes, guests, draining, guests, on_ring, audited)
             for name in sorted(before.keeping - self.living.keeping):
                 self.shards.hand_over(self.nodes[name])
@@ -330,7 +330,7 @@ class Control:
             client.ended = True
         scheduler = SelfplayScheduler(settings)
         populator = QueuePopulator(settings, scheduler)
-        self._silence = Silence(standstill_s=2 * LOOK_S)
+        self._silence = ContactTracker(standstill_s=2 * LOOK_S)
         self._dispatcher = Dispatcher(settings, scheduler, lambda: self._reliance.quarantined)
         self._reliance = MemberReliability(LiveSettings(settings), lambda: sim.t)
         self.silent: dict[str, str] = {}
@@ -400,14 +400,14 @@ class Control:
         self._silence.update(sim.state, NoGossip(), sim.t)
         for node in sim.nodes.values():
             if node.reachable:
-                self._silence.heard(node.name, node.session, sim.t)
-        silent_s = self._silence.longer_than(sim.settings.jobs.lease_seconds, sim.state, sim.t)
+                self._silence.record_contact(node.name, node.session, sim.t)
+        silent_s = self._silence.silent_longer_than(sim.settings.jobs.lease_seconds, sim.state, sim.t)
         self.silent = {node: f"silent for {for_s:.0f} s" for node, for_s in silent_s.items()}
         sim.update_living(self.silent)
 
     def _reap(self, state: ClusterState, _now: float) -> Decision:
         withdrawn = dict.fromkeys(self._sim.verification.withdrawn, "it failed an audit")
-        return expired_leases(state, self.silent) + self._reliance.stop(state, withdrawn)
+        return expired_leases(state, self.silent) + self._reliance.drain_suspects(state, withdrawn)
 
     def _roll_back(self, state: ClusterState, now: float) -> Decision:
         """As the shipped decider, but only those of whom something was seen, and the others after a while."""

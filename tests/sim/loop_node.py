@@ -9,7 +9,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from managers.cluster.sightings import NodeReport, RunningJob
-from managers.cluster.versions import PRESENT
+from managers.cluster.versions import OWN_VERSIONS
 from managers.deciders import trust
 from managers.deciders.gpu_slots import slots_per_device, uses_gpu
 from managers.deciders.job_memory import GB, job_bytes
@@ -156,7 +156,7 @@ class FakeNode:
             for name, attempt in self.running.items():
                 gauge = JobGauge(per_s=share * attempt.games_per_s * self.disk[attempt.job.game].finishing)
                 jobs.append(RunningJob(job=name, fence=attempt.job.fence, word=JobProgress(gauge=gauge)))
-            self._report = NodeReport(session=self.session, versions=PRESENT, jobs=tuple(jobs))
+            self._report = NodeReport(session=self.session, versions=OWN_VERSIONS, jobs=tuple(jobs))
         return self._report
 
     def crash(self, down_s: float = inf) -> None:

@@ -28,7 +28,7 @@ import aiohttp
 from benchmarks.node_process import NodeProcess, running_node
 from managers.cluster.machine_records import GpuReport, MachineReport, NodeGpus, NodeResources
 from managers.cluster.sightings import NodeReport, RunningJob
-from managers.cluster.versions import PRESENT
+from managers.cluster.versions import OWN_VERSIONS
 from managers.jobs.data_counter import count_pause_s
 from managers.jobs.job_progress import JobGauge, progress_of
 from managers.state.cluster_state import ClusterState, Result
@@ -129,7 +129,7 @@ class Guest:
     async def join(self) -> None:
         record = Join(
             node=self.name, session=self.session, cores=16, gpus=1, memory_bytes=64 * GB, public_key=self.key.text,
-            origin=Origin.INVITED, spot=True, protocol=PRESENT.protocol, rules=PRESENT.rules,
+            origin=Origin.INVITED, spot=True, protocol=OWN_VERSIONS.protocol, rules=OWN_VERSIONS.rules,
         )  # fmt: skip
         await self.propose("MEMBERSHIP", record)
 
@@ -142,7 +142,7 @@ class Guest:
             busy_percent=93, trouble="", jobs=[running.job for running in jobs], celsius=70, slowed_by_heat=False,
         )  # fmt: skip
         return NodeReport(
-            session=self.session, versions=PRESENT, resources=RESOURCES, jobs=jobs, champions={GAME: A},
+            session=self.session, versions=OWN_VERSIONS, resources=RESOURCES, jobs=jobs, champions={GAME: A},
             round_trip_s=times.round_trip_s, clock_ahead_s=times.clock_ahead_s, gpus=NodeGpus(devices=[gpu]),
             machine=MACHINE,
         )  # fmt: skip

@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 from config.environment import ConfigError
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.cluster.machine_records import GpuReport, Versions
+from managers.cluster.machine_records import GpuReport, NodeVersions
 from managers.report.condition_rows import SlowdownCause
 from managers.report.model_rows import ModelRow
 from managers.report.status import StatusInputs, status_of
@@ -62,7 +62,7 @@ NODES = encoded(
             NodeRow(
                 node_id="here", self=True, session=1, cores=8, gpus=2, memory_bytes=64 * GIB, alive=True,
                 draining=False, joined_at=1, public_key="",
-                versions=Versions(ringrift="0.1.0", protocol=0, rules="ab" * 32, python="3.11"),
+                versions=NodeVersions(ringrift="0.1.0", protocol=0, rules="ab" * 32, python="3.11"),
                 gpu_devices=(
                     GpuReport(
                         index=0, name="H100", uuid="a", busy_percent=37.4, memory_bytes=80 * GIB,

@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 from config.node_section import NodeSettings
 from config.schema import Settings
 from config.sections import PromotionSettings
-from managers.cluster.own_record import OwnRecord
+from managers.cluster.own_record import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
 from managers.local_node import NodeSession
@@ -332,7 +332,7 @@ def beside_a_loop(root: Path, ask: Callable[[Pipeline], Awaitable[Any]], *, serv
             pipeline = lone_pipeline(
                 settings(root),
                 folder,
-                NodeSession(OwnRecord(session=1), lambda: START, EventRouter("n", "1", lambda: START)),
+                NodeSession(OwnMemberFields(session=1), lambda: START, EventRouter("n", "1", lambda: START)),
                 consensus,
                 launcher,
             )
@@ -505,7 +505,7 @@ def test_a_node_that_only_judges_starts_no_selfplay_that_a_loop_has_left(tmp_pat
         pipeline = lone_pipeline(
             settings(tmp_path),
             folder,
-            NodeSession(OwnRecord(session=1), lambda: START, EventRouter("n", "1", lambda: START)),
+            NodeSession(OwnMemberFields(session=1), lambda: START, EventRouter("n", "1", lambda: START)),
             consensus,
             launcher,
             duty=duty,

@@ -9,8 +9,8 @@ from rich.console import Console
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.cluster.node_output import NodeOutput
-from managers.cluster.sightings import Seen
+from managers.cluster.node_output import NodeThroughput
+from managers.cluster.sightings import NodesSnapshot
 from managers.events.outcomes import OutcomeLine, outcomes_of
 from managers.report.status import StatusInputs, status_of
 from managers.report.status_records import Distribution, JobStatusRow, Status, Step
@@ -34,7 +34,7 @@ def said(name: str, *, has: bool = True, **more: object) -> Status:
     settings = Settings(node=NodeSettings(node_id=name))
     for plan in PLANS:
         loop.do(Join(node=plan.name, session=1, cores=plan.cores))
-    seen = Seen(outputs={plan.name: NodeOutput(360.0) for plan in PLANS})
+    seen = NodesSnapshot(outputs={plan.name: NodeThroughput(360.0) for plan in PLANS})
     known = StatusInputs(loop.state, settings, loop.now + 60, (GAME,), games_per_h={GAME: 1080.0}, known_nodes=seen)
     status = status_of(replace(known, running=True, pid=7))
     where = Distribution(nodes=(name,) if has else (), missing=() if has else (name,))

@@ -3,10 +3,10 @@
 import asyncio
 from pathlib import Path
 
-from managers.cluster.own_record import OwnRecord
-from managers.cluster.own_report import resources_of
+from managers.cluster.own_record import OwnMemberFields
+from managers.cluster.own_report import summarize_resources
 from managers.cluster.sightings import NodeReport
-from managers.cluster.versions import PRESENT
+from managers.cluster.versions import OWN_VERSIONS
 from managers.events.event_router import EventRouter
 from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
@@ -34,7 +34,7 @@ def pipeline_of(cluster: Commanded, folder: Path) -> Pipeline:
     return lone_pipeline(
         settings_of(node={"node_id": "a"}, jobs={"lease_seconds": 30}),
         NodeFolder(folder),
-        NodeSession(OwnRecord(session=1), lambda: cluster.now, EventRouter("a", "1", lambda: cluster.now)),
+        NodeSession(OwnMemberFields(session=1), lambda: cluster.now, EventRouter("a", "1", lambda: cluster.now)),
         LocalConsensus(StateMachine(), None),
         FakeLauncher(),
     )
@@ -49,10 +49,10 @@ def test_silent_nodes_those_not_heard_yet_and_a_node_without_room_get_no_jobs_an
     cluster.join("b")
     pipeline.node.membership._leadership = Leading()
     pipeline.node.membership.update(cluster.state, 1000.0)
-    assert pipeline.node.membership.unfit(cluster.state, 1030.0) == {"b": "it has not sent a heartbeat yet"}
-    pipeline.node.membership.hear_report("b", NodeReport(session=1, versions=PRESENT), 1000.0)
-    assert pipeline.node.membership.unfit(cluster.state, 1030.0) == {}
-    assert pipeline.node.membership.unfit(cluster.state, 1031.0) == {"b": "silent for 31 s"}
+    assert pipeline.node.membership.unfit_nodes(cluster.state, 1030.0) == {"b": "it has not sent a heartbeat yet"}
+    pipeline.node.membership.record_heartbeat("b", NodeReport(session=1, versions=OWN_VERSIONS), 1000.0)
+    assert pipeline.node.membership.unfit_nodes(cluster.state, 1030.0) == {}
+    assert pipeline.node.membership.unfit_nodes(cluster.state, 1031.0) == {"b": "silent for 31 s"}
     assert pipeline.node.unfit_nodes == {}
     pipeline.node.machine.resources = FULL
     assert pipeline.node.unfit_nodes == {"a": FULL.unfit}
@@ -108,8 +108,8 @@ def test_the_leader_knows_the_machines_of_all_and_another_node_its_own(tmp_path:
     pipeline = pipeline_of(Commanded("a"), tmp_path)
     assert pipeline.node.machines == {}, "nobody has looked yet"
     pipeline.node.machine.resources = FULL
-    told = resources_of(FULL, "")
-    pipeline.node.membership.hear_report("b", NodeReport(session=1, versions=PRESENT, resources=told), 1.0)
+    told = summarize_resources(FULL, "")
+    pipeline.node.membership.record_heartbeat("b", NodeReport(session=1, versions=OWN_VERSIONS, resources=told), 1.0)
     assert list(pipeline.node.machines) == ["a"]
     pipeline.node.membership._leadership = Leading()
     assert {node: it.memory_free_bytes for node, it in pipeline.node.machines.items()} == {
@@ -122,5 +122,5 @@ def test_a_member_that_was_never_heard_is_not_made_a_voter(tmp_path: Path):
     pipeline = pipeline_of(cluster, tmp_path)
     for name in "abcd":
         cluster.join(name)
-    pipeline.node.membership.hear_report("b", NodeReport(session=1, versions=PRESENT), 1.0)
-    assert pipeline.node.membership.absent_s(cluster.state, 2.0) == {"c": 0.0, "d": 0.0}
+    pipeline.node.membership.record_heartbeat("b", NodeReport(session=1, versions=OWN_VERSIONS), 1.0)
+    assert pipeline.node.membership.non_votable_s(cluster.state, 2.0) == {"c": 0.0, "d": 0.0}

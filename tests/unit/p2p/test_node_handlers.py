@@ -6,7 +6,7 @@ from pathlib import Path
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.cluster.own_record import OwnRecord
+from managers.cluster.own_record import OwnMemberFields
 from managers.events.event_journal import LAST
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
@@ -78,7 +78,7 @@ def test_a_node_alone_tells_which_jobs_its_restart_has_ended(tmp_path: Path):
                 lone_pipeline(
                     settings,
                     folder,
-                    NodeSession(OwnRecord(session=2), time.monotonic, router),
+                    NodeSession(OwnMemberFields(session=2), time.monotonic, router),
                     consensus,
                     launcher,
                     duty=REQUESTED_PROMOTIONS,

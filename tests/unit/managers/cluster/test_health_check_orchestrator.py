@@ -7,7 +7,7 @@ import pytest
 from managers.cluster.health_check_orchestrator import (
     PROBES_MAX,
     HealthCheckOrchestrator,
-    OwnCondition,
+    LocalHealthInputs,
     ProbeError,
 )
 from managers.runtime.circuit_breaker import CircuitBreaker
@@ -50,10 +50,10 @@ class Clock:
         return self.now
 
 
-def checks_of(probe: FakeProbe | None = None, own: OwnCondition | None = None, clock: Clock | None = None, **more):
+def checks_of(probe: FakeProbe | None = None, own: LocalHealthInputs | None = None, clock: Clock | None = None, **more):
     probe = probe or FakeProbe()
     clock = clock or Clock()
-    sight = own or OwnCondition(Health(status="ok"), FINE)
+    sight = own or LocalHealthInputs(Health(status="ok"), FINE)
     return HealthCheckOrchestrator(
         "me",
         lambda: sight,
@@ -66,7 +66,7 @@ def checks_of(probe: FakeProbe | None = None, own: OwnCondition | None = None, c
 
 
 def own(health: Health, found: Resources | None = FINE):
-    return asyncio.run(checks_of(own=OwnCondition(health, found)).check_node_health("me"))
+    return asyncio.run(checks_of(own=LocalHealthInputs(health, found)).check_node_health("me"))
 
 
 def test_a_node_that_is_well_is_healthy_and_says_when():
@@ -172,7 +172,7 @@ def test_a_node_that_leaves_during_the_look_is_left_out():
     clock = Clock()
     checks = HealthCheckOrchestrator(
         "me",
-        lambda: OwnCondition(Health(status="ok"), FINE),
+        lambda: LocalHealthInputs(Health(status="ok"), FINE),
         lambda: members.pop(0),
         FakeProbe(),
         CircuitBreaker(),

@@ -3,7 +3,7 @@
 import pytest
 
 from config.schema import Settings
-from managers.cluster.learning_duties import JOB_DEADLINE_S, MEMORY_WAIT_S, LearningDuties, LearningSnapshot
+from managers.cluster.learning_duties import JOB_DEADLINE_S, MEMORY_WAIT_S, LearningSnapshot, LearningWatchdog
 from managers.deciders.decision import waiting
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.condition import ConditionRegistry
@@ -21,7 +21,7 @@ class Voter:
     def __init__(self, cluster):
         self.cluster, self.settings = cluster, Settings(games=(GAME,))
         self.conditions = ConditionRegistry(lambda: cluster.now)
-        self.learning = LearningDuties(DutyRegistry(self.conditions, lambda: cluster.now))
+        self.learning = LearningWatchdog(DutyRegistry(self.conditions, lambda: cluster.now))
 
     def run(self, seconds=10, progress=None, **more):
         for _ in range(int(seconds) // 10):

@@ -4,10 +4,10 @@ import time
 from pathlib import Path
 from types import SimpleNamespace
 
-from managers.cluster.leader_summary import LeaderSummary, summary_of, trim_summary
-from managers.cluster.observation import Observation, champions_digest
+from managers.cluster.leader_summary import LeaderSummary, build_summary, trim_summary
+from managers.cluster.observation import GossipObservation, champions_digest
 from managers.cluster.sightings import NodeReport, RunningJob
-from managers.cluster.versions import PRESENT
+from managers.cluster.versions import OWN_VERSIONS
 from managers.jobs.job_progress import JobProgress, progress_of
 from managers.state.commands import Expire, Join, TakeRole
 from managers.state.members import LEADER
@@ -35,15 +35,17 @@ def test_a_node_that_does_not_lead_shows_what_the_leader_says_of_those_that_it_d
         ),
     )
     membership.update(cluster.state, 0.0)
-    membership.hear_leader(cluster.state, "b", summary, 100.0)
-    seen = membership.seen(cluster.state, 102.0)
+    membership.record_leader_response(cluster.state, "b", summary, 100.0)
+    seen = membership.nodes_snapshot(cluster.state, 102.0)
     assert (seen.unfit, seen.heard_ago_s) == ({"c": "disk"}, {"b": 2.0, "c": 42.0})
-    assert membership.silent(cluster.state, 102.0) == {"c": "silent for 42 s"}
+    assert membership.silent_reasons(cluster.state, 102.0) == {"c": "silent for 42 s"}
     assert membership.job_progress(cluster.state) == {"job": JobProgress(progress="3 games")}
-    membership.hear_leader(cluster.state, "b", LeaderSummary(), 103.0)
-    assert membership.silent(cluster.state, 103.0) == {}
-    membership.hear_leader(cluster.state, "b", None, 130.0)
-    assert membership.silent(cluster.state, 134.0) == {"c": "silent for 31 s"}, "it has answered without a summary"
+    membership.record_leader_response(cluster.state, "b", LeaderSummary(), 103.0)
+    assert membership.silent_reasons(cluster.state, 103.0) == {}
+    membership.record_leader_response(cluster.state, "b", None, 130.0)
+    assert membership.silent_reasons(cluster.state, 134.0) == {"c": "silent for 31 s"}, (
+        "it has answered without a summary"
+    )
 
 
 def test_gossip_counts_more_than_what_the_leader_says(tmp_path: Path):
@@ -52,9 +54,9 @@ def test_gossip_counts_more_than_what_the_leader_says(tmp_path: Path):
     membership.gossip = Heard("b")
     for at in range(60):
         membership.update(cluster.state, float(at))
-    membership.hear_leader(cluster.state, "b", LeaderSummary(), 59.0)
-    assert membership.silent(cluster.state, 59.0) == {"c": "silent for 59 s"}
-    assert membership.seen(cluster.state, 59.0).health == {"b": "ok"}
+    membership.record_leader_response(cluster.state, "b", LeaderSummary(), 59.0)
+    assert membership.silent_reasons(cluster.state, 59.0) == {"c": "silent for 59 s"}
+    assert membership.nodes_snapshot(cluster.state, 59.0).health == {"b": "ok"}
 
 
 def test_gossip_tells_who_has_all_champions_before_a_heartbeat_or_a_list_of_files_does(tmp_path: Path):
@@ -62,15 +64,15 @@ def test_gossip_tells_who_has_all_champions_before_a_heartbeat_or_a_list_of_file
     cluster.crowned(digest(1))
     membership = pipeline_of(cluster, tmp_path).node.membership
     observed = {
-        node: Observation(session, is_heard=True, champions=champions_digest(present))
+        node: GossipObservation(session, is_alive=True, champions=champions_digest(present))
         for node, session in (("b", 1), ("c", 0))  # what c has said in an earlier session does not count
     }
     membership.gossip = SimpleNamespace(observations=lambda: observed)
     for node in "bc":
-        membership.hear_report(node, NodeReport(session=1, versions=PRESENT, champions=former), 1.0)
-    assert membership.champions(cluster.state, {"b": {}, "c": {}}) == {"b": present, "c": {}}
+        membership.record_heartbeat(node, NodeReport(session=1, versions=OWN_VERSIONS, champions=former), 1.0)
+    assert membership.installed_champions(cluster.state, {"b": {}, "c": {}}) == {"b": present, "c": {}}
     membership._leadership = Leading()
-    assert membership.champions(cluster.state, {"b": {}, "c": {}}) == {"b": present, "c": former}
+    assert membership.installed_champions(cluster.state, {"b": {}, "c": {}}) == {"b": present, "c": former}
 
 
 def test_the_leader_tells_of_silent_and_unfit_nodes_and_of_the_jobs_that_nodes_have(tmp_path: Path):
@@ -83,15 +85,15 @@ def test_the_leader_tells_of_silent_and_unfit_nodes_and_of_the_jobs_that_nodes_h
     name = cluster.queued(selfplay())
     fence = cluster.running(name, "b")
     jobs = (RunningJob(job=name, fence=fence, word=progress), RunningJob(job="another", fence=1, word=progress))
-    old = PRESENT.model_copy(update={"rules": "f" * 64})
-    membership.hear_report("b", NodeReport(session=1, versions=old, jobs=jobs), 1020.0)
-    told = membership.summary(cluster.state, 1040.0)
+    old = OWN_VERSIONS.model_copy(update={"rules": "f" * 64})
+    membership.record_heartbeat("b", NodeReport(session=1, versions=old, jobs=jobs), 1020.0)
+    told = membership.leader_summary(cluster.state, 1040.0)
     assert told.silent_s == {"c": 40.0}
     assert told.unfit["b"].startswith("plays by other rules")
     assert told.jobs == {name: progress}
-    assert membership.expired(cluster.state, 1060.0).bodies == (Expire(node="b", session=1),)
+    assert membership.decide_revocations(cluster.state, 1060.0).bodies == (Expire(node="b", session=1),)
     membership._leadership = SimpleNamespace(leads=False)
-    assert not membership.expired(cluster.state, 1060.0).bodies
+    assert not membership.decide_revocations(cluster.state, 1060.0).bodies
 
 
 def test_the_longest_word_fits_an_answer():
@@ -119,18 +121,18 @@ def test_the_leader_requeues_unnamed_jobs_but_does_not_count_the_time_in_which_i
     cluster.running(cluster.queued(selfplay()), "b")
     cluster.leased(cluster.queued(selfplay()), "b")
     for at in (*range(61), *range(1000, 1100)):
-        membership.hear_report("b", NodeReport(session=1, versions=PRESENT), at)
+        membership.record_heartbeat("b", NodeReport(session=1, versions=OWN_VERSIONS), at)
         membership.update(cluster.state, at)
-        if bodies := membership.expired(cluster.state, at).bodies:
+        if bodies := membership.decide_revocations(cluster.state, at).bodies:
             break
     assert (at, [body.kind for body in bodies]) == (1061, ["release", "release"])
-    assert "stalled" in membership.unfit(cluster.state, at)["b"]
+    assert "stalled" in membership.unfit_nodes(cluster.state, at)["b"]
 
 
 def test_summaries_for_guests_take_little_of_the_leaders_uplink_at_any_size():
     guests = [f"guest.aa{number:06x}" for number in range(256)]
     jobs = {f"job{number}": JobProgress(progress="x" * 200) for number in range(100)}
-    whole = summary_of(dict.fromkeys(guests, 100 / 3), dict.fromkeys(guests, "x" * 999), jobs)
+    whole = build_summary(dict.fromkeys(guests, 100 / 3), dict.fromkeys(guests, "x" * 999), jobs)
     assert (
         trim_summary(whole, "own", 1000, is_guest=False) == trim_summary(whole, guests[0], 12, is_guest=True) == whole
     )

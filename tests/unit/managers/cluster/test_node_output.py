@@ -1,18 +1,18 @@
 """The output of nodes, from their counts in the state."""
 
 from managers.cluster.game_rate import IDLE_S
-from managers.cluster.node_output import NodeOutput, OutputMeter
+from managers.cluster.node_output import NodeThroughput, ThroughputMeter
 from managers.state.commands import Join
 from tests.commanded import NODE, alone
 
 
 def test_each_node_has_the_rate_of_its_own_games_and_an_idle_one_has_none():
-    loop, meter = alone(), OutputMeter()
+    loop, meter = alone(), ThroughputMeter()
     loop.do(Join(node="idle", session=1, cores=1))
     loop.running_selfplay()
     meter.record(loop.now, loop.state)
-    assert meter.outputs(loop.now) == {NODE: NodeOutput(), "idle": NodeOutput()}
+    assert meter.by_node(loop.now) == {NODE: NodeThroughput(), "idle": NodeThroughput()}
     loop.later(3 * IDLE_S - loop.tick_s)
     loop.counted(100, 3000)
     meter.record(loop.now, loop.state)
-    assert meter.outputs(loop.now) == {NODE: NodeOutput(100 * 3600 / (3 * IDLE_S)), "idle": NodeOutput(0.0)}
+    assert meter.by_node(loop.now) == {NODE: NodeThroughput(100 * 3600 / (3 * IDLE_S)), "idle": NodeThroughput(0.0)}

@@ -4,11 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.cluster.observation import Observation
+from managers.cluster.observation import GossipObservation
 from managers.cluster.reachability import Reachability
 from tests.commanded import Commanded
 
-ALIVE, SUSPECT = Observation(2, is_heard=True), Observation(2, is_heard=False)
+ALIVE, SUSPECT = GossipObservation(2, is_alive=True), GossipObservation(2, is_alive=False)
 
 
 def check_unreachable(observation, heartbeat_at, is_cut_off, **options):
@@ -18,7 +18,7 @@ def check_unreachable(observation, heartbeat_at, is_cut_off, **options):
         gossip=SimpleNamespace(observations=lambda: {"b": observation}, is_cut_off=is_cut_off),
         sightings=SimpleNamespace(latest={"b": SimpleNamespace(at=heartbeat_at)}),
         silent_s=lambda _state, _at: {},
-        known_until=lambda at: at,
+        observation_time=lambda at: at,
     )
     reachability = Reachability("a", membership)
     for at in (90, 100):
@@ -32,7 +32,7 @@ def check_unreachable(observation, heartbeat_at, is_cut_off, **options):
         pytest.param(ALIVE, 0, False, False, id="alive"),
         pytest.param(SUSPECT, 85, False, True, id="suspected after its last heartbeat"),
         pytest.param(SUSPECT, 95, False, False, id="only gossip is broken"),
-        pytest.param(Observation(1, is_heard=False), 0, False, False, id="an earlier session died"),
+        pytest.param(GossipObservation(1, is_alive=False), 0, False, False, id="an earlier session died"),
         pytest.param(ALIVE, 0, True, True, id="mass failure, not probed yet"),
         pytest.param(ALIVE, 95, True, False, id="mass failure, survivor"),
     ],

@@ -3,8 +3,8 @@
 import pytest
 
 from managers.cluster.machine_records import GpuReport, NodeGpus, NodeResources
-from managers.cluster.sightings import HeartbeatTable, NodeReport, RunningJob, Seen, capacities
-from managers.cluster.versions import PRESENT
+from managers.cluster.sightings import HeartbeatTable, NodeReport, NodesSnapshot, RunningJob, reported_capacities
+from managers.cluster.versions import OWN_VERSIONS
 from managers.deciders.room import NodeCapacity
 from managers.report.cluster_rows import node_rows
 from managers.state.commands import Invite, Join
@@ -18,9 +18,9 @@ MACHINE = NodeResources(
 
 
 def report(
-    session: int = 1, *, protocol: int = PRESENT.protocol, rules: str = PRESENT.rules, unfit: str = ""
+    session: int = 1, *, protocol: int = OWN_VERSIONS.protocol, rules: str = OWN_VERSIONS.rules, unfit: str = ""
 ) -> NodeReport:
-    versions = PRESENT.model_copy(update={"protocol": protocol, "rules": rules})
+    versions = OWN_VERSIONS.model_copy(update={"protocol": protocol, "rules": rules})
     return NodeReport(session=session, versions=versions, resources=MACHINE.model_copy(update={"unfit": unfit}))
 
 
@@ -69,7 +69,7 @@ def test_older_protocols_other_rules_and_short_machines_get_no_jobs(told: NodeRe
 
 def test_before_a_report_of_this_session_the_record_speaks():
     cluster = members(
-        Join(node="a", session=2, cores=1, protocol=PRESENT.protocol, rules="e" * 64),
+        Join(node="a", session=2, cores=1, protocol=OWN_VERSIONS.protocol, rules="e" * 64),
         Join(node="b", session=1, cores=1),
     )
     seen = HeartbeatTable()
@@ -80,23 +80,23 @@ def test_before_a_report_of_this_session_the_record_speaks():
 def test_rows_show_what_was_heard():
     cluster, seen = members(Join(node="a", session=1, cores=1), Join(node="me", session=1, cores=1)), HeartbeatTable()
     seen.heard("a", report(unfit="disk"), NOW)
-    known = Seen(
+    known = NodesSnapshot(
         {"a": seen.latest["a"].report},
         seen.unfit(cluster.state),
         heard_ago_s={"a": 2.5},
         health={"a": "degraded: disk"},
     )
-    rows = {row.node_id: row for row in node_rows(cluster.state, "me", {}, PRESENT, known)}
+    rows = {row.node_id: row for row in node_rows(cluster.state, "me", {}, OWN_VERSIONS, known)}
     assert rows["a"].health == "degraded: disk"
-    assert (rows["a"].heard_ago_s, rows["a"].unfit, rows["a"].versions) == (2.5, "disk", PRESENT)
+    assert (rows["a"].heard_ago_s, rows["a"].unfit, rows["a"].versions) == (2.5, "disk", OWN_VERSIONS)
     assert rows["a"].resources == MACHINE.model_copy(update={"unfit": "disk"})
-    assert (rows["me"].resources, rows["me"].versions) == (None, PRESENT)
+    assert (rows["me"].resources, rows["me"].versions) == (None, OWN_VERSIONS)
 
 
 def test_a_guest_that_has_not_come_yet_has_no_row():
     guest = Invite(node="guest.0123abcd", origin="invited", public_key="", expires_at=2_000_000_000)
     cluster = members(Join(node="me", session=1, cores=1), guest)
-    assert [row.node_id for row in node_rows(cluster.state, "me", {"guest.0123abcd": "silent"}, PRESENT)] == ["me"]
+    assert [row.node_id for row in node_rows(cluster.state, "me", {"guest.0123abcd": "silent"}, OWN_VERSIONS)] == ["me"]
 
 
 def test_a_machine_is_what_its_node_said_last():
@@ -111,8 +111,8 @@ def test_a_machine_is_what_its_node_said_last():
     jobs = frozenset({"j", "k"})
     for name, it in (("a", with_gpu), ("old", with_gpu.model_copy(update={"gpus": None}))):
         seen.heard(name, it, NOW)
-    seen.heard("new", NodeReport(session=1, versions=PRESENT), NOW)
-    assert capacities({node: it.report for node, it in seen.latest.items()}) == {
+    seen.heard("new", NodeReport(session=1, versions=OWN_VERSIONS), NOW)
+    assert reported_capacities({node: it.report for node, it in seen.latest.items()}) == {
         "a": NodeCapacity(1, 2, jobs, frozenset({"j"})),
         "old": NodeCapacity(1, 0, jobs, frozenset()),  # a released node gives no GPU to any job
     }

@@ -2,8 +2,8 @@
 
 import pytest
 
-from managers.cluster.observation import Observation
-from managers.cluster.silence import NoGossip, Silence
+from managers.cluster.observation import GossipObservation
+from managers.cluster.silence import ContactTracker, NoGossip
 from p2p.net.view_token import make_view_token
 from tests.commanded import Commanded
 
@@ -14,8 +14,8 @@ class Heard:
     def __init__(self, *nodes: str, is_cut_off: bool = False, session: int = 1) -> None:
         self.nodes, self.is_cut_off, self.session = nodes, is_cut_off, session
 
-    def observations(self) -> dict[str, Observation]:
-        return {node: Observation(session=self.session, is_heard=node in self.nodes) for node in "abc"}
+    def observations(self) -> dict[str, GossipObservation]:
+        return {node: GossipObservation(session=self.session, is_alive=node in self.nodes) for node in "abc"}
 
 
 @pytest.fixture
@@ -26,9 +26,11 @@ def cluster() -> Commanded:
     return made
 
 
-def looked(cluster: Commanded, gossip: Heard | NoGossip, first: float, last: float, silence: Silence | None = None):
+def looked(
+    cluster: Commanded, gossip: Heard | NoGossip, first: float, last: float, silence: ContactTracker | None = None
+):
     """Look once a second."""
-    found = Silence() if silence is None else silence
+    found = ContactTracker() if silence is None else silence
     for at in range(int(first), int(last) + 1):
         found.update(cluster.state, gossip, float(at))
     return found
@@ -36,51 +38,51 @@ def looked(cluster: Commanded, gossip: Heard | NoGossip, first: float, last: flo
 
 def test_a_new_member_counts_as_heard_and_is_silent_after_that(cluster: Commanded):
     silence = looked(cluster, NoGossip(), 1000, 1030)
-    assert silence.longer_than(30.0, cluster.state, 1030.0) == {}
-    assert silence.longer_than(30.0, cluster.state, 1031.0) == {"a": 31.0, "b": 31.0, "c": 31.0}
+    assert silence.silent_longer_than(30.0, cluster.state, 1030.0) == {}
+    assert silence.silent_longer_than(30.0, cluster.state, 1031.0) == {"a": 31.0, "b": 31.0, "c": 31.0}
 
 
 def test_a_heartbeat_and_gossip_both_end_a_silence(cluster: Commanded):
     silence = looked(cluster, Heard("a"), 0, 40)
-    silence.heard("b", 1, 25.0)
-    assert silence.longer_than(10.0, cluster.state, 41.0) == {"b": 16.0, "c": 41.0}
+    silence.record_contact("b", 1, 25.0)
+    assert silence.silent_longer_than(10.0, cluster.state, 41.0) == {"b": 16.0, "c": 41.0}
 
 
 def test_a_record_or_a_heartbeat_of_another_session_does_not_count(cluster: Commanded):
     silence = looked(cluster, Heard("a", "b", "c", session=2), 0, 40)
-    silence.heard("a", 2, 40.0)
-    assert silence.longer_than(30.0, cluster.state, 40.0).keys() == {"a", "b", "c"}
+    silence.record_contact("a", 2, 40.0)
+    assert silence.silent_longer_than(30.0, cluster.state, 40.0).keys() == {"a", "b", "c"}
     cluster.join("a", session=2)
     silence.update(cluster.state, Heard("a", session=2), 41.0)
-    assert silence.longer_than(30.0, cluster.state, 41.0).keys() == {"b", "c"}
+    assert silence.silent_longer_than(30.0, cluster.state, 41.0).keys() == {"b", "c"}
 
 
 def test_time_in_which_this_node_stood_still_is_no_silence_of_the_others(cluster: Commanded):
     silence = looked(cluster, NoGossip(), 0, 20)
     looked(cluster, NoGossip(), 500, 505, silence)
-    assert silence.longer_than(20.0, cluster.state, 505.0) == {"a": 25.0, "b": 25.0, "c": 25.0}
+    assert silence.silent_longer_than(20.0, cluster.state, 505.0) == {"a": 25.0, "b": 25.0, "c": 25.0}
 
 
 def test_a_node_that_is_cut_off_counts_no_silence_unless_there_are_only_two(cluster: Commanded):
     silence = looked(cluster, Heard(is_cut_off=True), 0, 100)
-    assert silence.longer_than(1.0, cluster.state, 100.0) == {}
+    assert silence.silent_longer_than(1.0, cluster.state, 100.0) == {}
     pair = Commanded("a")
     pair.join("a")
     pair.join("b")
     pair.do(make_view_token(until=2e9)[0])
-    assert looked(pair, Heard("a", is_cut_off=True), 0, 100).longer_than(1.0, pair.state, 100.0) == {"b": 100.0}
+    assert looked(pair, Heard("a", is_cut_off=True), 0, 100).silent_longer_than(1.0, pair.state, 100.0) == {"b": 100.0}
 
 
 def test_time_that_goes_back_makes_nobody_silent(cluster: Commanded):
-    silence = Silence()
+    silence = ContactTracker()
     for at in (50.0, 10.0):
         silence.update(cluster.state, Heard("a", "b", "c"), at)
-    assert silence.longer_than(30.0, cluster.state, 40.0) == {}
+    assert silence.silent_longer_than(30.0, cluster.state, 40.0) == {}
 
 
 def test_nodes_that_are_no_members_are_forgotten(cluster: Commanded):
-    silence = Silence()
+    silence = ContactTracker()
     for number in range(100):
-        silence.heard(f"stranger-{number}", 1, 1.0)
+        silence.record_contact(f"stranger-{number}", 1, 1.0)
     silence.update(cluster.state, NoGossip(), 2.0)
     assert {node for node, _ in silence._heard_at} == {"a", "b", "c"}

@@ -4,7 +4,7 @@ import pytest
 
 from config.schema import Settings
 from managers.cluster.sightings import JOBS_MAX
-from managers.cluster.stalled import StalledJobs
+from managers.cluster.stalled import StalledJobReaper
 from managers.jobs.job_progress import JobGauge, JobProgress
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import HaltAll
@@ -17,7 +17,7 @@ FROZEN = JobProgress(progress="step 1 of 100", silent_s=0.0)
 
 class Leader:
     def __init__(self, node=GUEST, task=None) -> None:
-        self.cluster, self.stalled, self.at = Commanded(node), StalledJobs(LiveSettings(Settings())), 0
+        self.cluster, self.stalled, self.at = Commanded(node), StalledJobReaper(LiveSettings(Settings())), 0
         self.job = self.cluster.queued(task or training())
 
     def minutes_until_requeued(self, report, *, is_reporting=True, minutes=1440) -> int | None:
@@ -39,7 +39,7 @@ def test_an_unnamed_job_is_requeued_and_its_node_waits_longer_each_time(node):
     leader = Leader(node)
     for pause_s in (60, 240):
         assert leader.minutes_until_requeued(lambda _: None) == 3
-        assert f"in {pause_s} s" in leader.stalled.unfit(leader.at)[node]
+        assert f"in {pause_s} s" in leader.stalled.penalized_nodes(leader.at)[node]
     assert leader.cluster.job(leader.job).attempts == 0
 
 

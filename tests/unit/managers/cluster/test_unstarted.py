@@ -1,7 +1,7 @@
 """Jobs that were given to a node and do not start go to another one."""
 
 from config.schema import Settings
-from managers.cluster.unstarted import FETCH_S, PAUSE_S, SILENT_S, UnstartedJobs
+from managers.cluster.unstarted import FETCH_S, PAUSE_S, UNREPORTED_S, UnstartedJobReaper
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Assign, HaltAll, Release, ResumeAll, Start
 from managers.state.jobs import JobStatus
@@ -12,18 +12,18 @@ def given(cluster: Commanded, name: str, node: str = "b") -> int:
     return cluster.do(Assign(job=name, node=node, session=1)).seq
 
 
-def made() -> tuple[Commanded, UnstartedJobs, str]:
+def made() -> tuple[Commanded, UnstartedJobReaper, str]:
     cluster = Commanded("a")
     cluster.join("b")
-    return cluster, UnstartedJobs(LiveSettings(Settings())), cluster.queued(training())
+    return cluster, UnstartedJobReaper(LiveSettings(Settings())), cluster.queued(training())
 
 
 def test_a_job_that_its_node_does_not_even_name_is_taken_back_soon():
     cluster, unstarted, name = made()
     fence = given(cluster, name)
     assert not unstarted.decide(cluster.state, (), 0.0).bodies
-    assert not unstarted.decide(cluster.state, (), SILENT_S).bodies
-    cluster.follow(taken := unstarted.decide(cluster.state, (), SILENT_S + 1))
+    assert not unstarted.decide(cluster.state, (), UNREPORTED_S).bodies
+    cluster.follow(taken := unstarted.decide(cluster.state, (), UNREPORTED_S + 1))
     assert taken.bodies == (Release(job=name, fence=fence, reason="b did not start the job in time"),)
     assert cluster.state.jobs.active[name].status is JobStatus.QUEUED
 
@@ -33,9 +33,9 @@ def test_nobody_is_blamed_while_everything_is_halted():
     given(cluster, name)
     unstarted.decide(cluster.state, (), 0.0)
     cluster.do(HaltAll(by="test", reason="test"))
-    assert not unstarted.decide(cluster.state, (), SILENT_S + 1).bodies
+    assert not unstarted.decide(cluster.state, (), UNREPORTED_S + 1).bodies
     cluster.do(ResumeAll(by="test"))
-    assert not unstarted.decide(cluster.state, (), SILENT_S + 2).bodies
+    assert not unstarted.decide(cluster.state, (), UNREPORTED_S + 2).bodies
 
 
 def test_a_node_may_fetch_for_as_long_as_nodes_do():
@@ -52,13 +52,13 @@ def test_who_lets_jobs_lapse_again_and_again_gets_fewer_until_it_starts_one():
     for _ in range(3):
         given(cluster, name)
         unstarted.decide(cluster.state, (), at)
-        at += SILENT_S + 1
+        at += UNREPORTED_S + 1
         cluster.follow(unstarted.decide(cluster.state, (), at))
-        assert "failed to start" in unstarted.unfit(at)["b"]
-        pauses.append(next(s for s in range(0, 10_000, 10) if not unstarted.unfit(at + s)))
+        assert "failed to start" in unstarted.penalized_nodes(at)["b"]
+        pauses.append(next(s for s in range(0, 10_000, 10) if not unstarted.penalized_nodes(at + s)))
     assert pauses == [PAUSE_S, 4 * PAUSE_S, 16 * PAUSE_S]
     fence = given(cluster, name)
     unstarted.decide(cluster.state, (), at)
     cluster.do(Start(job=name, fence=fence))
     unstarted.decide(cluster.state, (), at + 1)
-    assert not unstarted.unfit(at + 1)
+    assert not unstarted.penalized_nodes(at + 1)

@@ -5,7 +5,7 @@ import pytest
 from config.schema import Settings
 from managers.cluster.member_conditions import LEADER_TYPES, collect_member_conditions, select_forwarded
 from managers.cluster.sightings import NodeReport
-from managers.cluster.versions import PRESENT
+from managers.cluster.versions import OWN_VERSIONS
 from managers.report.advice import advice
 from managers.report.diagnosis import diagnose, escalate
 from managers.report.resume_times import SUSPENDED_S, ResumeTimes
@@ -32,7 +32,7 @@ def on(node, condition=BACKUP, **changes):
 
 
 def forwarded(*conditions, silent=(), session=1):
-    report = NodeReport(session=session, versions=PRESENT, conditions=conditions)
+    report = NodeReport(session=session, versions=OWN_VERSIONS, conditions=conditions)
     cluster = Commanded()
     cluster.do(Join(node="b", session=1, cores=1))
     return tuple(collect_member_conditions(cluster.state, {"b": report}, silent))

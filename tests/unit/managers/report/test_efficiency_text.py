@@ -2,7 +2,7 @@
 
 from rich.console import Console
 
-from managers.cluster.gpu_time import Waste
+from managers.cluster.gpu_time import WasteCause
 from managers.report.advice import build_advice_rows
 from managers.report.efficiency_text import BOTTLENECKS
 from managers.state.line import LINE_MAX
@@ -40,7 +40,7 @@ def test_a_normal_start_is_shown_without_advice():
 
 
 def test_every_cause_has_a_remedy_that_fits_a_line_a_label_and_documentation():
-    for cause in Waste:
+    for cause in WasteCause:
         assert len("100 % went to . " + "".join(BOTTLENECKS[cause])) <= LINE_MAX
         assert f"  {cause}: '" in (ROOT / "p2p/dashboard/money.js").read_text()
         assert f"| `{cause}` |" in (ROOT / "docs/formats/status.md").read_text()

@@ -173,24 +173,24 @@ def test_times_as_people_say_them(seconds: float, text: str):
 def test_a_rate_is_unknown_until_games_have_come_twice():
     rate = GameRate()
     rate.record(0.0, 100)
-    assert rate.per_h(50.0) is None
+    assert rate.games_per_h(50.0) is None
     rate.record(60.0, 160)
-    assert rate.per_h(60.0) == 3600.0
+    assert rate.games_per_h(60.0) == 3600.0
 
 
 def test_a_rate_is_measured_from_count_to_count_and_does_not_sink_between_two():
     rate = GameRate()
     for at, games in [(0, 0), (30, 30), (45, 30), (60, 60)]:
         rate.record(float(at), games)
-    assert rate.per_h(60.0) == rate.per_h(60.0 + SHARD_S) == 3600.0
+    assert rate.games_per_h(60.0) == rate.games_per_h(60.0 + SHARD_S) == 3600.0
 
 
 def test_a_rate_sinks_to_nothing_when_no_games_come_any_more():
     rate = GameRate()
     rate.record(0.0, 0)
     rate.record(60.0, 60)
-    assert rate.per_h(240.0) == 900.0
-    assert rate.per_h(61.0 + WINDOW_S) == 0.0
+    assert rate.games_per_h(240.0) == 900.0
+    assert rate.games_per_h(61.0 + WINDOW_S) == 0.0
 
 
 def test_what_was_long_ago_counts_no_more():
@@ -198,7 +198,7 @@ def test_what_was_long_ago_counts_no_more():
     rate.record(0.0, 0)
     for step in range(100):
         rate.record(1000.0 + 30 * step, 1000 + 10 * step)
-    assert rate.per_h(1000.0 + 30 * 99) == pytest.approx(1200.0)
+    assert rate.games_per_h(1000.0 + 30 * 99) == pytest.approx(1200.0)
 
 
 def test_a_rate_is_zero_soon_after_selfplay_has_ended_and_the_pause_is_not_measured():
@@ -206,9 +206,9 @@ def test_a_rate_is_zero_soon_after_selfplay_has_ended_and_the_pause_is_not_measu
     rate.record(0.0, 0)
     rate.record(60.0, 60)
     rate.record(60.0 + IDLE_S, 60, is_playing=False)
-    assert rate.per_h(60.0 + IDLE_S) == 3600.0, "the next job may be about to start"
+    assert rate.games_per_h(60.0 + IDLE_S) == 3600.0, "the next job may be about to start"
     rate.record(61.0 + IDLE_S, 60, is_playing=False)
-    assert rate.per_h(61.0 + IDLE_S) == 0.0
+    assert rate.games_per_h(61.0 + IDLE_S) == 0.0
     rate.record(300.0, 60, is_playing=False)
     rate.record(330.0, 120)
-    assert rate.per_h(330.0) == 7200.0
+    assert rate.games_per_h(330.0) == 7200.0

@@ -2,10 +2,10 @@
 
 import pytest
 
-from managers.cluster.machine_records import GpuReport, MachineCondition, MachineReport, Versions
-from managers.cluster.node_output import NodeOutput
-from managers.cluster.sightings import TWIN, NodeReport, Seen
-from managers.cluster.versions import PRESENT
+from managers.cluster.machine_records import GpuReport, MachineCondition, MachineReport, NodeVersions
+from managers.cluster.node_output import NodeThroughput
+from managers.cluster.sightings import DUPLICATE_NODE, NodeReport, NodesSnapshot
+from managers.cluster.versions import OWN_VERSIONS
 from managers.deciders.decision import waiting
 from managers.report.advice import build_advice_rows, slow_machines
 from managers.report.cluster_rows import node_rows
@@ -46,15 +46,15 @@ class Fleet:
 
     def rows(self) -> dict[str, NodeRow]:
         state = self.loop.state
-        plain = NodeReport(session=1, versions=PRESENT)
+        plain = NodeReport(session=1, versions=OWN_VERSIONS)
         reports = {
             node: plain.model_copy(update={"machine": self.machines.get(node), **self.reports.get(node, {})})
             for node in state.members
         }
-        outputs = {node: NodeOutput(rate) for node, rate in self.rates.items()}
-        seen = Seen(reports=reports, outputs=outputs, **self.seen)  # type: ignore[arg-type]
+        outputs = {node: NodeThroughput(rate) for node, rate in self.rates.items()}
+        seen = NodesSnapshot(reports=reports, outputs=outputs, **self.seen)  # type: ignore[arg-type]
         place = SlowdownInputs(state, seen, self.loop.now + LATER_S, self.waits)
-        found = explained(node_rows(state, "here", self.silent, PRESENT, seen), place)
+        found = explained(node_rows(state, "here", self.silent, OWN_VERSIONS, seen), place)
         return {row.node_id: row for row in found}
 
     def cause(self, node: str) -> tuple[str, str]:
@@ -191,8 +191,8 @@ def test_two_nodes_on_one_machine_are_twins_only_where_they_offer_more_than_it_h
     fleet.silent = {}
     fleet.machines |= {node: MachineReport(cores=104, boot_id="x") for node in "abc"}
     assert fleet.rows()["a"].causes == ()
-    fleet.seen = {"unfit": {"a": TWIN.summary}}
-    assert fleet.cause("a") == ("twin", TWIN.summary)
+    fleet.seen = {"unfit": {"a": DUPLICATE_NODE.summary}}
+    assert fleet.cause("a") == ("twin", DUPLICATE_NODE.summary)
 
 
 def test_a_machine_that_others_cannot_call_names_them():
@@ -207,7 +207,9 @@ def test_a_machine_that_others_cannot_call_names_them():
 
 def test_other_rules_are_a_matter_of_the_version():
     fleet = Fleet(a=8)
-    fleet.reports = {"a": {"versions": Versions(ringrift="0", protocol=PRESENT.protocol, rules="f" * 64, python="3")}}
+    fleet.reports = {
+        "a": {"versions": NodeVersions(ringrift="0", protocol=OWN_VERSIONS.protocol, rules="f" * 64, python="3")}
+    }
     fleet.seen = {"unfit": {"a": "plays by other rules (ffff): update it"}}
     assert fleet.cause("a") == ("version", "plays by other rules (ffff): update it")
 

@@ -9,7 +9,7 @@ import pytest
 from config.schema import Settings
 from managers.cluster.leader_summary import JOBS_MAX
 from managers.cluster.sightings import NodeReport, RunningJob
-from managers.cluster.versions import PRESENT
+from managers.cluster.versions import OWN_VERSIONS
 from managers.events.outcomes import outcomes_of
 from managers.jobs.job_progress import JobGauge, JobProgress, RunTime
 from managers.report.curves import EVERY_S, POINTS_MAX, Sampler, curves_of
@@ -51,8 +51,8 @@ def test_the_leader_passes_on_a_training_however_many_jobs_play(tmp_path: Path):
     jobs = (RunningJob(job=it, fence=cluster.leased(it, "large"), word=JobProgress(gauge=HALF)) for it in names)
     membership = pipeline_of(cluster, tmp_path).node.membership
     membership._leadership = SimpleNamespace(leads=True)
-    membership.hear_report("large", NodeReport(session=1, versions=PRESENT, jobs=tuple(jobs)), 1.0)
-    told = membership.summary(cluster.state, 2.0).jobs
+    membership.record_heartbeat("large", NodeReport(session=1, versions=OWN_VERSIONS, jobs=tuple(jobs)), 1.0)
+    told = membership.leader_summary(cluster.state, 2.0).jobs
     assert (len(told), told[names[-1]].gauge) == (JOBS_MAX, HALF)
 
 

@@ -8,9 +8,9 @@ import pytest
 from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.cluster.machine_records import GPUS_MAX, NodeGpus
-from managers.cluster.net_reports import AwaitedNet, NetReports
-from managers.cluster.sightings import NodeReport, Seen
-from managers.cluster.versions import PRESENT
+from managers.cluster.net_reports import NetReports, PendingNetDownload
+from managers.cluster.sightings import NodeReport, NodesSnapshot
+from managers.cluster.versions import OWN_VERSIONS
 from managers.deciders.decision import waiting
 from managers.events.outcomes import OutcomeLine, outcomes_of
 from managers.jobs.job_progress import JobProgress
@@ -165,7 +165,7 @@ def test_of_nodes_without_the_champion_it_is_known_how_far_it_is_there_or_why_it
     for name in ("b", "c", "d", "e"):
         loop.do(Join(node=name, session=1, cores=1))
     loop.crowned(digest(1), elo=1400)
-    half, full = AwaitedNet(share=0.5), AwaitedNet(share=0.2, problem="the disk is full")
+    half, full = PendingNetDownload(share=0.5), PendingNetDownload(share=0.2, problem="the disk is full")
     nets = NetReports(
         installed={"here": {GAME: digest(1)}, "e": {GAME: digest(7)}},
         awaited={"b": {digest(1): half}, "c": {digest(1): full}, "d": {digest(1): half}, "e": {digest(7): half}},
@@ -314,7 +314,9 @@ def test_a_gpu_names_its_jobs_and_its_troubles_are_findings_that_people_are_told
     found = Resources(1, 2, 3, 4, 0.0, 0, 0, gpus=Gpus((Gpu(0), Gpu(3))))
     told = status_of(sight(loop, resources=found, work={"x": JobActivity(gpus=(3,), device="cpu")})).self
     assert [it.jobs for it in told.gpus] == [(), ("x",)]
-    seen = Seen({"b": NodeReport(session=1, versions=PRESENT, gpus=NodeGpus(astray="job x: it computes on CPU cores"))})
+    seen = NodesSnapshot(
+        {"b": NodeReport(session=1, versions=OWN_VERSIONS, gpus=NodeGpus(astray="job x: it computes on CPU cores"))}
+    )
     status = status_of(sight(loop, known_nodes=seen))
     assert [(it.what, it.text) for it in status.findings] == [("gpu", "b: job x: it computes on CPU cores")]
     assert [it.text for it in build_advice_rows(status)] == ["b: job x: it computes on CPU cores."]

@@ -32,7 +32,7 @@ def test_a_lack_lasts_until_it_is_gone_once():
     heat = Condition(type=ConditionType.OVERHEATING, message="91")
     times.stamp([heat], 10.0)
     conditions = times.stamp([heat.model_copy(update={"message": "93"}), disk], 25.0)
-    rows = [MachineCondition.encode(condition, 25.0) for condition in conditions]
+    rows = [MachineCondition.from_condition(condition, 25.0) for condition in conditions]
     assert [(row.kind, row.text, row.for_s) for row in rows] == [("heat", "93", 15.0), ("disk", "full", 0.0)]
     assert times.stamp([], 30.0) == ()
     assert times.stamp([heat], 40.0)[0].since == 40.0

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.cluster.own_record import OwnRecord, join_of
+from managers.cluster.own_record import OwnMemberFields, build_join_command
 from managers.runtime.resource_watch import ResourceWatch, memory_refusal
 from ringrift_core.capacity import Memory
 from tests.game_settings import settings_of
@@ -69,5 +69,5 @@ def test_a_node_offers_the_cores_that_it_may_use_unless_its_user_chooses(monkeyp
     monkeypatch.setattr("managers.cluster.own_record.usable_cores", lambda: 8)
     monkeypatch.setattr("managers.runtime.resource_watch.usable_memory", lambda: Memory(2 * 10**9, 10**9, limited=True))
     settings = settings_of(node=node)
-    said = join_of(settings, ResourceWatch(settings, tmp_path), OwnRecord(session=1))
+    said = build_join_command(settings, ResourceWatch(settings, tmp_path), OwnMemberFields(session=1))
     assert (said.cores, said.memory_bytes) == (cores, 2 * 10**9)

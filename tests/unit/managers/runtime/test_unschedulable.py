@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.cluster.sightings import TWIN
+from managers.cluster.sightings import DUPLICATE_NODE
 from managers.runtime.unschedulable import (
     DISK_PRESSURE,
     DUPLICATE_KEY,
@@ -25,7 +25,7 @@ from managers.runtime.unschedulable import (
         ("two processes run with its key, because its data folder was copied: stop one of them", DUPLICATE_KEY),
         ("speaks protocol 1, but the oldest supported version is 2: update it", PROTOCOL_TOO_OLD),
         ("plays by other rules (0123456789ab, but this node's rules are ba9876543210): update it", RULES_DIFFER),
-        (TWIN.summary, DUPLICATE_KEY),
+        (DUPLICATE_NODE.summary, DUPLICATE_KEY),
         ("silent for 40 s", ""),
         ("", ""),
     ],

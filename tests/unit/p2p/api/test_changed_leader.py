@@ -12,7 +12,7 @@ from aiohttp.test_utils import TestClient, TestServer
 from aiohttp.web import Application
 
 from config.schema import Settings
-from managers.cluster.own_record import OwnRecord
+from managers.cluster.own_record import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
 from managers.local_node import NodeSession
@@ -59,7 +59,7 @@ class Node:
 async def node(name: str, root: Path, shared: Consensus, world: Gated) -> AsyncIterator[Node]:
     folder, seat = NodeFolder(root / name), Seat(shared)
     settings = Settings.model_validate({"node": {"node_id": name, "data_dir": folder.root}})
-    run = NodeSession(OwnRecord(session=1), lambda: START, EventRouter(name, "1", lambda: START))
+    run = NodeSession(OwnMemberFields(session=1), lambda: START, EventRouter(name, "1", lambda: START))
     pipeline = lone_pipeline(settings, folder, run, seat, LocalLauncher(folder.jobs, folder.logs), duty=EVALUATION)
     pipeline.promotions._read = world.read
     app = Application(middlewares=[error_middleware])

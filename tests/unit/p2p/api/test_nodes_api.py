@@ -6,9 +6,9 @@ import json
 import pytest
 
 from managers.cluster.machine_records import MachineCondition, MachineReport
-from managers.cluster.node_output import NodeOutput
-from managers.cluster.sightings import NodeReport, Seen
-from managers.cluster.versions import PRESENT
+from managers.cluster.node_output import NodeThroughput
+from managers.cluster.sightings import NodeReport, NodesSnapshot
+from managers.cluster.versions import OWN_VERSIONS
 from managers.state.commands import Drain, Join, TakeRole
 from managers.state.members import LEADER
 from p2p.api.nodes_api import NodeTable, seen_by
@@ -26,8 +26,8 @@ def door_of(*nodes: str, leader: str = "") -> FakeFacade:
     if leader:
         loop.do(TakeRole(role=LEADER, node=leader, session=1, lease_s=60.0))
     door = FakeFacade(loop)
-    hot = NodeReport(session=1, versions=PRESENT, machine=HOT)
-    door.seen = Seen({"c": hot, "a": hot}, outputs={"a": NodeOutput(30.0), "b": NodeOutput(70.0)})
+    hot = NodeReport(session=1, versions=OWN_VERSIONS, machine=HOT)
+    door.seen = NodesSnapshot({"c": hot, "a": hot}, outputs={"a": NodeThroughput(30.0), "b": NodeThroughput(70.0)})
     return door
 
 

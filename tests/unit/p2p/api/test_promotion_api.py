@@ -10,7 +10,7 @@ from aiohttp.test_utils import TestClient, TestServer
 from aiohttp.web import Application
 
 from config.schema import Settings
-from managers.cluster.own_record import OwnRecord
+from managers.cluster.own_record import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
 from managers.local_node import NodeSession
@@ -57,7 +57,7 @@ def asked(
             pipeline = lone_pipeline(
                 Settings(),
                 folder,
-                NodeSession(OwnRecord(session=1), lambda: START, router),
+                NodeSession(OwnMemberFields(session=1), lambda: START, router),
                 consensus,
                 launcher,
                 duty=REQUESTED_PROMOTIONS,

@@ -3,7 +3,14 @@
 import tracemalloc
 
 from managers.cluster.machine_records import GpuReport, NodeResources
-from managers.cluster.usage_history import CLUSTER, Usage, UsageHistory, downsample, pack_report, unpack
+from managers.cluster.usage_history import (
+    CLUSTER,
+    MachineUsage,
+    UsageHistory,
+    downsample,
+    pack_heartbeat_usage,
+    unpack_sample,
+)
 from p2p.api.usage_api import build_cluster_usage
 from tests.commanded import alone, selfplay
 
@@ -14,12 +21,12 @@ def sample(cpu, *gpu_loads, **changes):
     sizes = {"memory_free_bytes": 3, "memory_bytes": 4, "disk_free_bytes": 1, "disk_bytes": 10} | changes
     same = {"index": 0, "name": "", "uuid": "", "memory_bytes": None, "memory_free_bytes": None, "trouble": ""}
     gpus = [GpuReport(busy_percent=load, **same) for load in gpu_loads]
-    return pack_report(NodeResources(cpu_percent=cpu, gpus=len(gpus), **sizes), gpus)
+    return pack_heartbeat_usage(NodeResources(cpu_percent=cpu, gpus=len(gpus), **sizes), gpus)
 
 
 def test_a_report_becomes_percentages_whatever_a_guest_claims():
-    assert unpack(sample(12.4, 100, 50, None)) == Usage(cpu=12, memory=25, disk=90, gpu=75)
-    assert unpack(sample(1e6, -5, memory_bytes=0, disk_free_bytes=99)) == Usage(cpu=100, disk=0, gpu=0)
+    assert unpack_sample(sample(12.4, 100, 50, None)) == MachineUsage(cpu=12, memory=25, disk=90, gpu=75)
+    assert unpack_sample(sample(1e6, -5, memory_bytes=0, disk_free_bytes=99)) == MachineUsage(cpu=100, disk=0, gpu=0)
 
 
 def test_an_outage_is_a_gap_and_a_former_member_is_forgotten():
@@ -27,8 +34,8 @@ def test_an_outage_is_a_gap_and_a_former_member_is_forgotten():
     history.record(600, {"a": sample(10), "b": sample(30, 80)}, "ab")
     history.record(660, {"a": sample(20)}, "ab")
     history.record(780, {"a": sample(40), "b": sample(60, 90)}, "ab")
-    assert history.recent("b", 60)["cpu"] == [30, None, None, 60]
-    assert "gpu" not in history.recent("a", 60)
+    assert history.recent_minutes("b", 60)["cpu"] == [30, None, None, 60]
+    assert "gpu" not in history.recent_minutes("a", 60)
     mean = downsample(history.timeline(CLUSTER, 0)).samples
     assert [(point.at, point.cpu, point.gpu) for point in mean] == [(600, 20, 80), (660, 20, None), (780, 50, 90)]
     history.record(0, {}, "a")  # the clock was set back

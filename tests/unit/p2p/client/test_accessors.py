@@ -9,8 +9,8 @@ import pytest
 
 import p2p.client
 from config.schema import Settings
-from managers.cluster.sightings import Seen
-from managers.cluster.versions import PRESENT
+from managers.cluster.sightings import NodesSnapshot
+from managers.cluster.versions import OWN_VERSIONS
 from managers.promotion.promotion_result import PromotionResult
 from managers.report.cluster_rows import node_rows
 from managers.report.status import StatusInputs, status_of
@@ -307,8 +307,8 @@ def test_of_other_nodes_it_is_known_what_gossip_tells(node: RecordedNode):
     cluster = alone()
     for name in ("n2", "n3", "n5", "n6", "n7"):
         cluster.do(Join(node=name, session=1, cores=1))
-    seen = Seen(health={"n5": "ok", "n6": "degraded: paused", "n7": "failing: services"})
-    nodes = NodesResponse(nodes=tuple(node_rows(cluster.state, "n1", {"n3": "silent for 60 s"}, PRESENT, seen)))
+    seen = NodesSnapshot(health={"n5": "ok", "n6": "degraded: paused", "n7": "failing: services"})
+    nodes = NodesResponse(nodes=tuple(node_rows(cluster.state, "n1", {"n3": "silent for 60 s"}, OWN_VERSIONS, seen)))
     node.responses = {
         "GET /health": {"node_id": "n1", "status": "ok", "uptime_s": 5}, "GET /nodes": nodes.model_dump_json().encode()
     }  # fmt: skip

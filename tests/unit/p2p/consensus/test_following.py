@@ -10,7 +10,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from managers.cluster.size import SMALL_MAX
+from managers.cluster.size import SMALL_CLUSTER_MAX
 from managers.log.local_consensus import LocalConsensus
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import (
@@ -348,7 +348,7 @@ def test_the_voters_of_the_state_are_asked_then_the_leader_then_the_contacts():
     asyncio.run(run())
 
 
-@pytest.mark.parametrize(("members", "followed"), [(SMALL_MAX, "n1"), (SMALL_MAX + 1, "n2")])
+@pytest.mark.parametrize(("members", "followed"), [(SMALL_CLUSTER_MAX, "n1"), (SMALL_CLUSTER_MAX + 1, "n2")])
 def test_in_a_large_cluster_the_leader_is_followed_only_if_no_other_voter_answers(members: int, followed: str):
     async def run() -> None:
         async with voters("n1", "n2") as found:

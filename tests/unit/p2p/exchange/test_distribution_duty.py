@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 from config.schema import Settings
-from managers.cluster.net_reports import AwaitedNet
+from managers.cluster.net_reports import PendingNetDownload
 from p2p.exchange.distribution_duty import DEADLINE_MIN_S, DistributionDuty
 from tests.commanded import A, Commanded
 from tests.lone_node import StandIn
@@ -15,7 +15,7 @@ def test_download_is_reported_only_without_new_chunks():
     monitor = DistributionDuty(node, lambda: awaited)
 
     def observe(share, problem=""):
-        awaited[A] = AwaitedNet(share=share, problem=problem)
+        awaited[A] = PendingNetDownload(share=share, problem=problem)
         monitor.observe()
         monitor._duty.advance(0.9 * DEADLINE_MIN_S)
         return node.duties.statuses[0].state

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from managers.cluster.versions import PRESENT, PROTOCOL
+from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
 from managers.state.commands import Found, Join, SetVoters
 from p2p.membership.admission import SITE, AdmissionRefused, Admitted, JoinRequest, sealed
 from p2p.membership.bootstrap import Contact
@@ -29,7 +29,7 @@ def record(**changes: object) -> Join:
         "cores": 2,
         "public_key": KEY.text,
         "protocol": PROTOCOL,
-        "rules": PRESENT.rules,
+        "rules": OWN_VERSIONS.rules,
     }
     return Join.model_validate({**plain, **changes})
 

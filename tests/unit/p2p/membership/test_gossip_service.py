@@ -60,7 +60,7 @@ class Node:
     @property
     def heard(self) -> set[str]:
         """Whom it hears."""
-        return {node for node, it in self.gossip.observations().items() if it.is_heard}
+        return {node for node, it in self.gossip.observations().items() if it.is_alive}
 
 
 until = partial(waiting.until, limit_s=20.0)

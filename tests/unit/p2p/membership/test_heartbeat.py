@@ -10,7 +10,7 @@ from pydantic import ValidationError
 from managers.cluster.leader_summary import LeaderSummary
 from managers.cluster.machine_records import GpuReport, MachineReport, NodeGpus
 from managers.cluster.sightings import NodeReport, RunningJob
-from managers.cluster.versions import PRESENT
+from managers.cluster.versions import OWN_VERSIONS
 from managers.jobs.job_progress import JobGauge, JobProgress
 from managers.log.local_consensus import LocalConsensus
 from managers.runtime.condition import Condition
@@ -113,7 +113,7 @@ def run(test: Callable[[Cluster, Heartbeat], Awaitable[None]]) -> None:
             def report(measured: HeartbeatTimes) -> NodeReport:
                 return NodeReport(
                     session=1,
-                    versions=PRESENT,
+                    versions=OWN_VERSIONS,
                     round_trip_s=measured.round_trip_s,
                     clock_ahead_s=measured.clock_ahead_s,
                     jobs=(RunningJob(job="j", fence=1, word=MEASURED),),
@@ -289,8 +289,8 @@ def test_gauges_go_only_to_a_leader_that_has_said_that_it_reads_them():
 
 def facade_of_leader(mesh: Mesh, is_twin, hear, summary: LeaderSummary) -> StandIn:
     """The leader v as the handler of heartbeats sees it."""
-    sightings = SimpleNamespace(twins=SimpleNamespace(hear=is_twin))
-    membership = SimpleNamespace(sightings=sightings, hear_report=hear, summary=lambda *_: summary)
+    sightings = SimpleNamespace(twins=SimpleNamespace(record_heartbeat=is_twin))
+    membership = SimpleNamespace(sightings=sightings, record_heartbeat=hear, leader_summary=lambda *_: summary)
     return StandIn(mesh, "v", leads=True, membership=membership)
 
 
@@ -298,7 +298,7 @@ def test_gauges_go_only_to_nodes_that_ask_for_them():
     mesh, summary = Mesh(), LeaderSummary(jobs={"j": MEASURED})
     mesh.join("v", "w")
     side = facade_of_leader(mesh, lambda *_: False, lambda *_: None, summary)
-    content = NodeReport(session=1, versions=PRESENT).model_dump_json().encode()
+    content = NodeReport(session=1, versions=OWN_VERSIONS).model_dump_json().encode()
 
     async def body() -> list[bytes]:
         async with (
@@ -361,7 +361,7 @@ def test_the_leader_takes_reports_of_members_in_their_session(session: int, know
         side = facade_of_leader(
             mesh, lambda *_: twins[0], lambda *it: heard.append(it), LeaderSummary(silent_s={"u": 31.0})
         )
-        content = NodeReport(session=session, versions=PRESENT).model_dump_json().encode()
+        content = NodeReport(session=session, versions=OWN_VERSIONS).model_dump_json().encode()
         async with (
             mesh.serving("v", heartbeat_handlers(side, Clocks(lambda: WALL, lambda: 7.0))),
             mesh.calls("w") as calls,
@@ -385,7 +385,7 @@ def test_the_leader_takes_reports_of_members_in_their_session(session: int, know
                 await tell()
 
     asyncio.run(body())
-    assert heard == ([("w", NodeReport(session=session, versions=PRESENT), 7.0)] if known else [])
+    assert heard == ([("w", NodeReport(session=session, versions=OWN_VERSIONS), 7.0)] if known else [])
 
 
 def test_a_shorter_lease_does_not_wait_for_the_end_of_the_old_interval():

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from managers.cluster.versions import PRESENT, PROTOCOL
+from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
 from managers.state.commands import Found, Join
 from p2p.membership.admission import Admission, AdmissionRefused, Admitted, JoinRequest
 from p2p.membership.bootstrap import (
@@ -84,7 +84,9 @@ class Net:
         key: NodeKey = key_of(name)
 
         async def record(number: int) -> Join:
-            return Join(node=name, session=number, cores=1, public_key=key.text, protocol=PROTOCOL, rules=PRESENT.rules)
+            return Join(
+                node=name, session=number, cores=1, public_key=key.text, protocol=PROTOCOL, rules=OWN_VERSIONS.rules
+            )
 
         async def keep(adoption: Adoption) -> None:
             await asyncio.sleep(0.05)

@@ -8,7 +8,7 @@ from aiohttp import web
 from aiohttp.test_utils import make_mocked_request
 
 from managers.cluster.schema_support import SchemaSupport
-from managers.cluster.silence import Silence
+from managers.cluster.silence import ContactTracker
 from managers.state.commands import Finalize, Join
 from p2p.api import guard
 from p2p.membership import upgrade
@@ -76,14 +76,14 @@ def test_support_holds_for_one_session_and_a_limited_time():
 
 
 def test_an_outdated_member_is_silent_even_if_it_gossips():
-    cluster, support, silence = build_cluster("b"), SchemaSupport(), Silence()
-    gossip = SimpleNamespace(is_cut_off=False, observations=lambda: {"b": SimpleNamespace(is_heard=True, session=1)})
+    cluster, support, silence = build_cluster("b"), SchemaSupport(), ContactTracker()
+    gossip = SimpleNamespace(is_cut_off=False, observations=lambda: {"b": SimpleNamespace(is_alive=True, session=1)})
     support.record(cluster.state, "b", 1, at=0.0)
-    assert support.outdated(cluster.state, 0.0) == []
+    assert support.outdated_nodes(cluster.state, 0.0) == []
     cluster.do(Finalize(schema_version=2))
     for at in range(4):
-        silence.update(cluster.state, gossip, at, support.outdated(cluster.state, at))
-    assert silence.longer_than(2, cluster.state, 3) == {"b": 3}
+        silence.update(cluster.state, gossip, at, support.outdated_nodes(cluster.state, at))
+    assert silence.silent_longer_than(2, cluster.state, 3) == {"b": 3}
 
 
 def test_a_long_poll_of_an_old_node_does_not_deliver_the_finalization():

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from managers.cluster.sightings import HeartbeatTable, NodeReport
-from managers.cluster.versions import PRESENT
+from managers.cluster.versions import OWN_VERSIONS
 from p2p.consensus.effects import Outdated
 from p2p.consensus.outdated import REASONS, OutdatedNodes
 from p2p.consensus.raft_consensus import RaftConsensus
@@ -30,7 +30,7 @@ class Node:
         self.responses: dict[str, Exception] = {}
         self.engine = FakeRaft(connected)
         self.sightings = HeartbeatTable()
-        observed = SimpleNamespace(observations=lambda: dict.fromkeys(self.gossiped, SimpleNamespace(is_heard=True)))
+        observed = SimpleNamespace(observations=lambda: dict.fromkeys(self.gossiped, SimpleNamespace(is_alive=True)))
         self.others = SimpleNamespace(sightings=self.sightings, problems={}, gossip=observed)
         self.heartbeat = SimpleNamespace(answer=None, trouble="")
         consensus = SimpleNamespace(engine=self.engine, state=state_of("abc"))
@@ -46,7 +46,7 @@ class Node:
 
     def hear(self, *nodes: str, ahead_s: float = 0.0) -> None:
         for node in nodes:
-            report = NodeReport(session=1, versions=PRESENT, clock_ahead_s=ahead_s)
+            report = NodeReport(session=1, versions=OWN_VERSIONS, clock_ahead_s=ahead_s)
             self.sightings.heard(node, report, self.now)
 
     def judged(self, *heard: str, leads: bool = True) -> bool:

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.cluster.observation import Observation
+from managers.cluster.observation import GossipObservation
 from p2p.rental.lost_cluster import POLL_S, LostCluster, lost_cluster_services
 from tests.commanded import Commanded
 
@@ -29,7 +29,7 @@ class Machine:
         self.guard = LostCluster(VAST, node, self.hand_over, lambda: self.now, self.end)
 
     def observations(self):
-        return {node: Observation(1, is_heard=node in self.heard) for node in (OWNERS, RENTED)}
+        return {node: GossipObservation(1, is_alive=node in self.heard) for node in (OWNERS, RENTED)}
 
     async def hand_over(self, _: asyncio.Event) -> None:
         self.done.append("files")
