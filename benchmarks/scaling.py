@@ -19,7 +19,7 @@ from pathlib import Path
 
 from benchmarks.learn import SIMS, LearningRun, net_at, played
 from benchmarks.scaling_law import GAME, RatedNet, fit_law
-from managers.deciders.learning_pace import SIMS_LEAST
+from managers.deciders.learning_pace import SIMS_MIN
 from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.evaluation.intervals import Z
 from ringrift_core.evaluation.odds import elo_of_share
@@ -44,7 +44,7 @@ def rate_net(run: LearningRun, path: Path, core_minutes: float | None, games: in
     assert header is not None, "training writes a header into each net"
     match = played(run, f"{path}:{SIMS}", OPPONENT, games)
     elo, low, high = (elo_of_share(match[name]) for name in ("share", "low", "high"))
-    sims = SIMS_LEAST if core_minutes is None else int(run.settings.get("selfplay.sims", SIMS_LEAST))
+    sims = SIMS_MIN if core_minutes is None else int(run.settings.get("selfplay.sims", SIMS_MIN))
     samples, error = header["train"]["samples_total"], (high - low) / (2 * Z)
     return RatedNet(header["arch"], sims, core_minutes, samples, round(elo), round(error))
 
@@ -64,7 +64,7 @@ def main() -> None:
     matches.append((runs[0], expert_net(ConfigKey.parse(GAME)), None))
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         nets = list(pool.map(lambda match: rate_net(match[0], match[1], match[2], options.games), matches))
-    law, errors = fit_law([net for net in nets if net.sims == SIMS_LEAST])
+    law, errors = fit_law([net for net in nets if net.sims == SIMS_MIN])
     report = {
         "cpu": cpu_name(),
         "games_per_match": options.games,

@@ -18,7 +18,7 @@ from managers.cluster.own_record import OwnMemberFields
 from managers.cluster.own_report import build_node_report
 from managers.cluster.sightings import NodeReport, reported_capacities
 from managers.cluster.silence import GossipView
-from managers.deciders.room import NodeCapacity
+from managers.deciders.room import ReportedCapacity
 from managers.events.event_router import EventRouter
 from managers.events.node_events import NodeEvents
 from managers.events.service_events import ServiceEvents
@@ -219,7 +219,7 @@ class LocalNode:
         return tuple(collect_member_conditions(self.state, self.membership.reports, self.silent_nodes))
 
     @property
-    def machines(self) -> Mapping[str, NodeCapacity]:
+    def machines(self) -> Mapping[str, ReportedCapacity]:
         """The free memory, GPUs and running jobs in those reports."""
         return reported_capacities(self.reports)
 

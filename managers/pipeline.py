@@ -24,18 +24,18 @@ from managers.cluster.size import SMALL_CLUSTER_MAX
 from managers.deciders.child_jobs import decide_rivals
 from managers.deciders.curriculum import curriculum_weights
 from managers.deciders.decider_set import DeciderSet
-from managers.deciders.decision import Decision, waiting
+from managers.deciders.decision import Decision, build_wait
 from managers.deciders.experiments import decide_experiments
-from managers.deciders.gauntlet_parts import Ahead, ahead_of
+from managers.deciders.gauntlet_parts import PendingChunks, parse_pending_chunks
 from managers.deciders.group_status import group_conditions
-from managers.deciders.lost_nets import lost_net_conditions, without_lost
+from managers.deciders.lost_nets import lost_net_conditions, replace_lost_nets
 from managers.deciders.promotion_controller import PromotionController
 from managers.deciders.rollback_manager import RollbackManager
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.deciders.training_device import has_usable_gpu
 from managers.deciders.training_groups import decide_helpers
-from managers.deciders.voter_policy import VoterPolicy, better_leader, waits_for
+from managers.deciders.voter_policy import VoterPolicy, describe_voter_wait, find_better_leader
 from managers.jobs.data_counter import COUNTING, DataCounter
 from managers.jobs.distillation import Distillation
 from managers.jobs.gpu_use import gpu_use_of
@@ -363,7 +363,7 @@ class Pipeline:
         if not self.node.is_leader:
             self.node.status.waits.pop(name, None)
             return
-        state, now = without_lost(self.node.state, self.files.lost), self.node.clock()
+        state, now = replace_lost_nets(self.node.state, self.files.lost), self.node.clock()
         decision = await asyncio.to_thread(decide, state, now) if in_thread else decide(state, now)
         await self._propose_decision(name, self.node.leader_proposer(name), decision)
 
@@ -375,8 +375,8 @@ class Pipeline:
         problem = ""
         self.node.status.waits[name] = decision.waits
         step = PROPOSALS_MAX if self.node.is_leader else 1
-        for first in range(0, len(decision.bodies), step):
-            bodies = decision.bodies[first : first + step]
+        for first in range(0, len(decision.commands), step):
+            bodies = decision.commands[first : first + step]
             try:
                 results = await proposer.propose_together(bodies)
             except StorageError as error:
@@ -397,7 +397,7 @@ class Pipeline:
     def _dispatch_jobs(self, state: ClusterState, now: float) -> Decision:
         dispatcher, unfit = self.deciders.dispatcher, self.node.unfit_nodes
         reason = unfit.get(self.node.name)
-        waits = tuple(waiting(game, "jobs", reason) for game in self.node.settings.active_games if reason)
+        waits = tuple(build_wait(game, "jobs", reason) for game in self.node.settings.active_games if reason)
         return dispatcher.decide(self._filter_dispatchable(state), now, unfit, self.node.machines) + Decision(
             waits=waits
         )
@@ -414,17 +414,21 @@ class Pipeline:
             state.model_copy(update={"jobs": state.jobs.model_copy(update={"active": active})}) if disabled else state
         )
 
-    def _remaining_chunks(self, state: ClusterState) -> Mapping[str, Ahead]:
+    def _remaining_chunks(self, state: ClusterState) -> Mapping[str, PendingChunks]:
         """The chunks that each running gauntlet has yet to play, by job, as its node last reported them."""
-        own = {name: ahead_of(it.progress) for name, it in self.node.jobs.running.items() if it.job.kind == "gauntlet"}
+        own = {
+            name: parse_pending_chunks(it.progress)
+            for name, it in self.node.jobs.running.items()
+            if it.job.kind == "gauntlet"
+        }
         return {**self.node.membership.pending_chunks(state), **own}
 
     def _choose_voters(self, policy: VoterPolicy, state: ClusterState, now: float) -> Decision:
         absent_s = self.node.membership.non_votable_s(state, time.monotonic())
         self.node.status.silent_s = {node: for_s for node, for_s in absent_s.items() if for_s}
-        self.node.status.voter_change_wait = waits_for(state, absent_s)
+        self.node.status.voter_change_wait = describe_voter_wait(state, absent_s)
         decision = policy.decide(state, now, absent_s)
-        self.node.status.better_leader = better_leader(state, policy.stable)
+        self.node.status.better_leader = find_better_leader(state, policy.stable)
         return decision
 
     # ---- the other services ----
@@ -470,7 +474,7 @@ class Pipeline:
             unfit = node.unfit_nodes
             has_cores = any(member.cores and name not in unfit for name, member in state.members.items())
             snapshot = LearningSnapshot(
-                without_lost(state, self.files.lost),
+                replace_lost_nets(state, self.files.lost),
                 node.settings,
                 node.clock(),
                 node.membership.job_progress(state),

@@ -112,7 +112,7 @@ class Commanded:
 
     def follow(self, decision: Decision) -> list[Job]:
         """Carry out what was decided; the jobs that it queued."""
-        names = [self.do(body).job for body in decision.bodies]
+        names = [self.do(body).job for body in decision.commands]
         return [self.state.jobs.active[name] for name in names if name]
 
     def configure(self, values: dict[str, Any]) -> None:

@@ -13,7 +13,7 @@ from aiohttp.test_utils import TestClient, TestServer
 from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.cluster.sightings import EMPTY_SNAPSHOT, NodesSnapshot
-from managers.deciders.room import NodeCapacity
+from managers.deciders.room import ReportedCapacity
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
 from managers.files.ref import Kind, Ref
@@ -71,7 +71,7 @@ class FakeFacade:
         self.silent: Mapping[str, str] = {}
         self.unfit: Mapping[str, str] = {}
         self.membership = SimpleNamespace(reliability=SimpleNamespace(quarantined={}))
-        self.machines: Mapping[str, NodeCapacity] = {}
+        self.machines: Mapping[str, ReportedCapacity] = {}
         self.seen = EMPTY_SNAPSHOT
         self.uptime_s = 12.5
         self.waits: tuple[Condition, ...] = ()

@@ -129,7 +129,7 @@ class LearningWatchdog:
         running = (job for job in state.jobs.active.values() if job.status is JobStatus.RUNNING)
         playing = {job.game for job in running if job.kind == "selfplay"}
         training, feedback = TrainingCoordinator(settings), FeedbackLoopController(settings)
-        unevaluated = {payload.game for payload in feedback.decide(state, now).bodies if payload.kind == "judge"}
+        unevaluated = {payload.game for payload in feedback.decide(state, now).commands if payload.kind == "judge"}
         for game in self._games:
             self._update_selfplay(snapshot, game, is_playing=game in playing, is_busy=_is_any_running(jobs))
             self._update_job_duty(
@@ -180,7 +180,7 @@ class LearningWatchdog:
             entry.failed_job = None
         if not is_playing:  # one faulty machine among many does not stop selfplay
             entry.record_failed_job()
-        entry.is_pending = not SelfplayScheduler(snapshot.settings).bootstrapped(snapshot.state, game, snapshot.now)
+        entry.is_pending = not SelfplayScheduler(snapshot.settings).is_bootstrapped(snapshot.state, game, snapshot.now)
         entry.is_blocked = is_busy and not is_playing
 
     def _update_job_duty(

@@ -16,8 +16,8 @@ from managers.cluster.sightings import HeartbeatTable, NodeReport, NodesSnapshot
 from managers.cluster.silence import ContactTracker, GossipView
 from managers.cluster.stalled import StalledJobReaper
 from managers.deciders.decision import Decision
-from managers.deciders.gauntlet_parts import Ahead
-from managers.deciders.job_reaper import expired_leases
+from managers.deciders.gauntlet_parts import PendingChunks
+from managers.deciders.job_reaper import expire_silent_leases
 from managers.jobs.job_manager import JobManager, NodeIdentity
 from managers.jobs.job_progress import JobProgress, progress_of
 from managers.runtime.live_settings import LiveSettings
@@ -121,7 +121,7 @@ class Membership:
         late = self.reliability.reclaim_unstarted(state, progress, listened)
         late += self._stalled.decide(state, progress, reporting, listened)
         drains = self.reliability.drain_suspects(state, {**self.sightings.accused(state), **(suspects or {})})
-        return expired_leases(state, self.silent_s(state, at)) + late + drains
+        return expire_silent_leases(state, self.silent_s(state, at)) + late + drains
 
     # ---- who gets jobs ----
 
@@ -163,7 +163,7 @@ class Membership:
         found = self.gossip.observations().get(node)
         return "" if found is None else found.files
 
-    def pending_chunks(self, state: ClusterState) -> Mapping[str, Ahead]:
+    def pending_chunks(self, state: ClusterState) -> Mapping[str, PendingChunks]:
         """The chunks that the gauntlets of other nodes have yet to play, by job."""
         return self.sightings.ahead(state)
 

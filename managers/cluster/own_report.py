@@ -20,7 +20,7 @@ from managers.cluster.machine_records import (
 )
 from managers.cluster.sightings import JOBS_MAX, NodeReport, RunningJob
 from managers.cluster.versions import OWN_VERSIONS
-from managers.deciders.gauntlet_parts import ahead_of
+from managers.deciders.gauntlet_parts import parse_pending_chunks
 from managers.jobs.job_manager import JobManager
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.circuit_breaker import Circuit, CircuitBreaker
@@ -49,7 +49,7 @@ def build_node_report(
         if machine.resources is None
         else summarize_resources(machine.resources, machine.unfit, jobs.gpus.usable),
         jobs=tuple(
-            RunningJob(job=name, fence=it.job.fence, ahead=ahead_of(it.progress), word=progress[name])
+            RunningJob(job=name, fence=it.job.fence, ahead=parse_pending_chunks(it.progress), word=progress[name])
             for name, it in islice(jobs.running.items(), JOBS_MAX)
         ),
         champions=dict(champions),

@@ -10,7 +10,7 @@ from time import monotonic
 from managers.cluster.unstarted import UnstartedJobReaper
 from managers.deciders.decision import Decision
 from managers.deciders.doubts import Quarantine
-from managers.deciders.trust import maker_of
+from managers.deciders.trust import trainer_node
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.live_settings import LiveSettings
@@ -33,12 +33,12 @@ class MemberReliability:
     def quarantined(self) -> Mapping[str, str]:
         """Members that may neither train nor judge for now, and why."""
         barred = dict.fromkeys(self.not_rented, "it is not among the machines that the cluster rents")
-        return barred | {node: it.reason for node, it in self.quarantine.present(self._clock()).items()}
+        return barred | {node: it.reason for node, it in self.quarantine.active_entries(self._clock()).items()}
 
     @property
     def conditions(self) -> Iterator[Condition]:
         """The members whose results failed verification."""
-        for node, entry in self.quarantine.present(self._clock()).items():
+        for node, entry in self.quarantine.active_entries(self._clock()).items():
             removing = f"remove it if you do not trust its owner (ringrift-p2p nodes remove {node})"
             remedy = f"{entry.reason}. The node will not get training or gauntlet jobs for now; {removing}"
             yield Condition(
@@ -62,15 +62,15 @@ class MemberReliability:
         found = [node for node in suspects if node in state.members and node not in self._stopped]
         self._stopped = set(suspects)
         for node in found:
-            self.quarantine.note(node, f"its games failed verification: {suspects[node]}", self._clock())
+            self.quarantine.record_fault(node, f"its games failed verification: {suspects[node]}", self._clock())
         return Decision(tuple(Drain(node=node) for node in found if not state.members[node].draining))
 
     def record_lost_nets(self, state: ClusterState, lost: Mapping[str, str], silent: Collection[str]) -> None:
         """Doubt members that are here, but not the nets that they say they have trained; `lost` has those by game."""
         for game, sha256 in lost.items() - self._lost.items():
-            trainer = maker_of(state, game, sha256)
+            trainer = trainer_node(state, game, sha256)
             if trainer in state.members and trainer not in silent:
-                self.quarantine.note(
+                self.quarantine.record_fault(
                     trainer,
                     f"the net {sha256[:16]}, which it reported having trained, is not on any node",
                     self._clock(),

@@ -16,8 +16,8 @@ from managers.cluster.machine_records import MachineReport, NodeGpus, NodeResour
 from managers.cluster.node_output import NodeThroughput
 from managers.cluster.twins import DuplicateNodeDetector
 from managers.cluster.versions import OWN_VERSIONS, PROTOCOL_OLDEST
-from managers.deciders.gauntlet_parts import Ahead
-from managers.deciders.room import NodeCapacity
+from managers.deciders.gauntlet_parts import PendingChunks
+from managers.deciders.room import ReportedCapacity
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.condition import Condition, Reason
 from managers.runtime.condition_type import ConditionType
@@ -45,7 +45,7 @@ class RunningJob(StateRecord):
 
     job: Name
     fence: Count
-    ahead: Ahead = ()  # of a gauntlet: chunks that it does not play now and will need
+    ahead: PendingChunks = ()  # of a gauntlet: chunks that it does not play now and will need
     word: JobProgress = JobProgress()
 
 
@@ -127,7 +127,7 @@ class HeartbeatTable:
         self._latest[node] = HeartbeatRecord(report, at)
         return True
 
-    def ahead(self, state: ClusterState) -> Mapping[str, Ahead]:
+    def ahead(self, state: ClusterState) -> Mapping[str, PendingChunks]:
         """What nodes tell of the gauntlets that they have now, by job."""
         return {job.id: running.ahead for job, running in self._reported_jobs(state) if job.kind == "gauntlet"}
 
@@ -192,10 +192,10 @@ class HeartbeatTable:
         return Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=message) if message else None
 
 
-def reported_capacities(reports: Mapping[str, NodeReport]) -> dict[str, NodeCapacity]:
+def reported_capacities(reports: Mapping[str, NodeReport]) -> dict[str, ReportedCapacity]:
     """What nodes have for jobs; a node that says nothing of its GPUs gives none to its jobs."""
     return {
-        node: NodeCapacity(
+        node: ReportedCapacity(
             memory_free_bytes=it.resources.memory_free_bytes,
             gpus=0 if it.gpus is None else it.resources.gpus,
             jobs=frozenset(running.job for running in it.jobs),

@@ -51,7 +51,7 @@ class AuditRequest(BaseModel):
         return CONFIRMED_GAMES if self.is_confirmation else SCREENED_GAMES
 
     @property
-    def limit_s(self) -> float:
+    def time_limit_s(self) -> float:
         """After this time the auditor starts no further search."""
         return CONFIRMATION_S if self.is_confirmation else SCREENING_S
 
@@ -70,7 +70,7 @@ class AuditResult(BaseModel):
 
 
 @dataclass(frozen=True, slots=True)
-class Audit:
+class AuditAssignment:
     """A request, and the node that is to carry it out."""
 
     auditor: str
@@ -80,7 +80,7 @@ class Audit:
 
 
 @dataclass(slots=True)
-class _Case:
+class _OpenAlarm:
     """An alarm that is neither confirmed nor cleared."""
 
     opened_at: float
@@ -89,7 +89,7 @@ class _Case:
 
 
 @dataclass(slots=True)
-class _History:
+class _GuestAuditHistory:
     """The audits of one guest."""
 
     due_at: float
@@ -98,53 +98,57 @@ class _History:
     rows: int = 0
     chart: Cusum = field(default_factory=Cusum)
     coverage: Coverage = field(default_factory=Coverage)
-    case: _Case | None = None
+    alarm: _OpenAlarm | None = None
     error: str = ""
 
 
 class AuditSchedule:
-    """The leader's audits. Every audit from `start_due` must be passed to `finish`; times are unix seconds."""
+    """The leader's audits. Every audit from `start_due_audits` must be passed to `finish`; times are unix seconds."""
 
     def __init__(self, rng: np.random.Generator) -> None:
         self._rng = rng
-        self._guests: dict[str, _History] = {}
-        self._running: dict[str, Audit] = {}  # by guest
+        self._guests: dict[str, _GuestAuditHistory] = {}
+        self._running: dict[str, AuditAssignment] = {}  # by guest
         self._rests_until: dict[str, float] = {}  # by own node
 
-    def start_due(self, state: ClusterState, alive: Set[str], audited: Set[str], now: float) -> list[Audit]:
+    def start_due_audits(
+        self, state: ClusterState, alive: Set[str], audited: Set[str], now: float
+    ) -> list[AuditAssignment]:
         """Return the audits to start now; `audited` are the audited guests that are alive and not withdrawn."""
-        playing = _running_selfplay(state)
+        playing = _selfplay_games_by_node(state)
         self._guests = {guest: it for guest, it in self._guests.items() if guest in state.members}
-        due = list[tuple[str, _History]]()
+        due = list[tuple[str, _GuestAuditHistory]]()
         for guest in sorted(audited):
             if guest not in self._guests:
-                self._guests[guest] = _History(now + self._rng.uniform(0, INTERVAL_S), now)
+                self._guests[guest] = _GuestAuditHistory(now + self._rng.uniform(0, INTERVAL_S), now)
         for guest, history in self._guests.items():
-            if guest not in audited or (guest not in playing and history.case is None):
+            if guest not in audited or (guest not in playing and history.alarm is None):
                 history.checked_at = now
             elif history.due_at <= now and guest not in self._running:
                 due.append((guest, history))
-        due.sort(key=lambda it: (it[1].case is None, it[1].due_at))
+        due.sort(key=lambda it: (it[1].alarm is None, it[1].due_at))
 
         members = state.members
-        peers = [it for it in sorted(audited) if not members[it].draining and self._guests[it].case is None]
+        peers = [it for it in sorted(audited) if not members[it].draining and self._guests[it].alarm is None]
         own = sorted(
             (it for it in members if it in alive and not members[it].is_guest), key=lambda it: -members[it].gpus
         )
-        busy, started = {it.auditor for it in self._running.values()}, list[Audit]()
+        busy, started = {it.auditor for it in self._running.values()}, list[AuditAssignment]()
         self._rng.shuffle(peers)
         peers.sort(key=lambda it: not members[it].gpus)
         for guest, history in due[: RUNNING_MAX - len(self._running)]:
-            free = [it for it in self._candidates(guest, peers, own, now) if it not in busy]
+            free = [it for it in self._eligible_auditors(guest, peers, own, now) if it not in busy]
             if free:
                 games = playing.get(guest, set())  # a node that plays the same game has the net already
                 auditor = next((it for it in free if not games.isdisjoint(playing.get(it, ()))), free[0])
                 busy.add(auditor)
-                self._running[guest] = Audit(auditor, _build_request(guest, history, now), now, auditor in own)
+                self._running[guest] = AuditAssignment(
+                    auditor, _build_request(guest, history, now), now, auditor in own
+                )
                 started.append(self._running[guest])
         return started
 
-    def finish(self, audit: Audit, result: AuditResult, now: float) -> str:
+    def record_result(self, audit: AuditAssignment, result: AuditResult, now: float) -> str:
         """Record a result; return the guest's fault if it is now confirmed, else ""."""
         guest = audit.request.guest
         del self._running[guest]
@@ -158,29 +162,29 @@ class AuditSchedule:
         if not result.compared.rows and not result.invalid:
             return ""
         history.checked_at, history.screened_until = now, audit.started_at
-        if history.case is None:
+        if history.alarm is None:
             history.rows += result.compared.rows
             history.chart = history.chart.add(result.compared)
             if result.invalid or history.chart.is_alarming:
-                history.case, history.due_at = _Case(now, result.shard), now
+                history.alarm, history.due_at = _OpenAlarm(now, result.shard), now
         elif fault := result.invalid or Suspicion().accuses(result.compared):
-            history.case.confirmed_by.add(audit.auditor)
+            history.alarm.confirmed_by.add(audit.auditor)
             history.due_at = now
-            if audit.is_by_own_node or len(history.case.confirmed_by) >= QUORUM:
+            if audit.is_by_own_node or len(history.alarm.confirmed_by) >= QUORUM:
                 del self._guests[guest]
                 return fault
         elif not Cusum().add(result.compared).is_alarming:
-            history.case, history.chart = None, Cusum()
+            history.alarm, history.chart = None, Cusum()
         return ""
 
-    def postpone(self, pause_s: float) -> None:
+    def extend_deadlines(self, pause_s: float) -> None:
         """Extend all deadlines by a time in which the leader was asleep."""
         for history in self._guests.values():
             history.checked_at += pause_s
-            if history.case is not None:
-                history.case.opened_at += pause_s
+            if history.alarm is not None:
+                history.alarm.opened_at += pause_s
 
-    def overdue(self, now: float) -> dict[str, str]:
+    def overdue_guests(self, now: float) -> dict[str, str]:
         """Return the guests that have played for OVERDUE_S without a verdict or leave too little to check, and why."""
         reasons = dict[str, str]()
         for guest, history in self._guests.items():
@@ -188,31 +192,31 @@ class AuditSchedule:
                 reasons[guest] = LOW_COVERAGE
             elif now - history.checked_at > OVERDUE_S:
                 reasons[guest] = history.error or "it has listed no games that can be checked"
-            elif history.case is not None and now - history.case.opened_at > OVERDUE_S:
+            elif history.alarm is not None and now - history.alarm.opened_at > OVERDUE_S:
                 reasons[guest] = "its games look faulty, but too few could be checked to confirm it"
         return reasons
 
-    def _candidates(self, guest: str, peers: Sequence[str], own: Sequence[str], now: float) -> list[str]:
+    def _eligible_auditors(self, guest: str, peers: Sequence[str], own: Sequence[str], now: float) -> list[str]:
         """The nodes that may audit a guest next: own ones only where no other guest can."""
-        case = self._guests[guest].case
-        if case is None:
-            able = [it for it in peers if it != guest]
+        alarm = self._guests[guest].alarm
+        if alarm is None:
+            eligible = [it for it in peers if it != guest]
         else:
-            able = [it for it in peers if it not in case.confirmed_by and self._guests[it].rows >= TRUSTED_SAMPLES]
-        if able or (case is not None and now - case.opened_at < QUORUM_WAIT_S):
-            return able
+            eligible = [it for it in peers if it not in alarm.confirmed_by and self._guests[it].rows >= TRUSTED_SAMPLES]
+        if eligible or (alarm is not None and now - alarm.opened_at < QUORUM_WAIT_S):
+            return eligible
         return [it for it in own if self._rests_until.get(it, 0.0) <= now]
 
 
-def _build_request(guest: str, history: _History, now: float) -> AuditRequest:
+def _build_request(guest: str, history: _GuestAuditHistory, now: float) -> AuditRequest:
     oldest = max(0.0, now - HISTORY_S)
-    if history.case is not None:
-        return AuditRequest(guest=guest, after=oldest, is_confirmation=True, shard=history.case.shard)
+    if history.alarm is not None:
+        return AuditRequest(guest=guest, after=oldest, is_confirmation=True, shard=history.alarm.shard)
     share = SCREENED_SHARE if history.rows >= TRUSTED_SAMPLES else 1.0
     return AuditRequest(guest=guest, after=max(oldest, history.screened_until), share=share)
 
 
-def _running_selfplay(state: ClusterState) -> Mapping[str, set[str]]:
+def _selfplay_games_by_node(state: ClusterState) -> Mapping[str, set[str]]:
     """The configurations that each node is playing."""
     playing = defaultdict[str, set[str]](set)
     for job in state.jobs.active.values():

@@ -7,11 +7,11 @@ can do without either, so each is tried once. The state ends them with their run
 from collections.abc import Mapping
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, waiting
-from managers.deciders.net_growth import RETRY_S, Rival, rival_beside
+from managers.deciders.decision import Decision, build_wait
+from managers.deciders.net_growth import RETRY_S, RivalNet, find_rival
 from managers.deciders.training_coordinator import TrainingCoordinator
-from managers.deciders.training_machines import helpers_for
-from managers.deciders.trusted_network import TrustedNetwork
+from managers.deciders.training_machines import rank_helper_nodes
+from managers.deciders.trusted_network import DdpNetwork
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
@@ -29,7 +29,7 @@ def decide_rivals(settings: Settings, coordinator: TrainingCoordinator, state: C
     decision = Decision()
     for job in state.jobs.active.values() if state.halt is None else ():
         if job.task.kind == "rival":
-            if rival_beside(state, job.game, settings) != Rival(job.task.node, job.task.training.size or ""):
+            if find_rival(state, job.game, settings) != RivalNet(job.task.node, job.task.training.size or ""):
                 decision += Decision((Cancel(job=job.id, reason="the larger net is no longer needed"),))
         elif job.task.kind == "training" and job.status in ASSIGNED:
             decision += _queue_rival(coordinator, state, job, now)
@@ -42,7 +42,9 @@ def _queue_rival(coordinator: TrainingCoordinator, state: ClusterState, run: Job
             if job.ended_at is None or job.task.run == run.id:
                 return Decision()
             if job.status is JobStatus.FAILED and (left_s := job.ended_at + RETRY_S - now) > 0:
-                return Decision(waits=(waiting(run.game, "rival", f"{job.id} failed; next attempt in {left_s:.0f} s"),))
+                return Decision(
+                    waits=(build_wait(run.game, "rival", f"{job.id} failed; next attempt in {left_s:.0f} s"),)
+                )
             break
     task = coordinator.rival_task(state, run)
     return Decision(() if task is None else (Enqueue(task=task, priority=CHILD_PRIORITY, attempts_max=1),))
@@ -63,7 +65,7 @@ def rank_child_nodes(state: ClusterState, settings: Settings, job: Job, now: flo
     for node, ended_at in failed_at.items():
         if now < ended_at + EXCLUDED_S and reasons.get(node) == "":
             reasons[node] = "a helper job failed there recently"
-    if (rival := rival_beside(state, job.game, settings)) is not None and not reasons[rival.node]:
+    if (rival := find_rival(state, job.game, settings)) is not None and not reasons[rival.node]:
         reasons[rival.node] = "is reserved for training the larger net"
     return reasons
 
@@ -71,13 +73,13 @@ def rank_child_nodes(state: ClusterState, settings: Settings, job: Job, now: flo
 def _helper_candidates(state: ClusterState, settings: Settings, job: Job, task: HelperTask) -> dict[str, str]:
     """As `rank_child_nodes`, by the rules of the helper's engine alone."""
     if task.engine == "diloco":
-        reasons = dict.fromkeys(helpers_for(state, settings, job), "")
+        reasons = dict.fromkeys(rank_helper_nodes(state, settings, job), "")
         return reasons | {node: "has no GPU for training" for node in state.members if node not in reasons}
-    network, host = TrustedNetwork(state, settings), state.members[state.jobs.active[task.run].node or ""]
-    reasons = network.refusals(host, task.training.batch, job.cores)
+    network, host = DdpNetwork(state, settings), state.members[state.jobs.active[task.run].node or ""]
+    reasons = network.ineligible_reasons(host, task.training.batch, job.cores)
     # The order is stable, so that helpers can reuse their shards
     inside = sorted(
         reasons, key=lambda node: (state.members[node].gpu_model != host.gpu_model, seed_of(f"{job.game}/{node}", 0))
     )
-    outside = {node: network.exclusion(member) or "is not available" for node, member in state.members.items()}
+    outside = {node: network.exclusion_reason(member) or "is not available" for node, member in state.members.items()}
     return dict.fromkeys(inside, "") | outside | reasons

@@ -10,8 +10,8 @@ from config.schema import Settings
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetStatus
 
-GOOD = frozenset({NetStatus.PASSED, NetStatus.PROMOTED})
-BAD = frozenset({NetStatus.NOT_PASSED, NetStatus.ROLLED_BACK})
+IMPROVING = frozenset({NetStatus.PASSED, NetStatus.PROMOTED})
+STAGNANT = frozenset({NetStatus.NOT_PASSED, NetStatus.ROLLED_BACK})
 
 
 def curriculum_weights(state: ClusterState, settings: Settings, now: float) -> Mapping[str, float]:
@@ -26,8 +26,8 @@ def curriculum_weight(learner: Learner, settings: Settings, now: float) -> float
         return weight
     settled = now - now % curriculum.rebalance_seconds
     for net in learner.nets.values():
-        if net.at > settled or net.status not in GOOD | BAD:
+        if net.at > settled or net.status not in IMPROVING | STAGNANT:
             continue
-        aim = curriculum.weight_max if net.status in GOOD else curriculum.weight_min
-        weight += curriculum.ema_alpha * (aim - weight)
+        target = curriculum.weight_max if net.status in IMPROVING else curriculum.weight_min
+        weight += curriculum.ema_alpha * (target - weight)
     return weight

@@ -20,7 +20,7 @@ PAUSE_MAX_S = 3600.0
 INSUFFICIENT_MEMORY = "InsufficientMemory"
 
 
-def waiting(game: str, work: str, message: str, *, is_stuck: bool = False, lacks_memory: bool = False) -> Condition:
+def build_wait(game: str, work: str, message: str, *, is_stuck: bool = False, lacks_memory: bool = False) -> Condition:
     """Why a controller does not do some work yet. `work`, the subject, is a kind of job, promotion, rollback or data.
 
     `is_stuck`: the work keeps failing, or continues only after someone acts.
@@ -40,14 +40,14 @@ def waiting(game: str, work: str, message: str, *, is_stuck: bool = False, lacks
 class Decision:
     """Commands in the order in which to propose them, and what is waited for."""
 
-    bodies: tuple[CommandPayload, ...] = ()
+    commands: tuple[CommandPayload, ...] = ()
     waits: tuple[Condition, ...] = ()
 
     def __add__(self, other: "Decision") -> "Decision":
-        return Decision((*self.bodies, *other.bodies), (*self.waits, *other.waits))
+        return Decision((*self.commands, *other.commands), (*self.waits, *other.waits))
 
 
-def retry_text(job: Job, now: float) -> str:
+def describe_retry(job: Job, now: float) -> str:
     """When a queued job that has failed is tried again, and why it failed; "" when it may begin now."""
     wait_s = job.not_before - now
     return f"next attempt in {wait_s:.0f} s; attempt {job.attempts} failed: {job_reason(job)}" if wait_s > 0 else ""
@@ -82,7 +82,7 @@ def failure_streak(state: ClusterState, game: str, kind: str) -> FailureStreak:
         if job.game != game or job.kind != kind:
             continue
         if job.status not in {JobStatus.FAILED, JobStatus.LOST}:
-            if job.status is JobStatus.SUCCEEDED or _has_played(job):
+            if job.status is JobStatus.SUCCEEDED or _is_successful_selfplay(job):
                 break
             continue  # cancelled: neither a failure nor a success
         if not count:
@@ -94,21 +94,21 @@ def failure_streak(state: ClusterState, game: str, kind: str) -> FailureStreak:
     return FailureStreak(count, ended_at, reason, cause)
 
 
-def _has_played(job: Job) -> bool:
+def _is_successful_selfplay(job: Job) -> bool:
     """Whether a selfplay job ran for PAUSE_S before it was cancelled: a success, because it never ends on its own."""
     played_s = 0.0 if job.started_at is None or job.ended_at is None else job.ended_at - job.started_at
     return job.kind == "selfplay" and played_s >= PAUSE_S
 
 
-def pause_after_failures(state: ClusterState, game: str, kind: str, now: float, failures_max: int) -> Condition | None:
+def failure_backoff(state: ClusterState, game: str, kind: str, now: float, failures_max: int) -> Condition | None:
     """Why no job of a kind is queued now, if the last ones failed; else None.
 
     `failures_max` is the setting `safety.max_consecutive_failures`.
     """
-    setback = failure_streak(state, game, kind)
-    left_s = setback.pause_left_s(now, failures_max)
+    streak = failure_streak(state, game, kind)
+    left_s = streak.pause_left_s(now, failures_max)
     if not left_s:
         return None
-    times = "" if setback.count == 1 else f" {setback.count} times in a row"
-    reason = f"failed{times} ({setback.reason}); next attempt in {left_s:.0f} s"
-    return waiting(game, kind, reason, is_stuck=True, lacks_memory=setback.cause is JobCause.OUT_OF_MEMORY)
+    times = "" if streak.count == 1 else f" {streak.count} times in a row"
+    reason = f"failed{times} ({streak.reason}); next attempt in {left_s:.0f} s"
+    return build_wait(game, kind, reason, is_stuck=True, lacks_memory=streak.cause is JobCause.OUT_OF_MEMORY)

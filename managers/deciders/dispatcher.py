@@ -23,20 +23,20 @@ from types import MappingProxyType
 
 from config.schema import Settings
 from managers.deciders.child_jobs import rank_child_nodes
-from managers.deciders.decision import Decision, retry_text, waiting
-from managers.deciders.experiments import member_slots
-from managers.deciders.game_assignment import Assignment
+from managers.deciders.decision import Decision, build_wait, describe_retry
+from managers.deciders.experiments import trial_slots
+from managers.deciders.game_assignment import GameAssignment
 from managers.deciders.gpu_slots import gpu_slots
-from managers.deciders.job_memory import GB, job_bytes, needed_bytes
-from managers.deciders.net_growth import rival_beside
-from managers.deciders.node_selector import NodeSelector, Ranked
-from managers.deciders.room import NO_GPU, TOO_LITTLE_MEMORY, FreeCapacity, NodeCapacity, gpus_of
+from managers.deciders.job_memory import GB, job_memory_bytes, process_memory_bytes
+from managers.deciders.net_growth import find_rival
+from managers.deciders.node_selector import NodeSelector, RankedNode
+from managers.deciders.room import NO_GPU, TOO_LITTLE_MEMORY, FreeCapacity, ReportedCapacity, usable_gpus
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.selfplay_teams import is_open_ended, processes_of
+from managers.deciders.selfplay_teams import is_open_ended, process_count
 from managers.deciders.training_device import nodes_without_gpu
-from managers.deciders.training_machines import RUN_S, helpers_for
-from managers.deciders.trust import Trust
-from managers.deciders.trusted_network import TrustedNetwork, local_devices
+from managers.deciders.training_machines import RUN_S, rank_helper_nodes
+from managers.deciders.trust import TrustPolicy
+from managers.deciders.trusted_network import DdpNetwork, local_gpu_count
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, Release
@@ -49,8 +49,8 @@ PINNED_WAIT_S = 600.0  # for the node of a pinned job to restart or to finish ot
 FILLERS = frozenset({"selfplay", "part"})  # use spare cores only, so that they wait for some is normal and not reported
 NODES_MAX = 5  # nodes that a reason names
 HAS_CAPACITY = "has capacity; the job will start within a second"
-NOBODY: Mapping[str, str] = MappingProxyType({})
-UNHEARD: Mapping[str, NodeCapacity] = MappingProxyType({})
+NO_UNFIT: Mapping[str, str] = MappingProxyType({})
+NO_HEARTBEATS: Mapping[str, ReportedCapacity] = MappingProxyType({})
 
 
 class Dispatcher:
@@ -68,8 +68,8 @@ class Dispatcher:
         self,
         state: ClusterState,
         now: float,
-        unfit: Mapping[str, str] = NOBODY,
-        machines: Mapping[str, NodeCapacity] = UNHEARD,
+        unfit: Mapping[str, str] = NO_UNFIT,
+        machines: Mapping[str, ReportedCapacity] = NO_HEARTBEATS,
     ) -> Decision:
         """Assignments, and cancellations of selfplay jobs that make room for them.
 
@@ -80,57 +80,57 @@ class Dispatcher:
         """
         if state.halt is not None:
             return Decision()
-        bodies: list[CommandPayload] = [*_drained(state), *self._move_to_gpus(state, now, unfit)]
-        if not (queued := _in_turn(state, now)):
-            return Decision(tuple(bodies), tuple(_postponed(state, now)))
+        commands: list[CommandPayload] = [*_evict_draining(state), *self._requeue_for_gpus(state, now, unfit)]
+        if not (queued := _ready_jobs(state, now)):
+            return Decision(tuple(commands), tuple(_retry_conditions(state, now)))
         placer = self._build_placer(state, now, unfit, machines)
         for job in queued:
-            bodies += placer.place(job, now)
-        return Decision(tuple(bodies), (*_postponed(state, now), *placer.waits()))
+            commands += placer.place(job, now)
+        return Decision(tuple(commands), (*_retry_conditions(state, now), *placer.wait_conditions()))
 
-    def obstacles(
+    def unschedulable_reasons(
         self,
         job: Job,
         state: ClusterState,
         now: float,
-        unfit: Mapping[str, str] = NOBODY,
-        machines: Mapping[str, NodeCapacity] = UNHEARD,
+        unfit: Mapping[str, str] = NO_UNFIT,
+        machines: Mapping[str, ReportedCapacity] = NO_HEARTBEATS,
     ) -> dict[str, str]:
         """Why each node does not take a queued job after the jobs before it are placed; "" where it has room."""
         placer = self._build_placer(state, now, unfit, machines)
-        for earlier in takewhile(lambda it: it.id != job.id, _in_turn(state, now)):
+        for earlier in takewhile(lambda it: it.id != job.id, _ready_jobs(state, now)):
             placer.place(earlier, now)
-        return placer.obstacles(job, now)
+        return placer.unschedulable_reasons(job, now)
 
-    def _move_to_gpus(self, state: ClusterState, now: float, unfit: Mapping[str, str]) -> Iterator[Release]:
+    def _requeue_for_gpus(self, state: ClusterState, now: float, unfit: Mapping[str, str]) -> Iterator[Release]:
         """Requeue long runs that began on CPU cores before any rented GPU had joined: paid machines wait for them."""
         for job in state.jobs.active.values():
             if job.kind != "training" or job.pinned_node or job.started_at is None or now - job.started_at <= RUN_S:
                 continue
             if (trainer := state.members.get(job.node or "")) is None or trainer.gpus:
                 continue
-            free = (state.members[node] for node in helpers_for(state, self._settings, job) if node not in unfit)
+            free = (state.members[node] for node in rank_helper_nodes(state, self._settings, job) if node not in unfit)
             joined = [member.joined_at for member in free if member.gpus and member.is_rented]
             if joined and min(joined) > job.started_at:
                 yield Release(job=job.id, fence=job.fence, reason="moving to a rented GPU")
 
     def _build_placer(
-        self, state: ClusterState, now: float, unfit: Mapping[str, str], machines: Mapping[str, NodeCapacity]
+        self, state: ClusterState, now: float, unfit: Mapping[str, str], machines: Mapping[str, ReportedCapacity]
     ) -> "JobPlacer":
-        selector = NodeSelector(state, unfit, Trust.of(self._settings, self._quarantined()))
-        assigned = self._scheduler.assignment(state, now, unfit) if len(self._settings.active_games) > 1 else {}
-        return JobPlacer(state, selector, self._rooms(state, selector, machines), self._settings, assigned)
+        selector = NodeSelector(state, unfit, TrustPolicy.from_settings(self._settings, self._quarantined()))
+        assigned = self._scheduler.assign_rented(state, now, unfit) if len(self._settings.active_games) > 1 else {}
+        return JobPlacer(state, selector, self._free_capacities(state, selector, machines), self._settings, assigned)
 
-    def _rooms(
-        self, state: ClusterState, selector: NodeSelector, machines: Mapping[str, NodeCapacity]
+    def _free_capacities(
+        self, state: ClusterState, selector: NodeSelector, machines: Mapping[str, ReportedCapacity]
     ) -> Mapping[str, FreeCapacity]:
-        running, rooms = state.jobs.by_node(), {}
+        running, capacities = state.jobs.by_node(), {}
         for node, member in state.members.items():
             if not selector.why_unfit(member):
-                machine, cores = machines.get(node), self._scheduler.cores_of_selfplay(member)
-                slots = gpu_slots(member.cores, gpus_of(member, machine), self._settings)
-                rooms[node] = FreeCapacity.of(member, running.get(node, ()), cores, slots, machine)
-        return rooms
+                machine, cores = machines.get(node), self._scheduler.reserved_cores(member)
+                slots = gpu_slots(member.cores, usable_gpus(member, machine), self._settings)
+                capacities[node] = FreeCapacity.from_member(member, running.get(node, ()), cores, slots, machine)
+        return capacities
 
 
 @dataclass(slots=True)
@@ -140,20 +140,20 @@ class SelfplayNodeQueue:
     steps: deque[tuple[FreeCapacity, bool]]  # rooms, and whether they must suit the job
     full: set[str] = field(default_factory=set)  # nodes that leave no other room when they are barred
 
-    def next(self, job: Job, barred: str | None) -> FreeCapacity | None:
+    def first_fit(self, job: Job, barred: str | None) -> FreeCapacity | None:
         """The first room that a job fits into, except the `barred` node's; full rooms are dropped permanently."""
-        while self.steps and not _open(*self.steps[0], job):
+        while self.steps and not _can_accept(*self.steps[0], job):
             self.steps.popleft()
         if barred is None or not self.steps or self.steps[0][0].member.node != barred:
             return self.steps[0][0] if self.steps else None
         if barred in self.full:
             return None
-        rooms = (
+        capacities = (
             capacity
             for capacity, suited in self.steps
-            if capacity.member.node != barred and _open(capacity, suited, job)
+            if capacity.member.node != barred and _can_accept(capacity, suited, job)
         )
-        found = next(rooms, None)
+        found = next(capacities, None)
         if found is None:
             self.full.add(barred)
         return found
@@ -170,21 +170,21 @@ class JobPlacer:
         self,
         state: ClusterState,
         selector: NodeSelector,
-        rooms: Mapping[str, FreeCapacity],
+        capacities: Mapping[str, FreeCapacity],
         settings: Settings,
-        assigned: Assignment,
+        assigned: GameAssignment,
     ) -> None:
         self._state = state
         self._settings = settings
         self._selector = selector
-        self._rooms = rooms
+        self._free = capacities
         self._assigned = assigned
-        self._nowhere: set[tuple[str, int, int, tuple[str, ...]]] = set()  # kind, cores, bytes, barred nodes
+        self._unplaceable: set[tuple[str, int, int, tuple[str, ...]]] = set()  # kind, cores, bytes, barred nodes
         self._ranked: dict[tuple[str, tuple[str, ...], bool], list[FreeCapacity]] = {}  # for selfplay, by what it plays
         self._queues: dict[tuple[str, tuple[str, ...], bool, int], SelfplayNodeQueue] = {}  # the same, and by cores
         # by game and kind: the first job that found no room, and its obstacles
         self._waiting: dict[tuple[str, str], tuple[Job, Mapping[str, str]]] = {}
-        self._largest = sorted((capacity.memory_max_bytes, node) for node, capacity in rooms.items())[-2:]
+        self._largest = sorted((capacity.memory_max_bytes, node) for node, capacity in capacities.items())[-2:]
 
     def place(self, job: Job, now: float) -> list[CommandPayload]:
         """Commands that give a job to the best node with room for it.
@@ -194,37 +194,37 @@ class JobPlacer:
         """
         if job.pinned_node is not None:
             return self._place_pinned(job, job.pinned_node, now)
-        exhausted = self._barred(job, now)
+        exhausted = self._out_of_memory_node(job, now)
         if job.kind == "selfplay":
-            capacity = self._selfplay_queue(job).next(job, exhausted)
+            capacity = self._selfplay_queue(job).first_fit(job, exhausted)
         elif job.kind == "trial":
             capacity = self._place_trial(job, exhausted)
         else:
-            capacity = self._place_child(job, now) if is_child(job.task) else self._best(job, exhausted, now)
+            capacity = self._place_child(job, now) if is_child(job.task) else self._choose_node(job, exhausted, now)
         if capacity is not None:
-            return capacity.assign(job)
+            return capacity.assign_job(job)
         if (job.game, job.kind) not in self._waiting:
-            self._waiting[job.game, job.kind] = job, {} if job.kind in FILLERS else self.obstacles(job, now)
+            self._waiting[job.game, job.kind] = job, {} if job.kind in FILLERS else self.unschedulable_reasons(job, now)
         if job.kind not in {"selfplay", "part", "canary", "trial", *CHILD_KINDS} and now - job.queued_at > AGEING_S:
             refused = {
                 *self._selector.refusals(job),
-                *(node for node in self._without_gpu(job, now) if not self._rooms[node].slots),
+                *(node for node in self._gpuless_nodes(job, now) if not self._free[node].slots),
             }
-            for node, it in self._rooms.items():
-                it.reserved = it.reserved or (node not in refused and it.memory_max_bytes >= it.needs(job))
+            for node, it in self._free.items():
+                it.reserved = it.reserved or (node not in refused and it.memory_max_bytes >= it.needed_bytes(job))
         return []
 
-    def waits(self) -> Iterator[Condition]:
+    def wait_conditions(self) -> Iterator[Condition]:
         """Why jobs found no room: the reason of the first one of each game and kind."""
-        for (game, kind), (job, obstacles) in self._waiting.items():
+        for (game, kind), (job, reasons) in self._waiting.items():
             if kind in CHILD_KINDS:  # optional, so a lack of memory needs nobody to act
-                yield waiting(game, kind, f"{job.id} {waits_for_node(obstacles)}")
+                yield build_wait(game, kind, f"{job.id} {describe_node_wait(reasons)}")
                 continue
             most, node = self._largest[-1] if self._largest else (math.inf, "")
-            needed = self._rooms[node].needs(job) if node else 0
+            needed = self._free[node].needed_bytes(job) if node else 0
             short = (
                 capacity
-                for capacity in self._rooms.values()
+                for capacity in self._free.values()
                 if capacity.free_cores > 0 and capacity.unschedulable_reason(job) is TOO_LITTLE_MEMORY
             )
             if most < needed:
@@ -234,30 +234,30 @@ class JobPlacer:
                 )
             elif capacity := next(short, None):
                 left = f"{capacity.free_cores} free cores and {max(0.0, capacity.memory_bytes) / GB:.2f} GB left"
-                needed = capacity.needs(job)
+                needed = capacity.needed_bytes(job)
                 reason = f"{capacity.member.node} has {left}: close other programs there, or lower its node.cores"
             else:
-                if obstacles:
-                    yield waiting(game, kind, f"{job.id} {waits_for_node(obstacles)}")
+                if reasons:
+                    yield build_wait(game, kind, f"{job.id} {describe_node_wait(reasons)}")
                 continue
             reason = f"{job.id} needs {needed / GB:.2f} GB of memory; {reason}"
-            yield waiting(game, kind, reason, is_stuck=True, lacks_memory=True)
+            yield build_wait(game, kind, reason, is_stuck=True, lacks_memory=True)
 
-    def obstacles(self, job: Job, now: float) -> dict[str, str]:
+    def unschedulable_reasons(self, job: Job, now: float) -> dict[str, str]:
         """Why each node does not take a job; "" where it has room."""
         if job.pinned_node is not None:
-            return {job.pinned_node: self._pinned_reason(job, job.pinned_node, now)}
+            return {job.pinned_node: self._pinned_wait_reason(job, job.pinned_node, now)}
         found = {node: self._selector.why_unfit(member) for node, member in self._state.members.items()}
-        found |= {node: capacity.explain_unschedulable(job) for node, capacity in self._rooms.items()}
-        found |= dict.fromkeys(self._without_gpu(job, now), NO_GPU.message)
-        found |= {node: reason for node, reason in self._selector.refusals(job).items() if node in self._rooms}
+        found |= {node: capacity.explain_unschedulable(job) for node, capacity in self._free.items()}
+        found |= dict.fromkeys(self._gpuless_nodes(job, now), NO_GPU.message)
+        found |= {node: reason for node, reason in self._selector.refusals(job).items() if node in self._free}
         if is_open_ended(job):
-            found |= dict.fromkeys(self._assigned_elsewhere(job), "plays other configurations")
+            found |= dict.fromkeys(self._other_game_nodes(job), "plays other configurations")
         for node, reason in (
-            (self._barred(job, now), "ran out of memory on this job, so another node will try first"),
+            (self._out_of_memory_node(job, now), "ran out of memory on this job, so another node will try first"),
             (gauntlet_node(job, self._state), "is running that gauntlet itself"),
         ):
-            if node is not None and node in self._rooms:
+            if node is not None and node in self._free:
                 found[node] = reason
         if is_child(job.task):  # the nodes that it may use come first, because messages name only a few
             ranked = rank_child_nodes(self._state, self._settings, job, now)
@@ -266,46 +266,50 @@ class JobPlacer:
 
     def _place_pinned(self, job: Job, node: str, now: float) -> list[CommandPayload]:
         """Only selfplay may wait for capacity without a limit: a queued run blocks all training of its game."""
-        if not (reason := self._pinned_reason(job, node, now)):
-            return self._rooms[node].assign(job)
+        if not (reason := self._pinned_wait_reason(job, node, now)):
+            return self._free[node].assign_job(job)
         is_overdue = now - max(job.queued_at, job.not_before) > PINNED_WAIT_S
-        may_wait = not is_overdue or (job.kind == "selfplay" and node in self._rooms)
+        may_wait = not is_overdue or (job.kind == "selfplay" and node in self._free)
         if may_wait and node in self._state.members:
             return []
         return [Cancel(job=job.id, reason=f"the requested node {node} cannot run it: {reason}")]
 
-    def _pinned_reason(self, job: Job, node: str, now: float) -> str:
+    def _pinned_wait_reason(self, job: Job, node: str, now: float) -> str:
         """Why a node does not take the job that is pinned to it; "" if it does."""
         if (member := self._state.members.get(node)) is None:
             return "it has left the cluster"
         if reason := self._selector.why_unfit(member) or self._selector.refusals(job).get(node):
             return reason
-        capacity = self._rooms[node]
+        capacity = self._free[node]
         return NO_GPU.message if nodes_without_gpu(job, {node: capacity}, now) else capacity.explain_unschedulable(job)
 
     def _place_child(self, job: Job, now: float) -> FreeCapacity | None:
-        return next((self._rooms[node] for node, reason in self.obstacles(job, now).items() if not reason), None)
+        return next(
+            (self._free[node] for node, reason in self.unschedulable_reasons(job, now).items() if not reason), None
+        )
 
     def _place_trial(self, job: Job, exhausted: str | None) -> FreeCapacity | None:
         """The node on which a trial is least in the way; after each failure, the next one."""
         refused = {*self._selector.refusals(job), exhausted}
-        rooms = [capacity for node, capacity in self._rooms.items() if node not in refused and capacity.fits(job)]
-        rooms.sort(
+        capacities = [
+            capacity for node, capacity in self._free.items() if node not in refused and capacity.can_fit(job)
+        ]
+        capacities.sort(
             key=lambda capacity: (
-                (capacity.other_cores + capacity.trials) / member_slots(capacity.member, needs_gpu=False)
+                (capacity.other_cores + capacity.trials) / trial_slots(capacity.member, needs_gpu=False)
             )
         )
-        return rooms[job.attempts % len(rooms)] if rooms else None
+        return capacities[job.attempts % len(capacities)] if capacities else None
 
-    def _without_gpu(self, job: Job, now: float) -> tuple[str, ...]:
+    def _gpuless_nodes(self, job: Job, now: float) -> tuple[str, ...]:
         if job.kind != "training":
             return ()
         refused = self._selector.refusals(job)
         return nodes_without_gpu(
-            job, {node: capacity for node, capacity in self._rooms.items() if node not in refused}, now
+            job, {node: capacity for node, capacity in self._free.items() if node not in refused}, now
         )
 
-    def _barred(self, job: Job, now: float) -> str | None:
+    def _out_of_memory_node(self, job: Job, now: float) -> str | None:
         """The node on which a job's last attempt ran out of memory, if another node has enough.
 
         A selfplay job may return to that node AGEING_S after its retry was due.
@@ -314,58 +318,59 @@ class JobPlacer:
         if node is None or (job.kind == "selfplay" and now - job.not_before > AGEING_S):
             return None
         sizes = self._largest
-        if unsuited := self._without_gpu(job, now):
+        if unsuited := self._gpuless_nodes(job, now):
             excluded = {*unsuited, *self._selector.refusals(job)}
-            sizes = [
-                (capacity.memory_max_bytes, name) for name, capacity in self._rooms.items() if name not in excluded
-            ]
-        enough = (it for most, it in sizes if most >= job_bytes(job))
+            sizes = [(capacity.memory_max_bytes, name) for name, capacity in self._free.items() if name not in excluded]
+        enough = (it for most, it in sizes if most >= job_memory_bytes(job))
         return node if any(it != node for it in enough) else None
 
-    def _best(self, job: Job, exhausted: str | None, now: float) -> FreeCapacity | None:
+    def _choose_node(self, job: Job, exhausted: str | None, now: float) -> FreeCapacity | None:
         barred = tuple(node for node in (gauntlet_node(job, self._state), exhausted) if node is not None)
-        barred += self._without_gpu(job, now)
+        barred += self._gpuless_nodes(job, now)
         made = job.task.candidate if isinstance(job.task, GauntletTask) else ""  # its maker does not judge it
-        size = (f"{job.kind} {made}", job.cores, needed_bytes(job.task), barred)
-        if size in self._nowhere:
+        size = (f"{job.kind} {made}", job.cores, process_memory_bytes(job.task), barred)
+        if size in self._unplaceable:
             return None
-        given = {node: capacity.assigned_cores for node, capacity in self._rooms.items()}
-        with_gpu = {node for node, capacity in self._rooms.items() if capacity.suits(job)}
-        for it in self._reorder(job, self._selector.rank_nodes(job, given, with_gpu), with_gpu):
-            if not it.unfit and it.node not in barred and self._rooms[it.node].fits(job):
-                return self._rooms[it.node]
-        self._nowhere.add(size)
+        given = {node: capacity.assigned_cores for node, capacity in self._free.items()}
+        with_gpu = {node for node, capacity in self._free.items() if capacity.is_gpu_match(job)}
+        for it in self._rerank_nodes(job, self._selector.rank_nodes(job, given, with_gpu), with_gpu):
+            if not it.unfit and it.node not in barred and self._free[it.node].can_fit(job):
+                return self._free[it.node]
+        self._unplaceable.add(size)
         return None
 
-    def _reorder(self, job: Job, ranked: Sequence[Ranked], with_gpu: Set[str]) -> Sequence[Ranked]:
+    def _rerank_nodes(self, job: Job, ranked: Sequence[RankedNode], with_gpu: Set[str]) -> Sequence[RankedNode]:
         """Move nodes back, but not behind those without a GPU, that would download the nets or train more slowly."""
-        foreign, busy, rivals, widths = self._assigned_elsewhere(job), set[str](), set[str](), self._widths(job)
+        foreign, busy, rivals, widths = self._other_game_nodes(job), set[str](), set[str](), self._ddp_rank_counts(job)
         if job.kind == "training":
-            busy = {node for node in with_gpu if not self._rooms[node].has_gpu_without_training}
-            beside = (rival_beside(self._state, game, self._settings) for game in self._settings.active_games)
+            busy = {node for node in with_gpu if not self._free[node].has_gpu_without_training}
+            beside = (find_rival(self._state, game, self._settings) for game in self._settings.active_games)
             rivals = {rival.node for rival in beside if rival is not None}
-        busy |= {node for node in with_gpu if 0 < self._rooms[node].member.gpus <= self._rooms[node].trials}
+        busy |= {node for node in with_gpu if 0 < self._free[node].member.gpus <= self._free[node].trials}
         if not (foreign or busy or rivals or len(set(widths.values())) > 1):
             return ranked
 
-        def penalties(candidate: Ranked) -> tuple[int, ...]:
+        def penalties(candidate: RankedNode) -> tuple[int, ...]:
             node = candidate.node
             ranks, local_ranks = widths.get(node, (0, 0))
             return node not in with_gpu, node in busy, node in foreign, -ranks, -local_ranks, node in rivals
 
         return sorted(ranked, key=penalties)
 
-    def _widths(self, job: Job) -> Mapping[str, tuple[int, int]]:
+    def _ddp_rank_counts(self, job: Job) -> Mapping[str, tuple[int, int]]:
         """How many ranks a training run could have on each node: with a DDP group, and on that machine alone."""
         if job.task.kind != "training":
             return {}
-        network, batch = TrustedNetwork(self._state, self._settings), job.task.batch
+        network, batch = DdpNetwork(self._state, self._settings), job.task.batch
         return {
-            node: (network.ranks(capacity.member, batch, job.cores), max(1, local_devices(capacity.member, batch)))
-            for node, capacity in self._rooms.items()
+            node: (
+                network.rank_count(capacity.member, batch, job.cores),
+                max(1, local_gpu_count(capacity.member, batch)),
+            )
+            for node, capacity in self._free.items()
         }
 
-    def _assigned_elsewhere(self, job: Job) -> set[str]:
+    def _other_game_nodes(self, job: Job) -> set[str]:
         """The rented machines that play other configurations than a job's."""
         return {node for node, games in self._assigned.items() if job.game not in games}
 
@@ -374,10 +379,10 @@ class JobPlacer:
         work = (job.game, nets_of(job.task), is_open_ended(job))
         key = (*work, job.cores)
         if work not in self._ranked:
-            foreign = self._assigned_elsewhere(job) if is_open_ended(job) else ()
-            free = [node for node, capacity in self._rooms.items() if capacity.free_cores > 0 and node not in foreign]
+            foreign = self._other_game_nodes(job) if is_open_ended(job) else ()
+            free = [node for node, capacity in self._free.items() if capacity.free_cores > 0 and node not in foreign]
             ranked = sorted(self._selector.rank_nodes(job, among=free), key=lambda it: it.node not in self._assigned)
-            self._ranked[work] = [self._rooms[it.node] for it in ranked]
+            self._ranked[work] = [self._free[it.node] for it in ranked]
         if key not in self._queues:
             self._queues[key] = SelfplayNodeQueue(
                 deque((capacity, suited) for suited in (True, False) for capacity in self._ranked[work])
@@ -385,27 +390,27 @@ class JobPlacer:
         return self._queues[key]
 
 
-def _open(capacity: FreeCapacity, suited: bool, job: Job) -> bool:  # noqa: FBT001 - an item of a SelfplayNodeQueue
-    return capacity.fits(job) and (not suited or capacity.suits(job))
+def _can_accept(capacity: FreeCapacity, suited: bool, job: Job) -> bool:  # noqa: FBT001 - an item of a SelfplayNodeQueue
+    return capacity.can_fit(job) and (not suited or capacity.is_gpu_match(job))
 
 
-def waits_for_node(obstacles: Mapping[str, str]) -> str:
+def describe_node_wait(obstacles: Mapping[str, str]) -> str:
     """What a queued job is waiting for, as a message that lists the obstacles on each node."""
     reasons = [f"{node}: {reason or HAS_CAPACITY}" for node, reason in islice(obstacles.items(), NODES_MAX)]
     return f"waiting for a node ({'; '.join(reasons) or 'none has joined'})"
 
 
-def _in_turn(state: ClusterState, now: float) -> list[Job]:
+def _ready_jobs(state: ClusterState, now: float) -> list[Job]:
     """The queued jobs that may begin, the next one first; large teams go before small ones, which fit anywhere."""
     queued = [job for job in state.jobs.active.values() if job.status is JobStatus.QUEUED and job.not_before <= now]
-    return sorted(queued, key=lambda job: (-rank(job, now), -processes_of(job), job.queued_at))
+    return sorted(queued, key=lambda job: (-aged_priority(job, now), -process_count(job), job.queued_at))
 
 
-def _postponed(state: ClusterState, now: float) -> Iterator[Condition]:
+def _retry_conditions(state: ClusterState, now: float) -> Iterator[Condition]:
     """Failed jobs that are tried again later."""
     for job in state.jobs.active.values():
-        if job.status is JobStatus.QUEUED and (reason := retry_text(job, now)):
-            yield waiting(job.game, job.kind, f"{job.id} is {reason}")
+        if job.status is JobStatus.QUEUED and (reason := describe_retry(job, now)):
+            yield build_wait(job.game, job.kind, f"{job.id} is {reason}")
 
 
 def gauntlet_node(job: Job, state: ClusterState) -> str | None:
@@ -416,7 +421,7 @@ def gauntlet_node(job: Job, state: ClusterState) -> str | None:
     return None if whole is None else whole.node
 
 
-def _drained(state: ClusterState) -> Iterator[Cancel | Release]:
+def _evict_draining(state: ClusterState) -> Iterator[Cancel | Release]:
     draining = [member.node for member in state.members.values() if member.draining]
     running = state.jobs.by_node() if draining else {}
     for node in draining:
@@ -427,7 +432,7 @@ def _drained(state: ClusterState) -> Iterator[Cancel | Release]:
                 yield Release(job=job.id, fence=job.fence, reason=f"{node} is draining")
 
 
-def rank(job: Job, now: float) -> float:
+def aged_priority(job: Job, now: float) -> float:
     """The priority of a job, which rises while it waits; selfplay and optional jobs never overtake other kinds."""
     if job.kind in {"selfplay", "trial"} or is_child(job.task):
         return job.priority

@@ -31,9 +31,9 @@ class Quarantine:
     def __init__(self) -> None:
         self._known: dict[str, QuarantineEntry] = {}
 
-    def note(self, node: str, reason: str, now: float) -> None:
+    def record_fault(self, node: str, reason: str, now: float) -> None:
         """Remember a fault of a member."""
-        known = self.present(now).get(node)
+        known = self.active_entries(now).get(node)
         count = 1 if known is None else known.count + 1
         self._known = {
             **self._known,
@@ -41,6 +41,6 @@ class Quarantine:
         }
         logger.error("%s is not trusted with training and gauntlets for now: %s", node, reason)
 
-    def present(self, now: float) -> Mapping[str, QuarantineEntry]:
+    def active_entries(self, now: float) -> Mapping[str, QuarantineEntry]:
         """The members that are doubted now."""
         return {node: it for node, it in self._known.items() if it.until > now}

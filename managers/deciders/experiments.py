@@ -11,7 +11,7 @@ from statistics import fmean
 from config.schema import Settings
 from managers.deciders.decision import Decision
 from managers.deciders.training_machines import GUEST_GPUS_MAX
-from managers.deciders.trust import Trust
+from managers.deciders.trust import TrustPolicy
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload, DiscardTrials, EndExperiment, Enqueue, MeterExperiment
@@ -33,25 +33,28 @@ def decide_experiments(
     settings: Settings, state: ClusterState, now: float, unfit: Collection[str] = (), withdrawn: Collection[str] = ()
 ) -> Decision:
     """The next steps of all experiments. `unfit` nodes get no jobs; the results of `withdrawn` guests do not count."""
-    bodies = list[CommandPayload]()
+    commands = list[CommandPayload]()
     for experiment in admitted_experiments(state):
         if suspects := sorted({result.node for result in experiment.results.values() if result.node in withdrawn}):
-            bodies += [DiscardTrials(experiment=experiment.id, node=node) for node in suspects]
+            commands += [DiscardTrials(experiment=experiment.id, node=node) for node in suspects]
             continue
         jobs, last = state.jobs.trials(experiment.id), experiment.usage
-        slots = count_slots(state, settings, {*unfit, *withdrawn}, needs_gpu=experiment.plan.design.needs_gpu)
+        slots = count_trial_slots(state, settings, {*unfit, *withdrawn}, needs_gpu=experiment.plan.design.needs_gpu)
         reading = {"busy": sum(job.status in ASSIGNED for job in jobs), "slots": 0 if state.halt else slots}
         usage = last.advance(now).model_copy(update=reading)
-        if end := _find_end(state, experiment, jobs, usage, now):
-            bodies.append(end)
+        if end := _decide_end(state, experiment, jobs, usage, now):
+            commands.append(end)
             continue
         is_due = any(reading.values()) and now - last.at >= READING_S
         if is_due or (usage.busy, usage.slots) != (last.busy, last.slots):
-            bodies.append(MeterExperiment(experiment=experiment.id, busy=usage.busy, slots=usage.slots))
-        others = len(state.jobs.trials()) + sum(isinstance(payload, Enqueue) for payload in bodies) - len(jobs)
-        wanted = min(_concurrency(experiment, usage, others) - len(jobs), _affordable(experiment, jobs, usage, now))
-        bodies += _queue_trials(state, experiment, jobs, max(0, wanted))
-    return Decision(tuple(bodies))
+            commands.append(MeterExperiment(experiment=experiment.id, busy=usage.busy, slots=usage.slots))
+        others = len(state.jobs.trials()) + sum(isinstance(payload, Enqueue) for payload in commands) - len(jobs)
+        wanted = min(
+            _concurrent_trials_max(experiment, usage, others) - len(jobs),
+            _affordable_trials(experiment, jobs, usage, now),
+        )
+        commands += _queue_trials(state, experiment, jobs, max(0, wanted))
+    return Decision(tuple(commands))
 
 
 def admitted_experiments(state: ClusterState) -> Iterator[Experiment]:
@@ -65,17 +68,17 @@ def admitted_experiments(state: ClusterState) -> Iterator[Experiment]:
             yield experiment
 
 
-def count_slots(state: ClusterState, settings: Settings, unfit: Collection[str], *, needs_gpu: bool) -> int:
+def count_trial_slots(state: ClusterState, settings: Settings, unfit: Collection[str], *, needs_gpu: bool) -> int:
     """How many trials the cluster could run at once if it did nothing else."""
-    trust = Trust.of(settings)
+    trust = TrustPolicy.from_settings(settings)
     return sum(
-        member_slots(member, needs_gpu=needs_gpu)
+        trial_slots(member, needs_gpu=needs_gpu)
         for node, member in state.members.items()
-        if member.is_real and not (member.draining or node in unfit or trust.refusal(member.origin, "trial"))
+        if member.is_real and not (member.draining or node in unfit or trust.refusal_reason(member.origin, "trial"))
     )
 
 
-def member_slots(member: Member, *, needs_gpu: bool) -> int:
+def trial_slots(member: Member, *, needs_gpu: bool) -> int:
     """How many trials one machine can run at once."""
     if not member.gpus:
         return 0 if needs_gpu else member.cores
@@ -87,7 +90,7 @@ def expected_trial_s(experiment: Experiment) -> float:
     return max(1.0, fmean([result.took_s for result in experiment.results.values()] or [experiment.plan.trial_s]))
 
 
-def _find_end(
+def _decide_end(
     state: ClusterState, experiment: Experiment, jobs: Sequence[Job], usage: SlotUsage, now: float
 ) -> EndExperiment | None:
     end = partial(EndExperiment, experiment=experiment.id)
@@ -98,12 +101,12 @@ def _find_end(
         is_own = job.task.kind == "trial" and job.task.experiment == experiment.id
         if is_own and job.status in {JobStatus.FAILED, JobStatus.LOST}:
             return end(status=ExperimentStatus.FAILED, reason=f"{job.id} failed: {job_reason(job)}")
-    if usage.used_s >= experiment.plan.budget_s or not (jobs or _affordable(experiment, jobs, usage, now)):
+    if usage.used_s >= experiment.plan.budget_s or not (jobs or _affordable_trials(experiment, jobs, usage, now)):
         return end(status=ExperimentStatus.FINISHED, reason=OUT_OF_BUDGET)
     return None
 
 
-def _concurrency(experiment: Experiment, usage: SlotUsage, others: int) -> int:
+def _concurrent_trials_max(experiment: Experiment, usage: SlotUsage, others: int) -> int:
     """How many trials may be active beside the `others` of other experiments.
 
     A fraction of a slot is saved up: one more trial starts once half of its excess is covered.
@@ -117,7 +120,7 @@ def _concurrency(experiment: Experiment, usage: SlotUsage, others: int) -> int:
     return min(whole + has_extra, spare - others)
 
 
-def _affordable(experiment: Experiment, jobs: Sequence[Job], usage: SlotUsage, now: float) -> int:
+def _affordable_trials(experiment: Experiment, jobs: Sequence[Job], usage: SlotUsage, now: float) -> int:
     """How many more trials the budget is expected to cover; the first one always gets its chance."""
     trial_s = expected_trial_s(experiment) * (1.0 if experiment.results else ESTIMATE_MARGIN)
     committed_s = sum(max(0.0, trial_s - (now - (job.started_at or now))) for job in jobs)

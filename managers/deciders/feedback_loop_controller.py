@@ -7,8 +7,8 @@ share of the time. Gauntlets that ended without a verdict or met a former champi
 from collections.abc import Callable, Iterator
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, pause_after_failures, waiting
-from managers.deciders.gauntlet_pace import rest_s, share_of_time
+from managers.deciders.decision import Decision, build_wait, failure_backoff
+from managers.deciders.gauntlet_pace import gauntlet_cooldown_s, gauntlet_time_share
 from managers.deciders.training_coordinator import gate_options
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
@@ -34,38 +34,38 @@ class FeedbackLoopController:
         decision = Decision()
         for game in self._settings.active_games:
             learner = state.learner(game)
-            decision += Decision(tuple(self._overtaken(state, learner)))
-            decision += self._unjudged(state, learner, now)
+            decision += Decision(tuple(self._cancel_outdated(state, learner)))
+            decision += self._queue_due_gauntlet(state, learner, now)
         return decision
 
-    def _unjudged(self, state: ClusterState, learner: Learner, now: float) -> Decision:
+    def _queue_due_gauntlet(self, state: ClusterState, learner: Learner, now: float) -> Decision:
         """A new gauntlet for the newest candidate, if it has no verdict against the current champion."""
         net = newest_candidate(learner)
-        if net is None or self._settings.promotion.skip_gauntlet or any(_gauntlets(state, learner, net)):
+        if net is None or self._settings.promotion.skip_gauntlet or any(_active_gauntlets(state, learner, net)):
             return Decision()
         stale = net.status is NetStatus.PASSED and net.against != learner.champion
         refuted = net.status in {NetStatus.PASSED, NetStatus.NOT_PASSED} and self._is_refuted(learner, net)
         if not stale and not refuted and net.status is not NetStatus.UNJUDGED:
             return Decision()
-        pause = pause_after_failures(
-            state, learner.game, "gauntlet", now, self._settings.safety.max_consecutive_failures
-        )
+        pause = failure_backoff(state, learner.game, "gauntlet", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
             return Decision(waits=(pause,))
         if any(job.status is not JobStatus.QUEUED for job in state.jobs.of_game(learner.game, "gauntlet")):
             return Decision()  # of an earlier net; the newest one follows
-        share = share_of_time(state, learner.game, self._settings.evaluation.time_share)
-        if (rest := rest_s(state, learner.game, share, now)) > 0:
+        share = gauntlet_time_share(state, learner.game, self._settings.evaluation.time_share)
+        if (rest := gauntlet_cooldown_s(state, learner.game, share, now)) > 0:
             reason = f"the next gauntlet starts in {rest:.0f} s, because gauntlets may use only {share:.0%} of the time"
-            return Decision(waits=(waiting(learner.game, "gauntlet", reason),))
+            return Decision(waits=(build_wait(learner.game, "gauntlet", reason),))
         seed = seed_of(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
         payload = QueueGauntlet(game=learner.game, candidate=net.sha256, seed=seed, form=gate_options(self._settings))
         reason = (
             "the champion has changed" if stale else "its gauntlet failed verification" if refuted else net_reason(net)
         )
-        return Decision((payload,), (waiting(learner.game, "gauntlet", f"tested again: {reason}"),) if reason else ())
+        return Decision(
+            (payload,), (build_wait(learner.game, "gauntlet", f"tested again: {reason}"),) if reason else ()
+        )
 
-    def _overtaken(self, state: ClusterState, learner: Learner) -> Iterator[CommandPayload]:
+    def _cancel_outdated(self, state: ClusterState, learner: Learner) -> Iterator[CommandPayload]:
         """Cancellations of gauntlets against a former champion, and of queued ones when there is a newer candidate."""
         newest = newest_candidate(learner)
         for job in state.jobs.of_game(learner.game, "gauntlet"):
@@ -85,7 +85,7 @@ def newest_candidate(learner: Learner) -> NetRecord | None:
     return made[-1] if made else None
 
 
-def _gauntlets(state: ClusterState, learner: Learner, net: NetRecord) -> Iterator[Job]:
+def _active_gauntlets(state: ClusterState, learner: Learner, net: NetRecord) -> Iterator[Job]:
     for job in state.jobs.of_game(learner.game, "gauntlet"):
         if isinstance(job.task, GauntletTask) and job.task.candidate == net.sha256:
             yield job

@@ -12,10 +12,10 @@ from managers.state.cluster_state import ClusterState
 IMBALANCE = 1.5  # machines by which two configurations may differ from their shares; above 1, so that none moves back
 ENDED_JOBS_MAX = 2000  # that are searched for what an idle machine played last
 
-Assignment = Mapping[str, tuple[str, ...]]  # configurations by machine
+GameAssignment = Mapping[str, tuple[str, ...]]  # configurations by machine
 
 
-def assign_games(state: ClusterState, nodes: Sequence[str], shares: Mapping[str, float]) -> Assignment:
+def assign_games(state: ClusterState, nodes: Sequence[str], shares: Mapping[str, float]) -> GameAssignment:
     """Give each machine one configuration, in proportion to `shares` and at least one machine for each.
 
     Too few machines divide the configurations evenly; one that would have more of them than cores is left out.

@@ -10,10 +10,10 @@ from managers.state.jobs import Job, JobStatus
 from managers.state.record import StateRecord
 from managers.state.tasks import PartTask
 
-AHEAD_MAX = 16  # chunks that a judge reports as yet to play
+PENDING_MAX = 16  # chunks that a judge reports as yet to play
 
 
-class AheadChunk(StateRecord):
+class PendingChunk(StateRecord):
     """The blocks from `first` to before `last` in a row of a gauntlet, which is its games against one opponent."""
 
     row: Annotated[int, Field(ge=0, le=100)]  # this and the next two as a `PartTask` allows
@@ -21,22 +21,22 @@ class AheadChunk(StateRecord):
     last: Annotated[int, Field(ge=1, lt=1 << 31)]
 
 
-Ahead = Annotated[tuple[AheadChunk, ...], Field(max_length=AHEAD_MAX)]
-_AHEAD: TypeAdapter[tuple[AheadChunk, ...]] = TypeAdapter(Ahead)
+PendingChunks = Annotated[tuple[PendingChunk, ...], Field(max_length=PENDING_MAX)]
+_PENDING_CHUNKS: TypeAdapter[tuple[PendingChunk, ...]] = TypeAdapter(PendingChunks)
 
 
-def ahead_of(report: Mapping[str, object]) -> tuple[AheadChunk, ...]:
+def parse_pending_chunks(report: Mapping[str, object]) -> tuple[PendingChunk, ...]:
     """The chunks that a gauntlet has yet to play, by its latest report; none when the report is malformed."""
     row, ahead = report.get("row"), report.get("ahead")
     if not isinstance(ahead, list):
         return ()
     try:
-        return _AHEAD.validate_python([{"row": row, "first": it[0], "last": it[1]} for it in ahead])
+        return _PENDING_CHUNKS.validate_python([{"row": row, "first": it[0], "last": it[1]} for it in ahead])
     except (ValidationError, TypeError, LookupError):
         return ()
 
 
-def parts_of(state: ClusterState, gauntlet: Job) -> tuple[Job, ...]:
+def find_parts(state: ClusterState, gauntlet: Job) -> tuple[Job, ...]:
     """The parts of a gauntlet that are in the state, ended ones too."""
     found = []
     for job in reversed(state.jobs.finished.values()):
@@ -52,16 +52,16 @@ def parts_of(state: ClusterState, gauntlet: Job) -> tuple[Job, ...]:
     return tuple(found)
 
 
-def chunk_of(part: Job) -> AheadChunk:
+def part_chunk(part: Job) -> PendingChunk:
     """The chunk that a part plays."""
     assert isinstance(part.task, PartTask), "it is a part"
-    return AheadChunk(row=part.task.row, first=part.task.first, last=part.task.last)
+    return PendingChunk(row=part.task.row, first=part.task.first, last=part.task.last)
 
 
-def played_by(state: ClusterState, gauntlet: Job) -> Mapping[str, int]:
+def count_chunks_by_node(state: ClusterState, gauntlet: Job) -> Mapping[str, int]:
     """How many chunks each other node has played of a gauntlet."""
     found: dict[str, int] = {}
-    for part in parts_of(state, gauntlet):
+    for part in find_parts(state, gauntlet):
         if part.status is JobStatus.SUCCEEDED and part.node is not None:
             found[part.node] = found.get(part.node, 0) + 1
     return found

@@ -8,10 +8,10 @@ when the judge no longer needs it.
 from collections.abc import Iterable, Iterator, Mapping
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, pause_after_failures
-from managers.deciders.gauntlet_parts import AheadChunk, chunk_of, parts_of
+from managers.deciders.decision import Decision, failure_backoff
+from managers.deciders.gauntlet_parts import PendingChunk, find_parts, part_chunk
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.trust import Trust
+from managers.deciders.trust import TrustPolicy
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, Enqueue
@@ -19,7 +19,7 @@ from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.members import Member
 from managers.state.tasks import GauntletTask, PartTask
 
-AheadChunks = Mapping[str, tuple[AheadChunk, ...]]  # by gauntlet job: chunks that its judge has yet to play
+ChunksByGauntlet = Mapping[str, tuple[PendingChunk, ...]]  # by gauntlet job: chunks that its judge has yet to play
 
 
 class GauntletSplitter:
@@ -28,41 +28,41 @@ class GauntletSplitter:
     def __init__(self, settings: Settings, scheduler: SelfplayScheduler) -> None:
         self._settings = settings
         self._scheduler = scheduler
-        self._trust = Trust.of(settings)
+        self._trust = TrustPolicy.from_settings(settings)
 
-    def decide(self, state: ClusterState, now: float, ahead: AheadChunks, unfit: Mapping[str, str]) -> Decision:
+    def decide(self, state: ClusterState, now: float, ahead: ChunksByGauntlet, unfit: Mapping[str, str]) -> Decision:
         """Parts to cancel and to queue; `ahead` are chunks that judges have yet to play, `unfit` nodes get no part."""
         if state.halt is not None:
             return Decision()
-        bodies: list[CommandPayload] = list(_orphans(state))
+        commands: list[CommandPayload] = list(_cancel_orphaned_parts(state))
         waits: list[Condition] = []
         for job in state.jobs.active.values():
             if isinstance(job.task, GauntletTask) and job.status in ASSIGNED:
-                decision = self._decide(state, job, job.task, ahead.get(job.id), unfit, now)
-                bodies += decision.bodies
+                decision = self._split_gauntlet(state, job, job.task, ahead.get(job.id), unfit, now)
+                commands += decision.commands
                 waits += decision.waits
-        return Decision(tuple(bodies), tuple(waits))
+        return Decision(tuple(commands), tuple(waits))
 
-    def _decide(
+    def _split_gauntlet(
         self,
         state: ClusterState,
         job: Job,
         task: GauntletTask,
-        ahead: tuple[AheadChunk, ...] | None,
+        ahead: tuple[PendingChunk, ...] | None,
         unfit: Mapping[str, str],
         now: float,
     ) -> Decision:
-        parts = parts_of(state, job)
-        useless = tuple(_useless(job, parts, ahead))
+        parts = find_parts(state, job)
+        useless = tuple(_cancel_unneeded_parts(job, parts, ahead))
         gone = {payload.job for payload in useless}
         parts_max = self._parts_max(state, job, unfit)
         if not ahead or not parts_max:
             return Decision(useless)
-        pause = pause_after_failures(state, job.game, "part", now, self._settings.safety.max_consecutive_failures)
+        pause = failure_backoff(state, job.game, "part", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
             return Decision(useless, (pause,))
         active = sum(part.id in state.jobs.active and part.id not in gone for part in parts)
-        tried = {chunk_of(part) for part in parts}
+        tried = {part_chunk(part) for part in parts}
         new = [chunk for chunk in ahead if chunk not in tried][: max(0, parts_max - active)]
         tasks = (PartTask(gauntlet=job.id, of=task, row=it.row, first=it.first, last=it.last) for it in new)
         return Decision((*useless, *(Enqueue(task=it, priority=job.priority, attempts_max=1) for it in tasks)))
@@ -75,7 +75,7 @@ class GauntletSplitter:
             for it in state.members.values()
             if it.node != job.node
             and it.node not in unfit
-            and not self._trust.refusal(it.origin, "part")
+            and not self._trust.refusal_reason(it.origin, "part")
             and not _plays_other_games(it, job.game, running.get(it.node, ()))
             and self._has_spare_core(it, running.get(it.node, ()))
         )
@@ -89,7 +89,7 @@ class GauntletSplitter:
         if member.draining or not member.cores:
             return False
         others = sum(job.cores for job in running if job.kind not in {"selfplay", "part", "trial"})
-        return not others or others + 1 <= member.cores - self._scheduler.cores_of_selfplay(member)
+        return not others or others + 1 <= member.cores - self._scheduler.reserved_cores(member)
 
 
 def _plays_other_games(member: Member, game: str, running: Iterable[Job]) -> bool:
@@ -98,7 +98,7 @@ def _plays_other_games(member: Member, game: str, running: Iterable[Job]) -> boo
     return bool(played) and game not in played and member.is_rented
 
 
-def _orphans(state: ClusterState) -> Iterator[Cancel]:
+def _cancel_orphaned_parts(state: ClusterState) -> Iterator[Cancel]:
     """Cancellations of parts whose gauntlet is not running."""
     for job in state.jobs.active.values():
         if isinstance(job.task, PartTask):
@@ -107,7 +107,9 @@ def _orphans(state: ClusterState) -> Iterator[Cancel]:
                 yield Cancel(job=job.id, reason=f"{job.task.gauntlet} has ended")
 
 
-def _useless(job: Job, parts: tuple[Job, ...], ahead: tuple[AheadChunk, ...] | None) -> Iterator[Cancel]:
+def _cancel_unneeded_parts(
+    job: Job, parts: tuple[Job, ...], ahead: tuple[PendingChunk, ...] | None
+) -> Iterator[Cancel]:
     """Cancellations of parts that were assigned to the judge itself, and of parts that it no longer needs.
 
     `ahead` are the chunks that the judge has yet to play; None: it has not reported any.
@@ -115,5 +117,5 @@ def _useless(job: Job, parts: tuple[Job, ...], ahead: tuple[AheadChunk, ...] | N
     for part in parts:
         if part.status in ASSIGNED and part.node == job.node:
             yield Cancel(job=part.id, reason=f"{job.node} is running this gauntlet itself")
-        elif part.status in {JobStatus.QUEUED, *ASSIGNED} and ahead is not None and chunk_of(part) not in ahead:
+        elif part.status in {JobStatus.QUEUED, *ASSIGNED} and ahead is not None and part_chunk(part) not in ahead:
             yield Cancel(job=part.id, reason="this part is no longer needed by its gauntlet")

@@ -17,7 +17,7 @@ def uses_gpu(task: Task) -> bool:
     return not (isinstance(task, SelfplayTask) and task.model in NET_FREE_EVALUATORS)
 
 
-def devices_of(task: Task) -> int:
+def usable_devices(task: Task) -> int:
     """How many devices a job can use at the same time."""
     if task.kind == "helper" and task.devices:
         return task.devices

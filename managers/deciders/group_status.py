@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 from config.schema import Settings
 from managers.deciders.training_groups import plan_group
-from managers.deciders.training_machines import machines_max, trainers_max
-from managers.deciders.trusted_network import SLOW_PAUSE_S, TrustedNetwork
+from managers.deciders.training_machines import diloco_machines_max, trainers_max
+from managers.deciders.trusted_network import SLOW_PAUSE_S, DdpNetwork
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.state.child_jobs import assigned_helpers
@@ -37,7 +37,7 @@ def group_conditions(state: ClusterState, settings: Settings, now: float) -> Ite
     cidr = None if settings.training.machines == 1 else settings.training.trusted_network
     if state.schema_version < ChildTask.SINCE:
         if cidr or trainers_max(state, settings) > 1:
-            is_shared = cidr or machines_max(state, settings) > 1
+            is_shared = cidr or diloco_machines_max(state, settings) > 1
             effect = "train alone" if is_shared else "train no larger net beside the loop"
             text = f"until the upgrade is finalized, upgraded nodes {effect}"
             yield Condition(
@@ -48,17 +48,17 @@ def group_conditions(state: ClusterState, settings: Settings, now: float) -> Ite
         return
     if cidr is None:
         return
-    network = TrustedNetwork(state, settings)
+    network = DdpNetwork(state, settings)
     own = (member for member in state.members.values() if not member.is_guest)
-    if sum(not network.exclusion(member) or now - member.joined_at < REPORT_S for member in own) < 2:
+    if sum(not network.exclusion_reason(member) or now - member.joined_at < REPORT_S for member in own) < 2:
         text = f"torch.distributed is not in use: fewer than two of your own machines report an address in {cidr}"
         yield Condition(
             type=ConditionType.SHARED_TRAINING_DEGRADED,
             message=text,
             remedy="compare training.trusted_network with `ip address` on each machine",
         )
-    elif network.slow_models:
-        hardware = ", ".join(sorted(model or "CPUs" for model in network.slow_models))
+    elif network.slow_gpu_models:
+        hardware = ", ".join(sorted(model or "CPUs" for model in network.slow_gpu_models))
         text = f"a training run with helpers on {hardware} was slower than on one machine"
         remedy = f"use a faster network or equal machines; the cluster tries again after {SLOW_PAUSE_S / 3600:g} hours"
         yield Condition(type=ConditionType.SHARED_TRAINING_DEGRADED, message=text, remedy=remedy)

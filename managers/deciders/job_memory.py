@@ -1,7 +1,7 @@
 """How much memory jobs need; pure."""
 
 from managers.deciders.gpu_slots import uses_gpu
-from managers.deciders.selfplay_teams import processes_of
+from managers.deciders.selfplay_teams import process_count
 from managers.state.jobs import Job
 from managers.state.tasks import Task, process_task
 
@@ -17,7 +17,7 @@ CUDA_BYTES = 800 * MB  # extra when the net runs on a GPU: libraries, pinned mem
 LARGE_BOARDS = frozenset({"square19", "hexagonal"})
 
 
-def needed_bytes(task: Task, *, gpus: bool = False) -> int:
+def process_memory_bytes(task: Task, *, gpus: bool = False) -> int:
     """Free memory that a node, with or without `gpus`, must have for one process of a job.
 
     With less it swaps, or the system kills the job. Selfplay takes more where there is more (games_in_play.py).
@@ -29,6 +29,6 @@ def needed_bytes(task: Task, *, gpus: bool = False) -> int:
     return needed + (CUDA_BYTES if gpus else 0)
 
 
-def job_bytes(job: Job, *, gpus: bool = False) -> int:
+def job_memory_bytes(job: Job, *, gpus: bool = False) -> int:
     """The same for all processes of a job."""
-    return processes_of(job) * needed_bytes(job.task, gpus=gpus)
+    return process_count(job) * process_memory_bytes(job.task, gpus=gpus)

@@ -11,7 +11,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Expire
 
 
-def expired_leases(state: ClusterState, silent: Collection[str]) -> Decision:
+def expire_silent_leases(state: ClusterState, silent: Collection[str]) -> Decision:
     """Expire the leases of nodes that have jobs and were silent for a full lease period."""
     working = state.jobs.by_node() if silent else {}
     gone = (it for it in state.members.values() if it.node in silent and it.node in working)

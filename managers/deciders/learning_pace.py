@@ -14,10 +14,10 @@ from typing import NamedTuple
 
 from config.schema import Settings
 from config.sections import MACHINES_MAX
-from managers.deciders.gpu_slots import SAMPLES_PER_DEVICE, devices_of
+from managers.deciders.gpu_slots import SAMPLES_PER_DEVICE, usable_devices
 from managers.deciders.net_traffic import net_interval_s
-from managers.deciders.training_machines import RUN_S, SHARE_S, concurrent_runs, training_gpus
-from managers.deciders.trusted_network import DDP_SHARE_S, TrustedNetwork
+from managers.deciders.training_machines import RUN_S, SHARE_S, concurrent_runs_max, training_gpus
+from managers.deciders.trusted_network import DDP_SHARE_S, DdpNetwork
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, Jobs, JobStatus
 from managers.state.tasks import NET_FREE_EVALUATORS, TrainingOutcome, TrainingTask
@@ -27,31 +27,31 @@ from ringrift_core.training.window_size import replay_window_size
 
 PASSES = 2.0  # how often each new row is drawn
 SLACK = 0.9  # of what `training.passes` allows, where that is less: a run that wants all of it would wait for ever
-BEGIN_S = 10.0  # about what a run takes to begin and to end
+RUN_OVERHEAD_S = 10.0  # about what a run takes to begin and to end
 NET_S = 60.0  # between the starts of two runs, at least
 COUNT_LAG_S = 60.0  # rows that are counted now may have been played this long ago
 CONTEST_S = 240.0  # for the runs of two competing nets; the matches of the largest take the rest of ten minutes
-BATCH_LEAST, BATCH_MAX = 256, 4096  # larger only to use more GPUs
+BATCH_MIN, BATCH_MAX = 256, 4096  # larger only to use more GPUs
 STEPS_MAX = 4000  # of a run; batches are larger where it has more samples
-STEPS_LEAST = 100  # that a run keeps when its batch is enlarged for more GPUs
+STEPS_MIN = 100  # that a run keeps when its batch is enlarged for more GPUs
 GPUS_PER_TRAINER = 20  # of the cluster for each one that trains; KataGo had 10, AlphaZero 80
 TRAINERS = (2, 4, 8)  # numbers of GPUs that divide a batch
 GROUP_BATCH_MAX = TRAINERS[-1] * SAMPLES_PER_DEVICE
 CPU_COST_PER_S = 5e9  # samples per second of a run on one core, times the cost of its net; until that is measured
-SIMS_LEAST, SIMS_MAX = 16, 2048
-BEHIND = 1.5  # searches get deeper when training would have to be this many times faster
-AHEAD = 1.0  # and less deep when even then it would need less than this part of its speed
+SIMS_MIN, SIMS_MAX = 16, 2048
+LOAD_HIGH = 1.5  # searches get deeper when training would have to be this many times faster
+LOAD_LOW = 1.0  # and less deep when even then it would need less than this part of its speed
 
 
 @dataclass(frozen=True, slots=True)
-class Speed:
+class LearningSpeed:
     """How fast a configuration learns and makes new rows, by its latest runs."""
 
     samples_per_s: float  # without the time that a run takes to begin and to end
     batch: int  # with which it learned that fast
-    reserve: float  # how many times as many GPUs of that machine a larger batch would get
+    gpu_headroom: float  # how many times as many GPUs of that machine a larger batch would get
     rows_per_s: float  # between the latest two runs; 0 after the first
-    growth: float  # how many times as much the net costs now as the one that made those rows
+    cost_growth: float  # how many times as much the net costs now as the one that made those rows
     since: float  # when the earlier of them was queued
     latest_at: float  # when the latest was queued
     on_gpu: bool = False  # the runs were sized for a GPU
@@ -72,28 +72,31 @@ class LearningPace:
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self._speeds: tuple[Jobs | None, Mapping[str, Speed]] = (None, {})  # of the jobs that were looked at last
+        self._speeds: tuple[Jobs | None, Mapping[str, LearningSpeed]] = (
+            None,
+            {},
+        )  # of the jobs that were looked at last
         self._concurrent: tuple[object, int] = (None, 1)  # runs, for the members that were seen last
 
-    def speeds(self, state: ClusterState) -> Mapping[str, Speed]:
+    def learning_speeds(self, state: ClusterState) -> Mapping[str, LearningSpeed]:
         """The speed of each configuration that has had a run."""
         if self._speeds[0] is not state.jobs:
-            self._speeds = (state.jobs, dict(_speeds(state, self.settings)))
+            self._speeds = (state.jobs, dict(_measure_speeds(state, self.settings)))
         return self._speeds[1]
 
     def next_run_at(self, state: ClusterState, game: str) -> float:
         """The earliest time at which the next run of a configuration may be queued."""
-        speed = self.speeds(state).get(game)
+        speed = self.learning_speeds(state).get(game)
         latest_at = state.learner(game).trained_at if speed is None else speed.latest_at
         if latest_at is None:
             return 0.0
-        return latest_at + max(self.settings.training.min_interval_seconds, self._interval_s(state, game))
+        return latest_at + max(self.settings.training.min_interval_seconds, self._run_interval_s(state, game))
 
-    def _interval_s(self, state: ClusterState, game: str) -> float:
+    def _run_interval_s(self, state: ClusterState, game: str) -> float:
         """The shortest time between two runs, where the loop chooses their steps."""
         return max(NET_S, net_interval_s(state, game)) if self.settings.training.steps == "auto" else 0.0
 
-    def run_size(self, state: ClusterState, game: str, cost: float = 1.0, *, has_gpu: bool = True) -> RunSize:
+    def choose_run_size(self, state: ClusterState, game: str, cost: float = 1.0, *, has_gpu: bool = True) -> RunSize:
         """How much the next run of a configuration learns that has a net already.
 
         `cost` is above 1 where the net grows or two sizes compete: a step takes that many times as long as before.
@@ -102,17 +105,17 @@ class LearningPace:
         """
         training, learner = self.settings.training, state.learner(game)
         if training.steps != "auto":
-            return RunSize(training.steps, BATCH_LEAST if training.batch_size == "auto" else training.batch_size)
-        speed = self.speeds(state).get(game)
+            return RunSize(training.steps, BATCH_MIN if training.batch_size == "auto" else training.batch_size)
+        speed = self.learning_speeds(state).get(game)
         if speed is not None and speed.on_gpu and not has_gpu:
             net_cost = cost_of(game, learner.nets[learner.player or ""].arch)
-            speed = replace(speed, samples_per_s=min(speed.samples_per_s, CPU_COST_PER_S / net_cost), batch=BATCH_LEAST)
-        run_s = RUN_S if cost > 1 else max(RUN_S, self._interval_s(state, game))
-        most = STEPS_MAX * BATCH_LEAST if speed is None else run_s * speed.samples_per_s
+            speed = replace(speed, samples_per_s=min(speed.samples_per_s, CPU_COST_PER_S / net_cost), batch=BATCH_MIN)
+        run_s = RUN_S if cost > 1 else max(RUN_S, self._run_interval_s(state, game))
+        most = STEPS_MAX * BATCH_MIN if speed is None else run_s * speed.samples_per_s
         samples = min(most, min(PASSES, SLACK * training.passes) * learner.untrained.rows)
         if cost > 1:
             # Helpers start again for each net, so two shared runs are slower than the measured one.
-            starting_s = SHARE_S * (1 - 1 / self.speedup(state, game))
+            starting_s = SHARE_S * (1 - 1 / self.helper_speedup(state, game))
             most *= (CONTEST_S - starting_s) / RUN_S / cost
             samples = min(most, max(samples, replay_window_size(learner.total.rows)))
         batch = training.batch_size
@@ -120,52 +123,58 @@ class LearningPace:
             # A smaller batch gets fewer GPUs and fills them less, so its steps may be no faster than those measured.
             steps_max = STEPS_MAX if speed is None else min(STEPS_MAX, most / speed.batch)
             is_long = speed is not None and cost * samples > DDP_SHARE_S * speed.samples_per_s
-            grouped = TrustedNetwork(state, self.settings).gpus_max(GROUP_BATCH_MAX) if is_long else 0
-            batch = _batch(samples, steps_max, max(_trainers(state, self.settings), _round_trainers(grouped)))
+            grouped = DdpNetwork(state, self.settings).gpus_max(GROUP_BATCH_MAX) if is_long else 0
+            batch = _choose_batch_size(
+                samples, steps_max, max(_training_gpu_count(state, self.settings), _round_gpu_count(grouped))
+            )
         return RunSize(max(1, round(samples / batch)), batch)
 
-    def speedup(self, state: ClusterState, game: str) -> float:
+    def helper_speedup(self, state: ClusterState, game: str) -> float:
         """How many times as fast as one machine a configuration's measured run was."""
-        speed = self.speeds(state).get(game)
+        speed = self.learning_speeds(state).get(game)
         return 1.0 if speed is None else speed.speedup
 
-    def sims(self, state: ClusterState, game: str) -> int:
+    def choose_sims(self, state: ClusterState, game: str) -> int:
         """Simulations of a full search in a configuration's selfplay by nets."""
         configured = self.settings.selfplay.sims
         if configured != "auto":
             return configured
-        playing = next(_searches(state, game), None)
-        sims = SIMS_LEAST if playing is None else max(SIMS_LEAST, playing.sims)
-        speeds = self.speeds(state)
+        playing = next(_recent_searches(state, game), None)
+        sims = SIMS_MIN if playing is None else max(SIMS_MIN, playing.sims)
+        speeds = self.learning_speeds(state)
         speed = speeds.get(game)
         if speed is None or not speed.rows_per_s:
             return sims
-        lately = {search.sims for search in takewhile(lambda it: it.until >= speed.since, _searches(state, game))}
-        runs = self._runs(state)
+        lately = {
+            search.sims for search in takewhile(lambda it: it.until >= speed.since, _recent_searches(state, game))
+        }
+        runs = self._concurrent_runs(state)
         competing = speeds if runs < len(speeds) else {game: speed}
-        load = max(self._load(speed), sum(map(self._load, competing.values())) / runs)
+        load = max(self._training_load(speed), sum(map(self._training_load, competing.values())) / runs)
         if net_interval_s(state, game):  # paid rows should not leave the window before a run has seen them
             new_rows = (
                 speed.rows_per_s
-                / speed.growth
-                * min(speed.latest_at - speed.since, max(RUN_S, self._interval_s(state, game)))
+                / speed.cost_growth
+                * min(speed.latest_at - speed.since, max(RUN_S, self._run_interval_s(state, game)))
             )
             load = max(
-                load, BEHIND * new_rows / max(1, replay_window_size(state.learner(game).total.rows + int(new_rows)))
+                load, LOAD_HIGH * new_rows / max(1, replay_window_size(state.learner(game).total.rows + int(new_rows)))
             )
         # With mixed searches or a net that has grown, this is a lower bound: enough to deepen, but not to go back.
-        load /= self._samples_per_sim(max(SIMS_LEAST, min(lately, default=sims)))
-        load = max(load, self._present_load(state, game, speed))
-        is_exact = lately <= {sims} and all(other.growth == 1 for other in competing.values())
-        while sims < SIMS_MAX and load * self._samples_per_sim(sims) > BEHIND:
+        load /= self._samples_per_sim(max(SIMS_MIN, min(lately, default=sims)))
+        load = max(load, self._current_run_load(state, game, speed))
+        is_exact = lately <= {sims} and all(other.cost_growth == 1 for other in competing.values())
+        while sims < SIMS_MAX and load * self._samples_per_sim(sims) > LOAD_HIGH:
             sims *= 2
         # Rows are counted in bursts, so the minute between two short runs can show half of the true rate.
-        load = max(load, self._load(replace(speed, rows_per_s=speed.mean_rows_per_s)) / self._samples_per_sim(sims))
-        while is_exact and sims > SIMS_LEAST and load * self._samples_per_sim(sims // 2) < AHEAD:
-            sims = max(SIMS_LEAST, sims // 2)
+        load = max(
+            load, self._training_load(replace(speed, rows_per_s=speed.mean_rows_per_s)) / self._samples_per_sim(sims)
+        )
+        while is_exact and sims > SIMS_MIN and load * self._samples_per_sim(sims // 2) < LOAD_LOW:
+            sims = max(SIMS_MIN, sims // 2)
         return sims
 
-    def _present_load(self, state: ClusterState, game: str, speed: Speed) -> float:
+    def _current_run_load(self, state: ClusterState, game: str, speed: LearningSpeed) -> float:
         """A lower bound on the load since the run in progress was queued, for searches with a row per simulation.
 
         Finished runs show new machines only ten minutes later, and a hundred GPUs fill many windows in that time.
@@ -174,19 +183,21 @@ class LearningPace:
         if run is None or run.task.kind != "training":
             return 0.0
         rows_per_s = (state.learner(game).total.rows - run.task.rows_made) / (state.now - run.queued_at + COUNT_LAG_S)
-        searches = takewhile(lambda search: search.until >= run.queued_at, _searches(state, game))
-        sims = max(SIMS_LEAST, min((search.sims for search in searches), default=0))
-        return self._load(replace(speed, rows_per_s=rows_per_s)) / self._samples_per_sim(sims)
+        searches = takewhile(lambda search: search.until >= run.queued_at, _recent_searches(state, game))
+        sims = max(SIMS_MIN, min((search.sims for search in searches), default=0))
+        return self._training_load(replace(speed, rows_per_s=rows_per_s)) / self._samples_per_sim(sims)
 
-    def _runs(self, state: ClusterState) -> int:
+    def _concurrent_runs(self, state: ClusterState) -> int:
         if self._concurrent[0] is not state.members:
-            self._concurrent = (state.members, concurrent_runs(state, self.settings))
+            self._concurrent = (state.members, concurrent_runs_max(state, self.settings))
         return self._concurrent[1]
 
-    def _load(self, speed: Speed) -> float:
+    def _training_load(self, speed: LearningSpeed) -> float:
         """The share of the time that runs need to draw each new row PASSES times."""
         is_auto = self.settings.training.steps == self.settings.training.batch_size == "auto"
-        return PASSES * speed.rows_per_s / speed.growth / speed.samples_per_s / (speed.reserve if is_auto else 1)
+        return (
+            PASSES * speed.rows_per_s / speed.cost_growth / speed.samples_per_s / (speed.gpu_headroom if is_auto else 1)
+        )
 
     def _samples_per_sim(self, sims: int) -> float:
         """Rows for each simulation; only full searches make rows."""
@@ -195,52 +206,52 @@ class LearningPace:
         return full / (full * sims + (1 - full) * cheap)
 
 
-def _trainers(state: ClusterState, settings: Settings) -> int:
+def _training_gpu_count(state: ClusterState, settings: Settings) -> int:
     """How many GPUs of one machine should train.
 
     Measured speeds cannot tell this: a run on one GPU has few samples, so a small batch, and so one GPU again.
     """
     gpus = training_gpus(state, settings)
-    return _round_trainers(min(max(gpus, default=0), sum(gpus) // GPUS_PER_TRAINER))
+    return _round_gpu_count(min(max(gpus, default=0), sum(gpus) // GPUS_PER_TRAINER))
 
 
-def _round_trainers(gpus: int) -> int:
+def _round_gpu_count(gpus: int) -> int:
     return max((count for count in TRAINERS if count <= gpus), default=1)
 
 
-def _reserve(state: ClusterState, settings: Settings, job: Job, task: TrainingTask) -> float:
+def _gpu_headroom(state: ClusterState, settings: Settings, job: Job, task: TrainingTask) -> float:
     """How many times as many GPUs as a run had should train on its machine."""
     member = state.members.get(job.node or "")
     if member is None or member.gpus <= 1:
         return 1.0
-    return max(1.0, min(_trainers(state, settings), member.gpus) / devices_of(task))
+    return max(1.0, min(_training_gpu_count(state, settings), member.gpus) / usable_devices(task))
 
 
-def _batch(samples: float, steps_max: float, trainers: int) -> int:
-    """The smallest batch that needs at most `steps_max` steps, and uses all `trainers` if STEPS_LEAST remain."""
+def _choose_batch_size(samples: float, steps_max: float, trainers: int) -> int:
+    """The smallest batch that needs at most `steps_max` steps, and uses all `trainers` if STEPS_MIN remain."""
     filling = trainers * SAMPLES_PER_DEVICE if trainers > 1 else 0
-    batch, wanted = BATCH_LEAST, min(filling, samples / STEPS_LEAST)
+    batch, wanted = BATCH_MIN, min(filling, samples / STEPS_MIN)
     while 2 * batch <= max(BATCH_MAX, filling) and (samples / batch > steps_max or 2 * batch <= wanted):
         batch *= 2
     return batch
 
 
-class PastSearch(NamedTuple):
+class SelfplaySearchDepth(NamedTuple):
     """The search of a selfplay job."""
 
     sims: int
     until: float  # when the job ended, or now
 
 
-def _searches(state: ClusterState, game: str) -> Iterator[PastSearch]:
+def _recent_searches(state: ClusterState, game: str) -> Iterator[SelfplaySearchDepth]:
     """The searches of a configuration's selfplay by nets, the latest first."""
     for job in chain(reversed(state.jobs.active.values()), reversed(state.jobs.finished.values())):
         task = job.task
         if task.kind == "selfplay" and task.game == game and task.model not in NET_FREE_EVALUATORS:
-            yield PastSearch(task.sims, state.now if job.ended_at is None else job.ended_at)
+            yield SelfplaySearchDepth(task.sims, state.now if job.ended_at is None else job.ended_at)
 
 
-def _speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, Speed]]:
+def _measure_speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, LearningSpeed]]:
     """The speed of each configuration by its latest two runs that succeeded."""
     runs: dict[str, list[tuple[Job, TrainingTask]]] = {game: [] for game in settings.games}
     shared = set[str]()
@@ -258,19 +269,19 @@ def _speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, Spee
         between_s, rows = latest.queued_at - earlier.queued_at, task.rows_made - before.rows_made
         # A smaller net says nothing of a larger one, and short runs seem slow.
         comparable = found[:1] if task.sized_for == "cpu" and before.sized_for == "gpu" else found[:2]
-        job, run = max(comparable, key=lambda it: (_cost_of_net(it[0]), _samples_per_s(*it)))
+        job, run = max(comparable, key=lambda it: (_trained_net_cost(it[0]), _samples_per_s(*it)))
         player = state.learner(game).nets.get(before.parent or "")
-        speed = Speed(
+        speed = LearningSpeed(
             samples_per_s=_samples_per_s(job, run),
             batch=run.batch,
-            reserve=_reserve(state, settings, job, run),
+            gpu_headroom=_gpu_headroom(state, settings, job, run),
             rows_per_s=rows / between_s if between_s > 0 else 0.0,
-            growth=1.0 if player is None else max(1.0, _cost_of_net(job) / cost_of(game, player.arch)),
+            cost_growth=1.0 if player is None else max(1.0, _trained_net_cost(job) / cost_of(game, player.arch)),
             since=earlier.queued_at,
             latest_at=latest.queued_at,
             on_gpu=run.sized_for == "gpu",
             mean_rows_per_s=_mean_selfplay_rate(found),
-            speedup=_speedup(job, run) if job.id in shared else 1.0,
+            speedup=_measure_speedup(job, run) if job.id in shared else 1.0,
         )
         yield game, speed
 
@@ -283,12 +294,12 @@ def _mean_selfplay_rate(runs: Sequence[tuple[Job, TrainingTask]]) -> float:
     return (task.rows_made - before.rows_made) / max(1.0, latest.queued_at - earliest.queued_at)
 
 
-def _speedup(job: Job, task: TrainingTask) -> float:
+def _measure_speedup(job: Job, task: TrainingTask) -> float:
     alone_s = 0.0 if job.pace is None else job.pace.alone_s
     return min(MACHINES_MAX, max(1.0, alone_s * _samples_per_s(job, task) / (task.steps * task.batch)))
 
 
-def _cost_of_net(job: Job) -> float:
+def _trained_net_cost(job: Job) -> float:
     """The cost of the net that a run has made."""
     assert isinstance(job.outcome, TrainingOutcome)
     return cost_of(job.game, job.outcome.arch)
@@ -296,4 +307,4 @@ def _cost_of_net(job: Job) -> float:
 
 def _samples_per_s(job: Job, task: TrainingTask) -> float:
     took_s = max(1.0, (job.ended_at or 0.0) - (job.started_at or job.queued_at))
-    return task.steps * task.batch / max(took_s - BEGIN_S, took_s / 2)
+    return task.steps * task.batch / max(took_s - RUN_OVERHEAD_S, took_s / 2)

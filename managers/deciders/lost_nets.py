@@ -11,16 +11,16 @@ from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner
 
 
-def without_lost(state: ClusterState, lost: Collection[str]) -> ClusterState:
+def replace_lost_nets(state: ClusterState, lost: Collection[str]) -> ClusterState:
     """The state as the leader decides by it: no current net is lost."""
     learners = {game: it for game, it in state.learners.items() if it.current in lost}
     if not learners:
         return state
-    going_on = {game: it.model_copy(update={"current": last_net(it, lost)}) for game, it in learners.items()}
-    return state.model_copy(update={"learners": {**state.learners, **going_on}})
+    resumed = {game: it.model_copy(update={"current": last_available_net(it, lost)}) for game, it in learners.items()}
+    return state.model_copy(update={"learners": {**state.learners, **resumed}})
 
 
-def last_net(learner: Learner, lost: Collection[str]) -> str | None:
+def last_available_net(learner: Learner, lost: Collection[str]) -> str | None:
     """The nearest ancestor of the current net that is not lost, else the champion; None if there is neither."""
     seen, sha256 = set[str](), learner.current
     while sha256 is not None and sha256 in lost and sha256 not in seen:
@@ -35,7 +35,7 @@ def last_net(learner: Learner, lost: Collection[str]) -> str | None:
 def lost_net_conditions(state: ClusterState, lost: Mapping[str, str]) -> Iterator[Condition]:
     """The same for people; `lost` has the current nets that are lost, by configuration."""
     for game, sha256 in lost.items():
-        then = last_net(state.learner(game), lost.values())
+        then = last_available_net(state.learner(game), lost.values())
         text = f"the newest net of {game}, {sha256[:16]}, is only on machines that are not responding"
         detail = f"selfplay and training continue with {then[:16] if then else 'heuristic-v1'}"
         yield Condition(

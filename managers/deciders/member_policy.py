@@ -1,4 +1,4 @@
-"""MemberPolicy: forgets members that have been silent for days; a node that returns after that joins as a new one.
+"""MemberExpiryPolicy: forgets members that have been silent for days; a node that returns after that joins as a new one.
 
 Voters are never forgotten: VoterPolicy first gives their place to another node. If none can take it, they may yet be
 needed for a majority.
@@ -15,7 +15,7 @@ from managers.state.commands import Leave
 HOUR_S = 3600.0
 
 
-class MemberPolicy:
+class MemberExpiryPolicy:
     """Decides which members are forgotten; only the leader uses it."""
 
     def __init__(self, settings: Settings) -> None:
@@ -25,7 +25,7 @@ class MemberPolicy:
     def decide(self, state: ClusterState, now: float, silent_s: Mapping[str, float]) -> Decision:
         """The members to forget, and the invitations and view tokens that have expired.
 
-        `silent_s` are the members without heartbeats, and for how long (SilenceCount).
+        `silent_s` are the members without heartbeats, and for how long (SilenceAccumulator).
         """
         tokens = state.invitations | state.view_tokens
         gone = [Leave(node=name) for name, token in tokens.items() if token.expires_at <= now]
@@ -45,7 +45,7 @@ def forget_after_s(settings: Settings, *, spot: bool) -> float:
     return HOUR_S * (node.forget_spot_after_hours if spot else node.forget_after_hours)
 
 
-class SilenceCount:
+class SilenceAccumulator:
     """Adds up for how long each member has been silent, over changes of the leader and restarts of this node.
 
     Every node counts, so that the next leader need not begin at zero. Only the time in which this node ran counts: a

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from config.net_sizes import NAMED_SIZES, can_grow, list_larger_sizes, normalize_size
 from config.schema import Settings
-from managers.deciders.training_machines import concurrent_runs, trainers_max
+from managers.deciders.training_machines import concurrent_runs_max, trainers_max
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.learners import Learner, NetRecord
@@ -26,12 +26,14 @@ from ringrift_core.nn.net_size import cost_of, weights_of
 FIRST_SIZE = "nano"
 STALLED_SAMPLES = 1 << 23  # without a gain before a contest; two cores need about two hours for this many
 SAMPLE_OVERHEAD = 0.5  # encoding, losses and optimiser, in costs of the first size; measured on a CPU
-REST = 2.0  # after a contest, ordinary runs get this many times its duration, or too many rows would stay unused
+COOLDOWN_FACTOR = (
+    2.0  # after a contest, ordinary runs get this many times its duration, or too many rows would stay unused
+)
 RETRY_S = 3600.0  # after a contest without a result: the larger net may not fit in memory
 
 
 @dataclass(frozen=True, slots=True)
-class Rival:
+class RivalNet:
     """A larger net that has lost a contest, and the node that keeps it."""
 
     node: str
@@ -45,21 +47,21 @@ class NetSizes(NamedTuple):
     rival_size: str | None = None
 
 
-def next_size(state: ClusterState, game: str, net: NetRecord, settings: Settings) -> NetSizes:
+def choose_net_sizes(state: ClusterState, game: str, net: NetRecord, settings: Settings) -> NetSizes:
     """The size in which a net is trained further, or two that compete. A net never shrinks."""
     present, larger, configured = net.arch, list_larger_sizes(net.arch), settings.training.size
     if configured != "auto":
         return NetSizes(configured if can_grow(present, configured) else None)
     learner = state.learner(game)
     is_tried_early = trainers_max(state, settings) > 1 or _relative_weights(game, present) < 1
-    is_due = _has_stalled(learner, net) or (is_tried_early and _has_doubled(learner, net))
+    is_due = _has_stalled(learner, net) or (is_tried_early and _has_doubled_samples(learner, net))
     if not larger or not is_due:
         return NetSizes()
-    taking_turns = ceil(max(1, len(settings.active_games)) / concurrent_runs(state, settings))
-    return NetSizes(present, larger[0]) if net.at > _rest_until(state, game, taking_turns) else NetSizes()
+    taking_turns = ceil(max(1, len(settings.active_games)) / concurrent_runs_max(state, settings))
+    return NetSizes(present, larger[0]) if net.at > _contest_cooldown_end(state, game, taking_turns) else NetSizes()
 
 
-def rival_beside(state: ClusterState, game: str, settings: Settings) -> Rival | None:
+def find_rival(state: ClusterState, game: str, settings: Settings) -> RivalNet | None:
     """The larger net that should be trained beside the loop now; None during a contest, and on too few machines."""
     if state.schema_version < RivalTask.SINCE:
         return None
@@ -73,7 +75,7 @@ def rival_beside(state: ClusterState, game: str, settings: Settings) -> Rival | 
     smaller, larger = latest.task.size, latest.task.rival_size
     assert larger is not None, "a contest has two sizes"
     is_competing = any(is_contest(job.task) for job in state.jobs.of_game(game, "training"))
-    return None if is_competing or smaller != net.arch else Rival(latest.node, larger)
+    return None if is_competing or smaller != net.arch else RivalNet(latest.node, larger)
 
 
 def _stall_samples(game: str, size: str) -> int:
@@ -85,7 +87,7 @@ def _relative_weights(game: str, size: str) -> float:
     return weights_of(game, size) / weights_of(game, FIRST_SIZE)
 
 
-def _has_doubled(learner: Learner, net: NetRecord) -> bool:
+def _has_doubled_samples(learner: Learner, net: NetRecord) -> bool:
     """Whether the run that made a net has passed 1, 2, 4, ... times its `_stall_samples`."""
     parent = learner.nets.get(net.parent or "", net)
     unit = _stall_samples(learner.game, net.arch)
@@ -107,21 +109,21 @@ def _has_stalled(learner: Learner, net: NetRecord) -> bool:
     return True
 
 
-def _rest_until(state: ClusterState, game: str, games: int) -> float:
+def _contest_cooldown_end(state: ClusterState, game: str, games: int) -> float:
     """When the rest after a configuration's latest contest ends; `games` configurations share the time for contests."""
     job = _latest_contest(state, game)
     if job is None or job.ended_at is None:
         return 0.0
     if job.outcome is None or job.started_at is None:
         return job.ended_at + RETRY_S
-    return job.started_at + (1 + REST) * games * (job.ended_at - job.started_at)
+    return job.started_at + (1 + COOLDOWN_FACTOR) * games * (job.ended_at - job.started_at)
 
 
 def _latest_contest(state: ClusterState, game: str) -> Job | None:
     return next((it for it in reversed(state.jobs.finished.values()) if is_contest(it.task) and it.game == game), None)
 
 
-def larger_size(game: str, net: NetRecord, wanted: str) -> str:
+def validate_larger_size(game: str, net: NetRecord, wanted: str) -> str:
     """The size that a person wants for a net; InvalidArgumentError when it is not a larger one."""
     with suppress(ValueError):
         if can_grow(net.arch, wanted):
@@ -137,7 +139,7 @@ def require_known_size(state: ClusterState, size: str | None) -> None:
         require_schema(state.schema_version, 2, f"a net of size {size}")
 
 
-def run_cost(game: str, net: NetRecord, size: str | None, rival_size: str | None = None) -> float:
+def relative_step_cost(game: str, net: NetRecord, size: str | None, rival_size: str | None = None) -> float:
     """How many times as long a step takes with the size or sizes of a run as with the net as it is."""
     costs = (_sample_cost(game, each) for each in (size or net.arch, rival_size) if each)
     return sum(costs) / _sample_cost(game, net.arch)

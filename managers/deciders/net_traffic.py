@@ -33,12 +33,12 @@ def net_interval_s(state: ClusterState, game: str) -> float:
     """The shortest time between two nets of a configuration that the budgets allow; 0 without rented machines."""
     if not any(map(state.is_rented, chain(state.members, state.invitations))):
         return 0.0
-    sent = {name: transfer_bytes(_file_bytes(learner, learner.current)) for name, learner in state.learners.items()}
+    sent = {name: transfer_bytes(_net_file_bytes(learner, learner.current)) for name, learner in state.learners.items()}
     leader_s = sum(max(LEADER_NET_S, size / LEADER_BYTES_S) for size in sent.values() if size)
     return max(leader_s, sent.get(game, 0) / PLAYER_BYTES_S)
 
 
-def helper_bytes(size_bytes: int) -> int:
+def helper_traffic_bytes(size_bytes: int) -> int:
     """About how many bytes a run exchanges with each helper, both directions together."""
     return round(2 * ROUNDS * ROUNDED_SHARE * size_bytes)
 
@@ -47,7 +47,7 @@ def affordable_helpers(state: ClusterState, size_bytes: int, run_s: float, runs:
     """How many helpers each of `runs` concurrent runs may have, if one begins every `run_s`."""
     if not (rented := _count_rented(state)):
         return MACHINES_MAX - 1
-    return min(MACHINES_MAX - 1, int(rented * HELPER_BYTES_S * run_s / runs / max(1, helper_bytes(size_bytes))))
+    return min(MACHINES_MAX - 1, int(rented * HELPER_BYTES_S * run_s / runs / max(1, helper_traffic_bytes(size_bytes))))
 
 
 def run_copy_interval_s(state: ClusterState, trainer: str, size_bytes: int) -> float:
@@ -57,9 +57,9 @@ def run_copy_interval_s(state: ClusterState, trainer: str, size_bytes: int) -> f
     return size_bytes / min(RUN_COPY_BYTES_S_MAX, budget)
 
 
-def installs_champions(state: ClusterState, node: str) -> bool:
+def should_install_champions(state: ClusterState, node: str) -> bool:
     """Whether a node fetches and installs all champions; if not, it gets only the nets of its jobs."""
-    sizes = (_file_bytes(learner, learner.champion) for learner in state.learners.values())
+    sizes = (_net_file_bytes(learner, learner.champion) for learner in state.learners.values())
     return not state.is_rented(node) or sum(sizes) <= CHAMPIONS_BYTES_MAX
 
 
@@ -67,6 +67,6 @@ def _count_rented(state: ClusterState) -> int:
     return sum(member.is_rented for member in state.members.values())
 
 
-def _file_bytes(learner: Learner, sha256: str | None) -> int:
+def _net_file_bytes(learner: Learner, sha256: str | None) -> int:
     net = learner.nets.get(sha256 or "")
     return 0 if net is None else net.size_bytes

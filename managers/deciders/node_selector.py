@@ -14,7 +14,7 @@ from statistics import median
 from types import MappingProxyType
 
 from managers.deciders.gpu_slots import uses_gpu
-from managers.deciders.trust import SETTING, Trust, maker_of
+from managers.deciders.trust import TRUST_SETTINGS, TrustPolicy, trainer_node
 from managers.state.bounds import total_of
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
@@ -37,18 +37,18 @@ WITHOUT_GPU = 0.1  # throughput of a net on cores, where that on a GPU is 1 and 
 LATEST_JOBS = 1000  # ended jobs that the scores are computed from
 MEASURED_JOBS = 5  # a node's speed is the median over this many of its latest jobs of a kind
 PRIOR_JOBS = 4  # successes that every node is credited with, so that a single failure weighs little
-LEAST_S = 1.0  # a shorter job says nothing about speed
+MEASURED_MIN_S = 1.0  # a shorter job says nothing about speed
 MATCHES = frozenset({"gauntlet", "part", "canary"})
 BLAMED = frozenset({JobStatus.FAILED, JobStatus.LOST})
 OTHER_NODE_WAIT_S = (
     600.0  # for another machine to take the gauntlet of a net; then its maker may, if others have no room for it
 )
-NOBODY: Mapping[str, str] = MappingProxyType({})
-TRUST = Trust()
+NO_UNFIT: Mapping[str, str] = MappingProxyType({})
+TRUST = TrustPolicy()
 
 
 @dataclass(frozen=True, slots=True)
-class Ranked:
+class RankedNode:
     """A node with its score for a job; `unfit` says why the node cannot take it."""
 
     node: str
@@ -58,7 +58,7 @@ class Ranked:
 
 
 @dataclass(slots=True)
-class JobCounts:
+class JobOutcomeCounts:
     """How many of a node's latest jobs succeeded, and how many failed."""
 
     done: int = 0
@@ -68,15 +68,15 @@ class JobCounts:
 class NodeSelector:
     """Ranks the nodes of one state; the constructor evaluates their past jobs once."""
 
-    def __init__(self, state: ClusterState, unfit: Mapping[str, str] = NOBODY, trust: Trust = TRUST) -> None:
+    def __init__(self, state: ClusterState, unfit: Mapping[str, str] = NO_UNFIT, trust: TrustPolicy = TRUST) -> None:
         """`unfit` maps nodes that get no jobs to the reason; `trust` says who may train and judge."""
         self._state = state
         self._trust = trust
         self._unfit = unfit
-        self._records: dict[str, JobCounts] = {}
+        self._records: dict[str, JobOutcomeCounts] = {}
         self._rates: dict[tuple[str, str], dict[str, list[float]]] = {}  # by kind of work and game, then by node
         self._helped: dict[str, int] = {}  # by gauntlet: games that other nodes have played
-        self._makers: dict[str, str] = {}  # by digest of a net: the node that trained it
+        self._trainers: dict[str, str] = {}  # by digest of a net: the node that trained it
         self._games: dict[str, int] = {}  # by configuration: the games of all nodes
         self._busy: dict[str, int] = {}  # by node: cores of jobs other than selfplay
         for job in state.jobs.active.values():
@@ -88,8 +88,10 @@ class NodeSelector:
                 whole = job.task.gauntlet
                 self._helped[whole] = self._helped.get(whole, 0) + job.outcome.games
         for job in latest:
-            self._remember(job)
-        self._speeds = {work: compared(rates) for work, rates in self._rates.items()}  # relative to the fastest node
+            self._record_finished_job(job)
+        self._speeds = {
+            work: relative_rates(rates) for work, rates in self._rates.items()
+        }  # relative to the fastest node
 
     def rank_nodes(
         self,
@@ -97,16 +99,16 @@ class NodeSelector:
         taken: Mapping[str, int] = MappingProxyType({}),
         with_gpu: Collection[str] | None = None,
         among: Iterable[str] | None = None,
-    ) -> tuple[Ranked, ...]:
+    ) -> tuple[RankedNode, ...]:
         """All members, or those `among` some, ranked for a job, the best first.
 
         `taken` are further busy cores by node, beyond those of its jobs in the state. `with_gpu` are the nodes that
         have a GPU free for the job; None: all that have one.
         """
-        slow = self._slow(job, with_gpu) if uses_gpu(job.task) else frozenset[str]()
+        slow = self._cpu_only_nodes(job, with_gpu) if uses_gpu(job.task) else frozenset[str]()
         refusals, members, holder = self.refusals(job), self._state.members, rival_holder(self._state, job)
         ranked = [
-            self._rank(members[node], job, taken.get(node, 0), slow, refusals.get(node, ""), keeper=holder)
+            self._score_node(members[node], job, taken.get(node, 0), slow, refusals.get(node, ""), keeper=holder)
             for node in (members if among is None else among)
         ]
         return tuple(sorted(ranked, key=lambda it: (it.unfit != "", -it.score, it.node)))
@@ -118,30 +120,30 @@ class NodeSelector:
 
     def refusals(self, job: Job) -> Mapping[str, str]:
         """The nodes that are not trusted with a job, and why."""
-        if job.kind not in SETTING:
+        if job.kind not in TRUST_SETTINGS:
             return {}
-        by_origin = {origin: self._trust.refusal(origin, job.kind) for origin in Origin}
+        by_origin = {origin: self._trust.refusal_reason(origin, job.kind) for origin in Origin}
         found = {node: reason for node, member in self._state.members.items() if (reason := by_origin[member.origin])}
         for node, reason in self._trust.doubted.items():
-            if self._state.is_guest(node) or self._has_other(node, found):
+            if self._state.is_guest(node) or self._has_alternative(node, found):
                 found.setdefault(node, reason)
-        party, reason = self._party_to(job)
+        party, reason = self._interested_node(job)
         is_new = self._state.now - job.queued_at < OTHER_NODE_WAIT_S
-        if party is not None and is_new and self._has_other(party, found):
+        if party is not None and is_new and self._has_alternative(party, found):
             found.setdefault(party, reason)
         return found
 
-    def _party_to(self, job: Job) -> tuple[str | None, str]:
+    def _interested_node(self, job: Job) -> tuple[str | None, str]:
         """The node whose work a job is to confirm, if there is one, and why another node should do the job."""
         if isinstance(job.task, GauntletTask):
-            maker = maker_of(self._state, job.game, job.task.candidate)
-            return maker, "it trained the net, so another machine will test it"
+            trainer = trainer_node(self._state, job.game, job.task.candidate)
+            return trainer, "it trained the net, so another machine will test it"
         played = self._state.learner(job.game).job_games if job.kind == "canary" else ()
         if played and (last := played[-1].node) is not None and self._state.is_guest(last):
             return last, "it played the champion's last test games, so another machine will play the next ones"
         return None, ""
 
-    def _has_other(self, node: str, refused: Collection[str]) -> bool:
+    def _has_alternative(self, node: str, refused: Collection[str]) -> bool:
         """Whether another machine can do a job instead of one that should not.
 
         One of the cluster's own with a GPU gives way only to another with one, or the job would take ten times as long.
@@ -151,12 +153,14 @@ class NodeSelector:
         needs_gpu = node in members and bool(members[node].gpus) and not self._state.is_guest(node)
         return any(it.gpus or not needs_gpu for it in others)
 
-    def _rank(
+    def _score_node(
         self, member: Member, job: Job, taken: int, slow: Collection[str], refusal: str, *, keeper: str | None
-    ) -> Ranked:
+    ) -> RankedNode:
         unfit = self.why_unfit(member)
-        parts = {} if unfit else self._parts(member, job, taken, slow, keeper)
-        return Ranked(member.node, sum(WEIGHTS[name] * part for name, part in parts.items()), parts, unfit or refusal)
+        parts = {} if unfit else self._score_components(member, job, taken, slow, keeper)
+        return RankedNode(
+            member.node, sum(WEIGHTS[name] * part for name, part in parts.items()), parts, unfit or refusal
+        )
 
     def why_unfit(self, member: Member) -> str:
         """Why a node gets no jobs; "" when it does."""
@@ -166,18 +170,18 @@ class NodeSelector:
             return unreal_text(member)
         return "it has no cores for jobs" if not member.cores else self._unfit.get(member.node, "")
 
-    def _parts(
+    def _score_components(
         self, member: Member, job: Job, taken: int, slow: Collection[str], holder: str | None
     ) -> Mapping[str, float]:
-        record = self._records.get(member.node, JobCounts())
+        record = self._records.get(member.node, JobOutcomeCounts())
         busy = taken + self._busy.get(member.node, 0)
-        keeps = member.node == holder
-        speed = 1.0 if keeps else self._speed(member.node, job)
+        is_holder = member.node == holder
+        speed = 1.0 if is_holder else self._relative_speed(member.node, job)
         return {
             "throughput": WITHOUT_GPU if member.node in slow else speed,
             "reliability": 1 - record.failed / (record.done + record.failed + PRIOR_JOBS),
             "free": max(0.0, 1 - busy / member.cores),
-            "locality": 1.0 if keeps else self._locality(member.node, job),
+            "locality": 1.0 if is_holder else self._locality_score(member.node, job),
         }
 
     def speed_of(self, node: str) -> float | None:
@@ -185,45 +189,45 @@ class NodeSelector:
         speeds = [found[node] for found in self._speeds.values() if node in found]
         return sum(speeds) / len(speeds) if speeds else None
 
-    def _speed(self, node: str, job: Job) -> float:
-        return self._speeds.get((work_of(job.kind), job.game), {}).get(node, 1.0)
+    def _relative_speed(self, node: str, job: Job) -> float:
+        return self._speeds.get((speed_category(job.kind), job.game), {}).get(node, 1.0)
 
-    def _slow(self, job: Job, with_gpu: Collection[str] | None) -> frozenset[str]:
+    def _cpu_only_nodes(self, job: Job, with_gpu: Collection[str] | None) -> frozenset[str]:
         """The nodes on which a net would compute on cores while others have a GPU free.
 
         A node without GPUs is not among them when its speed was measured and so was that of a node with a free GPU:
         then the measured speed counts.
         """
-        members, measured = self._state.members, self._speeds.get((work_of(job.kind), job.game), {})
+        members, measured = self._state.members, self._speeds.get((speed_category(job.kind), job.game), {})
         with_gpu = {it.node for it in members.values() if it.gpus} if with_gpu is None else set(with_gpu)
         if not with_gpu:
             return frozenset()
         known = {node for node in measured if node in members and not members[node].gpus}
         return frozenset(members.keys() - with_gpu - (frozenset() if with_gpu.isdisjoint(measured) else known))
 
-    def _locality(self, node: str, job: Job) -> float:
+    def _locality_score(self, node: str, job: Job) -> float:
         """The share of a training run's games, or of another job's nets, that the node produced itself."""
         if isinstance(job.task, TrainingTask):
             learner = self._state.learner(job.game)
             if job.game not in self._games:
                 self._games[job.game] = learner.total.games
             return learner.data[node].games / max(1, self._games[job.game]) if node in learner.data else 0.0
-        nets = [self._makers.get(net) for net in nets_of(job.task)]
-        return sum(maker == node for maker in nets) / len(nets) if nets else 1.0
+        nets = [self._trainers.get(net) for net in nets_of(job.task)]
+        return sum(trainer == node for trainer in nets) / len(nets) if nets else 1.0
 
-    def _remember(self, job: Job) -> None:
+    def _record_finished_job(self, job: Job) -> None:
         if job.node is None:
             return
-        record = self._records.setdefault(job.node, JobCounts())
+        record = self._records.setdefault(job.node, JobOutcomeCounts())
         if job.status is JobStatus.SUCCEEDED:
             record.done += 1
         elif job.status in BLAMED:
             record.failed += 1
         if job.outcome is not None and job.outcome.kind == "training":
-            self._makers.setdefault(job.outcome.candidate, job.node)
-        rate = rate_of(job, self._helped.get(job.id, 0))
+            self._trainers.setdefault(job.outcome.candidate, job.node)
+        rate = job_throughput(job, self._helped.get(job.id, 0))
         if rate is not None:
-            measured = self._rates.setdefault((work_of(job.kind), job.game), {}).setdefault(job.node, [])
+            measured = self._rates.setdefault((speed_category(job.kind), job.game), {}).setdefault(job.node, [])
             if len(measured) < MEASURED_JOBS:
                 measured.append(rate)
 
@@ -241,19 +245,19 @@ def rival_holder(state: ClusterState, job: Job) -> str | None:
     return None
 
 
-def compared(rates: Mapping[str, list[float]]) -> Mapping[str, float]:
+def relative_rates(rates: Mapping[str, list[float]]) -> Mapping[str, float]:
     """The median rate of each node, as a share of the highest one."""
     medians = {node: median(it) for node, it in rates.items()}
     most = max(medians.values())
     return {node: rate / most for node, rate in medians.items()}
 
 
-def work_of(kind: str) -> str:
+def speed_category(kind: str) -> str:
     """The group of kinds whose speeds are comparable: gauntlets, parts and canaries all play matches."""
     return "match" if kind in MATCHES else kind
 
 
-def rate_of(job: Job, helped: int = 0) -> float | None:
+def job_throughput(job: Job, helped: int = 0) -> float | None:
     """Work per second and core of a job that succeeded; None where that cannot be measured.
 
     `helped` are games of a gauntlet that other nodes have played: they do not count as this job's work.
@@ -261,11 +265,11 @@ def rate_of(job: Job, helped: int = 0) -> float | None:
     if job.status is not JobStatus.SUCCEEDED or job.started_at is None or job.ended_at is None:
         return None
     took_s = job.ended_at - job.started_at
-    work = _work(job) - helped
-    return work / took_s / job.cores if work > 0 and took_s >= LEAST_S else None
+    work = _work_done(job) - helped
+    return work / took_s / job.cores if work > 0 and took_s >= MEASURED_MIN_S else None
 
 
-def _work(job: Job) -> int:
+def _work_done(job: Job) -> int:
     """The amount of work in a job: games, or steps of a training run."""
     match job.outcome:
         case TrainingOutcome() as found:

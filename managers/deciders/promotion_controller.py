@@ -2,7 +2,7 @@
 
 The verdict in the state names a stored gauntlet result. Before a promotion is proposed, that file is read and
 `PromotionPolicy` decides again; what guest machines have trained or played must also pass verification
-(`FindObjection`). The state applies the promotion as a compare-and-set. Nothing else promotes automatically. A net that
+(`FindBlocker`). The state applies the promotion as a compare-and-set. Nothing else promotes automatically. A net that
 a person has submitted is promoted even if settings hold others back; the state recognizes it by its gauntlet, so that
 every leader knows.
 """
@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, waiting
+from managers.deciders.decision import Decision, build_wait
 from managers.deciders.feedback_loop_controller import newest_candidate
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.live_settings import LiveSettings
@@ -32,17 +32,17 @@ ReadResult = Callable[[str, str], GauntletResult]  # of a config key and the res
 
 
 @dataclass(frozen=True, slots=True)
-class Objection:
+class PromotionBlocker:
     """Why a net is not promoted although the state says that it has passed."""
 
     reason: str
     is_final: bool = False  # False: this is still being found out
 
 
-FindObjection = Callable[[Learner, NetRecord], Objection | None]  # must return at once
+FindBlocker = Callable[[Learner, NetRecord], PromotionBlocker | None]  # must return at once
 
 
-def no_objection(_learner: Learner, _net: NetRecord) -> Objection | None:
+def no_blocker(_learner: Learner, _net: NetRecord) -> PromotionBlocker | None:
     """For clusters in which nothing comes from machines of others."""
     return None
 
@@ -50,12 +50,10 @@ def no_objection(_learner: Learner, _net: NetRecord) -> Objection | None:
 class PromotionController:
     """Decides which nets to promote."""
 
-    def __init__(
-        self, settings: LiveSettings, read_result: ReadResult, objection: FindObjection = no_objection
-    ) -> None:
+    def __init__(self, settings: LiveSettings, read_result: ReadResult, blocker: FindBlocker = no_blocker) -> None:
         self._settings = settings
         self._read = read_result
-        self._objection = objection
+        self._find_blocker = blocker
         self.requested = set[str]()  # nets that had passed before a person submitted them
         self.refused = dict[str, str]()  # gauntlets that were passed but lead to no promotion, and why
         self._wanted = dict[str, float]()  # gauntlets that are not here yet, and since when
@@ -73,32 +71,32 @@ class PromotionController:
     def decide(self, state: ClusterState, now: float, *, only_requested: bool = False) -> Decision:
         """Promotions of nets that have passed; reads their gauntlets from disk, so not for the event loop's thread."""
         games = () if only_requested else self.settings.active_games
-        found = (self._decide(state, it, now, is_automatic=it.game in games) for it in state.learners.values())
+        found = (self._decide_game(state, it, now, is_automatic=it.game in games) for it in state.learners.values())
         return sum(found, Decision())
 
-    def _decide(self, state: ClusterState, learner: Learner, now: float, *, is_automatic: bool) -> Decision:
+    def _decide_game(self, state: ClusterState, learner: Learner, now: float, *, is_automatic: bool) -> Decision:
         passed = passed_nets(learner)
         requested = [net for net in passed if self.is_requested(state, net) and net.gauntlet not in self.refused]
         if not requested:
             if not is_automatic:
                 return Decision()
             if self.settings.promotion.skip_gauntlet:
-                return self._without_gauntlet(learner)
+                return self._promote_untested(learner)
             if not passed:
                 return Decision()
-            reason = self._restraint(learner, passed[-1], now)
+            reason = self._hold_reason(learner, passed[-1], now)
             if reason is not None:
-                return Decision(waits=(waiting(learner.game, "promotion", reason, is_stuck=True),))
+                return Decision(waits=(build_wait(learner.game, "promotion", reason, is_stuck=True),))
         net = (requested or passed)[-1]
-        decision = self._promotion_of(learner, net, now)
+        decision = self._decide_promotion(learner, net, now)
         if net.gauntlet is not None and any(wait.type is ConditionType.WORK_STUCK for wait in decision.waits):
             self.refused[net.gauntlet] = decision.waits[0].message
-        if not decision.bodies and not requested:
+        if not decision.commands and not requested:
             # Verification may take longer than a gauntlet, and then the newest net would always be waiting for it.
-            verified = (older for older in reversed(passed[:-1]) if self._objection(learner, older) is None)
+            verified = (older for older in reversed(passed[:-1]) if self._find_blocker(learner, older) is None)
             if (older := next(verified, None)) is not None and (
-                earlier := self._promotion_of(learner, older, now)
-            ).bodies:
+                earlier := self._decide_promotion(learner, older, now)
+            ).commands:
                 return earlier
         return decision
 
@@ -108,7 +106,7 @@ class PromotionController:
         task = None if gauntlet is None else gauntlet.task
         return net.sha256 in self.requested or (isinstance(task, GauntletTask) and task.form.asked)
 
-    def _promotion_of(self, learner: Learner, net: NetRecord, now: float) -> Decision:
+    def _decide_promotion(self, learner: Learner, net: NetRecord, now: float) -> Decision:
         """The promotion of a net that has passed, if its stored gauntlet confirms it; else a wait with the reason."""
         stem = net.gauntlet or ""
         try:
@@ -116,12 +114,12 @@ class PromotionController:
         except StorageError as error:
             is_late = now - self._wanted.setdefault(stem, now) >= FETCH_S
             reason = f"the gauntlet result cannot be read: {error}"
-            return Decision(waits=(waiting(learner.game, "promotion", reason, is_stuck=is_late),))
-        decision = self._policy.decide(result, present_state(learner))
+            return Decision(waits=(build_wait(learner.game, "promotion", reason, is_stuck=is_late),))
+        decision = self._policy.decide(result, build_policy_input(learner))
         if not decision.promoted or decision.candidate != net.sha256:
-            return Decision(waits=(waiting(learner.game, "promotion", decision.reason, is_stuck=True),))
-        if (objection := self._objection(learner, net)) is not None:
-            return Decision(waits=(waiting(learner.game, "promotion", objection.reason, is_stuck=objection.is_final),))
+            return Decision(waits=(build_wait(learner.game, "promotion", decision.reason, is_stuck=True),))
+        if (blocker := self._find_blocker(learner, net)) is not None:
+            return Decision(waits=(build_wait(learner.game, "promotion", blocker.reason, is_stuck=blocker.is_final),))
         payload = Promote(
             game=learner.game,
             candidate=net.sha256,
@@ -132,13 +130,13 @@ class PromotionController:
         )
         return Decision((payload,))
 
-    def _without_gauntlet(self, learner: Learner) -> Decision:
+    def _promote_untested(self, learner: Learner) -> Decision:
         """The promotion of the newest candidate without a gauntlet, as `promotion.skip_gauntlet` asks for."""
         net = newest_candidate(learner)
         if net is None or net.status is not NetStatus.UNJUDGED or net.sha256 in learner.blocked:
             return Decision()
-        if (objection := self._objection(learner, net)) is not None:
-            return Decision(waits=(waiting(learner.game, "promotion", objection.reason, is_stuck=objection.is_final),))
+        if (blocker := self._find_blocker(learner, net)) is not None:
+            return Decision(waits=(build_wait(learner.game, "promotion", blocker.reason, is_stuck=blocker.is_final),))
         payload = Promote(
             game=learner.game,
             candidate=net.sha256,
@@ -148,7 +146,7 @@ class PromotionController:
         )
         return Decision((payload,))
 
-    def _restraint(self, learner: Learner, net: NetRecord, now: float) -> str | None:
+    def _hold_reason(self, learner: Learner, net: NetRecord, now: float) -> str | None:
         promotion = self.settings.promotion
         if not promotion.auto_promote:
             return (
@@ -161,7 +159,7 @@ class PromotionController:
         return None
 
 
-def promotable(learner: Learner) -> NetRecord | None:
+def newest_passed_net(learner: Learner) -> NetRecord | None:
     """The newest net that has passed against the current champion."""
     return next(reversed(passed_nets(learner)), None)
 
@@ -175,7 +173,7 @@ def passed_nets(learner: Learner) -> tuple[NetRecord, ...]:
     )
 
 
-def present_state(learner: Learner) -> PresentState:
+def build_policy_input(learner: Learner) -> PresentState:
     """The champion, the blocked nets and the rules as they are now, for PromotionPolicy."""
     return PresentState(
         key=ConfigKey.parse(learner.game),

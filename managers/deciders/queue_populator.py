@@ -14,13 +14,20 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from math import ceil
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, waiting
-from managers.deciders.dispatcher import NOBODY, UNHEARD
-from managers.deciders.game_assignment import Assignment
-from managers.deciders.job_memory import needed_bytes
-from managers.deciders.room import NodeCapacity, gpus_of, memory_left
+from managers.deciders.decision import Decision, build_wait
+from managers.deciders.dispatcher import NO_HEARTBEATS, NO_UNFIT
+from managers.deciders.game_assignment import GameAssignment
+from managers.deciders.job_memory import process_memory_bytes
+from managers.deciders.room import ReportedCapacity, free_memory_bytes, usable_gpus
 from managers.deciders.selfplay_scheduler import BOOTSTRAPPED, SelfplayScheduler, ShareBalance
-from managers.deciders.selfplay_teams import TEAM_MAX, is_open_ended, is_preemptible, processes_of, team_size, teams_for
+from managers.deciders.selfplay_teams import (
+    TEAM_MAX,
+    cores_per_job_max,
+    is_open_ended,
+    is_preemptible,
+    process_count,
+    split_cores,
+)
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
 from managers.state.jobs import QUEUED_MAX, Job, JobStatus
@@ -48,8 +55,8 @@ class QueuePopulator:
         self,
         state: ClusterState,
         now: float,
-        unfit: Mapping[str, str] = NOBODY,
-        machines: Mapping[str, NodeCapacity] = UNHEARD,
+        unfit: Mapping[str, str] = NO_UNFIT,
+        machines: Mapping[str, ReportedCapacity] = NO_HEARTBEATS,
     ) -> Decision:
         """Selfplay jobs to cancel and to queue, and why configurations get none.
 
@@ -58,31 +65,31 @@ class QueuePopulator:
         if state.halt is not None:
             return Decision()
         if not self._settings.active_games:
-            paused = tuple(waiting(game, "selfplay", "the game is in paused_games") for game in self._settings.games)
-            return Decision(tuple(map(self._cancel_inactive, _selfplay(state))), paused)
-        waits = tuple(self._scheduler.pauses(state, now))
+            paused = tuple(build_wait(game, "selfplay", "the game is in paused_games") for game in self._settings.games)
+            return Decision(tuple(map(self._cancel_inactive, _preemptible_jobs(state))), paused)
+        waits = tuple(self._scheduler.pause_conditions(state, now))
         resting = {wait.game for wait in waits}
-        turns = self._scheduler.turns(state, now)
-        assigned = self._scheduler.assignment(state, now, unfit)
-        ended = tuple(self._ended(state, turns, resting, assigned, now))
+        balance = self._scheduler.share_balance(state, now)
+        assigned = self._scheduler.assign_rented(state, now, unfit)
+        ended = tuple(self._cancel_obsolete(state, balance, resting, assigned, now))
         gone = {payload.job for payload in ended}
         draining = {member.node for member in state.members.values() if member.draining}
-        kept = [job for job in _selfplay(state) if job.id not in gone and job.node not in draining]
-        if (size := team_size(state)) == 1 and not assigned:
-            missing = self.target_jobs(state) - sum(job.cores for job in kept)
-            wanted, surplus = [(1, "")] * min(missing, PASS_MAX), _surplus(kept, -missing)
+        kept = [job for job in _preemptible_jobs(state) if job.id not in gone and job.node not in draining]
+        if (size := cores_per_job_max(state)) == 1 and not assigned:
+            missing = self.target_selfplay_cores(state) - sum(job.cores for job in kept)
+            wanted, surplus = [(1, "")] * min(missing, PASS_MAX), _cancel_surplus(kept, -missing)
         else:
-            teams = Counter(self._teams(state, size, unfit, machines, assigned))
+            teams = Counter(self._plan_teams(state, size, unfit, machines, assigned))
             for job in kept:
                 if job.status is JobStatus.QUEUED:
                     teams[job.cores, job.game if teams[job.cores, job.game] > 0 else ""] -= 1
-            wanted, surplus = sorted(teams.elements(), reverse=True), _surplus(kept, -teams.total())
+            wanted, surplus = sorted(teams.elements(), reverse=True), _cancel_surplus(kept, -teams.total())
         for name in gone:
-            turns = self._without(turns, state.jobs.active[name], now)
+            balance = self._balance_without(balance, state.jobs.active[name], now)
         capacity = max(0, min(PASS_MAX, ACTIVE_MAX - len(state.jobs.active)))
-        return Decision((*ended, *surplus, *self._queued(state, turns, resting, wanted[:capacity])), waits)
+        return Decision((*ended, *surplus, *self._enqueue_selfplay(state, balance, resting, wanted[:capacity])), waits)
 
-    def target_jobs(self, state: ClusterState) -> int:
+    def target_selfplay_cores(self, state: ClusterState) -> int:
         """How many cores should play selfplay: those that no other job has, at least those kept for selfplay."""
         wanted, running = 0, state.jobs.by_node()
         for member in state.members.values():
@@ -90,16 +97,16 @@ class QueuePopulator:
                 continue
             others = sum(job.cores for job in running.get(member.node, ()) if not is_preemptible(job))
             targets = self._scheduler.get_hybrid_job_targets(member)
-            wanted += max(targets.gpu + targets.cpu - others, self._scheduler.cores_of_selfplay(member))
+            wanted += max(targets.gpu + targets.cpu - others, self._scheduler.reserved_cores(member))
         return wanted
 
-    def _teams(
+    def _plan_teams(
         self,
         state: ClusterState,
         size: int,
         unfit: Mapping[str, str],
-        machines: Mapping[str, NodeCapacity],
-        assigned: Assignment,
+        machines: Mapping[str, ReportedCapacity],
+        assigned: GameAssignment,
     ) -> Iterator[Team]:
         """The jobs that the machines have cores and memory for now, whichever configuration they play."""
         running, tasks = state.jobs.by_node(), list[SelfplayTask]()
@@ -108,37 +115,39 @@ class QueuePopulator:
             free = member.cores - sum(job.cores for job in jobs)
             if free <= 0 or node in unfit or not member.is_real or member.draining:
                 continue
-            tasks = tasks or [self._scheduler.selfplay_task(state, game) for game in self._settings.active_games]
-            gpus = gpus_of(member, machine) > 0
-            needed = max(needed_bytes(task, gpus=gpus) for task in tasks)
-            free = int(min(free, memory_left(member, jobs, machine, gpus=gpus) / needed))
+            tasks = tasks or [self._scheduler.build_task(state, game) for game in self._settings.active_games]
+            gpus = usable_gpus(member, machine) > 0
+            needed = max(process_memory_bytes(task, gpus=gpus) for task in tasks)
+            free = int(min(free, free_memory_bytes(member, jobs, machine, gpus=gpus) / needed))
             if node in assigned:
                 yield from _divide_cores(free, assigned[node], jobs)
             else:
-                yield from ((cores, "") for cores in teams_for(free, size))
+                yield from ((cores, "") for cores in split_cores(free, size))
 
-    def _ended(
-        self, state: ClusterState, turns: ShareBalance, resting: Collection[str], assigned: Assignment, now: float
+    def _cancel_obsolete(
+        self, state: ClusterState, balance: ShareBalance, resting: Collection[str], assigned: GameAssignment, now: float
     ) -> Iterator[Cancel]:
         games, scheduler = self._settings.active_games, self._scheduler
-        tasks = {game: scheduler.selfplay_task(state, game) for game in games}
-        bootstrapped = {game for game in games if scheduler.bootstrapped(state, game, now)}
+        tasks = {game: scheduler.build_task(state, game) for game in games}
+        bootstrapped = {game for game in games if scheduler.is_bootstrapped(state, game, now)}
         reassigned = _find_reassigned(state, assigned, resting) if len(games) > 1 else ()
-        for job in _selfplay(state):
+        for job in _preemptible_jobs(state):
             assert isinstance(job.task, SelfplayTask)
             if job.game not in games:
                 yield self._cancel_inactive(job)
-            elif job.task.model != tasks[job.game].model and self._outdated(job, job.task.model, now):
+            elif job.task.model != tasks[job.game].model and self._has_outdated_net(job, job.task.model, now):
                 yield Cancel(job=job.id, reason="selfplay has switched to another net")
-            elif self._searches_otherwise(job, job.task, tasks[job.game].sims, now):
+            elif self._has_outdated_sims(job, job.task, tasks[job.game].sims, now):
                 yield Cancel(job=job.id, reason=f"selfplay uses {tasks[job.game].sims} simulations now")
-            elif state.settings is not None and self._configured(job.task) != self._configured(tasks[job.game]):
+            elif state.settings is not None and self._configured_fields(job.task) != self._configured_fields(
+                tasks[job.game]
+            ):
                 yield Cancel(job=job.id, reason="the selfplay settings have changed")
             elif job.game in bootstrapped:
                 yield Cancel(job=job.id, reason=BOOTSTRAPPED)
             elif job.id in reassigned:
                 yield Cancel(job=job.id, reason=f"{job.node} has been assigned other configurations")
-            elif job.node not in assigned and self._overdue(job, turns, resting, now):
+            elif job.node not in assigned and self._should_yield_turn(job, balance, resting, now):
                 yield Cancel(
                     job=job.id, reason="stopped at the end of its time slice, to give another configuration a turn"
                 )
@@ -149,7 +158,7 @@ class QueuePopulator:
         status = "paused" if job.game in self._settings.games else "no longer trained"
         return Cancel(job=job.id, reason=f"{job.game} is {status}")
 
-    def _configured(self, task: SelfplayTask) -> tuple[object, ...]:
+    def _configured_fields(self, task: SelfplayTask) -> tuple[object, ...]:
         """The parts of a task that the settings fix; its nets and automatic depth change as the cluster learns."""
         is_paced = self._settings.selfplay.sims == "auto" and task.model not in NET_FREE_EVALUATORS
         opponents = [(opponent.model in NET_FREE_EVALUATORS, opponent.share) for opponent in task.opponents]
@@ -157,58 +166,61 @@ class QueuePopulator:
         search = sims, task.cheap_sims, task.full_share, task.search_version, task.target_weight
         return search, task.opening_max, task.drawn_decisions, opponents
 
-    def _outdated(self, job: Job, model: str, now: float) -> bool:
+    def _has_outdated_net(self, job: Job, model: str, now: float) -> bool:
         """Whether a job that was queued with another net than the current one should end.
 
         The state does not tell whether its node has given it the current one.
         """
-        is_late = self._played_s(job, now) >= OUTDATED_JOBS * self._job_s
+        is_late = self._runtime_s(job, now) >= OUTDATED_JOBS * self._time_slice_s
         return model in NET_FREE_EVALUATORS or job.started_at is None or is_late
 
-    def _searches_otherwise(self, job: Job, task: SelfplayTask, sims: int, now: float) -> bool:
+    def _has_outdated_sims(self, job: Job, task: SelfplayTask, sims: int, now: float) -> bool:
         """Whether the time of a job with a net is up, and the next one would search more or less deeply."""
         if task.sims == sims or task.model in NET_FREE_EVALUATORS:
             return False
         is_shallow = self._settings.selfplay.sims == "auto" and not task.games and SHALLOW * task.sims <= sims
-        return is_shallow or self._played_s(job, now) >= self._job_s
+        return is_shallow or self._runtime_s(job, now) >= self._time_slice_s
 
     @property
-    def _job_s(self) -> float:
+    def _time_slice_s(self) -> float:
         return 60 * self._settings.selfplay.minutes_per_job
 
     @staticmethod
-    def _played_s(job: Job, now: float) -> float:
+    def _runtime_s(job: Job, now: float) -> float:
         return 0.0 if job.started_at is None else now - job.started_at
 
-    def _overdue(self, job: Job, turns: ShareBalance, resting: Collection[str], now: float) -> bool:
-        if self._played_s(job, now) < self._job_s:
+    def _should_yield_turn(self, job: Job, balance: ShareBalance, resting: Collection[str], now: float) -> bool:
+        if self._runtime_s(job, now) < self._time_slice_s:
             return False
-        return len(turns.shares) > 1 and self._without(turns, job, now).next(resting) not in {None, job.game}
+        return len(balance.shares) > 1 and self._balance_without(balance, job, now).most_underserved(resting) not in {
+            None,
+            job.game,
+        }
 
-    def _without(self, turns: ShareBalance, job: Job, now: float) -> ShareBalance:
+    def _balance_without(self, balance: ShareBalance, job: Job, now: float) -> ShareBalance:
         """The turns without the core-seconds of a job."""
-        if job.game not in turns.received:
-            return turns
-        return turns.with_more(job.game, -self._scheduler.core_seconds(job, now))
+        if job.game not in balance.received:
+            return balance
+        return balance.with_core_seconds(job.game, -self._scheduler.core_seconds(job, now))
 
-    def _queued(
-        self, state: ClusterState, turns: ShareBalance, resting: Collection[str], wanted: Iterable[Team]
+    def _enqueue_selfplay(
+        self, state: ClusterState, balance: ShareBalance, resting: Collection[str], wanted: Iterable[Team]
     ) -> Iterator[Enqueue]:
         """Commands for these jobs; each choice counts the jobs before it as queued."""
         tasks: dict[str, SelfplayTask] = {}
         for cores, assigned in wanted:
-            game = assigned or turns.next(resting)
+            game = assigned or balance.most_underserved(resting)
             if game is None:
                 break
             if game not in tasks:
-                tasks[game] = self._scheduler.selfplay_task(state, game)
+                tasks[game] = self._scheduler.build_task(state, game)
             yield Enqueue(
                 task=tasks[game],
                 priority=SELFPLAY_PRIORITY,
                 cores=cores,
                 attempts_max=self._settings.jobs.attempts_max,
             )
-            turns = turns.with_more(game, cores * self._job_s)
+            balance = balance.with_core_seconds(game, cores * self._time_slice_s)
 
 
 def _divide_cores(free: int, games: Sequence[str], running: Sequence[Job]) -> Iterator[Team]:
@@ -217,13 +229,13 @@ def _divide_cores(free: int, games: Sequence[str], running: Sequence[Job]) -> It
     added = Counter[str]()
     for _ in range(free):
         added[min(games, key=lambda game: playing[game] + added[game])] += 1
-    return ((cores, game) for game, count in added.items() for cores in teams_for(count, TEAM_MAX))
+    return ((cores, game) for game, count in added.items() for cores in split_cores(count, TEAM_MAX))
 
 
-def _find_reassigned(state: ClusterState, assigned: Assignment, resting: Collection[str]) -> set[str]:
+def _find_reassigned(state: ClusterState, assigned: GameAssignment, resting: Collection[str]) -> set[str]:
     """Open-ended selfplay of other configurations than its machine's, or with cores that one of those should have."""
     names, cores = set[str](), Counter[tuple[str, str]]()
-    for job in filter(is_open_ended, _selfplay(state)):
+    for job in filter(is_open_ended, _preemptible_jobs(state)):
         if job.node is not None and (games := assigned.get(job.node)) and job.game not in resting:
             cores[job.node, job.game] += job.cores
             if job.game not in games or cores[job.node, job.game] > ceil(state.members[job.node].cores / len(games)):
@@ -231,7 +243,7 @@ def _find_reassigned(state: ClusterState, assigned: Assignment, resting: Collect
     return names
 
 
-def _surplus(kept: Sequence[Job], surplus: int) -> Iterator[Cancel]:
+def _cancel_surplus(kept: Sequence[Job], surplus: int) -> Iterator[Cancel]:
     """Cancellations of waiting jobs, where most jobs are for cores that the cluster no longer has."""
     if 2 * surplus > len(kept) and surplus > SURPLUS_MAX:
         waiting = [job for job in kept if job.status is JobStatus.QUEUED]
@@ -240,10 +252,10 @@ def _surplus(kept: Sequence[Job], surplus: int) -> Iterator[Cancel]:
 
 
 def _is_unplaceable_team(job: Job, now: float) -> bool:
-    is_waiting_team = job.status is JobStatus.QUEUED and processes_of(job) > 1
+    is_waiting_team = job.status is JobStatus.QUEUED and process_count(job) > 1
     return is_waiting_team and now - max(job.queued_at, job.not_before) > TEAM_WAIT_S
 
 
-def _selfplay(state: ClusterState) -> list[Job]:
+def _preemptible_jobs(state: ClusterState) -> list[Job]:
     unended = (JobStatus.QUEUED, JobStatus.LEASED, JobStatus.RUNNING)
     return [job for job in state.jobs.active.values() if is_preemptible(job) and job.status in unended]

@@ -10,7 +10,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.geometry import SHAPES
 
 
-def related_champion(state: ClusterState, game: str) -> tuple[str, str] | None:
+def find_related_champion(state: ClusterState, game: str) -> tuple[str, str] | None:
     """A related configuration with its champion's digest; None without one, or when `game` has had a net already.
 
     A larger board changes less than another player does, so the nearest number of players comes first.
@@ -23,10 +23,12 @@ def related_champion(state: ClusterState, game: str) -> tuple[str, str] | None:
         champion = learner.nets.get(learner.champion or "")
         return abs(ConfigKey.parse(learner.game).players - key.players), -(champion.samples_total if champion else 0)
 
-    related = [it for it in state.learners.values() if it.champion and _same_shape(ConfigKey.parse(it.game), key)]
+    related = [
+        it for it in state.learners.values() if it.champion and _is_same_board_shape(ConfigKey.parse(it.game), key)
+    ]
     nearest = min(related, key=distance, default=None)
     return None if nearest is None or nearest.champion is None else (nearest.game, nearest.champion)
 
 
-def _same_shape(one: ConfigKey, other: ConfigKey) -> bool:
+def _is_same_board_shape(one: ConfigKey, other: ConfigKey) -> bool:
     return SHAPES[one.board_type].hexagonal == SHAPES[other.board_type].hexagonal

@@ -11,9 +11,9 @@ from dataclasses import asdict
 from datetime import UTC, datetime
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, waiting
-from managers.deciders.trust import Trust
-from managers.deciders.witnesses import Withdrawn, second_opinions, without_games_of
+from managers.deciders.decision import Decision, build_wait
+from managers.deciders.trust import TrustPolicy
+from managers.deciders.witnesses import GetWithdrawn, exclude_guest_games, leave_one_guest_out
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import HoldRollbacks, RollBack
 from managers.state.learners import Learner
@@ -39,7 +39,7 @@ VERSION_MIN = 1  # in an event: clients of 0.1.0 refuse less, which nets that we
 class RollbackManager:
     """Decides which champions to roll back."""
 
-    def __init__(self, settings: Settings, withdrawn: Withdrawn = dict) -> None:
+    def __init__(self, settings: Settings, withdrawn: GetWithdrawn = dict) -> None:
         self._settings = settings
         self._withdrawn = withdrawn
         limits = settings.rollback
@@ -55,7 +55,7 @@ class RollbackManager:
 
     def decide(self, state: ClusterState, now: float) -> Decision:
         """Rollbacks that the games call for; some milliseconds of computing per configuration."""
-        return sum((self._decide(state, game, now) for game in self._settings.active_games), Decision())
+        return sum((self._decide_game(state, game, now) for game in self._settings.active_games), Decision())
 
     def should_rollback(
         self, learner: Learner, now: float, thresholds: RollbackThresholds | None = None
@@ -64,7 +64,7 @@ class RollbackManager:
         if learner.reign is None:
             return None
         policy = self._policy if thresholds is None else RollbackPolicy(thresholds)
-        return policy.should_rollback(observations_of(learner), utc(now))
+        return policy.should_rollback(collect_observations(learner), utc_datetime(now))
 
     def rollback(self, learner: Learner, trigger: Trigger, reason: str, to: str | None = None) -> RollBack | None:
         """The command that replaces the champion by `to`, or by the champion before it; None when there is none."""
@@ -73,16 +73,16 @@ class RollbackManager:
             return None
         return RollBack(game=learner.game, expected=learner.champion, to=target, trigger=trigger.value, reason=reason)
 
-    def _decide(self, state: ClusterState, game: str, now: float) -> Decision:
-        learner = without_games_of(state.learner(game), self._withdrawn())
+    def _decide_game(self, state: ClusterState, game: str, now: float) -> Decision:
+        learner = exclude_guest_games(state.learner(game), self._withdrawn())
         decision = self.should_rollback(learner, now)
         if decision is None or decision.action is Action.KEEP:
             return Decision()
         if unconfirmed := self._unconfirmed_reason(state, learner, now):
-            return Decision(waits=(waiting(game, "rollback", f"{decision.reason}; {unconfirmed}", is_stuck=True),))
+            return Decision(waits=(build_wait(game, "rollback", f"{decision.reason}; {unconfirmed}", is_stuck=True),))
         if not self._settings.rollback.enabled or learner.held:
             reason = learner.held or "rollback.enabled is false"
-            return Decision(waits=(waiting(learner.game, "rollback", f"{decision.reason}; {reason}"),))
+            return Decision(waits=(build_wait(learner.game, "rollback", f"{decision.reason}; {reason}"),))
         if decision.action is Action.HALT or decision.trigger is None:
             return Decision((HoldRollbacks(game=learner.game, reason=decision.reason),))
         payload = self.rollback(learner, decision.trigger, decision.reason)
@@ -92,11 +92,11 @@ class RollbackManager:
 
     def _unconfirmed_reason(self, state: ClusterState, learner: Learner, now: float) -> str:
         """Why the games that call for a rollback cannot be relied on yet; "" if they can."""
-        trust = Trust.of(self._settings)
-        if all(trust.refusal(origin, "canary") for origin in state.guest_origins(learner.game)):
+        trust = TrustPolicy.from_settings(self._settings)
+        if all(trust.refusal_reason(origin, "canary") for origin in state.guest_origins(learner.game)):
             return ""
-        for guest, others in second_opinions(learner, state.is_guest):
-            if self._policy.should_rollback(observations_of(others), utc(now)).action is Action.KEEP:
+        for guest, others in leave_one_guest_out(learner, state.is_guest):
+            if self._policy.should_rollback(collect_observations(others), utc_datetime(now)).action is Action.KEEP:
                 source = f"the games of {guest}" if guest else "games from a machine that is no longer known"
                 return (
                     f"the case for a rollback depends on {source}, so the champion stays until other machines "
@@ -106,7 +106,7 @@ class RollbackManager:
         return ""
 
 
-def observations_of(learner: Learner) -> Observations:
+def collect_observations(learner: Learner) -> Observations:
     """The canary games, failed games and baselines of the current champion, for RollbackPolicy."""
     reign = learner.reign
     assert reign is not None, "without a champion nothing is observed"
@@ -115,16 +115,16 @@ def observations_of(learner: Learner) -> Observations:
         key=ConfigKey.parse(learner.game),
         production=reign.sha256,
         previous=learner.rollback_target,
-        installed_at=utc(reign.at),
+        installed_at=utc_datetime(reign.at),
         baselines=tuple(Baseline(it.opponent, it.blocks) for it in learner.baselines),
         blocks=tuple(
-            CanaryBlock(reign.sha256, utc(seen.at), seen.opponent, won)
+            CanaryBlock(reign.sha256, utc_datetime(seen.at), seen.opponent, won)
             for seen in learner.seen
             if seen.opponent in known
             for won in seen.wins
         ),
-        jobs=tuple(JobReport(reign.sha256, utc(job.at), job.games, job.failed) for job in learner.job_games),
-        rollbacks=tuple(utc(it.at) for it in learner.rollbacks if it.trigger != "manual"),
+        jobs=tuple(JobReport(reign.sha256, utc_datetime(job.at), job.games, job.failed) for job in learner.job_games),
+        rollbacks=tuple(utc_datetime(it.at) for it in learner.rollbacks if it.trigger != "manual"),
     )
 
 
@@ -139,17 +139,17 @@ def get_rollback_history(
     `versions` has numbers by digest; any other net gets its generation.
     """
     chosen = (learner for learner in learners if model_id in {None, learner.game})
-    events = [_event(learner, rollback, versions or {}) for learner in chosen for rollback in learner.rollbacks]
+    events = [_build_event(learner, rollback, versions or {}) for learner in chosen for rollback in learner.rollbacks]
     events.sort(key=lambda event: event.timestamp, reverse=True)
     return tuple(events[:limit])
 
 
-def utc(at: float) -> datetime:
+def utc_datetime(at: float) -> datetime:
     """A datetime from the state's unix seconds."""
     return datetime.fromtimestamp(at, UTC)
 
 
-def _event(learner: Learner, rollback: StateRollback, versions: Mapping[str, int]) -> RollbackEvent:
+def _build_event(learner: Learner, rollback: StateRollback, versions: Mapping[str, int]) -> RollbackEvent:
     return RollbackEvent(
         model_id=learner.game,
         from_version=versions.get(rollback.from_sha256) or learner.version_of(rollback.from_sha256) or VERSION_MIN,
@@ -160,6 +160,6 @@ def _event(learner: Learner, rollback: StateRollback, versions: Mapping[str, int
         trigger=Trigger(rollback.trigger),
         metrics_before={"elo": promotion_elo(learner, rollback.from_sha256, rollback.seq), **rollback.metrics},
         metrics_after={"elo": promotion_elo(learner, rollback.to_sha256, rollback.seq)},
-        timestamp=utc(rollback.at),
+        timestamp=utc_datetime(rollback.at),
         success=True,
     )

@@ -5,10 +5,10 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
 from managers.deciders.decision import INSUFFICIENT_MEMORY
-from managers.deciders.experiments import member_slots
-from managers.deciders.gpu_slots import devices_of, uses_gpu
-from managers.deciders.job_memory import GB, job_bytes
-from managers.deciders.selfplay_teams import is_preemptible, processes_of
+from managers.deciders.experiments import trial_slots
+from managers.deciders.gpu_slots import usable_devices, uses_gpu
+from managers.deciders.job_memory import GB, job_memory_bytes
+from managers.deciders.selfplay_teams import is_preemptible, process_count
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.commands import Assign, Cancel, CommandPayload
@@ -18,26 +18,26 @@ from managers.state.tasks import is_child
 
 GAUNTLET_KINDS = frozenset({"gauntlet", "part"})
 ON_SELFPLAY_CORES = frozenset({"selfplay", "trial"})  # so an experiment leaves runs and gauntlets their part of a node
-NOT_BEGUN = 1e12  # unix seconds: later than any job has begun
+NOT_STARTED = 1e12  # unix seconds: later than any job has begun
 
 
-def _unschedulable(reason: str, message: str) -> Condition:
+def _unschedulable_reason(reason: str, message: str) -> Condition:
     return Condition(type=ConditionType.WORK_WAITING, reason=reason, severity=Severity.INFO, message=message)
 
 
 # Why a job cannot begin on a node. They are constants, because the dispatcher tests every job against every node.
-CORES_RESERVED = _unschedulable("CoresReserved", "its cores are reserved for a job that has waited longer")
-SELFPLAY_SHARE = _unschedulable(
+CORES_RESERVED = _unschedulable_reason("CoresReserved", "its cores are reserved for a job that has waited longer")
+SELFPLAY_SHARE = _unschedulable_reason(
     "SelfplayShare", "the other cores are reserved for selfplay (selfplay.minimum_share_of_cores)"
 )
-TOO_FEW_CORES = _unschedulable("InsufficientCores", "too few cores")
-TOO_LITTLE_MEMORY = _unschedulable(INSUFFICIENT_MEMORY, "too little memory")
-ALREADY_TRAINING = _unschedulable("AlreadyTraining", "is already training a net")
-NO_GPU = _unschedulable("NoGpu", "no GPU is available")
+TOO_FEW_CORES = _unschedulable_reason("InsufficientCores", "too few cores")
+TOO_LITTLE_MEMORY = _unschedulable_reason(INSUFFICIENT_MEMORY, "too little memory")
+ALREADY_TRAINING = _unschedulable_reason("AlreadyTraining", "is already training a net")
+NO_GPU = _unschedulable_reason("NoGpu", "no GPU is available")
 
 
 @dataclass(frozen=True, slots=True)
-class NodeCapacity:
+class ReportedCapacity:
     """The part of a node's latest heartbeat that decides which jobs it gets."""
 
     memory_free_bytes: int
@@ -70,15 +70,20 @@ class FreeCapacity:
     reserved: bool = False  # reserved for a job that has waited long: only selfplay and canaries may still begin
 
     @classmethod
-    def of(
-        cls, member: Member, running: Sequence[Job], kept_for_selfplay: int, slots: int, machine: NodeCapacity | None
+    def from_member(
+        cls,
+        member: Member,
+        running: Sequence[Job],
+        kept_for_selfplay: int,
+        slots: int,
+        machine: ReportedCapacity | None,
     ) -> "FreeCapacity":
         """The room of a node that has the `running` jobs and GPUs with this many `slots`.
 
         The smallest selfplay job is the first to be cancelled, and of equal ones the youngest; those on a GPU are last.
         """
-        on_gpu = {job.id: job for job in gpu_jobs(running, slots, machine)}
-        free_bytes = memory_left(member, running, machine, gpus=slots > 0)
+        on_gpu = {job.id: job for job in jobs_on_gpu(running, slots, machine)}
+        free_bytes = free_memory_bytes(member, running, machine, gpus=slots > 0)
         return cls(
             member,
             free_cores=member.cores - sum(job.cores for job in running),
@@ -90,31 +95,31 @@ class FreeCapacity:
             memory_bytes=free_bytes,
             selfplay=sorted(
                 (job for job in running if is_preemptible(job)),
-                key=lambda it: (it.id not in on_gpu, -it.cores, began(it)),
+                key=lambda it: (it.id not in on_gpu, -it.cores, start_time_key(it)),
             ),
-            memory_max_bytes=free_bytes + sum(job_bytes(job, gpus=slots > 0) for job in running),
+            memory_max_bytes=free_bytes + sum(job_memory_bytes(job, gpus=slots > 0) for job in running),
             is_training=any(job.process_kind == "training" for job in running),
             trials=sum(job.kind == "trial" for job in running),
         )
 
-    def cores(self, job: Job) -> int:
+    def job_cores(self, job: Job) -> int:
         """The cores that a job gets here; one that asks for more than the node has gets all of them."""
         return min(job.cores, self.member.cores)
 
-    def needs(self, job: Job) -> int:
+    def needed_bytes(self, job: Job) -> int:
         """The memory that a job needs here."""
-        return job_bytes(job, gpus=self.slots > 0)
+        return job_memory_bytes(job, gpus=self.slots > 0)
 
-    def fits(self, job: Job) -> bool:
+    def can_fit(self, job: Job) -> bool:
         """Whether a job can begin here, if need be after selfplay jobs were cancelled for it."""
         return self.unschedulable_reason(job) is None
 
     def unschedulable_reason(self, job: Job) -> Condition | None:
         """Why a job cannot begin here; None when it can."""
-        cores, free, free_bytes = self.cores(job), self.free_cores, self.memory_bytes
-        if processes_of(job) > self.member.cores:  # a team is made for a larger machine
+        cores, free, free_bytes = self.job_cores(job), self.free_cores, self.memory_bytes
+        if process_count(job) > self.member.cores:  # a team is made for a larger machine
             return TOO_FEW_CORES
-        if reason := self._optional_job_reason(job):
+        if reason := self._optional_job_wait(job):
             return reason
         if job.kind not in {"selfplay", "canary"}:  # a canary is short, and a rollback may depend on it
             if self.reserved:
@@ -124,52 +129,54 @@ class FreeCapacity:
                 return SELFPLAY_SHARE if self.other_cores_max < self.member.cores else TOO_FEW_CORES
         if not is_preemptible(job):
             free += sum(it.cores for it in self.selfplay)
-            free_bytes += sum(self.needs(it) for it in self.selfplay)
+            free_bytes += sum(self.needed_bytes(it) for it in self.selfplay)
         if free < cores:
             return TOO_FEW_CORES
-        return TOO_LITTLE_MEMORY if free_bytes < self.needs(job) else None
+        return TOO_LITTLE_MEMORY if free_bytes < self.needed_bytes(job) else None
 
-    def _optional_job_reason(self, job: Job) -> Condition | None:
+    def _optional_job_wait(self, job: Job) -> Condition | None:
         """Why a helper, rival or trial must wait, rather than compute slowly here."""
-        if is_child(job.task) and (self.is_training or (self.member.gpus and not self.suits(job))):
+        if is_child(job.task) and (self.is_training or (self.member.gpus and not self.is_gpu_match(job))):
             return ALREADY_TRAINING if self.is_training else NO_GPU
         if job.task.kind == "trial" and (job.task.needs_gpu or self.slots):
-            return None if self.suits(job) and self.trials < member_slots(self.member, needs_gpu=True) else NO_GPU
+            return None if self.is_gpu_match(job) and self.trials < trial_slots(self.member, needs_gpu=True) else NO_GPU
         return None
 
     def explain_unschedulable(self, job: Job) -> str:
         """Why a job cannot begin here, as a message for people; "" when it can."""
         condition = self.unschedulable_reason(job)
         if condition is TOO_LITTLE_MEMORY:
-            giving_way = 0 if is_preemptible(job) else sum(self.needs(it) for it in self.selfplay)
-            left, needed = max(0.0, self.memory_bytes + giving_way) / GB, self.needs(job) / GB
+            giving_way = 0 if is_preemptible(job) else sum(self.needed_bytes(it) for it in self.selfplay)
+            left, needed = max(0.0, self.memory_bytes + giving_way) / GB, self.needed_bytes(job) / GB
             return f"has {left:.2f} GB of memory left for jobs; the job needs {needed:.2f} GB"
         if condition is TOO_FEW_CORES:
-            return f"{max(0, self.free_cores)} of {self.member.cores} cores are free; the job needs {self.cores(job)}"
+            return (
+                f"{max(0, self.free_cores)} of {self.member.cores} cores are free; the job needs {self.job_cores(job)}"
+            )
         return "" if condition is None else condition.message
 
-    def suits(self, job: Job) -> bool:
+    def is_gpu_match(self, job: Job) -> bool:
         """Whether a job finds a GPU slot here or, if it needs none, leaves a free core for each free GPU slot."""
         if not uses_gpu(job.task):
-            return self.free_cores - self.cores(job) >= self.slots - sum(map(processes_of, self.on_gpu.values()))
+            return self.free_cores - self.job_cores(job) >= self.slots - sum(map(process_count, self.on_gpu.values()))
         counted = [it for it in self.on_gpu.values() if job.kind == "selfplay" or it.kind != "selfplay"]
-        return sum(map(processes_of, counted)) < self.slots
+        return sum(map(process_count, counted)) < self.slots
 
     @property
     def has_gpu_without_training(self) -> bool:
         """Whether another training run would not have to share a device with one that is here."""
         trainings = (job for job in self.on_gpu.values() if job.process_kind == "training")
-        return sum(devices_of(job.task) for job in trainings) < self.member.gpus
+        return sum(usable_devices(job.task) for job in trainings) < self.member.gpus
 
-    def assign(self, job: Job) -> list[CommandPayload]:
+    def assign_job(self, job: Job) -> list[CommandPayload]:
         """Give a job its room; the commands for it: selfplay jobs to cancel, then the assignment."""
-        cores, needed, bodies = self.cores(job), self.needs(job), list[CommandPayload]()
-        if job.kind == "selfplay" and job.pinned_node is not None and uses_gpu(job.task) and not self.suits(job):
+        cores, needed, commands = self.job_cores(job), self.needed_bytes(job), list[CommandPayload]()
+        if job.kind == "selfplay" and job.pinned_node is not None and uses_gpu(job.task) and not self.is_gpu_match(job):
             holders = [other for other in self.selfplay if other.id in self.on_gpu]
-            bodies += [self._preempt(holders[-1], job)] if holders else []
+            commands += [self._preempt_selfplay(holders[-1], job)] if holders else []
         while self.free_cores < cores or self.memory_bytes < needed:
-            bodies.append(self._preempt(self.selfplay[-1], job))
-        if uses_gpu(job.task) and self.suits(job):
+            commands.append(self._preempt_selfplay(self.selfplay[-1], job))
+        if uses_gpu(job.task) and self.is_gpu_match(job):
             self.on_gpu[job.id] = job
         self.free_cores -= cores
         self.memory_bytes -= needed
@@ -178,29 +185,29 @@ class FreeCapacity:
         self.other_cores += cores if job.kind not in ON_SELFPLAY_CORES else 0
         self.trials += job.kind == "trial"
         self.gauntlet_cores += cores if job.kind in GAUNTLET_KINDS else 0
-        return [*bodies, Assign(job=job.id, node=self.member.node, session=self.member.session)]
+        return [*commands, Assign(job=job.id, node=self.member.node, session=self.member.session)]
 
-    def _preempt(self, victim: Job, job: Job) -> Cancel:
+    def _preempt_selfplay(self, victim: Job, job: Job) -> Cancel:
         self.selfplay = [other for other in self.selfplay if other is not victim]
         self.free_cores += victim.cores
-        self.memory_bytes += self.needs(victim)
+        self.memory_bytes += self.needed_bytes(victim)
         self.on_gpu.pop(victim.id, None)
         return Cancel(job=victim.id, reason=f"stopped to make room for {job.id}")
 
 
-def gpus_of(member: Member, machine: NodeCapacity | None) -> int:
+def usable_gpus(member: Member, machine: ReportedCapacity | None) -> int:
     """The GPUs that jobs may use on a node; until its first heartbeat the member record counts."""
     return member.gpus if machine is None else min(member.gpus, machine.gpus)
 
 
-def began(job: Job) -> float:
-    """When a job began, for sorting; NOT_BEGUN if it has not."""
-    return job.started_at or NOT_BEGUN
+def start_time_key(job: Job) -> float:
+    """When a job began, for sorting; NOT_STARTED if it has not."""
+    return job.started_at or NOT_STARTED
 
 
-def gpu_jobs(running: Iterable[Job], slots: int, machine: NodeCapacity | None) -> list[Job]:
+def jobs_on_gpu(running: Iterable[Job], slots: int, machine: ReportedCapacity | None) -> list[Job]:
     """The jobs that have a GPU slot by the node's latest heartbeat, and newer ones that will get the slots left."""
-    computing = sorted((job for job in running if uses_gpu(job.task)), key=began)
+    computing = sorted((job for job in running if uses_gpu(job.task)), key=start_time_key)
     if machine is None:
         return computing[:slots]
     new = [job for job in computing if job.id not in machine.jobs]
@@ -208,7 +215,9 @@ def gpu_jobs(running: Iterable[Job], slots: int, machine: NodeCapacity | None) -
     return [*old, *new[: max(0, slots - len(old))]]
 
 
-def memory_left(member: Member, running: Collection[Job], machine: NodeCapacity | None, *, gpus: bool) -> float:
+def free_memory_bytes(
+    member: Member, running: Collection[Job], machine: ReportedCapacity | None, *, gpus: bool
+) -> float:
     """Bytes left for further jobs; infinite where the node reports no memory.
 
     The lower of two figures: the node's memory minus the needs of all its jobs, and the free memory in its latest
@@ -216,8 +225,8 @@ def memory_left(member: Member, running: Collection[Job], machine: NodeCapacity 
     """
     left = math.inf
     if member.memory_bytes:
-        left = member.memory_bytes - sum(job_bytes(job, gpus=gpus) for job in running)
+        left = member.memory_bytes - sum(job_memory_bytes(job, gpus=gpus) for job in running)
     if machine is not None:
-        new = (job_bytes(job, gpus=gpus) for job in running if job.id not in machine.jobs)
+        new = (job_memory_bytes(job, gpus=gpus) for job in running if job.id not in machine.jobs)
         left = min(left, machine.memory_free_bytes - sum(new))
     return left

@@ -13,8 +13,8 @@ from math import ceil
 
 from config.schema import Settings
 from managers.deciders.curriculum import curriculum_weight
-from managers.deciders.decision import failure_streak, pause_after_failures, waiting
-from managers.deciders.game_assignment import Assignment, assign_games
+from managers.deciders.decision import build_wait, failure_backoff, failure_streak
+from managers.deciders.game_assignment import GameAssignment, assign_games
 from managers.deciders.gpu_slots import gpu_slots
 from managers.deciders.learning_pace import LearningPace
 from managers.deciders.signal_computer import elo_velocity
@@ -28,8 +28,8 @@ from managers.state.tasks import SelfplayOpponent, SelfplayTask
 
 STALE_H = 6.0  # age of the newest games at which staleness reaches 1
 VELOCITY_ELO_PER_H = 100.0  # gain at which the Elo part reaches 1
-MEMORY_S = 3600.0  # the shortest time for which past selfplay counts as received
-MEMORY_ROUNDS = 2.0  # or for as long as one core needs to give every configuration its floor this many times
+USAGE_WINDOW_S = 3600.0  # the shortest time for which past selfplay counts as received
+USAGE_WINDOW_ROUNDS = 2.0  # or for as long as one core needs to give every configuration its floor this many times
 ASSIGNED_MIN = 8  # rented machines, from which they are assigned even to a single configuration, to have one job each
 BOOTSTRAPPED = "enough games have been played for the first training run"
 
@@ -49,13 +49,13 @@ class ShareBalance:
     shares: Mapping[str, float]
     received: Mapping[str, float]
 
-    def next(self, resting: Collection[str] = ()) -> str | None:
+    def most_underserved(self, resting: Collection[str] = ()) -> str | None:
         """The configuration that is furthest behind its share; None when all of them are `resting`."""
         whole = max(0.0, sum(self.received.values())) + 1.0
         awake = [game for game in self.shares if game not in resting]
         return max(awake, key=lambda game: (self.shares[game] - self.received[game] / whole, game), default=None)
 
-    def with_more(self, game: str, core_seconds: float) -> "ShareBalance":
+    def with_core_seconds(self, game: str, core_seconds: float) -> "ShareBalance":
         """A copy in which a configuration has received this many core-seconds more, or less."""
         return replace(self, received={**self.received, game: self.received[game] + core_seconds})
 
@@ -73,7 +73,7 @@ class SelfplayScheduler:
         gpu = min(member.cores, gpu_slots(member.cores, member.gpus, self._settings))
         return JobTargets(gpu=gpu, cpu=member.cores - gpu)
 
-    def cores_of_selfplay(self, member: Member) -> int:
+    def reserved_cores(self, member: Member) -> int:
         """Cores that selfplay keeps on a node while other jobs wait; none on a node with a single core."""
         if member.cores < 2:
             return 0
@@ -81,62 +81,63 @@ class SelfplayScheduler:
 
     def pick_weighted_config(self, state: ClusterState, now: float, resting: Collection[str] = ()) -> str | None:
         """The configuration that the next selfplay job plays; None when all of them are `resting`."""
-        return self.turns(state, now).next(resting)
+        return self.share_balance(state, now).most_underserved(resting)
 
     def pick_configs(self, state: ClusterState, now: float, unfit: Collection[str]) -> Mapping[str, str | None]:
         """The configuration that each member plays next; a rented machine plays one that is assigned to it."""
-        turns, assigned = self.turns(state, now), self.assignment(state, now, unfit)
-        resting = {pause.game for pause in self.pauses(state, now)}
-        default = turns.next(resting) or turns.next()
+        balance, assigned = self.share_balance(state, now), self.assign_rented(state, now, unfit)
+        resting = {pause.game for pause in self.pause_conditions(state, now)}
+        default = balance.most_underserved(resting) or balance.most_underserved()
         return {
-            node: turns.next(turns.shares.keys() - set(assigned.get(node, ()))) or default for node in state.members
+            node: balance.most_underserved(balance.shares.keys() - set(assigned.get(node, ()))) or default
+            for node in state.members
         }
 
-    def turns(self, state: ClusterState, now: float) -> ShareBalance:
+    def share_balance(self, state: ClusterState, now: float) -> ShareBalance:
         """Shares and received selfplay.
 
-        Scans all nets and thousands of jobs, so call it once and then use `ShareBalance.with_more`.
+        Scans all nets and thousands of jobs, so call it once and then use `ShareBalance.with_core_seconds`.
         """
         if len(games := self._settings.active_games) == 1:
             return ShareBalance({games[0]: 1.0}, {games[0]: 0.0})
-        return ShareBalance(self.shares(state, now), self.received(state, now))
+        return ShareBalance(self.target_shares(state, now), self.recent_core_seconds(state, now))
 
-    def assignment(self, state: ClusterState, now: float, unfit: Collection[str]) -> Assignment:
+    def assign_rented(self, state: ClusterState, now: float, unfit: Collection[str]) -> GameAssignment:
         """The configurations that each rented machine plays; other machines play whichever has its turn."""
         able = (node for node, member in state.members.items() if member.cores and not member.draining)
         nodes = [node for node in able if node not in unfit and state.is_rented(node)]
         if len(nodes) < (1 if len(self._settings.active_games) > 1 else ASSIGNED_MIN):
             return {}
-        resting = {wait.game for wait in self.pauses(state, now)}
-        shares = {game: share for game, share in self.shares(state, now).items() if game not in resting}
+        resting = {wait.game for wait in self.pause_conditions(state, now)}
+        shares = {game: share for game, share in self.target_shares(state, now).items() if game not in resting}
         return assign_games(state, nodes, shares)
 
-    def pauses(self, state: ClusterState, now: float) -> Iterator[Condition]:
+    def pause_conditions(self, state: ClusterState, now: float) -> Iterator[Condition]:
         """Configurations that get no job now, and why."""
         failures_max = self._settings.safety.max_consecutive_failures
         for game in self._settings.active_games:
-            if (pause := pause_after_failures(state, game, "selfplay", now, failures_max)) is not None:
+            if (pause := failure_backoff(state, game, "selfplay", now, failures_max)) is not None:
                 yield pause
-            elif self.bootstrapped(state, game, now):
-                training = pause_after_failures(state, game, "training", now, failures_max)
-                yield waiting(
+            elif self.is_bootstrapped(state, game, now):
+                training = failure_backoff(state, game, "training", now, failures_max)
+                yield build_wait(
                     game, "selfplay", BOOTSTRAPPED if training is None else f"{BOOTSTRAPPED}: {training.message}"
                 )
 
-    def shares(self, state: ClusterState, now: float) -> Mapping[str, float]:
+    def target_shares(self, state: ClusterState, now: float) -> Mapping[str, float]:
         """The share of selfplay that each configuration should have; they sum to 1."""
         games = self._settings.active_games
-        scores = {game: sum(self.parts(state, game, now).values()) for game in games}
+        scores = {game: sum(self.score_components(state, game, now).values()) for game in games}
         floor = self._settings.scheduler.share_floor(len(games))
         total = sum(scores.values())
         free = 1.0 - floor * len(games)
         return {game: floor + free * (scores[game] / total if total else 1 / len(games)) for game in games}
 
-    def parts(self, state: ClusterState, game: str, now: float) -> Mapping[str, float]:
+    def score_components(self, state: ClusterState, game: str, now: float) -> Mapping[str, float]:
         """The weighted parts of a configuration's score, by name; they explain its share."""
         weights, learner = self._settings.scheduler.weights.normalised, state.learner(game)
         newest = learner.total.newest_at
-        least, since = self._training.games_wanted(learner)
+        least, since = self._training.games_needed_and_new(learner)
         curriculum = self._settings.curriculum
         weight = curriculum_weight(learner, self._settings, now)
         spread = curriculum.weight_max - curriculum.weight_min
@@ -144,22 +145,22 @@ class SelfplayScheduler:
             "staleness": weights.staleness * (min(1.0, max(0.0, now - newest) / 3600 / STALE_H) if newest else 1.0),
             "elo_velocity": weights.elo_velocity * min(1.0, max(0.0, elo_velocity(learner)) / VELOCITY_ELO_PER_H),
             "curriculum": weights.curriculum * ((weight - curriculum.weight_min) / spread if spread else 0.5),
-            "quality": weights.quality * _quality(learner),
+            "quality": weights.quality * _canary_success_rate(learner),
             "data_deficit": weights.data_deficit * max(0.0, 1 - since / least),
         }
 
     @property
-    def memory_s(self) -> float:
+    def usage_window_s(self) -> float:
         """How long past selfplay counts: if it counted for less, some configurations would play twice before others."""
         floor = self._settings.scheduler.share_floor(len(self._settings.active_games))
         job_s = 60 * self._settings.selfplay.minutes_per_job
-        return max(MEMORY_S, MEMORY_ROUNDS * job_s / floor) if floor else MEMORY_S
+        return max(USAGE_WINDOW_S, USAGE_WINDOW_ROUNDS * job_s / floor) if floor else USAGE_WINDOW_S
 
-    def received(self, state: ClusterState, now: float) -> Mapping[str, float]:
-        """Core-seconds of selfplay per configuration within `memory_s`, with those that active jobs will take."""
+    def recent_core_seconds(self, state: ClusterState, now: float) -> Mapping[str, float]:
+        """Core-seconds of selfplay per configuration within `window_s`, with those that active jobs will take."""
         found = dict.fromkeys(self._settings.active_games, 0.0)
-        memory_s = self.memory_s
-        lately = takewhile(lambda job: now - (job.ended_at or 0.0) <= memory_s, reversed(state.jobs.finished.values()))
+        window_s = self.usage_window_s
+        lately = takewhile(lambda job: now - (job.ended_at or 0.0) <= window_s, reversed(state.jobs.finished.values()))
         for job in (*state.jobs.active.values(), *lately):
             if job.kind == "selfplay" and job.game in found:
                 found[job.game] += self.core_seconds(job, now)
@@ -172,7 +173,7 @@ class SelfplayScheduler:
             return job.cores * max(60 * self._settings.selfplay.minutes_per_job, now - started)
         return 0.0 if job.started_at is None else job.cores * (job.ended_at - job.started_at)
 
-    def bootstrapped(self, state: ClusterState, game: str, now: float) -> bool:
+    def is_bootstrapped(self, state: ClusterState, game: str, now: float) -> bool:
         """Whether the heuristic has played enough for the first net: more games would crowd out those of that net."""
         selfplay, learner = self._settings.selfplay, state.learner(game)
         return (
@@ -190,21 +191,21 @@ class SelfplayScheduler:
         streak = failure_streak(state, game, "training")
         return streak.cause is None and streak.pause_left_s(now, self._settings.safety.max_consecutive_failures) > 0
 
-    def model_of(self, state: ClusterState, game: str) -> str:
+    def choose_model(self, state: ClusterState, game: str) -> str:
         """The player of a configuration's selfplay: its current net; before there is one, "heuristic" or "random"."""
         learner = state.learner(game)
         if learner.player is not None:
             return learner.player
         return "heuristic" if self._settings.selfplay.bootstrap == "heuristic" else "random"
 
-    def sims(self, state: ClusterState, game: str) -> int:
+    def choose_sims(self, state: ClusterState, game: str) -> int:
         """Simulations of a full search in a configuration's selfplay."""
         first = state.learner(game).current is None
-        return self._settings.selfplay.bootstrap_sims if first else self._pace.sims(state, game)
+        return self._settings.selfplay.bootstrap_sims if first else self._pace.choose_sims(state, game)
 
-    def selfplay_task(self, state: ClusterState, game: str) -> SelfplayTask:
+    def build_task(self, state: ClusterState, game: str) -> SelfplayTask:
         """The task of a selfplay job of a configuration that is queued now."""
-        selfplay, learner, model = self._settings.selfplay, state.learner(game), self.model_of(state, game)
+        selfplay, learner, model = self._settings.selfplay, state.learner(game), self.choose_model(state, game)
         first = learner.current is None
         opponents = [] if first or not selfplay.heuristic_share else [("heuristic", selfplay.heuristic_share)]
         if not first and selfplay.previous_share and learner.rollback_target:
@@ -212,7 +213,7 @@ class SelfplayScheduler:
         task = SelfplayTask(
             game=game,
             model=model,
-            sims=self.sims(state, game),
+            sims=self.choose_sims(state, game),
             cheap_sims=None if first else selfplay.cheap_sims,
             full_share=None if first else selfplay.full_share,
             opening_max=selfplay.opening_max,
@@ -224,7 +225,7 @@ class SelfplayScheduler:
         return task.model_copy(update=selfplay.model_dump(include={"search_version", "target_weight"}))
 
 
-def _quality(learner: Learner) -> float:
+def _canary_success_rate(learner: Learner) -> float:
     """The share of the champion's canary games that did not fail; 1 before there are any."""
     games = sum(job.games for job in learner.job_games)
     return 1.0 - sum(job.failed for job in learner.job_games) / games if games else 1.0

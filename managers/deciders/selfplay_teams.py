@@ -12,13 +12,13 @@ JOBS_WANTED = 1024  # up to this many cores, each has its own job
 TEAM_MAX = 64  # processes of one job
 
 
-def team_size(state: ClusterState) -> int:
+def cores_per_job_max(state: ClusterState) -> int:
     """The most cores that a new selfplay job gets."""
     cores = sum(it.cores for it in state.members.values() if it.is_real and not it.draining)
     return min(TEAM_MAX, max(1, -(-cores // JOBS_WANTED)))
 
 
-def teams_for(cores: int, size: int) -> list[int]:
+def split_cores(cores: int, size: int) -> list[int]:
     """The cores of each job that fills this many free cores of a machine; none has more than `size`."""
     whole, rest = divmod(max(0, cores), size)
     return [size] * whole + ([rest] if rest else [])
@@ -34,6 +34,6 @@ def is_preemptible(job: Job) -> bool:
     return job.kind == "selfplay" and job.pinned_node is None
 
 
-def processes_of(job: Job) -> int:
+def process_count(job: Job) -> int:
     """How many processes a job runs: one for each core if it is selfplay without a number of games, else one."""
     return job.cores if job.cores > 1 and is_open_ended(job) else 1

@@ -7,8 +7,8 @@ plays the first batch again.
 """
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, pause_after_failures, waiting
-from managers.deciders.witnesses import Withdrawn
+from managers.deciders.decision import Decision, build_wait, failure_backoff
+from managers.deciders.witnesses import GetWithdrawn
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
@@ -22,37 +22,37 @@ CANARY_PRIORITY = 90
 class ShadowTournament:
     """Decides which canary jobs to queue and to cancel."""
 
-    def __init__(self, settings: Settings, withdrawn: Withdrawn = dict) -> None:
+    def __init__(self, settings: Settings, withdrawn: GetWithdrawn = dict) -> None:
         self._settings = settings
         self._withdrawn = withdrawn
 
     def decide(self, state: ClusterState, now: float) -> Decision:
         """Shadow tournaments that are due, and cancellations of those of former champions."""
-        return sum((self._decide(state, game, now) for game in self._settings.active_games), Decision())
+        return sum((self._decide_game(state, game, now) for game in self._settings.active_games), Decision())
 
-    def _decide(self, state: ClusterState, game: str, now: float) -> Decision:
+    def _decide_game(self, state: ClusterState, game: str, now: float) -> Decision:
         learner = state.learner(game)
-        reign, opponents = learner.reign, opponents_of(learner)
+        reign, opponents = learner.reign, canary_opponents(learner)
         under_way = state.jobs.of_game(game, "canary")
         if reign is None or not opponents or under_way:
             return Decision(tuple(
                 Cancel(job=job.id, reason="the tested net is no longer champion")
                 for job in under_way if isinstance(job.task, CanaryTask) and job.task.model != learner.champion
             ))  # fmt: skip
-        pause = pause_after_failures(state, game, "canary", now, self._settings.safety.max_consecutive_failures)
+        pause = failure_backoff(state, game, "canary", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
             return Decision(waits=(pause,))
-        unproven = self._unproven(learner, now)
-        left_s = 0.0 if unproven else self._rest_s(learner, now)
+        unproven = self._proving_games_left(learner, now)
+        left_s = 0.0 if unproven else self._due_in_s(learner, now)
         if left_s > 0:
             return Decision(
-                waits=(waiting(game, "canary", f"the next check of the champion starts in {left_s:.0f} s"),)
+                waits=(build_wait(game, "canary", f"the next check of the champion starts in {left_s:.0f} s"),)
             )
         task = CanaryTask(
             game=game,
             model=reign.sha256,
             opponents=opponents,
-            games=self._games(learner, unproven, len(opponents)),
+            games=self._games_per_opponent(learner, unproven, len(opponents)),
             number=learner.canaries,
             seed=seed_of(f"{self._settings.seed}/canary/{game}", reign.seq),
             search=reign.search,
@@ -60,27 +60,27 @@ class ShadowTournament:
         attempts = self._settings.jobs.attempts_max
         return Decision((Enqueue(task=task, priority=CANARY_PRIORITY, attempts_max=attempts),))
 
-    def _unproven(self, learner: Learner, now: float) -> int:
+    def _proving_games_left(self, learner: Learner, now: float) -> int:
         """Games that the champion still has to play before a disaster would have shown."""
         players = ConfigKey.parse(learner.game).players
         since = max((at for at in self._withdrawn().values() if at <= now), default=0.0)
         blocks = sum(len(it.wins) for it in learner.seen if it.at >= since)
         return max(0, self._settings.evaluation.proving_games - players * blocks)
 
-    def _rest_s(self, learner: Learner, now: float) -> float:
+    def _due_in_s(self, learner: Learner, now: float) -> float:
         """Seconds until the next tournament is due."""
         if learner.canary_at is None:
             return 0.0
         return learner.canary_at + self._settings.evaluation.shadow_interval_seconds - now
 
-    def _games(self, learner: Learner, unproven: int, opponents: int) -> int:
+    def _games_per_opponent(self, learner: Learner, unproven: int, opponents: int) -> int:
         """Games against each opponent, in whole blocks: `unproven` in total, at least those of the setting."""
         players = ConfigKey.parse(learner.game).players
         games = max(self._settings.evaluation.shadow_games_per_config, -(-unproven // opponents))
         return -(-games // players) * players
 
 
-def opponents_of(learner: Learner) -> tuple[str, ...]:
+def canary_opponents(learner: Learner) -> tuple[str, ...]:
     """The champion's opponents: the one before it, and the heuristic if its score against that was measured."""
     frozen = ("heuristic",) if learner.baselines else ()
     return (*((learner.rollback_target,) if learner.rollback_target else ()), *frozen)

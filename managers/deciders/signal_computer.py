@@ -14,7 +14,7 @@ REGRESSION_ELO = 35.0  # a champion so far below its predecessor, beyond both ma
 CANDIDATES_STUCK = 5  # this many failed candidates in a row make the next training run urgent
 
 
-class Urgency(StrEnum):
+class TrainingUrgency(StrEnum):
     """How much a configuration needs the next training."""
 
     NONE = "none"
@@ -25,7 +25,7 @@ class Urgency(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Signals:
+class TrainingSignals:
     """The figures of one configuration."""
 
     game: str
@@ -38,7 +38,7 @@ class Signals:
     rows_per_new_row: float  # samples drawn for each row ever made
     stuck: int  # candidates in a row that did not pass
     regression: bool
-    urgency: Urgency
+    urgency: TrainingUrgency
     should_train: bool
     reason: str
 
@@ -50,16 +50,16 @@ class UnifiedSignalComputer:
         self._training = TrainingCoordinator(settings)
         self._passes = settings.training.passes
 
-    def compute_signals(self, state: ClusterState, game: str, now: float) -> Signals:
+    def compute_signals(self, state: ClusterState, game: str, now: float) -> TrainingSignals:
         """The signals of a configuration."""
         learner = state.learner(game)
         total = learner.total
-        least, since = self._training.games_wanted(learner)
+        least, since = self._training.games_needed_and_new(learner)
         wait = self._training.wait_reason(state, game, now)
-        rating = rating_of(learner, learner.champion)
+        rating = elo_with_margin(learner, learner.champion)
         current = learner.nets.get(learner.current or "")
         samples = 0 if current is None else samples_here(current.samples_total, total.rows, self._passes)
-        return Signals(
+        return TrainingSignals(
             game=game,
             elo=None if rating is None else rating[0],
             elo_margin=None if rating is None else rating[1],
@@ -68,15 +68,15 @@ class UnifiedSignalComputer:
             new_games=since,
             games_wanted=least,
             rows_per_new_row=samples / total.rows if total.rows else 0.0,
-            stuck=stuck_of(learner),
-            regression=_regressed(learner),
-            urgency=_urgency(learner, since / least, now),
+            stuck=count_failed_candidates(learner),
+            regression=_has_regressed(learner),
+            urgency=_training_urgency(learner, since / least, now),
             should_train=wait is None,
             reason="enough new games" if wait is None else wait.message,
         )
 
 
-def rating_of(learner: Learner, sha256: str | None) -> tuple[float, float] | None:
+def elo_with_margin(learner: Learner, sha256: str | None) -> tuple[float, float] | None:
     """A net's Elo and 95 % margin with the search that gauntlets use; None when it is not rated."""
     best = learner.rating(sha256)
     return None if best is None else (best.elo, best.margin)
@@ -84,14 +84,14 @@ def rating_of(learner: Learner, sha256: str | None) -> tuple[float, float] | Non
 
 def elo_velocity(learner: Learner) -> float:
     """Elo gained per hour from the first to the latest rated champion, by their latest ratings; 0 if unknown."""
-    rated = [(reign.at, rating_of(learner, reign.sha256)) for reign in learner.reigns]
+    rated = [(reign.at, elo_with_margin(learner, reign.sha256)) for reign in learner.reigns]
     known = [(at, rating[0]) for at, rating in rated if rating is not None]
     if len(known) < 2 or known[-1][0] <= known[0][0]:
         return 0.0
     return (known[-1][1] - known[0][1]) / ((known[-1][0] - known[0][0]) / 3600)
 
 
-def stuck_of(learner: Learner) -> int:
+def count_failed_candidates(learner: Learner) -> int:
     """How many of the latest candidates in a row did not pass."""
     count = 0
     for net in reversed(learner.nets.values()):
@@ -102,18 +102,18 @@ def stuck_of(learner: Learner) -> int:
     return count
 
 
-def _regressed(learner: Learner) -> bool:
+def _has_regressed(learner: Learner) -> bool:
     """Whether the champion is rated more than REGRESSION_ELO below the one before, beyond both margins."""
-    mine, before = rating_of(learner, learner.champion), rating_of(learner, learner.rollback_target)
+    mine, before = elo_with_margin(learner, learner.champion), elo_with_margin(learner, learner.rollback_target)
     return mine is not None and before is not None and mine[0] + mine[1] + REGRESSION_ELO < before[0] - before[1]
 
 
-def _urgency(learner: Learner, ready: float, now: float) -> Urgency:
+def _training_urgency(learner: Learner, ready: float, now: float) -> TrainingUrgency:
     newest = learner.total.newest_at
     if newest and (now - newest) / 3600 > STALE_H:
-        return Urgency.CRITICAL
-    if _regressed(learner) or stuck_of(learner) >= CANDIDATES_STUCK:
-        return Urgency.HIGH
+        return TrainingUrgency.CRITICAL
+    if _has_regressed(learner) or count_failed_candidates(learner) >= CANDIDATES_STUCK:
+        return TrainingUrgency.HIGH
     if ready >= 1.0:
-        return Urgency.NORMAL
-    return Urgency.LOW if ready >= 0.5 else Urgency.NONE
+        return TrainingUrgency.NORMAL
+    return TrainingUrgency.LOW if ready >= 0.5 else TrainingUrgency.NONE

@@ -8,20 +8,20 @@ net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the las
 from collections.abc import Collection
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, failure_streak, pause_after_failures, waiting
-from managers.deciders.gauntlet_pace import ALWAYS
-from managers.deciders.learning_pace import BATCH_LEAST, LearningPace, RunSize
+from managers.deciders.decision import Decision, build_wait, failure_backoff, failure_streak
+from managers.deciders.gauntlet_pace import FULL_TIME_SHARE
+from managers.deciders.learning_pace import BATCH_MIN, LearningPace, RunSize
 from managers.deciders.net_growth import (
     FIRST_SIZE,
     NetSizes,
-    larger_size,
-    next_size,
+    choose_net_sizes,
+    find_rival,
+    relative_step_cost,
     require_known_size,
-    rival_beside,
-    run_cost,
+    validate_larger_size,
 )
 from managers.deciders.training_device import decide_without_gpu
-from managers.deciders.training_machines import concurrent_runs, exclude_silent, gpu_trainers
+from managers.deciders.training_machines import concurrent_runs_max, exclude_silent, gpu_trainers
 from managers.runtime.condition import Condition
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
@@ -58,13 +58,13 @@ class TrainingCoordinator:
         decision, has_gpu = Decision(), has_gpu and bool(gpu_trainers(state, self._settings))
         available = exclude_silent(state, silent)
         for game in sorted(self._settings.active_games, key=lambda game: state.learner(game).trained_at or 0.0):
-            if (wait := self.wait_reason(available, game, now, len(decision.bodies))) is None:
+            if (wait := self.wait_reason(available, game, now, len(decision.commands))) is None:
                 decision += Decision((self.dispatch_training_job(available, game, has_gpu=has_gpu),))
             else:
                 decision += Decision(waits=(wait,))
         if has_gpu:
             return decision
-        had_gpu = any(speed.on_gpu for speed in self._pace.speeds(state).values())
+        had_gpu = any(speed.on_gpu for speed in self._pace.learning_speeds(state).values())
         return decide_without_gpu(state, self._settings, now, had_gpu=had_gpu) + decision
 
     def dispatch_training_job(
@@ -111,48 +111,52 @@ class TrainingCoordinator:
         parent = learner.nets.get(learner.player or "")
         sizes = NetSizes(grown or (FIRST_SIZE if training.size == "auto" else training.size))
         if parent is None:
-            run = self._first_size(training.bootstrap_steps)
+            run = self._first_run_size(training.bootstrap_steps)
         else:
             if grown is None:
-                sizes = self._grown_size(state, learner, parent)
+                sizes = self._choose_sizes(state, learner, parent)
             else:
-                sizes = NetSizes(larger_size(game, parent, grown))
-            run = self._pace.run_size(state, game, run_cost(game, parent, *sizes), has_gpu=has_gpu)
+                sizes = NetSizes(validate_larger_size(game, parent, grown))
+            run = self._pace.choose_run_size(state, game, relative_step_cost(game, parent, *sizes), has_gpu=has_gpu)
         require_known_size(state, sizes.size)
         seed = seed_of(f"{self._settings.seed}/training/{game}", len(learner.nets))
         gate = gate_options(self._settings) if self._tests_every_net else None
-        task = _fit_schema(state, self.build_task(learner, parent, sizes.size, run, seed))
+        task = _downgrade_for_schema(state, self.build_task(learner, parent, sizes.size, run, seed))
         is_paced = parent is not None and training.steps == "auto"
         if state.schema_version >= 2 and (is_paced or not has_gpu):
             task = task.model_copy(update={"sized_for": "gpu" if has_gpu else "cpu"})
         return task.model_copy(update={"gate": gate, "rival_size": sizes.rival_size})
 
-    def _grown_size(self, state: ClusterState, learner: Learner, net: NetRecord) -> NetSizes:
-        """As `next_size`; after a failure the net stays as it is, because a larger one needs more memory."""
+    def _choose_sizes(self, state: ClusterState, learner: Learner, net: NetRecord) -> NetSizes:
+        """As `choose_net_sizes`; after a failure the net stays as it is, because a larger one needs more memory."""
         if failure_streak(state, learner.game, "training").count:
             return NetSizes()
-        return next_size(state, learner.game, net, self._settings)
+        return choose_net_sizes(state, learner.game, net, self._settings)
 
     def rival_task(self, state: ClusterState, job: Job) -> RivalTask | None:
         """A run of the loop, for the larger net beside it: as many of its steps as one machine has time for."""
         game, task = job.game, job.task
-        rival, learner = rival_beside(state, game, self._settings), state.learner(game)
+        rival, learner = find_rival(state, game, self._settings), state.learner(game)
         if rival is None or not isinstance(task, TrainingTask):
             return None
-        run = self._pace.run_size(state, game, run_cost(game, learner.nets[learner.player or ""], rival.size))
-        steps = int(run.steps * run.batch / task.batch / self._pace.speedup(state, game))
+        run = self._pace.choose_run_size(
+            state, game, relative_step_cost(game, learner.nets[learner.player or ""], rival.size)
+        )
+        steps = int(run.steps * run.batch / task.batch / self._pace.helper_speedup(state, game))
         changes = {"parent": None, "gate": None, "size": rival.size, "steps": min(task.steps, max(1, steps))}
         return RivalTask(run=job.id, training=task.model_copy(update=changes), node=rival.node)
 
     def distillation_task(self, state: ClusterState, game: str, size: str) -> TrainingTask:
         """The training of a small net from nothing, on the newest games; RulesError when there are too few."""
         seed = seed_of(f"{self._settings.seed}/distillation/{game}", state.seq)
-        return _fit_schema(state, self.build_task(state.learner(game), None, size, self._first_size(0), seed))
+        return _downgrade_for_schema(
+            state, self.build_task(state.learner(game), None, size, self._first_run_size(0), seed)
+        )
 
-    def _first_size(self, steps: int) -> RunSize:
+    def _first_run_size(self, steps: int) -> RunSize:
         """How much a net learns that begins with random weights; 0 steps: as many as two passes need."""
         batch = self._settings.training.batch_size
-        return RunSize(steps, BATCH_LEAST if batch == "auto" else batch)
+        return RunSize(steps, BATCH_MIN if batch == "auto" else batch)
 
     def build_task(
         self,
@@ -177,7 +181,7 @@ class TrainingCoordinator:
         )
         rate = training.learning_rate * (1.0 if parent is None else LATER_RATE)
         if warmup and parent is not None:
-            rate *= import_warmup(learner, parent)
+            rate *= imported_net_lr_factor(learner, parent)
         return TrainingTask(
             game=learner.game,
             parent=None if parent is None else parent.sha256,
@@ -211,12 +215,12 @@ class TrainingCoordinator:
     def wait_reason(self, state: ClusterState, game: str, now: float, others: int = 0) -> Condition | None:
         """Why no training can be queued now; None when one can. `others` are runs that are about to be queued."""
         if game in self._settings.paused_games:
-            return waiting(game, "training", f"{game} is paused")
+            return build_wait(game, "training", f"{game} is paused")
         reason = self._busy_reason(state, game, others)
-        if reason is None and (pause := self._pause(state, game, now)) is not None:
+        if reason is None and (pause := self._failure_backoff(state, game, now)) is not None:
             return pause
-        reason = reason or self._not_due(state, game, now)
-        return None if reason is None else waiting(game, "training", reason)
+        reason = reason or self._not_due_reason(state, game, now)
+        return None if reason is None else build_wait(game, "training", reason)
 
     def _busy_reason(self, state: ClusterState, game: str, others: int) -> str | None:
         running = [job for job in state.jobs.active.values() if job.kind == "training"]
@@ -224,14 +228,14 @@ class TrainingCoordinator:
         if own is not None:
             return f"{own.id} is queued" if own.status is JobStatus.QUEUED else "a training run is in progress"
         count = len(running) + others
-        full = count > 0 and count >= concurrent_runs(state, self._settings)
+        full = count > 0 and count >= concurrent_runs_max(state, self._settings)
         return f"{count} training runs of other games are in progress" if full else None
 
-    def _not_due(self, state: ClusterState, game: str, now: float) -> str | None:
+    def _not_due_reason(self, state: ClusterState, game: str, now: float) -> str | None:
         learner = state.learner(game)
         if self._tests_every_net and any(net.status is NetStatus.CANDIDATE for net in learner.nets.values()):
             return "the latest candidate is being tested"
-        least, since = self.games_wanted(learner)
+        least, since = self.games_needed_and_new(learner)
         if since < least:
             return f"{since} of {least} new games"
         if (rest_s := self._pace.next_run_at(state, game) - now) > 0:
@@ -241,12 +245,12 @@ class TrainingCoordinator:
     @property
     def _tests_every_net(self) -> bool:
         """Whether each net has its gauntlet as soon as it is trained; else FeedbackLoopController decides which."""
-        return self._settings.evaluation.time_share >= ALWAYS and not self._settings.promotion.skip_gauntlet
+        return self._settings.evaluation.time_share >= FULL_TIME_SHARE and not self._settings.promotion.skip_gauntlet
 
-    def _pause(self, state: ClusterState, game: str, now: float) -> Condition | None:
-        return pause_after_failures(state, game, "training", now, self._settings.safety.max_consecutive_failures)
+    def _failure_backoff(self, state: ClusterState, game: str, now: float) -> Condition | None:
+        return failure_backoff(state, game, "training", now, self._settings.safety.max_consecutive_failures)
 
-    def games_wanted(self, learner: Learner) -> tuple[int, int]:
+    def games_needed_and_new(self, learner: Learner) -> tuple[int, int]:
         """How many games the next run needs, and how many have come since the last one."""
         first = learner.current is None  # not by `nets`: a person may have added one
         bootstrap = self._settings.selfplay.bootstrap == "heuristic" and first
@@ -255,12 +259,12 @@ class TrainingCoordinator:
         return least, learner.untrained.games
 
 
-def _fit_schema(state: ClusterState, task: TrainingTask) -> TrainingTask:
+def _downgrade_for_schema(state: ClusterState, task: TrainingTask) -> TrainingTask:
     """Until a cluster is finalized, its members may run a release that reads only nets of version 1."""
     return task if state.schema_version >= 2 else task.model_copy(update={"net_version": 1})
 
 
-def import_warmup(learner: Learner, net: NetRecord) -> float:
+def imported_net_lr_factor(learner: Learner, net: NetRecord) -> float:
     """The factor on the learning rate of a net that was trained elsewhere, and of its descendants.
 
     It rises to 1 as the replay window fills: at the full rate, a few games would undo what many have taught.

@@ -3,9 +3,9 @@
 from collections.abc import Collection, Mapping
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, waiting
+from managers.deciders.decision import Decision, build_wait
 from managers.deciders.gpu_slots import GPU_WAIT_S
-from managers.deciders.room import FreeCapacity, NodeCapacity, gpus_of
+from managers.deciders.room import FreeCapacity, ReportedCapacity, usable_gpus
 from managers.deciders.training_machines import gpu_trainers
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel
@@ -17,15 +17,15 @@ ADVICE = "run `ringrift-p2p doctor --gpu` on the machines that have one"
 
 
 def has_usable_gpu(
-    state: ClusterState, settings: Settings, unfit: Collection[str], machines: Mapping[str, NodeCapacity]
+    state: ClusterState, settings: Settings, unfit: Collection[str], machines: Mapping[str, ReportedCapacity]
 ) -> bool:
     """Whether a node that may train has a GPU that a run can use, now or after its other jobs."""
     fit = (member for member in gpu_trainers(state, settings) if member.node not in unfit)
-    return any(gpus_of(member, machines.get(member.node)) for member in fit)
+    return any(usable_gpus(member, machines.get(member.node)) for member in fit)
 
 
-def nodes_without_gpu(job: Job, rooms: Mapping[str, FreeCapacity], now: float) -> tuple[str, ...]:
-    """The nodes that must not get a run because it would compute on their cores; `rooms` are those trusted with it.
+def nodes_without_gpu(job: Job, capacities: Mapping[str, FreeCapacity], now: float) -> tuple[str, ...]:
+    """The nodes that must not get a run because it would compute on their cores; `capacities` are those trusted with it.
 
     A run that is not sized for any device cannot be replaced by a smaller one, so it waits for GPU_WAIT_S at most.
     """
@@ -33,10 +33,10 @@ def nodes_without_gpu(job: Job, rooms: Mapping[str, FreeCapacity], now: float) -
         return ()
     if job.task.sized_for is None:
         was_requeued = job.fence > 0
-        expects_gpu = any(capacity.member.gpus if was_requeued else capacity.slots for capacity in rooms.values())
+        expects_gpu = any(capacity.member.gpus if was_requeued else capacity.slots for capacity in capacities.values())
         if not expects_gpu or now - job.queued_at >= GPU_WAIT_S:
             return ()
-    return tuple(node for node, capacity in rooms.items() if not capacity.suits(job))
+    return tuple(node for node, capacity in capacities.items() if not capacity.is_gpu_match(job))
 
 
 def decide_without_gpu(state: ClusterState, settings: Settings, now: float, *, had_gpu: bool) -> Decision:
@@ -54,5 +54,5 @@ def decide_without_gpu(state: ClusterState, settings: Settings, now: float, *, h
             decision += Decision((Cancel(job=job.id, reason=RESIZED),))
         elif (may_recover or had_gpu) and (is_waiting or job.task.sized_for == "cpu"):
             reason = f"{job.id} is {'waiting' if is_waiting else 'sized for CPUs'} because no GPU is usable"
-            decision += Decision(waits=(waiting(job.game, "training", reason + advice, is_stuck=may_recover),))
+            decision += Decision(waits=(build_wait(job.game, "training", reason + advice, is_stuck=may_recover),))
     return decision

@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 from config.schema import Settings
 from managers.deciders.child_jobs import CHILD_PRIORITY, FAILURES
-from managers.deciders.decision import Decision, waiting
-from managers.deciders.training_machines import exclude_silent, machines_for
-from managers.deciders.trusted_network import TrustedNetwork, local_devices
+from managers.deciders.decision import Decision, build_wait
+from managers.deciders.training_machines import diloco_group_size, exclude_silent
+from managers.deciders.trusted_network import DdpNetwork, local_gpu_count
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
@@ -37,10 +37,10 @@ def plan_group(state: ClusterState, settings: Settings, run: Job, pace: Training
     reason = ""
     if settings.training.trusted_network:
         host, batch = state.members[run.node or ""], run.task.batch
-        machines, reason = TrustedNetwork(state, settings).group_size(host, batch, run.cores, pace.alone_s)
+        machines, reason = DdpNetwork(state, settings).group_size(host, batch, run.cores, pace.alone_s)
         if machines > 1:
-            return GroupPlan("ddp", machines, local_devices(host, batch))
-    machines = machines_for(state, settings, run, pace.alone_s)
+            return GroupPlan("ddp", machines, local_gpu_count(host, batch))
+    machines = diloco_group_size(state, settings, run, pace.alone_s)
     return GroupPlan("diloco", machines, reason=reason if machines == 1 else "")
 
 
@@ -57,16 +57,16 @@ def decide_helpers(settings: Settings, state: ClusterState, _now: float, silent:
 def _cancel_prohibited(state: ClusterState, settings: Settings, run: Job) -> Iterator[Cancel]:
     for job in state.jobs.of_game(run.game, "helper"):
         assert isinstance(job.task, HelperTask)
-        if reason := _prohibition(state, settings, job.task.engine, run.node, job.node):
+        if reason := _prohibited_reason(state, settings, job.task.engine, run.node, job.node):
             yield Cancel(job=job.id, reason=reason)
 
 
-def _prohibition(state: ClusterState, settings: Settings, engine: Engine, *nodes: str | None) -> str:
+def _prohibited_reason(state: ClusterState, settings: Settings, engine: Engine, *nodes: str | None) -> str:
     """Why the present settings and addresses rule out an engine on these nodes; "" if they allow it."""
     if engine == "diloco":
         return "" if settings.training.allows_diloco else "DiLoCo has been turned off"
-    network = TrustedNetwork(state, settings)
-    exclusions = ((node, network.exclusion(state.members[node])) for node in nodes if node is not None)
+    network = DdpNetwork(state, settings)
+    exclusions = ((node, network.exclusion_reason(state.members[node])) for node in nodes if node is not None)
     return next((f"{node} {reason}" for node, reason in exclusions if reason), "")
 
 
@@ -85,8 +85,8 @@ def _fill_group(state: ClusterState, settings: Settings, run: Job, pace: Trainin
     else:
         plan = plan_group(state, settings, run, pace)
     if plan.reason:
-        return Decision(waits=(waiting(run.game, "helper", f"{run.id} is training on one machine: {plan.reason}"),))
-    if _prohibition(state, settings, plan.engine, run.node):
+        return Decision(waits=(build_wait(run.game, "helper", f"{run.id} is training on one machine: {plan.reason}"),))
+    if _prohibited_reason(state, settings, plan.engine, run.node):
         return Decision()
     taken = {task.rank for job, task in group if job.status not in FAILURES}
     vacant = (rank for rank in range(1, plan.machines) if rank not in taken)

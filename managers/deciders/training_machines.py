@@ -5,9 +5,9 @@ from math import ceil
 
 from config.schema import Settings
 from config.sections import MACHINES_MAX
-from managers.deciders.gpu_slots import devices_of
+from managers.deciders.gpu_slots import usable_devices
 from managers.deciders.net_traffic import affordable_helpers, net_interval_s
-from managers.deciders.trust import Trust
+from managers.deciders.trust import TrustPolicy
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
@@ -28,15 +28,15 @@ def exclude_silent(state: ClusterState, silent: Collection[str]) -> ClusterState
 
 def training_gpus(state: ClusterState, settings: Settings) -> list[int]:
     """The number of GPUs of each machine that may train."""
-    return [min(it.gpus, GUEST_GPUS_MAX) if it.is_guest else it.gpus for it in _able(state, settings)]
+    return [min(it.gpus, GUEST_GPUS_MAX) if it.is_guest else it.gpus for it in _eligible_trainers(state, settings)]
 
 
 def gpu_trainers(state: ClusterState, settings: Settings) -> list[Member]:
     """The members with GPUs that may train."""
-    return [member for member in _able(state, settings) if member.gpus]
+    return [member for member in _eligible_trainers(state, settings) if member.gpus]
 
 
-def concurrent_runs(state: ClusterState, settings: Settings) -> int:
+def concurrent_runs_max(state: ClusterState, settings: Settings) -> int:
     """How many configurations may train at the same time."""
     if (limit := settings.training.concurrency_limit) is not None:
         return limit
@@ -44,7 +44,7 @@ def concurrent_runs(state: ClusterState, settings: Settings) -> int:
     return 1 if games == 1 else max(1, min(games, sum(training_gpus(state, settings)) // GPUS_PER_RUN))
 
 
-def machines_max(state: ClusterState, settings: Settings, devices: int = 1) -> int:
+def diloco_machines_max(state: ClusterState, settings: Settings, devices: int = 1) -> int:
     """How many machines may share a run by DiLoCo, with this many GPUs on each; 1 unless DiLoCo is requested."""
     return trainers_max(state, settings, devices) if settings.training.allows_diloco else 1
 
@@ -54,38 +54,38 @@ def trainers_max(state: ClusterState, settings: Settings, devices: int = 1) -> i
     gpus = training_gpus(state, settings)
     if settings.training.machines != "auto":
         return max(1, min(settings.training.machines, len(gpus)))
-    runs = runs_at_once(state, settings)
+    runs = active_run_count(state, settings)
     each = min(devices, max(gpus, default=1))
     return max(1, min(MACHINES_MAX, len(gpus), sum(gpus) // (GPUS_PER_SHARE * each * runs)))
 
 
-def machines_for(state: ClusterState, settings: Settings, job: Job, alone_s: float) -> int:
+def diloco_group_size(state: ClusterState, settings: Settings, job: Job, alone_s: float) -> int:
     """How many machines should share a run by DiLoCo that would take its own node `alone_s`."""
-    most = machines_max(state, settings, devices_of(job.task))
+    most = diloco_machines_max(state, settings, usable_devices(job.task))
     if most == 1 or settings.training.machines != "auto":
         return most
-    learner, runs = state.learner(job.game), runs_at_once(state, settings)
+    learner, runs = state.learner(job.game), active_run_count(state, settings)
     net = learner.nets.get(learner.player or "")
     wanted = max(1, min(most, ceil(alone_s / SHARE_S)))
     run_s = max(net_interval_s(state, job.game), min(alone_s, RUN_S))
     return min(wanted, 1 + affordable_helpers(state, 0 if net is None else net.size_bytes, run_s, runs))
 
 
-def helpers_for(state: ClusterState, settings: Settings, job: Job) -> list[str]:
+def rank_helper_nodes(state: ClusterState, settings: Settings, job: Job) -> list[str]:
     """The nodes that may help with a run, the best first; the order is stable, so they can reuse their shards."""
-    busy, devices = {it.node for it in state.jobs.active.values() if it.kind == "training"}, devices_of(job.task)
-    free = [it for it in _able(state, settings) if it.node not in busy]
+    busy, devices = {it.node for it in state.jobs.active.values() if it.kind == "training"}, usable_devices(job.task)
+    free = [it for it in _eligible_trainers(state, settings) if it.node not in busy]
     free.sort(key=lambda it: (-min(devices, it.gpus), it.is_guest, seed_of(f"{job.game}/{it.node}", 0)))
     return [it.node for it in free]
 
 
-def runs_at_once(state: ClusterState, settings: Settings) -> int:
+def active_run_count(state: ClusterState, settings: Settings) -> int:
     """The number of runs that share the machines; at least one, as a run can outlast the pause of all games."""
-    return max(1, min(concurrent_runs(state, settings), len(settings.active_games)))
+    return max(1, min(concurrent_runs_max(state, settings), len(settings.active_games)))
 
 
-def _able(state: ClusterState, settings: Settings) -> list[Member]:
+def _eligible_trainers(state: ClusterState, settings: Settings) -> list[Member]:
     """The members that may train; those without a GPU only if a person has set the number of machines."""
-    trust, needs_gpu = Trust.of(settings), settings.training.machines == "auto"
+    trust, needs_gpu = TrustPolicy.from_settings(settings), settings.training.machines == "auto"
     found = (it for it in state.members.values() if it.cores and (it.gpus or not needs_gpu))
-    return [it for it in found if it.is_real and not it.draining and not trust.refusal(it.origin, "training")]
+    return [it for it in found if it.is_real and not it.draining and not trust.refusal_reason(it.origin, "training")]

@@ -12,14 +12,14 @@ from managers.state.cluster_state import ClusterState
 from managers.state.members import Origin
 
 ORIGINS = tuple(Origin)  # the most trusted first
-SETTING = {  # job kinds that not every machine gets, and the setting that names the least trusted machines allowed
+TRUST_SETTINGS = {  # job kinds that not every machine gets, and the setting that names the least trusted machines allowed
     "training": "trained_by", "gauntlet": "judged_by", "part": "judged_by", "canary": "judged_by",
     "helper": "trained_by", "rival": "trained_by", "trial": "judged_by",
 }  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
-class Trust:
+class TrustPolicy:
     """The least trusted machines that may train and judge nets, and members that have lost that right."""
 
     trained_by: Origin = Origin.RENTED
@@ -27,13 +27,13 @@ class Trust:
     doubted: Mapping[str, str] = field(default_factory=dict)  # why, by node
 
     @staticmethod
-    def of(settings: Settings, doubted: Mapping[str, str] | None = None) -> "Trust":
+    def from_settings(settings: Settings, doubted: Mapping[str, str] | None = None) -> "TrustPolicy":
         """What the settings say."""
-        return Trust(Origin(settings.jobs.trained_by), Origin(settings.jobs.judged_by), doubted or {})
+        return TrustPolicy(Origin(settings.jobs.trained_by), Origin(settings.jobs.judged_by), doubted or {})
 
-    def refusal(self, origin: Origin, kind: str) -> str:
+    def refusal_reason(self, origin: Origin, kind: str) -> str:
         """Why a machine of an origin gets no jobs of a kind; "" if it does."""
-        setting = SETTING.get(kind)
+        setting = TRUST_SETTINGS.get(kind)
         if setting is None:
             return ""
         least: Origin = getattr(self, setting)
@@ -50,17 +50,17 @@ def is_audited(state: ClusterState, node: str, least: Origin) -> bool:
     return state.is_known_guest(node) and ORIGINS.index(state.origin(node)) <= ORIGINS.index(least)
 
 
-def maker_of(state: ClusterState, game: str, sha256: str) -> str | None:
+def trainer_node(state: ClusterState, game: str, sha256: str) -> str | None:
     """The node that trained a net; None when that is unknown."""
     net = state.learner(game).nets.get(sha256)
     job = None if net is None or net.job is None else state.jobs.get(net.job)
     return None if job is None else job.node
 
 
-def is_vouched(state: ClusterState, sha256: str) -> bool:
+def is_trusted_net(state: ClusterState, sha256: str) -> bool:
     """Whether a machine of one's own has read a net whole: it has trained the net, or a person has added it there."""
     for game, learner in state.learners.items():
         if (net := learner.nets.get(sha256)) is not None:
-            maker = maker_of(state, game, sha256)
-            return net.job is None or (maker is not None and not state.is_guest(maker))
+            trainer = trainer_node(state, game, sha256)
+            return net.job is None or (trainer is not None and not state.is_guest(trainer))
     return False

@@ -1,4 +1,4 @@
-"""TrustedNetwork: which machines can train one net together through torch.distributed (DDP); pure.
+"""DdpNetwork: which machines can train one net together through torch.distributed (DDP); pure.
 
 All ranks wait for the slowest one and for the network in every step. So groups consist of equal machines where
 possible, and are not formed again for a while if one was slower than a single machine. A number in `training.machines`
@@ -14,7 +14,7 @@ from config.networks import is_in_network
 from config.schema import Settings
 from config.sections import MACHINES_MAX
 from managers.deciders.gpu_slots import SAMPLES_PER_DEVICE
-from managers.deciders.training_machines import runs_at_once
+from managers.deciders.training_machines import active_run_count
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import JobCause
 from managers.state.members import Member
@@ -31,7 +31,7 @@ class GroupSize(NamedTuple):
     reason: str = ""  # why there is only one
 
 
-class TrustedNetwork:
+class DdpNetwork:
     """The machines in `training.trusted_network` in one state. A *host* is the machine of a run, with rank 0."""
 
     def __init__(self, state: ClusterState, settings: Settings) -> None:
@@ -44,26 +44,26 @@ class TrustedNetwork:
         """The machines in the network that take jobs."""
         members = self._state.members.values() if self._cidr else ()
         usable = (member for member in members if member.cores and member.is_real and not member.draining)
-        return {member.node: member for member in usable if not self.exclusion(member)}
+        return {member.node: member for member in usable if not self.exclusion_reason(member)}
 
     @cached_property
-    def slow_models(self) -> frozenset[str]:
+    def slow_gpu_models(self) -> frozenset[str]:
         """The GPU models of helpers whose group was recently slower than one machine; "" stands for CPUs."""
         jobs = self._state.jobs.recent(self._state.now - SLOW_PAUSE_S) if self._is_auto and self.members else ()
         nodes = {job.node for job in jobs if job.cause is JobCause.SLOW_GROUP and job.kind == "helper"}
         return frozenset(member.gpu_model for member in self.members.values() if member.node in nodes)
 
-    def exclusion(self, member: Member) -> str:
+    def exclusion_reason(self, member: Member) -> str:
         """Why a member is outside the network; "" if it is inside."""
         if member.is_guest:
             return "is not one of your own machines"
         is_inside = is_in_network(member.trusted_address, self._cidr)
         return "" if is_inside else "has reported no address in training.trusted_network"
 
-    def refusals(self, host: Member, batch: int, cores: int) -> dict[str, str]:
+    def ineligible_reasons(self, host: Member, batch: int, cores: int) -> dict[str, str]:
         """The other machines in the network, each with the reason why it cannot join a run; "" if it can."""
         others = [member for member in self.members.values() if member.node != host.node]
-        reasons = {member.node: self._mismatch(member, host, batch, cores) for member in others}
+        reasons = {member.node: self._hardware_mismatch(member, host, batch, cores) for member in others}
         suitable = [member for member in others if not reasons[member.node]]
         different = [member.node for member in suitable if member.gpu_model != host.gpu_model]
         if self._is_auto and len(different) < len(suitable):
@@ -73,51 +73,53 @@ class TrustedNetwork:
     def group_size(self, host: Member, batch: int, cores: int = 1, alone_s: float = inf) -> GroupSize:
         """The group for a run that would take its host `alone_s`."""
         if host.node not in self.members:
-            return GroupSize(1, f"{host.node} {self.exclusion(host) or 'is draining'}")
+            return GroupSize(1, f"{host.node} {self.exclusion_reason(host) or 'is draining'}")
         most = ceil(min(MACHINES_MAX, alone_s / DDP_SHARE_S)) if self._is_auto else MACHINES_MAX
         if most <= 1:
             return GroupSize(1, f"the run takes at most {DDP_SHARE_S:.0f} s")
         key = (host.gpus, host.gpu_model, min(cores, host.cores), batch)
         if key not in self._sizes:
-            self._sizes[key] = min(self._batch_limit(host, batch), self._peer_limit(host, batch, cores))
+            self._sizes[key] = min(
+                self._size_limit_by_batch(host, batch), self._size_limit_by_peers(host, batch, cores)
+            )
         return min(self._sizes[key], GroupSize(most))
 
-    def ranks(self, host: Member, batch: int, cores: int = 1) -> int:
+    def rank_count(self, host: Member, batch: int, cores: int = 1) -> int:
         """How many GPUs, or machines without one, a long run on any member can use."""
-        return self.group_size(host, batch, cores).machines * max(1, local_devices(host, batch))
+        return self.group_size(host, batch, cores).machines * max(1, local_gpu_count(host, batch))
 
     def machines_max(self, batch: int) -> int:
         """The size of the largest group for a batch size."""
-        return max((self.group_size(host, batch).machines for host in self._hosts), default=1)
+        return max((self.group_size(host, batch).machines for host in self._possible_hosts), default=1)
 
     def gpus_max(self, batch: int) -> int:
         """The most GPUs that a run in the network can use with a batch size."""
-        return max((self.ranks(host, batch) for host in self._hosts if host.gpus), default=0)
+        return max((self.rank_count(host, batch) for host in self._possible_hosts if host.gpus), default=0)
 
     @cached_property
-    def _hosts(self) -> list[Member]:
+    def _possible_hosts(self) -> list[Member]:
         """Runs go to GPUs if the cluster has any."""
         has_gpus = bool(self.members) and any(member.gpus for member in self._state.members.values())
         return [member for member in self.members.values() if member.gpus or not has_gpus]
 
-    def _mismatch(self, member: Member, host: Member, batch: int, cores: int) -> str:
+    def _hardware_mismatch(self, member: Member, host: Member, batch: int, cores: int) -> str:
         if bool(member.gpus) != bool(host.gpus):
             return "has no GPU" if host.gpus else "has a GPU, but the run is on a CPU"
-        if member.gpus < local_devices(host, batch):
+        if member.gpus < local_gpu_count(host, batch):
             return "has fewer GPUs than the run uses on each machine"
         if self._is_auto and not host.gpus and 2 * member.cores <= min(cores, host.cores):
             return "has too few cores to keep up"
-        return "has hardware that recently slowed a run down" if member.gpu_model in self.slow_models else ""
+        return "has hardware that recently slowed a run down" if member.gpu_model in self.slow_gpu_models else ""
 
-    def _batch_limit(self, host: Member, batch: int) -> GroupSize:
+    def _size_limit_by_batch(self, host: Member, batch: int) -> GroupSize:
         per_rank = 1 if not self._is_auto else SAMPLES_PER_DEVICE if host.gpus else SAMPLES_PER_CPU_RANK
-        per_machine = per_rank * max(1, local_devices(host, batch))
+        per_machine = per_rank * max(1, local_gpu_count(host, batch))
         if batch < 2 * per_machine:
             return GroupSize(1, f"its batch of {batch} fits one machine (training.batch_size)")
         return GroupSize(batch // per_machine)
 
-    def _peer_limit(self, host: Member, batch: int, cores: int) -> GroupSize:
-        refusals, requested = self.refusals(host, batch, cores), self._settings.training.machines
+    def _size_limit_by_peers(self, host: Member, batch: int, cores: int) -> GroupSize:
+        refusals, requested = self.ineligible_reasons(host, batch, cores), self._settings.training.machines
         peers = [self.members[node] for node, reason in refusals.items() if not reason]
         if not peers:
             reasons = (f"no other machine can join; {node} {reason}" for node, reason in refusals.items())
@@ -126,10 +128,10 @@ class TrustedNetwork:
             return GroupSize(min(requested, 1 + len(peers)), "training.machines is 1" if requested == 1 else "")
         if peers[0].gpu_model != host.gpu_model:  # its speed is unknown, and in a pair only the culprit is blamed
             return GroupSize(2)
-        return GroupSize(max(2, (1 + len(peers)) // runs_at_once(self._state, self._settings)))
+        return GroupSize(max(2, (1 + len(peers)) // active_run_count(self._state, self._settings)))
 
 
-def local_devices(member: Member, batch: int) -> int:
+def local_gpu_count(member: Member, batch: int) -> int:
     """How many of a machine's GPUs a run uses: as many as its batch fills and divides."""
     most = min(member.gpus, max(1, batch // SAMPLES_PER_DEVICE))
     return next((count for count in range(most, 0, -1) if batch % count == 0), 0)

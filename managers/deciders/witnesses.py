@@ -4,15 +4,17 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 
 from managers.state.learners import Learner
 
-Withdrawn = Callable[[], Mapping[str, float]]  # guests whose results are no longer used, and since when (unix seconds)
+GetWithdrawn = Callable[
+    [], Mapping[str, float]
+]  # guests whose results are no longer used, and since when (unix seconds)
 
 
-def without_games_of(learner: Learner, guests: Collection[str]) -> Learner:
+def exclude_guest_games(learner: Learner, guests: Collection[str]) -> Learner:
     """A learner without the canary games that these guests are known to have played."""
     return _drop_games(learner, guests) if guests else learner
 
 
-def second_opinions(learner: Learner, is_guest: Callable[[str], bool]) -> Iterator[tuple[str | None, Learner]]:
+def leave_one_guest_out(learner: Learner, is_guest: Callable[[str], bool]) -> Iterator[tuple[str | None, Learner]]:
     """Yield each guest that played canary games, with a learner that has only the games of all other known players.
 
     If no guest is known to have played, yield None with the games of all known players.

@@ -7,7 +7,7 @@ in node_events.py.
 
 from collections.abc import Callable, Iterator, Mapping
 
-from managers.deciders.signal_computer import rating_of
+from managers.deciders.signal_computer import elo_with_margin
 from managers.events.event import DataEventType, Event
 from managers.events.events import EVENTS
 from managers.state.cluster_state import ClusterState, Result, StateTransition, TransitionKind
@@ -251,7 +251,7 @@ def _promoted(game: str, _before: ClusterState, after: ClusterState) -> TypedPay
     learner = after.learner(game)
     reign = learner.reign
     assert reign is not None, "a promotion begins one"
-    mine, earlier = rating_of(learner, reign.sha256), rating_of(learner, reign.replaced)
+    mine, earlier = elo_with_margin(learner, reign.sha256), elo_with_margin(learner, reign.replaced)
     yield (
         DataEventType.MODEL_PROMOTED,
         {

@@ -8,7 +8,7 @@ from config.changes import Values, cluster_values, explicit_values, parse_patch,
 from config.hyperparameters import Hyperparameters
 from config.schema import Settings
 from config.scope import validate_cluster_values
-from managers.deciders.learning_pace import BATCH_LEAST, RunSize
+from managers.deciders.learning_pace import BATCH_MIN, RunSize
 from managers.deciders.net_growth import FIRST_SIZE
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.experiments.records import ExperimentRequest
@@ -157,7 +157,7 @@ def _base_size(
     request: ExperimentRequest, state: ClusterState, settings: Settings, game: str, parent: NetRecord | None
 ) -> RunSize:
     """The steps and batch in the request, else in the settings, else in the loop's latest run."""
-    training, latest = settings.training, RunSize(settings.training.bootstrap_steps or USUAL_STEPS, BATCH_LEAST)
+    training, latest = settings.training, RunSize(settings.training.bootstrap_steps or USUAL_STEPS, BATCH_MIN)
     for job in reversed(state.jobs.finished.values()) if parent else ():
         if job.task.kind == "training" and job.game == game and job.status is JobStatus.SUCCEEDED:
             latest = RunSize(job.task.steps, job.task.batch)

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from managers.deciders.learning_pace import CPU_COST_PER_S, Speed
+from managers.deciders.learning_pace import CPU_COST_PER_S, LearningSpeed
 from managers.report.first_guess import NET_GAME, scale_to_board
 from managers.state.tasks import TrainingTask
 from ringrift_core.nn.net_size import cost_of
@@ -22,7 +22,7 @@ class CostModel:
 
     game: str
     on_gpu: bool
-    speed: Speed | None
+    speed: LearningSpeed | None
     loop_size: str
 
     @property

@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 from math import ceil
 
 from config.schema import Settings
-from managers.deciders.experiments import count_slots
+from managers.deciders.experiments import count_trial_slots
 from managers.deciders.learning_pace import LearningPace
 from managers.deciders.net_growth import FIRST_SIZE
 from managers.experiments.arms import PlannedArm, plan_players, plan_runs
@@ -37,8 +37,11 @@ def plan_experiment(
     key = ConfigKey.parse_typed(request.game or (settings.active_games or settings.games)[0])
     game, learner = str(key), state.learner(str(key))
     arms = plan_runs(request, state, settings, game) if request.variants else plan_players(request, learner)
-    on_gpu, current = count_slots(state, settings, unfit, needs_gpu=True) > 0, learner.nets.get(learner.player or "")
-    speed = LearningPace(settings).speeds(state).get(game)
+    on_gpu, current = (
+        count_trial_slots(state, settings, unfit, needs_gpu=True) > 0,
+        learner.nets.get(learner.player or ""),
+    )
+    speed = LearningPace(settings).learning_speeds(state).get(game)
     model = CostModel(game, on_gpu, speed, current.arch if current else FIRST_SIZE)
     fixed_s, block_s = _estimate(model, arms, key.players)
     trials, blocks = (_size_training if request.variants else _size_match)(request, key.players, fixed_s, block_s)

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
-from managers.deciders.decision import Decision, waiting
+from managers.deciders.decision import Decision, build_wait
 from managers.files.shard_table import ShardTable
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
@@ -93,8 +93,8 @@ class DataCounter:
         if not state.is_known_guest(self._node):
             own += Decision(tuple(payload for learner in learners for payload in self._guests_of(state, learner)))
             least_s = 0.0
-        if own.bodies:
-            pause_s = len(own.bodies) * count_pause_s(state, self._node)
+        if own.commands:
+            pause_s = len(own.commands) * count_pause_s(state, self._node)
             self._next_at = time.monotonic() + max(least_s, pause_s)
             self.deadline_s = max(self.deadline_s, DEADLINE_S + 3 * pause_s)
         return own
@@ -113,7 +113,7 @@ class DataCounter:
             counted = self.shards.count(learner.game, is_alone=is_alone)
         except (StorageError, OSError) as error:
             self.error, reason = str(error), f"cannot count new games: {error}"
-            return Decision(waits=(waiting(learner.game, "data", reason, is_stuck=True),))
+            return Decision(waits=(build_wait(learner.game, "data", reason, is_stuck=True),))
         if counted is None:
             self.error = f"{folder} is still being scanned"
             return Decision()
@@ -124,7 +124,7 @@ class DataCounter:
         indexed, count = count, _add_counts(count, self._unindexed.get(learner.game, DataCount()))
         if count.games < known.games and pending:
             reason = f"{pending} shards will be counted once another node has verified a copy"
-            return Decision(waits=(waiting(learner.game, "data", reason),))
+            return Decision(waits=(build_wait(learner.game, "data", reason),))
         if count.games < known.games:
             if counted.is_complete and self.counts_own_games(state):
                 self._unindexed[learner.game] = _add_counts(known, indexed, sign=-1)
@@ -132,7 +132,7 @@ class DataCounter:
                 f"the shard index has {indexed.games} games, but {known.games} were counted before: new games will "
                 "be added to the earlier count"
             )
-            return Decision(waits=(waiting(learner.game, "data", reason),))
+            return Decision(waits=(build_wait(learner.game, "data", reason),))
         if count.games == known.games:
             return Decision()
         return Decision((CountData(game=learner.game, node=node, count=count),))

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from math import inf
 
 from config.schema import Settings
-from managers.deciders.gpu_slots import GPU_WAIT_S, devices_of, slots_per_device
+from managers.deciders.gpu_slots import GPU_WAIT_S, slots_per_device, usable_devices
 from managers.jobs.gpu_ledger import REST_S, GpuGrant, GpuLedger
 from managers.jobs.gpu_memory import GIB as GIB  # noqa: PLC0414 - released under this module
 from managers.jobs.gpu_memory import needed_bytes, training_bytes
@@ -154,7 +154,7 @@ class GpuGrants:
         `devices` overrides the number of GPUs that the task can use.
         """
         process = process_task(task)
-        gpus = self.take(job, process.kind, devices or devices_of(task), preemptible=False)
+        gpus = self.take(job, process.kind, devices or usable_devices(task), preemptible=False)
         ledgers = [self._ledgers[gpu.index] for gpu in gpus]
         if isinstance(process, TrainingTask):
             for ledger in ledgers:

@@ -1,6 +1,6 @@
 """How much GPU memory jobs need; pure."""
 
-from managers.deciders.gpu_slots import devices_of
+from managers.deciders.gpu_slots import usable_devices
 from managers.state.tasks import TrainingTask
 from ringrift_core.errors import RulesError
 from ringrift_core.game import geometry
@@ -29,7 +29,7 @@ def training_bytes(task: TrainingTask, parent_size: str | None, gpus: int) -> in
     except RulesError:
         return TRAINING_BYTES_MIN
     cells = len(geometry.cells_of(geometry.SHAPES[ConfigKey.parse(task.game).board_type]))
-    samples = task.batch // max(1, min(gpus, devices_of(task)))
+    samples = task.batch // max(1, min(gpus, usable_devices(task)))
     activations = ACTIVATION_BYTES * samples * cells * arch.channels * (arch.blocks + OUTER_BLOCKS)
     weights = WEIGHT_COPIES * WEIGHT_BYTES * weights_of(task.game, size)
     return max(TRAINING_BYTES_MIN, PROCESS_BYTES + weights + activations)

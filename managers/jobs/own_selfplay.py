@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count
 
-from managers.deciders.decision import waiting
+from managers.deciders.decision import build_wait
 from managers.jobs.job_manager import OWN, JobManager
 from managers.jobs.job_progress import progress_text
 from managers.runtime.condition import Condition
@@ -82,7 +82,7 @@ class OwnSelfplay:
         elif (task := self._next_task(state)) is not None and now - self._failed_s >= FAILED_S:
             await self._begin(await asyncio.to_thread(self._with_next_net, task, state), group)
         self.waits = tuple(
-            waiting(
+            build_wait(
                 it.job.game,
                 "selfplay",
                 f"playing independently ({progress_text('selfplay', it.report)}): {write_error}",

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 
-from managers.deciders.selfplay_teams import processes_of
+from managers.deciders.selfplay_teams import process_count
 from managers.state.jobs import Job
 from managers.state.ports import Child, Ending, Report, Usage
 
@@ -18,7 +18,7 @@ TOTALS = frozenset({"progress", "done"})  # reports whose numbers are added up
 
 def team_of(job: Job, cores: int) -> list[Job]:
     """What each process of a job runs on a node that grants it this many cores; the first has the name of the job."""
-    if processes_of(job) == 1:
+    if process_count(job) == 1:
         return [job.model_copy(update={"cores": cores})]
     names = [job.id, *(f"{job.id}{SEPARATOR}{number}" for number in range(2, cores + 1))]
     return [job.model_copy(update={"id": name, "cores": 1}) for name in names]

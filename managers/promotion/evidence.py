@@ -18,10 +18,10 @@ from contextlib import suppress
 from time import monotonic
 
 from managers.deciders.doubts import Quarantine
-from managers.deciders.gauntlet_parts import chunk_of, parts_of
-from managers.deciders.promotion_controller import Objection
-from managers.deciders.trust import is_vouched
-from managers.deciders.witnesses import Withdrawn
+from managers.deciders.gauntlet_parts import find_parts, part_chunk
+from managers.deciders.promotion_controller import PromotionBlocker
+from managers.deciders.trust import is_trusted_net
+from managers.deciders.witnesses import GetWithdrawn
 from managers.jobs.job_manager import OWN
 from managers.jobs.job_spec import spec_of
 from managers.promotion.unrated_matches import list_unrated
@@ -46,7 +46,7 @@ POLL_TIMEOUT_S = 4 * CHECK_S  # for all that wait
 AGAIN_S = 60.0  # before a check that could not be made is tried again
 KNOWN_MAX = 1000  # gauntlets whose findings are remembered
 BLOCKS_MAX = 1 << 30  # beyond the last block of any row
-VERIFYING = Objection("verifying the gauntlet games that other machines played")
+VERIFYING = PromotionBlocker("verifying the gauntlet games that other machines played")
 
 Blocks = tuple[int, int, int]  # index of a row, its first block, and the one after the last
 logger = logging.getLogger(__name__)
@@ -62,7 +62,7 @@ class GauntletVerifier:
         source: StateSource,
         quarantine: Quarantine,
         clock: Callable[[], float] = monotonic,
-        withdrawn: Withdrawn = dict,
+        withdrawn: GetWithdrawn = dict,
     ) -> None:
         self._folder = folder
         self._launcher = launcher
@@ -91,23 +91,23 @@ class GauntletVerifier:
         """Read a stored gauntlet; StorageError if it is not here or damaged."""
         return read_gauntlet(self._folder.gauntlet(game, stem))
 
-    def objection(self, learner: Learner, net: NetRecord) -> Objection | None:
+    def objection(self, learner: Learner, net: NetRecord) -> PromotionBlocker | None:
         """Why a net cannot become champion, or not yet; None if it can."""
         state = self._source.state
-        if not is_vouched(state, net.sha256) and not self._folder.net(net.sha256).exists():
-            return Objection(f"none of the cluster's own machines has checked the net {net.sha256[:16]} yet")
+        if not is_trusted_net(state, net.sha256) and not self._folder.net(net.sha256).exists():
+            return PromotionBlocker(f"none of the cluster's own machines has checked the net {net.sha256[:16]} yet")
         if net.gauntlet is None:
             return None
         job = state.jobs.find_gauntlet(net.sha256, net.gauntlet)
         if job is None and not state.guest_origins(learner.game):
             return None  # only the cluster's own machines have ever been members
         if job is None:
-            return Objection(
+            return PromotionBlocker(
                 "the machine that played its gauntlet is no longer known: request another gauntlet", is_final=True
             )
         if not (fault := self._fault_of(job)):
             return VERIFYING if fault is None else None
-        return Objection(f"the gauntlet from {job.node} failed verification: {fault}", is_final=True)
+        return PromotionBlocker(f"the gauntlet from {job.node} failed verification: {fault}", is_final=True)
 
     def _fault_of(self, job: Job) -> str | None:
         """What is wrong with a gauntlet; "" if nothing, None while that is being found out."""
@@ -183,7 +183,7 @@ class GauntletVerifier:
             return {job.node}  # not only the decisions are wrong
         parts = [
             it
-            for it in parts_of(self._source.state, job)
+            for it in find_parts(self._source.state, job)
             if it.status is JobStatus.SUCCEEDED and is_foreign(self._source.state, it)
         ]
         helpers = {it.node for it in parts}
@@ -201,7 +201,9 @@ class GauntletVerifier:
             return
         for node in guilty:
             if node is not None:
-                self._quarantine.note(node, f"the gauntlet {job.id} failed verification: {fault}", self._clock())
+                self._quarantine.record_fault(
+                    node, f"the gauntlet {job.id} failed verification: {fault}", self._clock()
+                )
 
     def _is_complete(self, stem: str, job: Job) -> bool:
         """Whether a result and its matches are here; works on the disk."""
@@ -246,13 +248,13 @@ def blocks_of_others(state: ClusterState, gauntlet: Job) -> Iterator[Blocks]:
     if is_foreign(state, gauntlet) and isinstance(gauntlet.task, GauntletTask):
         yield from ((matchup, 0, BLOCKS_MAX) for matchup in range(3 + len(gauntlet.task.anchors)))
         return
-    for part in parts_of(state, gauntlet):
+    for part in find_parts(state, gauntlet):
         if part.status is JobStatus.SUCCEEDED and is_foreign(state, part):
             yield _blocks(part)
 
 
 def _blocks(part: Job) -> Blocks:
-    chunk = chunk_of(part)
+    chunk = part_chunk(part)
     return chunk.row, chunk.first, chunk.last
 
 

@@ -7,7 +7,7 @@ configuration begins as any other does.
 import logging
 from contextlib import suppress
 
-from managers.deciders.related_nets import related_champion
+from managers.deciders.related_nets import find_related_champion
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.net_intake import READ_S, NetIntake, version_path
 from managers.promotion.promotion_ticket import Request
@@ -60,7 +60,7 @@ class FirstNets:
             state = self._source.state
             if not self._leadership.leads or state.halt is not None:
                 return
-            found = None if game in self._tried else related_champion(state, game)
+            found = None if game in self._tried else find_related_champion(state, game)
             if found is not None:
                 self._tried.add(game)
                 await self._adapt(game, *found)

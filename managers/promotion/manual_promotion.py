@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable
 from itertools import islice
 
-from managers.deciders.promotion_controller import PromotionController, passed_nets, present_state
+from managers.deciders.promotion_controller import PromotionController, build_policy_input, passed_nets
 from managers.promotion.model_installer import ModelInstaller
 from managers.promotion.net_intake import NetIntake
 from managers.promotion.promotion_result import PromotionResult, last_evaluation, manual_gate_options
@@ -237,7 +237,7 @@ class ManualPromotion:
         if not request.force and net.sha256 in learner.blocked:
             return f"{short} is blocked ({learner.blocked[net.sha256]}); only a forced promotion can make it champion"
         if request.force or settings.promotion.skip_gauntlet:
-            reason, present = request.reason if request.force else SKIPPED, present_state(learner)
+            reason, present = request.reason if request.force else SKIPPED, build_policy_input(learner)
             forced = PromotionPolicy().force(request.key, net.sha256, net.rules_digest, present, reason)
             if not forced.promoted:
                 return forced.reason

@@ -8,8 +8,8 @@ have put it there. Then the champion is installed again, and the unexpected file
 import asyncio
 from collections.abc import Collection, Iterator, Mapping
 
-from managers.deciders.net_traffic import installs_champions
-from managers.deciders.rollback_manager import get_rollback_history, utc
+from managers.deciders.net_traffic import should_install_champions
+from managers.deciders.rollback_manager import get_rollback_history, utc_datetime
 from managers.promotion.version_numbers import VersionNumbers, record_numbering
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
@@ -63,7 +63,7 @@ class ModelInstaller:
     def repair(self, now: float) -> tuple[Condition, ...]:
         """Repair the registry after an interrupted write and record its numbering; call it before jobs begin."""
         try:
-            repairs = self.registry.repair(utc(now)) if self._folder.models.exists() else ()
+            repairs = self.registry.repair(utc_datetime(now)) if self._folder.models.exists() else ()
             record_numbering(self._folder, self.registry, self._stored_history())
             return tuple(file_condition("Repaired", text, "registry") for text in repairs)
         except RingriftError as error:
@@ -72,7 +72,7 @@ class ModelInstaller:
     def install(self, state: ClusterState, now: float) -> tuple[Condition, ...]:
         """Install the champions that are not installed yet, and enter the state's blocked nets into the registry."""
         found: list[Condition] = []
-        is_installing = installs_champions(state, self._settings.current.node.node_id)
+        is_installing = should_install_champions(state, self._settings.current.node.node_id)
         for learner in state.learners.values() if is_installing else ():
             try:
                 found += self._install(learner, now, is_alone=len(state.members) < 2)
@@ -89,7 +89,7 @@ class ModelInstaller:
         return tuple(condition for learner in state.learners.values() for condition in self._check(learner, now))
 
     def _install(self, learner: Learner, now: float, *, is_alone: bool) -> Iterator[Condition]:
-        key, at = ConfigKey.parse(learner.game), utc(now)
+        key, at = ConfigKey.parse(learner.game), utc_datetime(now)
         blocked = self.registry.blocked() if learner.blocked else {}
         for sha256, reason in learner.blocked.items():
             if sha256 not in blocked:
@@ -142,7 +142,9 @@ class ModelInstaller:
             yield file_condition("Damaged", f"{text}; it will be reinstalled in {left_s:.0f} s", learner.game, found)
             return
         try:
-            self.registry.install(key, present.version, utc(now), "the champion's file was damaged", force=True)
+            self.registry.install(
+                key, present.version, utc_datetime(now), "the champion's file was damaged", force=True
+            )
         except RingriftError as error:
             yield file_condition("Failed", f"{text}; {error}", learner.game, found)
             return

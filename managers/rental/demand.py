@@ -14,7 +14,7 @@ from managers.cluster.gpu_efficiency import START_S, GpuEfficiency
 from managers.cluster.gpu_time import WasteCause
 from managers.deciders.decision import failure_streak
 from managers.deciders.learning_pace import LearningPace
-from managers.deciders.trust import Trust
+from managers.deciders.trust import TrustPolicy
 from managers.jobs.data_counter import COUNTS_PER_S_MAX
 from managers.state.cluster_state import ClusterState
 from managers.state.members import Member, Origin
@@ -64,7 +64,7 @@ def _loop_limits(state: ClusterState, settings: Settings) -> Iterator[DemandLimi
         yield DemandLimit(0, "all games are paused")
     if all(state.learner(game).current is None for game in settings.active_games):
         yield DemandLimit(BOOTSTRAP_MAX, "the first net has not been trained yet")
-    if Trust.of(settings).trained_by is Origin.OWN:
+    if TrustPolicy.from_settings(settings).trained_by is Origin.OWN:
         own = sum(not member.is_guest for member in state.members.values())
         yield DemandLimit(max(PROBES, own), "your own nodes must verify every rented game (jobs.trained_by is own)")
     problems = [_find_problem(state, settings, game) for game in settings.active_games]
@@ -76,7 +76,7 @@ def _depth_limits(state: ClusterState, settings: Settings, rented: int) -> Itera
     if settings.selfplay.sims != "auto" or not settings.active_games:
         return
     pace = LearningPace(settings)
-    if all(pace.sims(state, game) >= SIMS_USEFUL for game in settings.active_games):
+    if all(pace.choose_sims(state, game) >= SIMS_USEFUL for game in settings.active_games):
         reason = f"training has all the games it can use, even at {SIMS_USEFUL} simulations per move"
         yield DemandLimit(max(BOOTSTRAP_MAX, rented), reason)
 

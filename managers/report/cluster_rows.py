@@ -8,7 +8,7 @@ from managers.cluster.net_reports import NetReports, PendingNetDownload
 from managers.cluster.node_output import NodeThroughput
 from managers.cluster.sightings import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.cluster.size import SMALL_CLUSTER_MAX
-from managers.deciders.net_traffic import installs_champions
+from managers.deciders.net_traffic import should_install_champions
 from managers.deciders.node_selector import NodeSelector
 from managers.deciders.sync_strategy import get_selected_strategy
 from managers.deciders.training_coordinator import gate_options
@@ -107,7 +107,7 @@ def distribution(
     """Which nodes have installed a champion; it is missing on all others that should."""
     members = state.members.keys() | nets.installed.keys()
     has = {node for node in members if nets.installed.get(node, {}).get(learner.game) == champion}
-    missing = tuple(sorted(node for node in members - has if installs_champions(state, node)))
+    missing = tuple(sorted(node for node in members - has if should_install_champions(state, node)))
     awaited = {node: found for node in missing if (found := nets.awaited.get(node, {}).get(champion)) is not None}
     awaited |= {node: PendingNetDownload(problem=nets.silent[node]) for node in missing if node in nets.silent}
     receipts = [

@@ -7,7 +7,7 @@ board.
 from dataclasses import dataclass
 
 from config.schema import Settings
-from managers.deciders.learning_pace import BATCH_LEAST, BEGIN_S
+from managers.deciders.learning_pace import BATCH_MIN, RUN_OVERHEAD_S
 from managers.jobs.job_meter import MatchupForecast, roles_of
 from managers.report.estimate import UNKNOWN, Estimate
 from managers.state.cluster_state import ClusterState
@@ -61,7 +61,7 @@ class FirstGuess:
 
     def _training_s(self, game: str, job: Job | None) -> float:
         if job is not None and isinstance(job.task, TrainingTask):
-            steps, cores = job.task.steps * job.task.batch / BATCH_LEAST, job.cores
+            steps, cores = job.task.steps * job.task.batch / BATCH_MIN, job.cores
         else:
             training, most = self.settings.training, max((it.cores for it in self.state.members.values()), default=1)
             steps = training.bootstrap_steps or USUAL_STEPS
@@ -71,7 +71,7 @@ class FirstGuess:
     def _around(self, seconds: float, *, by_net: bool = True) -> Estimate:
         on_gpu = by_net and any(it.gpus for it in self.state.members.values())
         low_s = seconds / (GPU_FASTER if on_gpu else FASTER)
-        return Estimate(BEGIN_S + seconds, low_s, SLOWER * (BEGIN_S + seconds))
+        return Estimate(RUN_OVERHEAD_S + seconds, low_s, SLOWER * (RUN_OVERHEAD_S + seconds))
 
 
 def scale_to_board(game: str, cost: tuple[float, float]) -> float:

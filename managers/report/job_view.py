@@ -4,11 +4,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from config.schema import Settings
-from managers.deciders.decision import retry_text
-from managers.deciders.dispatcher import Dispatcher, waits_for_node
-from managers.deciders.gauntlet_parts import played_by
+from managers.deciders.decision import describe_retry
+from managers.deciders.dispatcher import Dispatcher, describe_node_wait
+from managers.deciders.gauntlet_parts import count_chunks_by_node
 from managers.deciders.group_status import ENGINE_NAMES, describe_group
-from managers.deciders.room import NodeCapacity
+from managers.deciders.room import ReportedCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.events.event_journal import Entry, EventRow
 from managers.events.outcomes import verdict_text
@@ -58,7 +58,7 @@ class Surroundings:
     state: ClusterState
     now: float
     unfit: Mapping[str, str] = field(default_factory=dict)  # nodes that get no jobs, and why
-    machines: Mapping[str, NodeCapacity] = field(default_factory=dict)  # by their latest heartbeats
+    machines: Mapping[str, ReportedCapacity] = field(default_factory=dict)  # by their latest heartbeats
     settings: Settings = field(default_factory=Settings)
     doubted: Mapping[str, str] = field(default_factory=dict)  # members that may neither train nor judge for now
 
@@ -157,11 +157,13 @@ def _explain_queued(job: Job, around: Surroundings) -> str:
     state, now, settings = around.state, around.now, around.settings
     if state.halt is not None:
         return f"halted by {state.halt.by}: {state.halt.reason}"
-    if later := retry_text(job, now):
+    if later := describe_retry(job, now):
         return later
     dispatcher = Dispatcher(settings, SelfplayScheduler(settings), lambda: around.doubted)
     back = f"; returned to the queue: {job_reason(job)}" if job_reason(job) else ""
-    return f"{waits_for_node(dispatcher.obstacles(job, state, now, around.unfit, around.machines))}{back}"
+    return (
+        f"{describe_node_wait(dispatcher.unschedulable_reasons(job, state, now, around.unfit, around.machines))}{back}"
+    )
 
 
 def _aim(job: Job) -> str:
@@ -187,7 +189,7 @@ def _aim(job: Job) -> str:
 
 def _helped(job: Job, state: ClusterState) -> str:
     """How many chunks of a gauntlet each other node has played; "" for other jobs, and when there are none."""
-    helpers = played_by(state, job) if isinstance(job.task, GauntletTask) else {}
+    helpers = count_chunks_by_node(state, job) if isinstance(job.task, GauntletTask) else {}
     named = ", ".join(f"{count} by {node}" for node, count in list(helpers.items())[:NAMES_MAX])
     return f"; parts played by other nodes: {named}" if named else ""
 

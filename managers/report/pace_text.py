@@ -2,10 +2,10 @@
 
 from config.schema import Settings
 from managers.deciders.group_status import ENGINE_NAMES
-from managers.deciders.learning_pace import GROUP_BATCH_MAX, SIMS_LEAST, LearningPace
-from managers.deciders.net_growth import rival_beside
-from managers.deciders.training_machines import machines_max
-from managers.deciders.trusted_network import TrustedNetwork
+from managers.deciders.learning_pace import GROUP_BATCH_MAX, SIMS_MIN, LearningPace
+from managers.deciders.net_growth import find_rival
+from managers.deciders.training_machines import diloco_machines_max
+from managers.deciders.trusted_network import DdpNetwork
 from managers.state.cluster_state import ClusterState
 from managers.state.tasks import ChildTask
 
@@ -17,9 +17,9 @@ def pace_text(state: ClusterState, pace: LearningPace, game: str) -> str:
     if net is None:
         return ""
     settings, size = pace.settings, net.arch
-    sims, run = pace.sims(state, game), pace.run_size(state, game)
+    sims, run = pace.choose_sims(state, game), pace.choose_run_size(state, game)
     searches = f"A {size} net is playing with {sims} simulations per decision"
-    if settings.selfplay.sims == "auto" and sims > SIMS_LEAST:
+    if settings.selfplay.sims == "auto" and sims > SIMS_MIN:
         searches += ", because training could not keep up if games were played faster"
     if settings.training.steps == "auto":
         return f"{searches}. Training uses each new position about twice.{_machines_text(state, settings, game)}"
@@ -32,11 +32,11 @@ def _machines_text(state: ClusterState, settings: Settings, game: str) -> str:
     if state.schema_version < ChildTask.SINCE:
         return ""
     batch = GROUP_BATCH_MAX if settings.training.batch_size == "auto" else settings.training.batch_size
-    most, engine = TrustedNetwork(state, settings).machines_max(batch), "ddp"
+    most, engine = DdpNetwork(state, settings).machines_max(batch), "ddp"
     if most == 1:
-        most, engine = machines_max(state, settings), "diloco"
+        most, engine = diloco_machines_max(state, settings), "diloco"
     when = " when it would take one machine too long" if settings.training.machines == "auto" else ""
     shared = "" if most == 1 else f" Up to {most} machines share a run through {ENGINE_NAMES[engine]}{when}."
-    rival = rival_beside(state, game, settings)
+    rival = find_rival(state, game, settings)
     larger = "" if rival is None else f" A {rival.size} net on {rival.node} will take over if it becomes stronger."
     return shared + larger

@@ -263,7 +263,7 @@ class _GameStatusBuilder:
         self._scheduler = SelfplayScheduler(inputs.settings)
         self._pace = LearningPace(inputs.settings)
         self._progress = {name: it.job_progress.progress for name, it in inputs.work.items()}
-        self._shares = self._scheduler.shares(inputs.state, inputs.now)
+        self._shares = self._scheduler.target_shares(inputs.state, inputs.now)
         self._ended: dict[str, dict[str, Job]] = {game: {} for game in inputs.games}
         for name, job in inputs.state.jobs.finished.items():
             if job.kind != "selfplay" and job.game in self._ended:
@@ -296,7 +296,7 @@ class _GameStatusBuilder:
             phase="learning" if learner.has_started else "bootstrap",
             champion=_champion(state, learner),
             current=learner.current,
-            selfplay_with=self._scheduler.model_of(state, game),
+            selfplay_with=self._scheduler.choose_model(state, game),
             candidates=_candidates(learner),
             nets=len(learner.nets),
             champions=promotions_of(learner),
@@ -316,7 +316,7 @@ class _GameStatusBuilder:
             losses=_losses(state, game),
             training=signals.reason,
             selfplay_share=0.0 if paused else self._shares.get(game),
-            share_parts=dict(self._scheduler.parts(inputs.state, game, inputs.now)) if known else {},
+            share_parts=dict(self._scheduler.score_components(inputs.state, game, inputs.now)) if known else {},
             pace=pace_text(inputs.state, self._pace, game) if known else "",
             held=learner.held,
             blocked=len(learner.blocked),

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from config.schema import Settings
 from managers.cluster.net_reports import NetReports
-from managers.deciders.room import gpus_of
+from managers.deciders.room import usable_gpus
 from managers.pipeline import Pipeline
 from managers.report.status import JobActivity, work_of
 from managers.report.status_board import StatusBoard
@@ -67,7 +67,7 @@ class NodeFacade:
         """The command for a training run now, sized for the `target` node if any; the net grows to `size`."""
         has_gpu = self._pipeline.has_usable_gpu
         if (member := self.state.members.get(target or "")) is not None:
-            has_gpu = gpus_of(member, self.local.machines.get(member.node)) > 0
+            has_gpu = usable_gpus(member, self.local.machines.get(member.node)) > 0
         return self._pipeline.training.dispatch_training_job(self.state, game, size, has_gpu=has_gpu)
 
     async def start(self, name: str) -> None:

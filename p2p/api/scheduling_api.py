@@ -5,11 +5,11 @@ from collections import Counter
 
 from aiohttp import web
 
-from managers.deciders.node_selector import NodeSelector, Ranked
+from managers.deciders.node_selector import NodeSelector, RankedNode
 from managers.deciders.queue_populator import SELFPLAY_PRIORITY
-from managers.deciders.room import gpus_of
+from managers.deciders.room import usable_gpus
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.trust import Trust
+from managers.deciders.trust import TrustPolicy
 from managers.state.commands import Enqueue
 from managers.state.jobs import Job
 from managers.state.schema import require_schema
@@ -72,13 +72,13 @@ async def enqueue(node: NodeFacade, command: Enqueue) -> web.Response:
 
 
 def _build_selfplay(node: NodeFacade, game: str, games: int) -> Enqueue:
-    task = SelfplayScheduler(node.settings).selfplay_task(node.state, game).model_copy(update={"games": games})
+    task = SelfplayScheduler(node.settings).build_task(node.state, game).model_copy(update={"games": games})
     return Enqueue(task=task, priority=REQUESTED_PRIORITY, attempts_max=node.settings.jobs.attempts_max)
 
 
-def _rank_nodes(node: NodeFacade, command: Enqueue) -> tuple[Ranked, ...]:
+def _rank_nodes(node: NodeFacade, command: Enqueue) -> tuple[RankedNode, ...]:
     job = Job(id="requested", task=command.task, priority=0, cores=command.cores, attempts_max=1, queued_at=0)
-    trust = Trust.of(node.settings, node.local.membership.reliability.quarantined)
+    trust = TrustPolicy.from_settings(node.settings, node.local.membership.reliability.quarantined)
     pinned = Counter(
         other.pinned_node for other in node.state.jobs.active.values() if other.pinned_node and other.kind == "selfplay"
     )
@@ -92,7 +92,7 @@ def _describe_schedule(node: NodeFacade, command: Enqueue) -> SchedulingResponse
     )
     for ranked in _rank_nodes(node, command):
         member = node.state.members[ranked.node]
-        usable = {"gpus": gpus_of(member, machines.get(member.node)), "cores": member.cores if ranked.parts else 0}
+        usable = {"gpus": usable_gpus(member, machines.get(member.node)), "cores": member.cores if ranked.parts else 0}
         targets = scheduler.get_hybrid_job_targets(member.model_copy(update=usable))
         rows.append(
             NodeSchedule(

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Set
 
 from managers.cluster.net_reports import PendingNetDownload, Receipts
-from managers.deciders.net_traffic import installs_champions
+from managers.deciders.net_traffic import should_install_champions
 from managers.jobs.data_counter import DataCounter
 from managers.local_node import LocalNode
 from managers.runtime.condition import Condition
@@ -88,7 +88,7 @@ class Exchange(NodeFiles):
 
     def awaited(self) -> dict[str, PendingNetDownload]:
         """The champions that are not installed here yet, by digest."""
-        if not installs_champions(self.node.state, self.node.name):
+        if not should_install_champions(self.node.state, self.node.name):
             return {}
         installed, champions = self.node.installer.installed, champions_of(self.node.state)
         return {

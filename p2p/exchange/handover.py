@@ -11,7 +11,7 @@ import asyncio
 import logging
 from collections.abc import Collection, Iterator
 
-from managers.deciders.trust import Trust
+from managers.deciders.trust import TrustPolicy
 from managers.files.ref import KINDS, Ref
 from managers.files.scanned_folder import SCAN_S
 from managers.runtime.every import periodic
@@ -112,4 +112,6 @@ class Handover:
             return True
         if ref.kind == "net":
             return ref.sha256 in self._node.state.learner(ref.game).nets
-        return not Trust.of(self._node.settings).refusal(self._node.state.origin(node), "gauntlet")
+        return not TrustPolicy.from_settings(self._node.settings).refusal_reason(
+            self._node.state.origin(node), "gauntlet"
+        )

@@ -20,9 +20,9 @@ from time import monotonic
 
 from managers.cluster.net_reports import PendingNetDownload
 from managers.cluster.size import is_large_cluster
-from managers.deciders.net_traffic import installs_champions
-from managers.deciders.promotion_controller import promotable
-from managers.deciders.trust import maker_of
+from managers.deciders.net_traffic import should_install_champions
+from managers.deciders.promotion_controller import newest_passed_net
+from managers.deciders.trust import trainer_node
 from managers.files.ref import Kind
 from managers.runtime.every import periodic
 from managers.runtime.node_folder import NodeFolder
@@ -157,7 +157,7 @@ class ModelReplicator:
         wanted = missing_files(state)
         if leader_of(state) == self._node.name:
             wanted = chain(wanted, files_of_leader(state, self._node.folder))
-        elif not installs_champions(state, self._node.name):
+        elif not should_install_champions(state, self._node.name):
             return []
         elif is_large_cluster(state) and self._node.name not in state.voters:  # it cannot be the next leader
             wanted = (file for file in wanted if file.kind == "net")
@@ -215,8 +215,10 @@ def missing_files(state: ClusterState) -> Iterator[MissingFile]:
     """Yield the files that every node should have. Pure."""
     for learner in state.learners.values():
         if learner.champion is not None:
-            yield MissingFile("net", learner.game, learner.champion, maker_of(state, learner.game, learner.champion))
-        net = promotable(learner)
+            yield MissingFile(
+                "net", learner.game, learner.champion, trainer_node(state, learner.game, learner.champion)
+            )
+        net = newest_passed_net(learner)
         if net is not None and net.gauntlet is not None:
             yield MissingFile("gauntlet", learner.game, net.gauntlet, _find_gauntlet_node(state, net.gauntlet))
 
@@ -226,18 +228,18 @@ def named_nets(state: ClusterState) -> Iterator[MissingFile]:
     for game, learner in state.learners.items():
         for net in learner.nets.values():
             if net.name:
-                yield MissingFile("net", game, net.sha256, maker_of(state, game, net.sha256), is_archival=True)
+                yield MissingFile("net", game, net.sha256, trainer_node(state, game, net.sha256), is_archival=True)
 
 
 def files_of_leader(state: ClusterState, folder: NodeFolder) -> Iterator[MissingFile]:
     """Yield the files that the leader should have besides; reads the gauntlets that are here."""
     for learner in state.learners.values():
         if learner.current is not None:
-            yield MissingFile("net", learner.game, learner.current, maker_of(state, learner.game, learner.current))
-        net = promotable(learner)
+            yield MissingFile("net", learner.game, learner.current, trainer_node(state, learner.game, learner.current))
+        net = newest_passed_net(learner)
         if net is None or net.gauntlet is None:
             continue
-        yield MissingFile("net", learner.game, net.sha256, maker_of(state, learner.game, net.sha256))
+        yield MissingFile("net", learner.game, net.sha256, trainer_node(state, learner.game, net.sha256))
         with suppress(StorageError):  # it is not here yet
             for matchup in read_gauntlet(folder.gauntlet(learner.game, net.gauntlet)).rows:
                 yield MissingFile("match", learner.game, matchup.match, _find_gauntlet_node(state, net.gauntlet))

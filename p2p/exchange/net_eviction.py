@@ -7,7 +7,7 @@ Nets that the state does not know are never chosen, because a person may have pu
 from collections.abc import Iterable, Iterator, Mapping
 
 from managers.deciders.promotion_controller import passed_nets
-from managers.deciders.trust import maker_of
+from managers.deciders.trust import trainer_node
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetStatus
 from managers.state.tasks import nets_of
@@ -60,7 +60,7 @@ def _pinned_on_rented(state: ClusterState, node: str) -> Iterator[str | None]:
     for job in state.jobs.on(node):
         yield from (*nets_of(job.task), state.learner(job.game).player)
     for game, learner in state.learners.items():
-        yield from (net for net in _pending(learner) if net and maker_of(state, game, net) == node)
+        yield from (net for net in _pending(learner) if net and trainer_node(state, game, net) == node)
 
 
 def _pending(learner: Learner) -> Iterator[str | None]:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from config.sections import SyncStrategyName
 from managers.cluster.size import is_large_cluster
 from managers.deciders.sync_strategy import choose_net_strategy
-from managers.deciders.trust import maker_of
+from managers.deciders.trust import trainer_node
 from managers.files.guest_shard_rules import BUILT_IN_PLAYERS, RequestedSelfplay
 from managers.files.ref import Ref
 from managers.files.shard_table import ShardTable
@@ -101,7 +101,7 @@ class NodeFiles:
             return
         strategy: SyncStrategyName = "ephemeral" if self.choose_strategy(game, sha256) == "ephemeral" else "hybrid"
         state, others = self.node.state, self.others()
-        likely = [holder or maker_of(state, game, sha256), leader_of(state), *self.peers.holders(sha256)]
+        likely = [holder or trainer_node(state, game, sha256), leader_of(state), *self.peers.holders(sha256)]
         if state.is_rented(likely[0] or self.node.name) and (rented := rented_sources(state, game, likely, others)):
             try:
                 await self.fetcher.fetch(sha256, "net", game, rented, strategy=strategy)

@@ -9,7 +9,7 @@ import logging
 from collections.abc import Iterator
 from pathlib import Path
 
-from managers.deciders.gauntlet_parts import parts_of
+from managers.deciders.gauntlet_parts import find_parts
 from managers.runtime.every import periodic
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import ASSIGNED, Job
@@ -45,10 +45,10 @@ class GauntletPartFetcher:
         state, came = self._node.state, 0
         mine = [job for job in state.jobs.on(self._node.name) if job.kind == "gauntlet"]
         self._offers = {job.id: self._offers[job.id] for job in mine if job.id in self._offers}
-        needed = {_digest(part) for job in mine for part in parts_of(state, job)}
+        needed = {_digest(part) for job in mine for part in find_parts(state, job)}
         self._tries = {digest: tries for digest, tries in self._tries.items() if digest in needed}
         for job in mine:
-            parts = parts_of(state, job)
+            parts = find_parts(state, job)
             await self._offer(job, parts)
             missing = [part for part in parts if await asyncio.to_thread(self._is_missing, part)]
             arrived = await asyncio.gather(*map(self._fetch, missing))
@@ -65,7 +65,7 @@ class GauntletPartFetcher:
         if any(job.kind == "part" for job in state.jobs.on(self._node.name)):
             return 0  # a part may have been written that is not in the state yet
         under_way = (job for job in state.jobs.active.values() if job.kind == "gauntlet")
-        needed = {self._path(part) for job in under_way for part in parts_of(state, job)}
+        needed = {self._path(part) for job in under_way for part in find_parts(state, job)}
         there = (path for game in CONFIG_KEYS for path in self._node.folder.parts(str(game)).glob("*"))
         useless = [path for path in there if path not in needed]
         for path in useless:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 
 from pydantic import Field
 
-from managers.deciders.voter_policy import is_able
+from managers.deciders.voter_policy import can_vote
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload, Drain, Leave, SetVoters
 from managers.state.members import Member
@@ -173,7 +173,7 @@ class MemberAdmin:
         silent = self._local.silent_nodes
         return [
             it.node for it in state.members.values()
-            if is_able(it) and it.node not in state.voters and it.node not in silent
+            if can_vote(it) and it.node not in state.voters and it.node not in silent
         ]  # fmt: skip
 
     def _jobs(self, node: str) -> list[str]:

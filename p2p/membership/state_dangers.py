@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence, Set
 
-from managers.deciders.voter_policy import leader_of
+from managers.deciders.voter_policy import current_leader
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
@@ -19,7 +19,7 @@ def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Seque
     `copies` are nodes that do not vote and have a copy of the state, `peers` the addresses of others that this node was
     given.
     """
-    leader, members = leader_of(state), state.members
+    leader, members = current_leader(state), state.members
     if leader is None or leader.node != node or (len(members) == 1 and not peers):
         return
     voters = [members[it] for it in state.voters if it in members] or [leader]

@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import islice
 
-from managers.deciders.member_policy import MemberPolicy, SilenceCount, forget_after_s
+from managers.deciders.member_policy import MemberExpiryPolicy, SilenceAccumulator, forget_after_s
 from managers.pipeline import Pipeline
 from managers.runtime.every import every
 from managers.runtime.node_store import Json
@@ -148,7 +148,7 @@ class MemberLifecycle:
     async def _run(self, beat: Beat) -> None:
         facts = await self._store.load_state()
         stored_at = time.monotonic()
-        silence = SilenceCount(self._local.live_settings, stored_at, _seconds(facts.get(SILENCES)))
+        silence = SilenceAccumulator(self._local.live_settings, stored_at, _seconds(facts.get(SILENCES)))
         former = last_addresses(facts)
         await self._store.save_state({ADDRESSES_FACT: [*self._local.own_record.addresses]})
 
@@ -198,8 +198,8 @@ class MemberLifecycle:
         if not self._local.is_leader:
             return
         with suppress(StorageError):  # the next count decides again
-            policy = MemberPolicy(self._local.settings)
-            for payload in policy.decide(self._local.state, self._local.clock(), silent_s).bodies:
+            policy = MemberExpiryPolicy(self._local.settings)
+            for payload in policy.decide(self._local.state, self._local.clock(), silent_s).commands:
                 result = await self._local.leader_proposer("MEMBER_POLICY").propose_once(payload)
                 logger.info("removed a node that had been silent for a long time: %s %s", payload, result.reason)
 

@@ -18,7 +18,7 @@ from functools import partial
 from config.changes import explicit_values
 from config.environment import process_environment
 from config.schema import Settings
-from managers.deciders.trust import is_vouched
+from managers.deciders.trust import is_trusted_net
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LauncherSettings, LocalLauncher, job_command
 from managers.local_node import LocalNode, NodeSession
@@ -199,7 +199,7 @@ class Node:
         self.voters = VoterView(local, consensus, calls, time.monotonic)
 
         # files between nodes, and the learning loop that works on them
-        downloads = NetIntake(folder, run.clock, is_read=lambda sha256: is_vouched(local.state, sha256))
+        downloads = NetIntake(folder, run.clock, is_read=lambda sha256: is_trusted_net(local.state, sha256))
         self.exchange = exchange = Exchange(local, link.file_calls, downloads.admit)
         self.pipeline = pipeline = Pipeline(local, exchange, duty)
 

@@ -6,7 +6,7 @@ The result can be stored once the upgrade is finalized. Until then it takes effe
 import logging
 from collections.abc import Collection
 
-from managers.deciders.trust import Trust
+from managers.deciders.trust import TrustPolicy
 from managers.local_node import LocalNode
 from managers.rental.ledger import Ledger
 from managers.state.commands import ConfirmRentals
@@ -37,7 +37,7 @@ async def confirm_rentals(node: LocalNode, ledger: Ledger, providers: Collection
 
 
 def _bar_guests(node: LocalNode, guests: frozenset[str]) -> None:
-    trust, reliance = Trust.of(node.settings), node.membership.reliability
+    trust, reliance = TrustPolicy.from_settings(node.settings), node.membership.reliability
     if trust.trained_by is trust.judged_by is Origin.INVITED:
         guests = frozenset()
     for guest in sorted(guests - reliance.not_rented - node.silent_nodes.keys()):

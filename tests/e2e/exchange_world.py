@@ -113,7 +113,7 @@ class World:
 
     def count(self, name: str) -> int | None:
         """The games that a node would tell to the state now; None when nothing new."""
-        bodies = self[name].counter.decide(self.mesh.state).bodies
+        bodies = self[name].counter.decide(self.mesh.state).commands
         told = [body.count.games for body in bodies if isinstance(body, CountData)]
         return told[0] if told else None
 

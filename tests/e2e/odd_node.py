@@ -40,7 +40,7 @@ if __name__ == "__main__":
         if getattr(module, "OWN_VERSIONS", None) is true:
             setattr(module, "OWN_VERSIONS", odd)  # noqa: B010 - mypy knows no such attribute
     if patience := os.environ.get("ODD_PATIENCE_S"):
-        setattr(voter_policy, "PATIENCE_S", float(patience))  # noqa: B010 - mypy refuses to assign to a Final
+        setattr(voter_policy, "REPLACE_AFTER_S", float(patience))  # noqa: B010 - mypy refuses to assign to a Final
         setattr(voter_policy, "STABLE_S", float(patience))  # noqa: B010
         setattr(membership, "VOTER_SILENCE_MAX_S", float(patience))  # noqa: B010
     if job := os.environ.get("ODD_JOB"):

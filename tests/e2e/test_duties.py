@@ -189,7 +189,7 @@ async def evaluation(harness):
 
 async def promotion(harness):
     local = harness.local
-    harness.break_method("promotion", harness.node.pipeline.promotions, "_without_gauntlet")
+    harness.break_method("promotion", harness.node.pipeline.promotions, "_promote_untested")
     harness.break_method("distribution", local.installer.registry, "install")
     values, (net,) = {"promotion.skip_gauntlet": True}, local.state.learner(GAME).nets  # a tiny net would not pass
     await local.write(ChangeSettings(expected=local.state.settings.revision, values=values, by="test", source="set"))
@@ -249,7 +249,7 @@ async def verification(harness):
 
     async def audit():
         async with asyncio.TaskGroup() as tasks:
-            world[OWNER].exchange.audits.start_due(tasks)
+            world[OWNER].exchange.audits.start_due_audits(tasks)
         world.elapsed_s += 1
 
     async with harness.peers("verification", OWNER, A) as world:

@@ -38,9 +38,9 @@ def test_a_guest_that_plays_at_random_is_accused_and_gets_no_more_jobs(tmp_path,
         assert [it for it in caplog.messages if LIAR in it and "all other shards" in it]
 
         reliance = MemberReliability(LiveSettings(Settings()))
-        assert reliance.drain_suspects(world.mesh.state, accused).bodies == (Drain(node=LIAR),)
+        assert reliance.drain_suspects(world.mesh.state, accused).commands == (Drain(node=LIAR),)
         assert LIAR in reliance.quarantined
-        assert not reliance.drain_suspects(world.mesh.state, accused).bodies, "a person may let it go on"
+        assert not reliance.drain_suspects(world.mesh.state, accused).commands, "a person may let it go on"
 
     run(tmp_path, test, ("n1", "n2", HONEST, LIAR))
 

@@ -44,7 +44,7 @@ def real(node: Node, number: int) -> str:
 
 def counted(node: Node, world: World) -> dict[str, int]:
     """The games that a node would report now, by their maker."""
-    bodies = node.counter.decide(world.mesh.state).bodies
+    bodies = node.counter.decide(world.mesh.state).commands
     return {body.node: body.count.games for body in bodies if isinstance(body, CountData)}
 
 

@@ -92,7 +92,7 @@ def test_the_games_of_a_guest_count_once_when_its_keeper_changes(tmp_path: Path)
         real(world[GUEST], 1)
         for _ in range(2):
             await world.look()
-        world.mesh.cluster.do(*world[keeper(world)].counter.decide(world.mesh.state).bodies)
+        world.mesh.cluster.do(*world[keeper(world)].counter.decide(world.mesh.state).commands)
         world.silent = {name for name in NAMES[:6] if world[name].shards()}  # as unknown as distant nodes
         await world.look(keeper(world))
         assert counted(world[keeper(world)], world) == {}

@@ -65,7 +65,7 @@ def test_lost_games_are_played_again(tmp_path, loss, left, has_net):
             cluster.do(Fail(job=job.id, fence=fence, reason="", retry_after_s=0, available=available))
         assert cluster.learner().untrained.games == left
         assert not queue_training(cluster)
-        assert not list(SelfplayScheduler(SETTINGS).pauses(cluster.state, cluster.now))
+        assert not list(SelfplayScheduler(SETTINGS).pause_conditions(cluster.state, cluster.now))
 
         await play(world, "n1", range(10, 14 - left // 2))
         (again,) = queue_training(cluster)
@@ -80,9 +80,9 @@ def test_selfplay_resumes_after_a_failed_first_run_before_finalization():
     cluster.join()
     cluster.counted(8, rows=4000)
     (job,) = queue_training(cluster)
-    assert list(SelfplayScheduler(SETTINGS).pauses(cluster.state, cluster.now))
+    assert list(SelfplayScheduler(SETTINGS).pause_conditions(cluster.state, cluster.now))
     cluster.failed(job.id)
-    assert not list(SelfplayScheduler(SETTINGS).pauses(cluster.state, cluster.now))
+    assert not list(SelfplayScheduler(SETTINGS).pause_conditions(cluster.state, cluster.now))
 
 
 def test_unreadable_games_are_not_written_off(tmp_path):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.deciders.voter_policy import PATIENCE_S
+from managers.deciders.voter_policy import REPLACE_AFTER_S
 from tests.mesh_cluster import WAIT_S, Cluster, agreed
 from tests.skips import slow
 
@@ -18,7 +18,7 @@ pytestmark = slow("it waits until a voter's place is given away")
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
     made = Cluster(tmp_path, "abcd")
-    made.wait_s = PATIENCE_S + WAIT_S
+    made.wait_s = REPLACE_AFTER_S + WAIT_S
     try:
         yield made
     finally:

@@ -27,7 +27,7 @@ from managers.deciders.rollback_manager import RollbackManager
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.shadow_tournament import ShadowTournament
 from managers.deciders.training_coordinator import TrainingCoordinator
-from managers.deciders.voter_policy import VoterPolicy, waits_for
+from managers.deciders.voter_policy import VoterPolicy, describe_voter_wait
 from managers.events.event_router import EventRouter
 from managers.events.node_events import NodeEvents
 from managers.events.outcomes import outcomes_of
@@ -240,14 +240,14 @@ class Leader:
             with Work(self.work_max) as work:
                 decision = decide(self.log.state)
             self.worked = max(self.worked, work.calls)
-            for body in decision.bodies:
+            for body in decision.commands:
                 self.do(body)
 
     def show(self) -> bytes:
         """The status of the node, after all that reads the state for people."""
         state = self.log.state
         curriculum_weights(state, self.settings, self.at)
-        waits_for(state, self.membership.non_votable_s(state, self.at))
+        describe_voter_wait(state, self.membership.non_votable_s(state, self.at))
         sight = StatusInputs(
             state, self.settings, self.at, (GAME,), running=True, known_nodes=self.membership.nodes_snapshot(state, self.at),
             silent=self.membership.silent_reasons(state, self.at),

@@ -13,7 +13,7 @@ from pydantic import BaseModel, ValidationError
 from managers.cluster.machine_records import GpuReport, MachineCondition, MachineReport, NodeGpus, NodeResources
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
-from managers.deciders.gauntlet_parts import AheadChunk
+from managers.deciders.gauntlet_parts import PendingChunk
 from managers.jobs.job_progress import JobGauge, JobProgress, RunTime
 from managers.state import commands as asked
 from managers.state.bounds import BOUNDS, COUNT_MAX
@@ -225,7 +225,7 @@ class Member:
             loss=2.0, heuristic_share=0.7,
         )  # fmt: skip
         word = JobProgress(progress="step 3 of 9", silent_s=1.0, gauge=gauge)
-        ahead = (AheadChunk(row=1, first=8, last=16),)
+        ahead = (PendingChunk(row=1, first=8, last=16),)
         gpu = GpuReport(
             index=0, name="H100", uuid="GPU-1", memory_bytes=80 << 30, memory_free_bytes=70 << 30, busy_percent=50.0,
             trouble="", jobs=tuple(it.id for it in mine[:1]), celsius=60.0, slowed_by_heat=False,

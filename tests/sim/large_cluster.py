@@ -66,7 +66,7 @@ def run(machines: int, cores: int, calm_s: float = AWAY_S) -> Findings:
 
     def is_due() -> bool:
         queued = sim.state.jobs.of_game(GAME, "training")
-        return bool(queued or TrainingCoordinator(settings).decide(sim.state, sim.now()).bodies)
+        return bool(queued or TrainingCoordinator(settings).decide(sim.state, sim.now()).commands)
 
     seconds_until(sim, is_due)
     training_s, commands = seconds_until(sim, trains), len(sim.history)

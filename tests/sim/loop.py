@@ -25,11 +25,11 @@ from managers.deciders.child_jobs import decide_rivals
 from managers.deciders.decision import Decision
 from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.feedback_loop_controller import FeedbackLoopController
-from managers.deciders.job_reaper import expired_leases
+from managers.deciders.job_reaper import expire_silent_leases
 from managers.deciders.promotion_controller import PromotionController
 from managers.deciders.queue_populator import QueuePopulator
 from managers.deciders.rollback_manager import RollbackManager
-from managers.deciders.room import NodeCapacity
+from managers.deciders.room import ReportedCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.shadow_tournament import ShadowTournament
 from managers.deciders.training_coordinator import TrainingCoordinator
@@ -318,7 +318,7 @@ class Control:
         self._sim = sim
         self._process_id = 0
         self._due: dict[str, float] = {}
-        self._machines: Mapping[str, NodeCapacity] = {}  # as their heartbeats say
+        self._machines: Mapping[str, ReportedCapacity] = {}  # as their heartbeats say
         self._settled: dict[str, tuple[object, float]] = {}
         self.restart()
 
@@ -389,7 +389,7 @@ class Control:
         with self._sim.load.measure(name, UNWOKEN_S.get(name, PASS_S), wakes=name not in UNWOKEN_S):
             decision = self._deciders[name](self._sim.state, self._sim.now())
         self._sim.waits[name] = decision.waits
-        for body in decision.bodies:
+        for body in decision.commands:
             self._clients[name].propose(body)
 
     def _dispatch(self, state: ClusterState, now: float) -> Decision:
@@ -407,7 +407,7 @@ class Control:
 
     def _reap(self, state: ClusterState, _now: float) -> Decision:
         withdrawn = dict.fromkeys(self._sim.verification.withdrawn, "it failed an audit")
-        return expired_leases(state, self.silent) + self._reliance.drain_suspects(state, withdrawn)
+        return expire_silent_leases(state, self.silent) + self._reliance.drain_suspects(state, withdrawn)
 
     def _roll_back(self, state: ClusterState, now: float) -> Decision:
         """As the shipped decider, but only those of whom something was seen, and the others after a while."""

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from config.schema import Settings
-from managers.deciders.job_memory import job_bytes
+from managers.deciders.job_memory import job_memory_bytes
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.commands import Assign, Command, CommandPayload, Complete, Enqueue, Promote, RollBack
@@ -118,9 +118,9 @@ class Checks:
         mine = state.jobs.on(member.node)
         taken = {job.id: min(job.cores, member.cores) for job in mine}
         assert sum(taken.values()) <= member.cores, f"{member.node} has {member.cores} cores: {taken}"
-        needed = sum(job_bytes(job, gpus=member.gpus > 0) for job in mine)
+        needed = sum(job_memory_bytes(job, gpus=member.gpus > 0) for job in mine)
         assert needed <= (member.memory_bytes or needed), f"{member.node} has too little memory for {list(taken)}"
-        others_max = member.cores - scheduler.cores_of_selfplay(member)
+        others_max = member.cores - scheduler.reserved_cores(member)
         for kinds in ({"training"}, {"gauntlet", "part"}):  # each leaves selfplay its share, not both together
             others = [job for job in mine if job.kind in kinds]
             assert len(others) <= 1 or sum(taken[job.id] for job in others) <= others_max, (

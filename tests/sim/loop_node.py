@@ -12,8 +12,8 @@ from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import OWN_VERSIONS
 from managers.deciders import trust
 from managers.deciders.gpu_slots import slots_per_device, uses_gpu
-from managers.deciders.job_memory import GB, job_bytes
-from managers.deciders.room import NodeCapacity
+from managers.deciders.job_memory import GB, job_memory_bytes
+from managers.deciders.room import ReportedCapacity
 from managers.jobs.data_counter import count_pause_s
 from managers.jobs.gpu_grants import GpuGrants
 from managers.jobs.job_progress import JobGauge, JobProgress
@@ -99,7 +99,7 @@ class FakeNode:
     _changed: dict[str, None] = field(default_factory=dict)  # jobs that it has yet to look up in the state
     _is_woken: bool = False
     _count_t: float = 0.0  # when it may count again
-    _capacity: NodeCapacity | None = None  # cached, like the next
+    _capacity: ReportedCapacity | None = None  # cached, like the next
     _report: NodeReport | None = None
     _counter: "Client | None" = None
     sharing: GpuSharing = field(init=False)
@@ -124,7 +124,9 @@ class FakeNode:
         self.session += 1
         self.up, self.joined = True, False
         self._counter, self._report, settings = self._client("COUNTER"), None, self.sim.settings
-        self.is_audited = trust.is_audited(self.sim.state, self.name, trust.Trust.of(settings).trained_by)
+        self.is_audited = trust.is_audited(
+            self.sim.state, self.name, trust.TrustPolicy.from_settings(settings).trained_by
+        )
         self.grants = GpuGrants(lambda count: slots_per_device(self.cores, count, settings), lambda: self.sim.t)
         self.grants.devices = lambda: tuple(map(Gpu, range(self.gpus)))
         join = Join(
@@ -137,11 +139,11 @@ class FakeNode:
     def is_guest(self) -> bool:
         return named_origin(self.name) is not Origin.OWN
 
-    def machine(self) -> NodeCapacity:
+    def machine(self) -> ReportedCapacity:
         """What the dispatcher reads of its heartbeats."""
         if self._capacity is None:
-            taken = sum(job_bytes(attempt.job, gpus=self.gpus > 0) for attempt in self.running.values())
-            self._capacity = NodeCapacity(
+            taken = sum(job_memory_bytes(attempt.job, gpus=self.gpus > 0) for attempt in self.running.values())
+            self._capacity = ReportedCapacity(
                 memory_free_bytes=(self.memory_bytes or PLENTY) - taken,
                 gpus=self.gpus,
                 jobs=frozenset(self.running),

@@ -95,7 +95,7 @@ def main() -> None:
     queued = machine.apply(
         state,
         encode(
-            Command(version=SCHEMA_NEWEST, client="a", sequence=1, at=NOW, body=training.decide(state, NOW).bodies[0])
+            Command(version=SCHEMA_NEWEST, client="a", sequence=1, at=NOW, body=training.decide(state, NOW).commands[0])
         ),
     )[0]
     found = {

@@ -8,7 +8,7 @@ from functools import partial
 from math import ceil
 from typing import TYPE_CHECKING
 
-from managers.deciders.net_traffic import installs_champions, run_copy_interval_s, transfer_bytes
+from managers.deciders.net_traffic import run_copy_interval_s, should_install_champions, transfer_bytes
 from p2p.exchange.net_eviction import choose_evicted_nets
 from p2p.exchange.refs import NET_CHUNK_BYTES
 from p2p.exchange.retention import GB
@@ -62,7 +62,7 @@ class Nets:
         for node in sim.nodes.values():
             if not node.reachable:
                 continue
-            if champion not in self.held[node.name] and installs_champions(sim.state, node.name):
+            if champion not in self.held[node.name] and should_install_champions(sim.state, node.name):
                 self.fetch(node, game, champion)
             if node.plays(game):
                 sim.after(self.fetch(node, game, player) - sim.t, partial(node.switch_net, game, player))

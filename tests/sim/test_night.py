@@ -38,7 +38,7 @@ def test_a_night_without_training_reports_that_duty(monkeypatch):
 
 def limit_to_missing_games(state, settings, _efficiency) -> DemandLimit | None:
     """Rent two more machines only while the next training run is waiting for games."""
-    wanted, new = TrainingCoordinator(settings).games_wanted(state.learner(settings.games[0]))
+    wanted, new = TrainingCoordinator(settings).games_needed_and_new(state.learner(settings.games[0]))
     return DemandLimit(len(state.members) + 1 if new < wanted else 0, "additional machines would be idle")
 
 

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from managers.deciders.net_traffic import helper_bytes
-from managers.deciders.trusted_network import local_devices
+from managers.deciders.net_traffic import helper_traffic_bytes
+from managers.deciders.trusted_network import local_gpu_count
 from managers.state.child_jobs import assigned_helpers
 from managers.state.commands import Fail, ReportPace
 from managers.state.jobs import Job, JobCause, JobStatus, TrainingPace
@@ -71,11 +71,11 @@ def train_rival(node: "FakeNode", attempt: "Attempt") -> Iterator[float]:
 
 def claim_gpus(node: "FakeNode", attempt: "Attempt", task: TrainingTask, *, is_ddp: bool = False) -> None:
     """A job begins to make steps."""
-    node.sharing.start_steps(attempt, local_devices(node, task.batch), is_ddp=is_ddp)
+    node.sharing.start_steps(attempt, local_gpu_count(node, task.batch), is_ddp=is_ddp)
 
 
 def _steps_s(node: "FakeNode", task: TrainingTask, size: str) -> float:
-    return task.steps * node.machines.step_s(size, task.batch / max(1, local_devices(node, task.batch)))
+    return task.steps * node.machines.step_s(size, task.batch / max(1, local_gpu_count(node, task.batch)))
 
 
 def _depth_worth(window: list[Shard]) -> float:
@@ -112,7 +112,7 @@ def _make_steps(node: "FakeNode", attempt: "Attempt", pace: TrainingPace) -> Ite
     sim.world.worth[job.task.seed, pace.size] = helped_worth * _depth_worth(attempt.run.window)
     for helper in diloco_team:
         for channel in (node.link.up, node.link.down, helper.link.up, helper.link.down):
-            channel.carried["helpers"] += helper_bytes(WEIGHT_BYTES * weights_of(job.game, pace.size)) / 2
+            channel.carried["helpers"] += helper_traffic_bytes(WEIGHT_BYTES * weights_of(job.game, pace.size)) / 2
 
 
 def _ddp_speed(group: list["FakeNode"], task: TrainingTask, pace: TrainingPace) -> float:
@@ -120,7 +120,7 @@ def _ddp_speed(group: list["FakeNode"], task: TrainingTask, pace: TrainingPace) 
     host, machines = group[0], len(group)
     if machines == 1:
         return 1.0
-    samples = task.batch / machines / max(1, local_devices(host, task.batch))
+    samples = task.batch / machines / max(1, local_gpu_count(host, task.batch))
     compute_s = max(node.machines.step_s(pace.size, samples) for node in group)
     chunk_s = WEIGHT_BYTES * weights_of(task.game, pace.size) / machines / (host.sim.plan.lan_mbit * MBIT)
     return pace.alone_s / task.steps / (compute_s + 2 * (machines - 1) * (chunk_s + LAN_LATENCY_S))

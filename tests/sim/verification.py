@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from managers.deciders.audit_schedule import Audit, AuditResult, AuditSchedule
-from managers.deciders.promotion_controller import Objection
+from managers.deciders.audit_schedule import AuditAssignment, AuditResult, AuditSchedule
+from managers.deciders.promotion_controller import PromotionBlocker
 from managers.promotion.evidence import VERIFYING
 from managers.promotion.verification_budget import new_budget, search_limit_s
 from managers.state.learners import Learner, NetRecord
@@ -73,7 +73,7 @@ class Verification:
         self._unverified.add(outcome.result)
         self._gauntlets[task.game, outcome.verdict] = task, outcome
 
-    def objection(self, _learner: Learner, net: NetRecord) -> Objection | None:
+    def objection(self, _learner: Learner, net: NetRecord) -> PromotionBlocker | None:
         """Why a net that has passed cannot be promoted yet."""
         return VERIFYING if net.gauntlet in self._unverified else None
 
@@ -105,21 +105,21 @@ class Verification:
             return
         audited = frozenset(living.audited & sim.state.members.keys()).difference(self.withdrawn)
         with sim.load.measure("AUDITS", POLL_S):
-            audits = self._schedule.start_due(sim.state, living.nodes, audited, sim.now())
+            audits = self._schedule.start_due_audits(sim.state, living.nodes, audited, sim.now())
         sim.load.calls += len(audits)
         for audit in audits:
             result, took_s = self._run(audit, sim.nodes[audit.auditor], sim.nodes[audit.request.guest])
             sim.after(took_s, lambda audit=audit, result=result: self._finish(audit, result))
 
-    def _finish(self, audit: Audit, result: AuditResult) -> None:
-        if self._schedule.finish(audit, result, self._sim.now()):
+    def _finish(self, audit: AuditAssignment, result: AuditResult) -> None:
+        if self._schedule.record_result(audit, result, self._sim.now()):
             self.withdrawn[audit.request.guest] = self._sim.now()
 
-    def _run(self, audit: Audit, auditor: "FakeNode", guest: "FakeNode") -> tuple[AuditResult, float]:
+    def _run(self, audit: AuditAssignment, auditor: "FakeNode", guest: "FakeNode") -> tuple[AuditResult, float]:
         """The result of an audit, and its duration."""
         sim, request = self._sim, audit.request
         if not (auditor.reachable and guest.reachable):
-            return AuditResult(error="no response"), request.limit_s
+            return AuditResult(error="no response"), request.time_limit_s
         shards = guest.list_shards(request.after)
         wanted = min(request.games_max, ceil(request.share * sum(shard.games for shard in shards)))
         if not request.is_confirmation:
@@ -137,7 +137,7 @@ class Verification:
                 counts += self._rng.multinomial(ROWS_PER_GAME * games, ODDS[shard.fault])
                 rows, left, wanted = rows + ROWS_PER_GAME * games, left - games, wanted - games
                 took_s += self._search(auditor, shard, games)
-                if wanted and (took_s > request.limit_s or Suspicion().accuses(_compare(counts, rows))):
+                if wanted and (took_s > request.time_limit_s or Suspicion().accuses(_compare(counts, rows))):
                     wanted = 0
         return AuditResult(compared=_compare(counts, rows)), took_s
 

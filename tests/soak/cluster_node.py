@@ -90,7 +90,7 @@ def slow(promotion_of: Any, seconds: float) -> Any:
 if __name__ == "__main__":
     ease()
     delay_s = float(os.environ.get(PROMOTION_S, "0"))
-    setattr(PromotionController, "_promotion_of", slow(PromotionController._promotion_of, delay_s))  # noqa: B010
+    setattr(PromotionController, "_decide_promotion", slow(PromotionController._decide_promotion, delay_s))  # noqa: B010
     plant(os.environ.get(PLANTED, "").split(","))
     setattr(orchestrator, "job_command", lambda _settings: OWN_JOBS)  # noqa: B010
     main()

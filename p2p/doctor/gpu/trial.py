@@ -17,7 +17,7 @@ import psutil
 
 from config.environment import cache_dir
 from config.schema import Settings
-from managers.deciders.learning_pace import SIMS_LEAST
+from managers.deciders.learning_pace import SIMS_MIN
 from managers.jobs.gpu_grants import name_of
 from managers.jobs.job_manager import JobHost
 from managers.jobs.local_launcher import JOB_COMMAND, LocalLauncher
@@ -227,7 +227,7 @@ class Trial:
         return SelfplayTask(
             game=self._plan.game,
             model=sha256,
-            sims=SIMS_LEAST if chosen.sims == "auto" else chosen.sims,
+            sims=SIMS_MIN if chosen.sims == "auto" else chosen.sims,
             cheap_sims=chosen.cheap_sims,
             full_share=chosen.full_share,
             opening_max=chosen.opening_max,

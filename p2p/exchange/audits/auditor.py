@@ -63,7 +63,7 @@ class Auditor:
         listed = await self._shards.list_remote(request.guest, f"/cluster/shards?after={int(request.after)}")
         refs = [ref for ref in listed if ref.own and ref.rows]
         games = min(request.games_max, ceil(request.share * sum(ref.games for ref in refs)))
-        compared, error, deadline = Comparison(), "", monotonic() + request.limit_s
+        compared, error, deadline = Comparison(), "", monotonic() + request.time_limit_s
         read_games = auditable = 0
         for ref in _sort_shards_for_audit(refs, request)[:SHARDS_MAX]:
             if games <= 0 or monotonic() >= deadline or Suspicion().accuses(compared):

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import numpy as np
 from pydantic import ValidationError
 
-from managers.deciders.audit_schedule import Audit, AuditResult, AuditSchedule
+from managers.deciders.audit_schedule import AuditAssignment, AuditResult, AuditSchedule
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
@@ -48,7 +48,7 @@ class AuditCoordinator:
     @property
     def conditions(self) -> Iterator[Condition]:
         """That guests play without being verified."""
-        if not self._duty.is_reported and (overdue := self._schedule.overdue(self._scheduled_at)):
+        if not self._duty.is_reported and (overdue := self._schedule.overdue_guests(self._scheduled_at)):
             guest, others = min(overdue), f" and {len(overdue) - 1} more" if len(overdue) > 1 else ""
             remedy = f"{overdue[guest]}. To stop using them: ringrift-p2p nodes remove {guest} --with-results"
             text = f"the games of {guest}{others} are used without being verified"
@@ -69,23 +69,23 @@ class AuditCoordinator:
         if self._node.is_leader:
             alive = self._files.alive().nodes
             audited = set(filter(self._files.policy.may_count, alive))
-        for audit in self._schedule.start_due(self._node.state, alive, audited, self._node.clock()):
+        for audit in self._schedule.start_due_audits(self._node.state, alive, audited, self._node.clock()):
             tasks.create_task(self._carry_out(audit))
 
     async def _run(self, beat: Beat) -> None:
         async def run_pass() -> None:
-            self._schedule.postpone(max(0.0, self._node.clock() - self._scheduled_at - 2 * PASS_S))
+            self._schedule.extend_deadlines(max(0.0, self._node.clock() - self._scheduled_at - 2 * PASS_S))
             self.start_due(tasks)
 
         async with asyncio.TaskGroup() as tasks:
             await every(PASS_S, run_pass, timeout_s=CALL_S, beat=beat)
 
-    async def _carry_out(self, audit: Audit) -> None:
+    async def _carry_out(self, audit: AuditAssignment) -> None:
         guest, result = audit.request.guest, AuditResult(error="its audit was interrupted")
         try:
             result = await self._request(audit)
         finally:
-            fault = self._schedule.finish(audit, result, self._node.clock())
+            fault = self._schedule.record_result(audit, result, self._node.clock())
         if result.compared.rows or result.invalid:
             self._verified_at = audit.started_at
             self._duty.record_success()
@@ -97,7 +97,7 @@ class AuditCoordinator:
             logger.warning("withdrawing all games of %s: %s", guest, fault)
             await asyncio.to_thread(self._files.withdrawn.add, guest, fault)
 
-    async def _request(self, audit: Audit) -> AuditResult:
+    async def _request(self, audit: AuditAssignment) -> AuditResult:
         if audit.auditor == self._node.name:
             return await self._auditor.audit(audit.request)
         body = audit.request.model_dump_json().encode()

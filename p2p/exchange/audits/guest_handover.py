@@ -2,7 +2,7 @@
 
 from itertools import takewhile
 
-from managers.deciders.trust import maker_of
+from managers.deciders.trust import trainer_node
 from managers.files.ref import Kind, Ref
 from managers.state.cluster_state import ClusterState
 from p2p.exchange.audits.guest_replicator import GuestReplicator
@@ -45,7 +45,7 @@ class GuestHandover:
             return None
         state, peers = self._node.state, self._files.peers
         needed = ((it.game, net) for it in state.learners.values() for net in (it.current, it.champion) if net)
-        nets = {net for game, net in needed if maker_of(state, game, net) == guest}
+        nets = {net for game, net in needed if trainer_node(state, game, net) == guest}
         kinds = RESULTS if guest in _recent_evaluators(state) else ()
         if (leader := leader_of(state)) is None or not (nets or kinds):
             return tuple(shards)

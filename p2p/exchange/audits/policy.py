@@ -12,7 +12,7 @@ from math import inf
 
 from pydantic import Field, ValidationError
 
-from managers.deciders.trust import Trust, is_audited
+from managers.deciders.trust import TrustPolicy, is_audited
 from managers.files.ref import PeerMessage
 from managers.local_node import LocalNode
 from managers.runtime.condition import Condition
@@ -59,8 +59,8 @@ class AuditPolicySync:
         return self._trust.trained_by
 
     @property
-    def _trust(self) -> Trust:
-        return self._node.live_settings.derive(Trust.of)
+    def _trust(self) -> TrustPolicy:
+        return self._node.live_settings.derive(TrustPolicy.from_settings)
 
     @property
     def current(self) -> AuditPolicy:
@@ -127,7 +127,7 @@ class AuditPolicySync:
         """Find out which of the nodes that may train run an earlier release, if a guest is among them."""
         absent, now = {self._node.name, *self._node.silent_nodes}, self._node.clock()
         trainers = [it for it in self._node.state.members.values()
-                    if it.node not in absent and not self._trust.refusal(it.origin, "training")]  # fmt: skip
+                    if it.node not in absent and not self._trust.refusal_reason(it.origin, "training")]  # fmt: skip
         sessions = [(it.node, it.session) for it in trainers] if any(it.is_guest for it in trainers) else []
         self._probe_at = {key: self._probe_at.get(key, now) for key in sessions}
         self._outdated.intersection_update(sessions)

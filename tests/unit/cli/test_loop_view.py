@@ -8,7 +8,7 @@ from rich.console import Console
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.deciders.decision import waiting
+from managers.deciders.decision import build_wait
 from managers.events.outcomes import OutcomeLine
 from managers.jobs.job_progress import JobProgress
 from managers.promotion.model_installer import file_condition
@@ -49,7 +49,7 @@ def test_outcomes_stand_first():
     text = shown(
         status(
             loop,
-            waits=(waiting(GAME, "training", "12 of 1500 new games"),),
+            waits=(build_wait(GAME, "training", "12 of 1500 new games"),),
             work={job: JobActivity({"games": 31}, Usage(300 << 20, 12.0, 0.0), JobProgress(progress="31 games"))},
             games_per_h={GAME: 900.0},
             uptime_s=200.0,
@@ -99,7 +99,7 @@ def test_a_state_without_a_loop_says_so():
 def test_nothing_that_is_shown_steers_the_terminal():
     loop = alone()
     loop.do(HaltAll(by="admin\x1b[2J", reason="\x1b]0;owned\x07[bold]"))
-    text = shown(status(loop, waits=(waiting(GAME, "training", "\x1b[31m[red]x[/nope]"),), notes=("\x9b31m",)))
+    text = shown(status(loop, waits=(build_wait(GAME, "training", "\x1b[31m[red]x[/nope]"),), notes=("\x9b31m",)))
     assert not {"\x1b", "\x07", "\x9b"} & set(text)
     assert "[red]x[/nope]" in text
 

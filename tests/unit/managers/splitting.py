@@ -1,7 +1,7 @@
 """A cluster whose node a judges a candidate while others could help."""
 
 from managers.cluster.versions import PROTOCOL
-from managers.deciders.gauntlet_parts import AheadChunk
+from managers.deciders.gauntlet_parts import PendingChunk
 from managers.state.commands import Enqueue, Join
 from managers.state.tasks import GauntletTask, PartOutcome, PartTask
 from tests.commanded import A, Commanded, named_origin
@@ -36,6 +36,6 @@ class Splitting(Commanded):
         return self.do(Enqueue(task=self.part_task(first, row), priority=80, attempts_max=1)).job or ""
 
 
-def ahead(*firsts: int, row: int = 0) -> tuple[AheadChunk, ...]:
+def ahead(*firsts: int, row: int = 0) -> tuple[PendingChunk, ...]:
     """What a judge says that it will need."""
-    return tuple(AheadChunk(row=row, first=first, last=first + 32) for first in firsts)
+    return tuple(PendingChunk(row=row, first=first, last=first + 32) for first in firsts)

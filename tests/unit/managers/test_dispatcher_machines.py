@@ -10,7 +10,7 @@ from managers.deciders.dispatcher import AGEING_S, Dispatcher
 from managers.deciders.gpu_slots import GPU_WAIT_S
 from managers.deciders.job_memory import GAMES_BYTES, GB, NET_BYTES
 from managers.deciders.node_selector import NodeSelector
-from managers.deciders.room import FreeCapacity, NodeCapacity
+from managers.deciders.room import FreeCapacity, ReportedCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Assign, Cancel, Command, Complete, Fail, encode
 from managers.state.jobs import Job
@@ -25,7 +25,7 @@ PLENTY = 64 * GB
 
 def decision(
     cluster: Commanded,
-    machines: Mapping[str, NodeCapacity] | None = None,
+    machines: Mapping[str, ReportedCapacity] | None = None,
     slots: int = 1,
     unfit: Mapping[str, str] | None = None,
 ) -> Decision:
@@ -37,7 +37,7 @@ def decision(
 
 def told(found: Decision) -> list[str]:
     """As text: + job node, - job."""
-    return [f"+{it.job} {it.node}" if isinstance(it, Assign) else f"-{it.job}" for it in found.bodies]  # type: ignore[union-attr]
+    return [f"+{it.job} {it.node}" if isinstance(it, Assign) else f"-{it.job}" for it in found.commands]  # type: ignore[union-attr]
 
 
 def places(cluster: Commanded, found: Decision) -> Counter[str]:
@@ -45,12 +45,14 @@ def places(cluster: Commanded, found: Decision) -> Counter[str]:
     cluster.follow(found)
     jobs = cluster.state.jobs.active
     return Counter(
-        f"{it.node} {'rules' if jobs[it.job].task == RULES else 'net'}" for it in found.bodies if isinstance(it, Assign)
+        f"{it.node} {'rules' if jobs[it.job].task == RULES else 'net'}"
+        for it in found.commands
+        if isinstance(it, Assign)
     )
 
 
-def heard(*jobs: str, free: int = PLENTY, gpus: int = 1, on_gpu: tuple[str, ...] = ()) -> NodeCapacity:
-    return NodeCapacity(free, gpus, frozenset(jobs), frozenset(on_gpu))
+def heard(*jobs: str, free: int = PLENTY, gpus: int = 1, on_gpu: tuple[str, ...] = ()) -> ReportedCapacity:
+    return ReportedCapacity(free, gpus, frozenset(jobs), frozenset(on_gpu))
 
 
 # ---- GPUs ----
@@ -173,12 +175,12 @@ def test_what_was_measured_outweighs_what_a_gpu_promises():
         (PLENTY, heard(free=0), 0),
     ],
 )
-def test_a_node_gets_as_many_jobs_as_its_memory_holds(memory_bytes: int, machine: NodeCapacity | None, count: int):
+def test_a_node_gets_as_many_jobs_as_its_memory_holds(memory_bytes: int, machine: ReportedCapacity | None, count: int):
     cluster = Commanded("a")
     cluster.join("a", 4, memory_bytes=memory_bytes)
     for _ in range(4):
         cluster.queued(NET)
-    assert len(decision(cluster, None if machine is None else {"a": machine}).bodies) == count
+    assert len(decision(cluster, None if machine is None else {"a": machine}).commands) == count
 
 
 def test_jobs_that_run_count_once():
@@ -276,19 +278,19 @@ def test_selfplay_that_finds_no_other_node_comes_back_and_lets_others_pass():
 def test_a_decision_looks_at_jobs_plus_nodes_and_not_at_their_product(monkeypatch: pytest.MonkeyPatch):
     """Counted, not timed: how often a room is asked whether a job fits."""
     asked = 0
-    fits = FreeCapacity.fits
+    fits = FreeCapacity.can_fit
 
     def counted(room: FreeCapacity, job: Job) -> bool:
         nonlocal asked
         asked += 1
         return fits(room, job)
 
-    monkeypatch.setattr(FreeCapacity, "fits", counted)
+    monkeypatch.setattr(FreeCapacity, "can_fit", counted)
     cluster = Commanded("a")
     count = 60
     for number in range(count):
         cluster.join(f"n{number:03}", 4, gpus=number % 2, memory_bytes=PLENTY)
     for number in range(5 * count):
         cluster.queued(RULES if number % 3 else NET)
-    assert len(decision(cluster).bodies) == 4 * count
+    assert len(decision(cluster).commands) == 4 * count
     assert asked < 20 * count, "of a product there would be hundreds per node"

@@ -63,7 +63,7 @@ def test_people_are_told_what_is_wrong_with_files_and_members_but_not_of_a_net_o
     files = (file_condition("Awaited", "it comes", GAME), file_condition("Damaged", "it is strange", GAME))
     pipeline.node.status.champion_files = files
     reliance = pipeline.node.membership.reliability
-    reliance.quarantine.note("guest.12345678", "its games: invented", reliance._clock())
+    reliance.quarantine.record_fault("guest.12345678", "its games: invented", reliance._clock())
     damaged, doubted = pipeline.conditions
     assert (damaged.game, damaged.reason, damaged.message) == (GAME, "Damaged", "it is strange")
     assert (doubted.node, doubted.type) == ("guest.12345678", "ResultsRejected")

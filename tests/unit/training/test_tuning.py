@@ -96,7 +96,7 @@ def test_real_steps_are_timed_and_leave_the_net_as_it_is(tmp_path):
 
 
 class Machine:
-    """Makes steps whose time depends on the number of threads; `speeds` are steps per second, by threads."""
+    """Makes steps whose time depends on the number of threads; `learning_speeds` are steps per second, by threads."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, speeds: dict[int, float]) -> None:
         self.now_s, self.speeds, self.used = 0.0, speeds, [0]

@@ -4,7 +4,7 @@ import pytest
 
 from config.schema import Settings
 from managers.cluster.learning_duties import JOB_DEADLINE_S, MEMORY_WAIT_S, LearningSnapshot, LearningWatchdog
-from managers.deciders.decision import waiting
+from managers.deciders.decision import build_wait
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
@@ -108,6 +108,6 @@ def test_run_that_fits_on_no_machine_is_reported(cluster, is_busy, limit_s):
     if is_busy:
         cluster.running(cluster.candidate(A))
     cluster.queued_training()
-    voter, waits = Voter(cluster), [waiting(GAME, "training", "it needs 9 GB", is_stuck=True, lacks_memory=True)]
+    voter, waits = Voter(cluster), [build_wait(GAME, "training", "it needs 9 GB", is_stuck=True, lacks_memory=True)]
     assert not voter.run(limit_s - 10, dispatch_waits=waits)
     assert voter.run(40, dispatch_waits=waits)["training"] == "Failing"

@@ -91,9 +91,9 @@ def test_the_leader_tells_of_silent_and_unfit_nodes_and_of_the_jobs_that_nodes_h
     assert told.silent_s == {"c": 40.0}
     assert told.unfit["b"].startswith("plays by other rules")
     assert told.jobs == {name: progress}
-    assert membership.decide_revocations(cluster.state, 1060.0).bodies == (Expire(node="b", session=1),)
+    assert membership.decide_revocations(cluster.state, 1060.0).commands == (Expire(node="b", session=1),)
     membership._leadership = SimpleNamespace(leads=False)
-    assert not membership.decide_revocations(cluster.state, 1060.0).bodies
+    assert not membership.decide_revocations(cluster.state, 1060.0).commands
 
 
 def test_the_longest_word_fits_an_answer():
@@ -123,7 +123,7 @@ def test_the_leader_requeues_unnamed_jobs_but_does_not_count_the_time_in_which_i
     for at in (*range(61), *range(1000, 1100)):
         membership.record_heartbeat("b", NodeReport(session=1, versions=OWN_VERSIONS), at)
         membership.update(cluster.state, at)
-        if bodies := membership.decide_revocations(cluster.state, at).bodies:
+        if bodies := membership.decide_revocations(cluster.state, at).commands:
             break
     assert (at, [body.kind for body in bodies]) == (1061, ["release", "release"])
     assert "stalled" in membership.unfit_nodes(cluster.state, at)["b"]

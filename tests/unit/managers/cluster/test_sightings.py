@@ -5,7 +5,7 @@ import pytest
 from managers.cluster.machine_records import GpuReport, NodeGpus, NodeResources
 from managers.cluster.sightings import HeartbeatTable, NodeReport, NodesSnapshot, RunningJob, reported_capacities
 from managers.cluster.versions import OWN_VERSIONS
-from managers.deciders.room import NodeCapacity
+from managers.deciders.room import ReportedCapacity
 from managers.report.cluster_rows import node_rows
 from managers.state.commands import Invite, Join
 from tests.commanded import Commanded
@@ -113,8 +113,8 @@ def test_a_machine_is_what_its_node_said_last():
         seen.heard(name, it, NOW)
     seen.heard("new", NodeReport(session=1, versions=OWN_VERSIONS), NOW)
     assert reported_capacities({node: it.report for node, it in seen.latest.items()}) == {
-        "a": NodeCapacity(1, 2, jobs, frozenset({"j"})),
-        "old": NodeCapacity(1, 0, jobs, frozenset()),  # a released node gives no GPU to any job
+        "a": ReportedCapacity(1, 2, jobs, frozenset({"j"})),
+        "old": ReportedCapacity(1, 0, jobs, frozenset()),  # a released node gives no GPU to any job
     }
 
 

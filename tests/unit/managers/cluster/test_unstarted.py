@@ -21,10 +21,10 @@ def made() -> tuple[Commanded, UnstartedJobReaper, str]:
 def test_a_job_that_its_node_does_not_even_name_is_taken_back_soon():
     cluster, unstarted, name = made()
     fence = given(cluster, name)
-    assert not unstarted.decide(cluster.state, (), 0.0).bodies
-    assert not unstarted.decide(cluster.state, (), UNREPORTED_S).bodies
+    assert not unstarted.decide(cluster.state, (), 0.0).commands
+    assert not unstarted.decide(cluster.state, (), UNREPORTED_S).commands
     cluster.follow(taken := unstarted.decide(cluster.state, (), UNREPORTED_S + 1))
-    assert taken.bodies == (Release(job=name, fence=fence, reason="b did not start the job in time"),)
+    assert taken.commands == (Release(job=name, fence=fence, reason="b did not start the job in time"),)
     assert cluster.state.jobs.active[name].status is JobStatus.QUEUED
 
 
@@ -33,17 +33,17 @@ def test_nobody_is_blamed_while_everything_is_halted():
     given(cluster, name)
     unstarted.decide(cluster.state, (), 0.0)
     cluster.do(HaltAll(by="test", reason="test"))
-    assert not unstarted.decide(cluster.state, (), UNREPORTED_S + 1).bodies
+    assert not unstarted.decide(cluster.state, (), UNREPORTED_S + 1).commands
     cluster.do(ResumeAll(by="test"))
-    assert not unstarted.decide(cluster.state, (), UNREPORTED_S + 2).bodies
+    assert not unstarted.decide(cluster.state, (), UNREPORTED_S + 2).commands
 
 
 def test_a_node_may_fetch_for_as_long_as_nodes_do():
     cluster, unstarted, name = made()
     given(cluster, name)
     unstarted.decide(cluster.state, {name}, 0.0)
-    assert not unstarted.decide(cluster.state, {name}, FETCH_S).bodies
-    assert unstarted.decide(cluster.state, {name}, FETCH_S + 1).bodies
+    assert not unstarted.decide(cluster.state, {name}, FETCH_S).commands
+    assert unstarted.decide(cluster.state, {name}, FETCH_S + 1).commands
 
 
 def test_who_lets_jobs_lapse_again_and_again_gets_fewer_until_it_starts_one():

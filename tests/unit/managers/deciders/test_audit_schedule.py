@@ -26,10 +26,12 @@ class Fleet:
     def run(self, seconds, result, took_s=5):
         for _ in range(int(seconds / took_s)):
             state = self.cluster.state
-            started = self.schedule.start_due(state, state.members.keys(), self.guests - self.stopped, self.now)
+            started = self.schedule.start_due_audits(state, state.members.keys(), self.guests - self.stopped, self.now)
             self.now += took_s
             self.audits += started
-            self.stopped |= {it.request.guest for it in started if self.schedule.finish(it, result(it), self.now)}
+            self.stopped |= {
+                it.request.guest for it in started if self.schedule.record_result(it, result(it), self.now)
+            }
         return self
 
 
@@ -58,4 +60,4 @@ def test_an_own_node_rests_after_slow_audits():
 
 def test_audits_that_fail_accuse_nobody_and_are_reported():
     fleet = Fleet(3).run(OVERDUE_S + 10, lambda it: AuditResult(error="no") if it.request.guest == FIRST else HONEST)
-    assert (fleet.stopped, fleet.schedule.overdue(fleet.now)) == (set(), {FIRST: "no"})
+    assert (fleet.stopped, fleet.schedule.overdue_guests(fleet.now)) == (set(), {FIRST: "no"})

@@ -60,7 +60,7 @@ def test_each_rank_gets_its_own_node_and_seed_and_takes_a_core_from_selfplay():
 
 def test_a_run_is_not_split_for_machines_that_are_dead():
     cluster = SharedRun(machines=3)
-    (helper,) = decide_helpers(cluster.settings, cluster.state, cluster.now, silent={"c"}).bodies
+    (helper,) = decide_helpers(cluster.settings, cluster.state, cluster.now, silent={"c"}).commands
     assert helper.task.world_size == 2
 
 

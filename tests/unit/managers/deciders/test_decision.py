@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.decision import Decision, FailureStreak, failure_streak, pause_after_failures, waiting
+from managers.deciders.decision import Decision, FailureStreak, build_wait, failure_backoff, failure_streak
 from managers.state.commands import Cancel, Fail, HaltAll
 from managers.state.jobs import LOSSES_MAX
 from tests.commanded import GAME, OTHER_GAME, A, Commanded, selfplay, training
@@ -16,9 +16,9 @@ def cluster() -> Commanded:
 
 
 def test_decisions_add_up_in_order():
-    one = Decision((HaltAll(by="a", reason="x"),), (waiting(GAME, "training", "x"),))
+    one = Decision((HaltAll(by="a", reason="x"),), (build_wait(GAME, "training", "x"),))
     two = Decision((HaltAll(by="b", reason="y"),))
-    assert [body.by for body in (one + two).bodies if isinstance(body, HaltAll)] == ["a", "b"]
+    assert [body.by for body in (one + two).commands if isinstance(body, HaltAll)] == ["a", "b"]
     assert (one + two).waits == one.waits
 
 
@@ -37,7 +37,7 @@ def test_after_so_many_failures_in_a_row_the_pause_is_the_longest():
 
 def test_without_failures_nothing_pauses(cluster: Commanded):
     assert failure_streak(cluster.state, GAME, "training").count == 0
-    assert pause_after_failures(cluster.state, GAME, "training", cluster.now, 100) is None
+    assert failure_backoff(cluster.state, GAME, "training", cluster.now, 100) is None
 
 
 def test_failures_in_a_row_count_and_the_last_one_is_told(cluster: Commanded):
@@ -46,7 +46,7 @@ def test_failures_in_a_row_count_and_the_last_one_is_told(cluster: Commanded):
         cluster.failed(cluster.queued(training()), reason)
     assert failure_streak(cluster.state, GAME, "training") == FailureStreak(3, cluster.now, "third")
     cluster.later(40)
-    assert pause_after_failures(cluster.state, GAME, "training", cluster.now, 100) == waiting(
+    assert failure_backoff(cluster.state, GAME, "training", cluster.now, 100) == build_wait(
         GAME, "training", "failed 3 times in a row (third); next attempt in 200 s", is_stuck=True
     )
 

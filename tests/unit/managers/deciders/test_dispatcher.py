@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from managers.deciders.dispatcher import Dispatcher, rank
+from managers.deciders.dispatcher import Dispatcher, aged_priority
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Assign, Cancel, Drain, Enqueue, Fail, HaltAll
 from managers.state.tasks import CanaryTask
@@ -20,7 +20,7 @@ def decide(cluster: Commanded, unfit: dict[str, str] | None = None, **sections: 
     settings = settings_of(*GAMES, **sections)
     decision = Dispatcher(settings, SelfplayScheduler(settings)).decide(cluster.state, cluster.now, unfit or {})
     told = []
-    for body in decision.bodies:
+    for body in decision.commands:
         match body:
             case Assign():
                 told.append(f"+{body.job} {body.node}")
@@ -81,7 +81,7 @@ def test_a_job_rises_by_waiting():
     assert decide(cluster) == [f"+{young} a"]
     cluster.later(2)
     job = cluster.state.jobs.active[old]
-    assert rank(job, job.queued_at + 600) == 80
+    assert aged_priority(job, job.queued_at + 600) == 80
     cluster.do(Cancel(job=young, reason="again"))
     young = cluster.queued(training(OTHER_GAME), 80)
     assert decide(cluster) == [f"+{old} a"], young
@@ -265,7 +265,7 @@ def test_what_made_room_has_ended_and_what_it_played_counts():
     carried_out(cluster)
     assert player in cluster.state.jobs.finished
     settings = settings_of(*GAMES)
-    assert SelfplayScheduler(settings).received(cluster.state, cluster.now)[GAME] == 250
+    assert SelfplayScheduler(settings).recent_core_seconds(cluster.state, cluster.now)[GAME] == 250
 
 
 def test_nobody_makes_room_where_a_core_is_free():

@@ -15,7 +15,7 @@ def decide(cluster: Commanded, **promotion: bool) -> list[str]:
     """What the controller would do, as text: judge digest, cancel job."""
     decision = FeedbackLoopController(settings_of(promotion=promotion)).decide(cluster.state, cluster.now)
     told = []
-    for body in decision.bodies:
+    for body in decision.commands:
         match body:
             case QueueGauntlet():
                 told.append(f"judge {body.candidate[0]}")
@@ -63,7 +63,7 @@ def test_a_candidate_whose_gauntlet_was_given_up_is_judged_again_after_a_pause(c
     assert [(wait.subject, wait.message) for wait in decision.waits] == [
         ("gauntlet", "failed (no disk); next attempt in 60 s")
     ]
-    assert decision.bodies == ()
+    assert decision.commands == ()
     cluster.later(60)
     assert decide(cluster) == ["judge a"]
     cluster.follow(FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now))
@@ -167,6 +167,6 @@ def test_another_gauntlet_has_another_seed(cluster: Commanded):
     seeds = set()
     for reason in ("x", "y"):
         decision = FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now)
-        seeds |= {body.seed for body in decision.bodies if isinstance(body, QueueGauntlet)}
+        seeds |= {body.seed for body in decision.commands if isinstance(body, QueueGauntlet)}
         cluster.do(HoldRollbacks(game=GAME, reason=reason))
     assert len(seeds) == 2

@@ -31,7 +31,7 @@ def settle(cluster: Commanded) -> dict[str, set[str]]:
     deciders = (QueuePopulator(SETTINGS, scheduler), Dispatcher(SETTINGS, scheduler))
     for decider in 4 * deciders:
         cluster.follow(decider.decide(cluster.state, cluster.later(20)))
-    assert not any(decider.decide(cluster.state, cluster.now).bodies for decider in deciders)
+    assert not any(decider.decide(cluster.state, cluster.now).commands for decider in deciders)
     jobs = cluster.state.jobs.by_node()
     assert all(sum(job.cores for job in jobs[node]) == member.cores for node, member in cluster.state.members.items())
     return {node: {job.game for job in running} for node, running in jobs.items()}
@@ -80,7 +80,7 @@ def test_a_long_run_on_cores_moves_only_to_a_gpu_that_was_rented_after_it_began(
     rent(cluster, 0 if is_rented_later else 1)
     cluster.running(run := cluster.queued(training()))
     (gpu,) = rent(cluster, 1)
-    assert not dispatcher.decide(cluster.state, cluster.now).bodies
+    assert not dispatcher.decide(cluster.state, cluster.now).commands
     for _ in range(3):
         cluster.follow(dispatcher.decide(cluster.state, cluster.later(RUN_S)))
     assert cluster.job(run).node == (gpu if is_rented_later else "owner")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.gauntlet_parts import AHEAD_MAX, AheadChunk, ahead_of, played_by
+from managers.deciders.gauntlet_parts import PENDING_MAX, PendingChunk, count_chunks_by_node, parse_pending_chunks
 from managers.deciders.gauntlet_splitter import GauntletSplitter
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Cancel, Complete, Drain, Enqueue, Expire, Fail, HaltAll, Release
@@ -13,7 +13,7 @@ from tests.game_settings import settings_of
 from tests.unit.managers.splitting import PLAYED, Splitting, ahead
 
 
-def told(cluster: Splitting, chunks: tuple[AheadChunk, ...] | None, unfit: str = "", split_max: int = 8) -> list[str]:
+def told(cluster: Splitting, chunks: tuple[PendingChunk, ...] | None, unfit: str = "", split_max: int = 8) -> list[str]:
     """What the splitter would do: +first block of a part that is queued, -job that ends; carried out."""
     settings = settings_of(GAME, evaluation={"split_max": split_max})
     job = cluster.gauntlet().id if cluster.state.jobs.of_game(GAME, "gauntlet") else ""
@@ -21,7 +21,7 @@ def told(cluster: Splitting, chunks: tuple[AheadChunk, ...] | None, unfit: str =
     splitter = GauntletSplitter(settings, SelfplayScheduler(settings))
     decision = splitter.decide(cluster.state, cluster.now, known, dict.fromkeys(unfit, "silent"))
     said = []
-    for body in decision.bodies:
+    for body in decision.commands:
         match body:
             case Cancel():
                 said.append(f"-{body.job}")
@@ -45,7 +45,7 @@ def test_a_chunk_that_was_played_makes_room_for_the_next():
     assert told(cluster, ahead(25, 57)) == ["+25"]
     cluster.done(next(iter(cluster.state.jobs.of_game(GAME, "part"))).id, PLAYED)
     assert told(cluster, ahead(25, 57)) == ["+57"]
-    assert played_by(cluster.state, cluster.gauntlet()) == {"a": 1}
+    assert count_chunks_by_node(cluster.state, cluster.gauntlet()) == {"a": 1}
 
 
 def test_nothing_is_split_without_a_word_of_the_judge_or_without_others():
@@ -135,7 +135,7 @@ def test_nothing_is_decided_while_all_is_halted():
 
 def test_a_report_says_which_chunks_come():
     report = {"event": "progress", "row": 2, "first": 0, "last": 25, "ahead": [[25, 57], [57, 89]]}
-    assert ahead_of(report) == ahead(25, 57, row=2)
+    assert parse_pending_chunks(report) == ahead(25, 57, row=2)
 
 
 @pytest.mark.parametrize(
@@ -147,8 +147,8 @@ def test_a_report_says_which_chunks_come():
         {"row": 1, "ahead": [[25]]},
         {"row": "x", "ahead": [[25, 57]]},
         {"row": 1, "ahead": [[-1, 57]]},
-        {"row": 1, "ahead": [[0, 1]] * (AHEAD_MAX + 1)},
+        {"row": 1, "ahead": [[0, 1]] * (PENDING_MAX + 1)},
     ],
 )
 def test_a_report_that_cannot_be_understood_says_nothing(report):
-    assert ahead_of(report) == ()
+    assert parse_pending_chunks(report) == ()

@@ -12,7 +12,7 @@ from managers.deciders.job_memory import (
     LARGE_GAMES_BYTES,
     LARGE_TRAINING_BYTES,
     NET_BYTES,
-    needed_bytes,
+    process_memory_bytes,
 )
 from managers.jobs.process_ending import ErrorTail, ending_of, too_large
 from managers.state.ports import EndCause
@@ -23,10 +23,14 @@ from tests.unit.managers.test_pipeline import pipeline_of
 
 
 def test_jobs_on_large_boards_need_more():
-    needs = [needed_bytes(task) for task in (selfplay(), selfplay("hexagonal_2p"), selfplay(model=A), training())]
+    needs = [
+        process_memory_bytes(task) for task in (selfplay(), selfplay("hexagonal_2p"), selfplay(model=A), training())
+    ]
     assert needs == [GAMES_BYTES, LARGE_GAMES_BYTES, NET_BYTES, NET_BYTES]
-    assert [needed_bytes(task, gpus=True) - needed_bytes(task) for task in (selfplay(), training())] == [0, CUDA_BYTES]
-    assert needed_bytes(training("hexagonal_2p")) == LARGE_TRAINING_BYTES > NET_BYTES
+    assert [
+        process_memory_bytes(task, gpus=True) - process_memory_bytes(task) for task in (selfplay(), training())
+    ] == [0, CUDA_BYTES]
+    assert process_memory_bytes(training("hexagonal_2p")) == LARGE_TRAINING_BYTES > NET_BYTES
 
 
 @pytest.mark.parametrize("schema", [1, 2])

@@ -1,6 +1,6 @@
 """Nodes that are silent lose their jobs."""
 
-from managers.deciders.job_reaper import expired_leases
+from managers.deciders.job_reaper import expire_silent_leases
 from managers.state.commands import Expire
 from tests.commanded import Commanded, selfplay
 
@@ -11,9 +11,9 @@ def test_silent_nodes_with_jobs_lose_them_once_and_the_jobs_wait_again():
         cluster.join(node)
     for node in "ab":
         cluster.running(cluster.queued(selfplay()), node)
-    decision = expired_leases(cluster.state, {"b", "c", "stranger"})
-    assert decision.bodies == (Expire(node="b", session=1),)
+    decision = expire_silent_leases(cluster.state, {"b", "c", "stranger"})
+    assert decision.commands == (Expire(node="b", session=1),)
     cluster.follow(decision)
     assert {job.status for job in cluster.state.jobs.on("a")} == {"running"}
     assert sorted(job.status for job in cluster.state.jobs.active.values()) == ["queued", "running"]
-    assert not expired_leases(cluster.state, {"b", "c"}).bodies
+    assert not expire_silent_leases(cluster.state, {"b", "c"}).commands

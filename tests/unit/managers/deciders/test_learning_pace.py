@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.learning_pace import BEGIN_S, CONTEST_S, NET_S, RUN_S, LearningPace, RunSize
+from managers.deciders.learning_pace import CONTEST_S, NET_S, RUN_OVERHEAD_S, RUN_S, LearningPace, RunSize
 from managers.state.commands import Complete
 from managers.state.members import CLOCK_SESSION_MIN
 from managers.state.tasks import SelfplayTask, TrainingOutcome, TrainingTask
@@ -58,29 +58,29 @@ def pace(*games: str, **changes: object) -> LearningPace:
 def test_each_new_row_is_drawn_about_twice(cluster: Learning):
     cluster.run(rows=500_000, between_s=600, took_s=300, samples=640_000)
     cluster.counted(cluster.rows // 30 + 600, cluster.rows + 38_400)
-    assert pace().run_size(cluster.state, GAME) == RunSize(300, 256)
+    assert pace().choose_run_size(cluster.state, GAME) == RunSize(300, 256)
 
 
 def test_two_competing_nets_leave_time_for_their_matches(cluster: Learning):
-    cluster.run(rows=5_000_000, between_s=600, took_s=100 + BEGIN_S, samples=256_000)
-    run = pace().run_size(cluster.state, GAME, cost=6)
+    cluster.run(rows=5_000_000, between_s=600, took_s=100 + RUN_OVERHEAD_S, samples=256_000)
+    run = pace().choose_run_size(cluster.state, GAME, cost=6)
     assert 6 * run.steps * run.batch / 2560 == pytest.approx(CONTEST_S, abs=1)
 
 
 def test_the_speed_of_a_smaller_net_does_not_count_once_it_has_grown(cluster: Learning):
-    cluster.run(rows=500_000, between_s=600, took_s=100 + BEGIN_S, samples=1_024_000)
-    cluster.run(rows=500_000, between_s=600, took_s=100 + BEGIN_S, samples=256_000, size="micro")
+    cluster.run(rows=500_000, between_s=600, took_s=100 + RUN_OVERHEAD_S, samples=1_024_000)
+    cluster.run(rows=500_000, between_s=600, took_s=100 + RUN_OVERHEAD_S, samples=256_000, size="micro")
     cluster.counted(10**6, 10**9)
-    assert pace().run_size(cluster.state, GAME) == RunSize(3000, 256)
+    assert pace().choose_run_size(cluster.state, GAME) == RunSize(3000, 256)
 
 
 @pytest.mark.parametrize(
     ("rows", "cost", "batch"), [(10**9, 1, 4096), (10**9, 5, 4096), (400_000, 1, 2048), (9, 1, 256)]
 )
 def test_a_smaller_batch_which_gets_fewer_gpus_is_chosen_only_if_there_is_time(cluster: Learning, rows, cost, batch):
-    cluster.run(rows=500_000, between_s=600, took_s=100 + BEGIN_S, samples=819_200, batch=4096)
+    cluster.run(rows=500_000, between_s=600, took_s=100 + RUN_OVERHEAD_S, samples=819_200, batch=4096)
     cluster.counted(10**6, cluster.rows + rows)
-    assert pace().run_size(cluster.state, GAME, cost).batch == batch
+    assert pace().choose_run_size(cluster.state, GAME, cost).batch == batch
 
 
 @pytest.mark.parametrize(
@@ -97,9 +97,9 @@ def test_a_smaller_batch_which_gets_fewer_gpus_is_chosen_only_if_there_is_time(c
 def test_a_slow_net_is_trained_on_several_gpus_where_the_cluster_has_many(cluster: Learning, gpus, samples, batch):
     for number, count in enumerate(gpus):
         cluster.join(f"n{number}", gpus=count)
-    cluster.run(rows=500_000, between_s=600, took_s=100 + BEGIN_S, samples=samples)
+    cluster.run(rows=500_000, between_s=600, took_s=100 + RUN_OVERHEAD_S, samples=samples)
     cluster.counted(10**6, 10**9)
-    assert pace().run_size(cluster.state, GAME).batch == batch
+    assert pace().choose_run_size(cluster.state, GAME).batch == batch
 
 
 @pytest.mark.parametrize(
@@ -108,16 +108,16 @@ def test_a_slow_net_is_trained_on_several_gpus_where_the_cluster_has_many(cluste
 def test_plausible_gpus_of_guests_that_may_train_enlarge_the_batch(cluster: Learning, prefix, gpus, batch):
     for number, count in enumerate(gpus):
         cluster.join(f"{prefix}{number:06x}", gpus=count, session=CLOCK_SESSION_MIN)
-    cluster.run(rows=500_000, between_s=600, took_s=100 + BEGIN_S, samples=256_000)
+    cluster.run(rows=500_000, between_s=600, took_s=100 + RUN_OVERHEAD_S, samples=256_000)
     cluster.counted(10**6, 10**9)
-    assert pace().run_size(cluster.state, GAME).batch == batch
+    assert pace().choose_run_size(cluster.state, GAME).batch == batch
 
 
 def test_a_run_takes_no_longer_than_a_new_net_may_and_then_has_larger_batches(cluster: Learning):
     cluster.run(rows=500_000, between_s=600, took_s=300, samples=640_000)
-    cluster.run(rows=500_000, between_s=100, took_s=10 + BEGIN_S, samples=256_000)
+    cluster.run(rows=500_000, between_s=100, took_s=10 + RUN_OVERHEAD_S, samples=256_000)
     cluster.counted(10**6, 10**9)
-    size = pace().run_size(cluster.state, GAME)
+    size = pace().choose_run_size(cluster.state, GAME)
     assert size.steps * size.batch == pytest.approx(25_600 * RUN_S, rel=0.01)
     assert size.batch == 2048
 
@@ -130,7 +130,7 @@ def test_a_run_takes_no_longer_than_a_new_net_may_and_then_has_larger_batches(cl
 def test_what_a_person_has_set_stays(cluster: Learning, training, size):
     cluster.run(rows=500_000, between_s=600, took_s=300, samples=640_000)
     cluster.counted(cluster.rows // 30 + 600, cluster.rows + 38_400)
-    assert pace(training=training).run_size(cluster.state, GAME) == size
+    assert pace(training=training).choose_run_size(cluster.state, GAME) == size
 
 
 def test_runs_begin_some_minutes_apart_unless_a_person_has_set_their_size(cluster: Learning):
@@ -167,35 +167,35 @@ def busy(cluster: Learning, sims: int, rows: int) -> None:
 )
 def test_selfplay_searches_as_deeply_as_training_can_use_its_rows(cluster: Learning, sims, rows, wanted):
     busy(cluster, sims, rows)
-    assert pace().sims(cluster.state, GAME) == wanted
+    assert pace().choose_sims(cluster.state, GAME) == wanted
 
 
 def test_the_chosen_search_is_kept_where_it_leads(cluster: Learning):
     """Rows fall with the simulations as foretold, so the next choice is the same."""
     busy(cluster, 16, 40_000_000)
-    chosen = pace().sims(cluster.state, GAME)
+    chosen = pace().choose_sims(cluster.state, GAME)
     again = Learning()
     again.join()
     busy(again, chosen, round(40_000_000 * pace()._samples_per_sim(chosen) / pace()._samples_per_sim(16)))
-    assert pace().sims(again.state, GAME) == chosen
+    assert pace().choose_sims(again.state, GAME) == chosen
 
 
 @pytest.mark.parametrize(("rows", "sims"), [(1000, 256), (40_000_000, 256), (10**9, 2048)])
 def test_rows_of_mixed_searches_are_all_attributed_to_the_shallowest_and_only_deepen(cluster: Learning, rows, sims):
     busy(cluster, 16, 40_000_000)
     cluster.plays(256)
-    assert pace().sims(cluster.state, GAME) == 256
+    assert pace().choose_sims(cluster.state, GAME) == 256
     cluster.run(rows=rows, between_s=300, took_s=300, samples=3_000_000)
-    assert pace().sims(cluster.state, GAME) == sims
+    assert pace().choose_sims(cluster.state, GAME) == sims
 
 
 def test_with_rented_machines_searches_deepen_until_new_rows_fit_into_the_window(cluster: Learning):
     cluster.plays(16)
     for _ in range(2):
         cluster.run(rows=20_000_000, between_s=300, took_s=200, samples=40_000_000)
-    assert pace().sims(cluster.state, GAME) == 16
+    assert pace().choose_sims(cluster.state, GAME) == 16
     cluster.join("guest.10000000", session=CLOCK_SESSION_MIN)
-    assert pace().sims(cluster.state, GAME) == 64
+    assert pace().choose_sims(cluster.state, GAME) == 64
 
 
 def test_with_rented_machines_large_nets_are_made_less_often(cluster: Learning):
@@ -209,7 +209,7 @@ def test_the_rows_of_a_smaller_net_are_not_compared_with_the_training_of_a_large
     busy(cluster, 16, 1_500_000)
     for wanted in (16, 16, 64):  # the larger net plays from the end of its first run on
         cluster.run(rows=1_500_000, between_s=300, took_s=300, samples=500_000, size="micro")
-        assert pace().sims(cluster.state, GAME) == wanted
+        assert pace().choose_sims(cluster.state, GAME) == wanted
 
 
 @pytest.mark.parametrize(("gpus", "batch", "wanted"), [(8, 2048, 64), (8, 8192, 256), (2, 2048, 256)])
@@ -221,55 +221,55 @@ def test_more_gpus_train_before_selfplay_searches_deeply(cluster: Learning, gpus
     cluster.plays(256)
     for _ in range(2):
         cluster.run(rows=1_400_000, between_s=300, took_s=300, samples=3_000_000, batch=batch)
-    assert pace().sims(cluster.state, GAME) == wanted
-    assert pace(training={"batch_size": batch}).sims(cluster.state, GAME) == 256
+    assert pace().choose_sims(cluster.state, GAME) == wanted
+    assert pace(training={"batch_size": batch}).choose_sims(cluster.state, GAME) == 256
 
 
 def test_a_trainer_that_several_configurations_share_counts_for_all_of_them(cluster: Learning):
     busy(cluster, 16, 2_000_000)
-    assert pace(GAME, OTHER_GAME).sims(cluster.state, GAME) == 16
+    assert pace(GAME, OTHER_GAME).choose_sims(cluster.state, GAME) == 16
     for _ in range(2):
         cluster.run(rows=2_000_000, between_s=300, took_s=300, samples=3_000_000, game=OTHER_GAME)
-    assert pace(GAME, OTHER_GAME).sims(cluster.state, GAME) == 32
+    assert pace(GAME, OTHER_GAME).choose_sims(cluster.state, GAME) == 32
 
 
 def test_the_search_stays_when_the_net_of_another_configuration_grows(cluster: Learning):
     busy(cluster, 32, 200_000)
     for _ in range(2):
         cluster.run(rows=1_000_000, between_s=300, took_s=300, samples=3_000_000, game=OTHER_GAME)
-    assert pace(GAME, OTHER_GAME).sims(cluster.state, GAME) == 32
+    assert pace(GAME, OTHER_GAME).choose_sims(cluster.state, GAME) == 32
     cluster.run(rows=1_000_000, between_s=300, took_s=300, samples=500_000, game=OTHER_GAME, size="micro")
-    assert pace(GAME, OTHER_GAME).sims(cluster.state, GAME) == 32
+    assert pace(GAME, OTHER_GAME).choose_sims(cluster.state, GAME) == 32
 
 
 def test_simulations_that_a_person_has_set_stay(cluster: Learning):
     busy(cluster, 16, 40_000_000)
-    assert pace(selfplay={"sims": 20}).sims(cluster.state, GAME) == 20
+    assert pace(selfplay={"sims": 20}).choose_sims(cluster.state, GAME) == 20
 
 
 @pytest.mark.parametrize(("sized_for", "sims"), [("gpu", 128), ("cpu", 16)])
 def test_searches_deepen_during_a_run_when_new_machines_flood_it_with_rows(cluster: Learning, sized_for, sims):
     """The speed of a CPU says nothing about the GPUs that have just joined."""
     for _ in range(2):
-        cluster.run(rows=100_000, between_s=100, took_s=20 + BEGIN_S, samples=1_024_000, sized_for=sized_for)
+        cluster.run(rows=100_000, between_s=100, took_s=20 + RUN_OVERHEAD_S, samples=1_024_000, sized_for=sized_for)
     cluster.plays(16)
     cluster.running(cluster.queued(TrainingTask(game=GAME, seed=1, steps=1, rows_made=cluster.rows, games_made=1)))
     cluster.later(60)
     cluster.counted(10**6, 40_000_000)
-    assert pace().sims(cluster.state, GAME) == sims
+    assert pace().choose_sims(cluster.state, GAME) == sims
 
 
 def test_one_short_interval_with_few_counts_does_not_make_searches_shallower(cluster: Learning):
     cluster.plays(64)
     for rows, sims in ((300_000, 64), (300_000, 64), (300_000, 64), (140_000, 64), (9000, 64), (9000, 32)):
-        cluster.run(rows=rows, between_s=60, took_s=40 + BEGIN_S, samples=409_600)
-        assert pace().sims(cluster.state, GAME) == sims
+        cluster.run(rows=rows, between_s=60, took_s=40 + RUN_OVERHEAD_S, samples=409_600)
+        assert pace().choose_sims(cluster.state, GAME) == sims
 
 
 def test_one_low_count_of_rows_between_long_runs_leaves_the_search_as_deep(cluster: Learning):
     def run_with(rows):
-        cluster.run(rows=rows, between_s=200, took_s=100 + BEGIN_S, samples=2_400_000)
-        return pace().sims(cluster.state, GAME)
+        cluster.run(rows=rows, between_s=200, took_s=100 + RUN_OVERHEAD_S, samples=2_400_000)
+        return pace().choose_sims(cluster.state, GAME)
 
     run_with(1_800_000)
     cluster.plays(64)

@@ -1,6 +1,6 @@
 """A net that no node can send is not played with and not trained further."""
 
-from managers.deciders.lost_nets import lost_net_conditions, without_lost
+from managers.deciders.lost_nets import lost_net_conditions, replace_lost_nets
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_coordinator import TrainingCoordinator
 from tests.commanded import GAME, A, B, C, Commanded
@@ -14,10 +14,10 @@ def test_selfplay_and_training_go_on_from_the_last_net_that_exists():
     for net in (A, B, C):
         cluster.trained(net)
     assert cluster.learner().current == C
-    state = without_lost(cluster.state, {B, C})
-    assert SelfplayScheduler(settings).selfplay_task(state, GAME).model == A
+    state = replace_lost_nets(cluster.state, {B, C})
+    assert SelfplayScheduler(settings).build_task(state, GAME).model == A
     assert TrainingCoordinator(settings).training_task(state, GAME).parent == A
-    assert without_lost(cluster.state, {A}) is cluster.state
+    assert replace_lost_nets(cluster.state, {A}) is cluster.state
     (found,) = lost_net_conditions(cluster.state, {GAME: C})
     assert found.message == f"the newest net of {GAME}, {C[:16]}, is only on machines that are not responding"
     assert found.detail == f"selfplay and training continue with {B[:16]}"
@@ -27,5 +27,5 @@ def test_without_any_net_the_heuristic_plays_again():
     cluster = Commanded("a")
     cluster.join()
     cluster.trained(A)
-    state = without_lost(cluster.state, {A})
-    assert SelfplayScheduler(settings_of()).selfplay_task(state, GAME).model == "heuristic"
+    state = replace_lost_nets(cluster.state, {A})
+    assert SelfplayScheduler(settings_of()).build_task(state, GAME).model == "heuristic"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.member_policy import HOUR_S, MemberPolicy, SilenceCount
+from managers.deciders.member_policy import HOUR_S, MemberExpiryPolicy, SilenceAccumulator
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Join, Leave, SetVoters
 from tests.commanded import Commanded
@@ -17,10 +17,10 @@ def gone(silent_h: dict[str, float], **node: float) -> list[str]:
         cluster.do(Join(node=name, session=1, cores=1, raft_address=f"{name}:1", spot=name == "spot"))
     cluster.do(SetVoters(voters=("voter",)))
     settings = SETTINGS if not node else settings_of(node=node)
-    decision = MemberPolicy(settings).decide(
+    decision = MemberExpiryPolicy(settings).decide(
         cluster.state, cluster.now, {name: HOUR_S * for_h for name, for_h in silent_h.items()}
     )
-    for body in decision.bodies:
+    for body in decision.commands:
         assert isinstance(body, Leave)
         cluster.do(body)
     return sorted({"a", "b", "spot", "voter"} - cluster.state.members.keys())
@@ -49,11 +49,11 @@ def test_an_invitation_ends_when_it_says_and_a_guest_that_has_come_stays():
         cluster.invite(name, for_s)
     cluster.join(names[2])
     silent_s = dict.fromkeys(names[:2], 1e9)
-    assert MemberPolicy(SETTINGS).decide(cluster.state, cluster.now, silent_s).bodies == (Leave(node=names[0]),)
+    assert MemberExpiryPolicy(SETTINGS).decide(cluster.state, cluster.now, silent_s).commands == (Leave(node=names[0]),)
 
 
 def test_a_silence_is_counted_over_a_change_of_the_leader():
-    count = SilenceCount(LiveSettings(SETTINGS), 0.0, {})
+    count = SilenceAccumulator(LiveSettings(SETTINGS), 0.0, {})
     count.update({"a": 100.0}, epoch=5, at=10.0)
     count.update({}, epoch=6, at=20.0)  # the new leader has not missed anybody yet
     count.update({"a": 31.0}, epoch=6, at=60.0)
@@ -65,8 +65,8 @@ def test_a_silence_is_counted_over_a_change_of_the_leader():
 
 
 def test_the_time_in_which_nobody_ran_does_not_count():
-    before = SilenceCount(LiveSettings(SETTINGS), 0.0, {})
+    before = SilenceAccumulator(LiveSettings(SETTINGS), 0.0, {})
     before.update({"a": 100.0}, epoch=5, at=10.0)
-    after = SilenceCount(LiveSettings(SETTINGS), 1e6, before.silent_s)
+    after = SilenceAccumulator(LiveSettings(SETTINGS), 1e6, before.silent_s)
     after.update({"a": 31.0}, epoch=6, at=1e6 + 40.0)
     assert after.silent_s == {"a": 140.0}

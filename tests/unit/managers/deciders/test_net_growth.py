@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.net_growth import STALLED_SAMPLES, larger_size, next_size, run_cost
+from managers.deciders.net_growth import STALLED_SAMPLES, choose_net_sizes, relative_step_cost, validate_larger_size
 from managers.state.commands import Complete, Fail
 from managers.state.learners import Learner, NetRecord, Reign
 from managers.state.tasks import TrainingOutcome
@@ -30,7 +30,7 @@ def size_of_next(nets, champions=(), *, how="gate", asked="auto", cluster=None, 
     )
     learner = Learner(game=GAME, nets={it.sha256: it for it in nets}, reigns=reigns)
     state = (cluster or Commanded("a")).state.model_copy(update={"learners": {GAME: learner}})
-    sizes = next_size(state, GAME, nets[-1], settings_of(*games, training={"size": asked}))
+    sizes = choose_net_sizes(state, GAME, nets[-1], settings_of(*games, training={"size": asked}))
     return sizes if sizes.rival_size else sizes.size
 
 
@@ -114,19 +114,23 @@ def test_a_net_grows_to_the_size_in_the_settings_and_never_shrinks():
 
 
 def test_a_size_that_a_person_asks_for_is_a_larger_one():
-    assert larger_size(GAME, net("nano"), "base") == "base"
+    assert validate_larger_size(GAME, net("nano"), "base") == "base"
     with pytest.raises(RulesError, match=r"hex8_2p is large: it can grow to huge"):
-        larger_size(GAME, net("large"), "nano")
+        validate_larger_size(GAME, net("large"), "nano")
     with pytest.raises(RulesError, match=r"hex8_2p is huge: it has the largest size"):
-        larger_size(GAME, net("huge"), "tiny")
+        validate_larger_size(GAME, net("huge"), "tiny")
 
 
 def test_a_run_takes_as_long_as_the_nets_that_it_trains():
-    as_it_is, grown, both = (run_cost(GAME, net("nano"), *sizes) for sizes in ([None], ["micro"], ["nano", "micro"]))
+    as_it_is, grown, both = (
+        relative_step_cost(GAME, net("nano"), *sizes) for sizes in ([None], ["micro"], ["nano", "micro"])
+    )
     assert as_it_is == 1
     assert 3 < grown < 7
     assert both == pytest.approx(1 + grown)
-    assert 2 < run_cost(GAME, net("1x16"), "nano") < 3  # as measured, although it has 13 times the multiplications
+    assert (
+        2 < relative_step_cost(GAME, net("1x16"), "nano") < 3
+    )  # as measured, although it has 13 times the multiplications
 
 
 @pytest.mark.parametrize(

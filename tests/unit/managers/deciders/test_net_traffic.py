@@ -4,7 +4,7 @@ import pytest
 
 from managers.deciders.net_traffic import (
     affordable_helpers,
-    helper_bytes,
+    helper_traffic_bytes,
     net_interval_s,
     run_copy_interval_s,
     transfer_bytes,
@@ -21,7 +21,7 @@ def test_nets_helpers_and_copies_cost_under_seven_percent(machines, games):
     state, runs, sent = cluster.state, len(games), transfer_bytes(HUGE_BYTES)
     interval_s = net_interval_s(state, GAME)
     helpers = runs * affordable_helpers(state, HUGE_BYTES, interval_s, runs)
-    bytes_s = ((machines + runs) * sent + helpers * helper_bytes(HUGE_BYTES)) / interval_s
+    bytes_s = ((machines + runs) * sent + helpers * helper_traffic_bytes(HUGE_BYTES)) / interval_s
     bytes_s += runs * HUGE_BYTES / run_copy_interval_s(state, RENTED[0], HUGE_BYTES)
     assert 2 * 0.01 * bytes_s * 3600 / 1e9 < 0.07 * 0.40 * machines
     assert 8 * runs * sent / interval_s < 25e6

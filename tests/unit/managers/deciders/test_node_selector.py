@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.node_selector import NodeSelector, rate_of, rival_holder
+from managers.deciders.node_selector import NodeSelector, job_throughput, rival_holder
 from managers.state.commands import Complete, CountData, Drain, Fail
 from managers.state.jobs import Job
 from managers.state.learners import DataCount
@@ -155,4 +155,4 @@ def test_without_a_node_nobody_is_selected():
 
 def test_a_job_that_was_over_at_once_says_nothing_about_speed(cluster: Commanded):
     played(cluster, "a", 50, 0.5)
-    assert rate_of(next(iter(cluster.state.jobs.finished.values()))) is None
+    assert job_throughput(next(iter(cluster.state.jobs.finished.values()))) is None

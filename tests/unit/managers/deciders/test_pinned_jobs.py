@@ -57,7 +57,7 @@ def test_the_loop_neither_cancels_it_nor_leaves_other_nodes_idle(cluster):
     carried_out(cluster)
     settings = settings_of(GAME)
     decision = QueuePopulator(settings, SelfplayScheduler(settings)).decide(cluster.state, cluster.now)
-    assert [body.kind for body in decision.bodies] == ["enqueue", "enqueue"]
+    assert [body.kind for body in decision.commands] == ["enqueue", "enqueue"]
 
 
 @pytest.mark.parametrize("task", [FINITE, training()])

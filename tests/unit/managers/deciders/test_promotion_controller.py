@@ -29,7 +29,7 @@ def decided(world: Gated, **promotion: object) -> Decision:
 
 
 def why(decision: Decision) -> str:
-    assert decision.bodies == ()
+    assert decision.commands == ()
     assert [(wait.game, wait.subject) for wait in decision.waits] == [(GAME, "promotion")]
     return decision.waits[0].message
 
@@ -39,7 +39,7 @@ def test_a_net_that_passed_becomes_champion_in_the_place_of_the_one_it_met():
     world.sealed(A)
     stem = world.examined(B)
     decision = decided(world)
-    (body,) = decision.bodies
+    (body,) = decision.commands
     assert isinstance(body, Promote)
     assert (body.candidate, body.expected, body.how, body.evidence) == (B, A, "gate", stem)
     world.do(body)
@@ -57,9 +57,9 @@ def test_without_the_controller_what_passed_does_not_become_champion():
         for _ in range(5):
             for job in list(world.state.jobs.active):
                 world.done(job, world.outcome_of(world.job(job)))
-            bodies = feedback.decide(world.state, world.now).bodies
+            bodies = feedback.decide(world.state, world.now).commands
             if controller:
-                bodies += decided(world).bodies
+                bodies += decided(world).commands
             world.follow(Decision(bodies))
         assert world.learner().nets[A].status in {NetStatus.PASSED, NetStatus.PROMOTED}
         return world.learner().champion
@@ -94,7 +94,7 @@ def test_the_newest_that_passed_is_promoted():
     world = Gated()
     world.examined(A)
     world.examined(B)
-    (body,) = decided(world).bodies
+    (body,) = decided(world).commands
     assert isinstance(body, Promote)
     assert body.candidate == B
 
@@ -124,7 +124,7 @@ def test_the_gauntlet_of_another_net_promotes_nobody():
     stem = world.examined(A)
     other = world.examined(B)
     world.stored[stem], world.stored[other] = world.stored[other], world.stored[stem]
-    assert decided(world).bodies == ()
+    assert decided(world).commands == ()
 
 
 def test_without_auto_promote_a_person_is_told_what_to_type():
@@ -138,7 +138,7 @@ def test_a_net_that_a_person_has_submitted_is_promoted_by_every_leader_also_with
     world = Gated()
     world.examined(A, form=GateOptions(asked=True))
     world.examined(B)
-    (body,) = decided(world, auto_promote=False).bodies
+    (body,) = decided(world, auto_promote=False).commands
     assert isinstance(body, Promote)
     assert body.candidate == A
 
@@ -156,10 +156,10 @@ def test_a_submitted_net_whose_gauntlet_is_lost_is_in_nobodys_way():
     world.examined(B)
     del world.stored[lost]
     controller = PromotionController(LiveSettings(settings()), world.read)
-    assert not controller.decide(world.state, world.now).bodies
-    assert not controller.decide(world.state, world.now + FETCH_S).bodies
+    assert not controller.decide(world.state, world.now).commands
+    assert not controller.decide(world.state, world.now + FETCH_S).commands
     assert list(controller.refused) == [lost]
-    (body,) = controller.decide(world.state, world.now + FETCH_S).bodies
+    (body,) = controller.decide(world.state, world.now + FETCH_S).commands
     assert isinstance(body, Promote)
     assert body.candidate == B
 
@@ -168,19 +168,19 @@ def test_no_more_promotions_a_day_than_allowed_by_the_gate():
     world = Gated()
     for sha256 in (A, B):
         world.examined(sha256)
-        world.do(*decided(world).bodies)
+        world.do(*decided(world).commands)
     world.examined(C)
     assert "2 promotions in 24 hours" in why(decided(world, max_promotions_per_day=2))
-    assert decided(world, max_promotions_per_day=3).bodies
+    assert decided(world, max_promotions_per_day=3).commands
     world.now = START + DAY_S
-    assert decided(world, max_promotions_per_day=2).bodies
+    assert decided(world, max_promotions_per_day=2).commands
 
 
 def test_promotions_by_hand_do_not_count_for_the_day():
     world = Gated()
     world.sealed(A, B)
     world.examined(C)
-    assert decided(world, max_promotions_per_day=1).bodies
+    assert decided(world, max_promotions_per_day=1).commands
 
 
 # ---- the environment ----
@@ -203,7 +203,7 @@ def test_ringrift_skip_gauntlet_promotes_every_candidate_without_games_and_queue
     world.trained(A)
     controller = PromotionController(LiveSettings(chosen), world.read)
     assert FeedbackLoopController(chosen).decide(world.state, START) == Decision()
-    (body,) = controller.decide(world.state, START).bodies
+    (body,) = controller.decide(world.state, START).commands
     assert isinstance(body, Promote)
     assert (body.candidate, body.how) == (A, "manual")
     assert "RINGRIFT_SKIP_GAUNTLET" in body.reason
@@ -249,7 +249,7 @@ def test_a_win_rate_of_the_environment_is_asked_of_the_next_gauntlet_and_of_ever
     told = why(PromotionController(LiveSettings(strict), world.read).decide(world.state, START))
     assert f"against {opponent}" in told
     assert "the gate requires 0.93" in told
-    assert PromotionController(LiveSettings(by()), world.read).decide(world.state, START).bodies
+    assert PromotionController(LiveSettings(by()), world.read).decide(world.state, START).commands
 
 
 @pytest.mark.parametrize(("asked", "cancelled"), [(True, 0), (False, 1)])
@@ -258,5 +258,5 @@ def test_a_gauntlet_that_a_person_waits_for_is_not_given_up_for_a_newer_candidat
     world.trained(A)
     world.do(added(B))
     world.do(QueueGauntlet(game=GAME, candidate=B, seed=1, form=GateOptions(asked=asked)))
-    bodies = FeedbackLoopController(settings()).decide(world.state, START).bodies
+    bodies = FeedbackLoopController(settings()).decide(world.state, START).commands
     assert sum(body.kind == "cancel" for body in bodies) == cancelled

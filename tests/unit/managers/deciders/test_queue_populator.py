@@ -28,12 +28,14 @@ def populator(*games: str, **sections: Mapping[str, object]) -> QueuePopulator:
 def ends(cluster: Commanded, decider: QueuePopulator) -> dict[str, str]:
     """The jobs to end, and why."""
     decision = decider.decide(cluster.state, cluster.now)
-    return {body.job: body.reason for body in decision.bodies if isinstance(body, Cancel)}
+    return {body.job: body.reason for body in decision.commands if isinstance(body, Cancel)}
 
 
 def queues(cluster: Commanded, decider: QueuePopulator) -> list[SelfplayTask]:
     decision = decider.decide(cluster.state, cluster.now)
-    return [body.task for body in decision.bodies if isinstance(body, Enqueue) and isinstance(body.task, SelfplayTask)]
+    return [
+        body.task for body in decision.commands if isinstance(body, Enqueue) and isinstance(body.task, SelfplayTask)
+    ]
 
 
 @pytest.fixture
@@ -49,7 +51,7 @@ def cluster() -> Commanded:
 def test_a_job_for_every_core_and_then_no_more(cluster: Commanded):
     jobs = cluster.follow(populator().decide(cluster.state, cluster.now))
     assert [(job.kind, job.cores, job.priority) for job in jobs] == [("selfplay", 1, 50)] * 4
-    assert populator().decide(cluster.state, cluster.now).bodies == ()
+    assert populator().decide(cluster.state, cluster.now).commands == ()
 
 
 def test_a_machine_that_cannot_be_gets_no_jobs(cluster: Commanded):
@@ -76,9 +78,9 @@ class CountingScheduler(SelfplayScheduler):
 
     scored = 0
 
-    def parts(self, state: ClusterState, game: str, now: float) -> Mapping[str, float]:
+    def score_components(self, state: ClusterState, game: str, now: float) -> Mapping[str, float]:
         self.scored += 1
-        return super().parts(state, game, now)
+        return super().score_components(state, game, now)
 
 
 def test_a_decision_scores_each_configuration_once_however_many_jobs_it_ends_and_queues(cluster: Commanded):
@@ -98,9 +100,9 @@ def test_a_decision_scores_each_configuration_once_however_many_jobs_it_ends_and
 def test_all_nodes_count_but_those_that_drain(cluster: Commanded):
     cluster.join("b", 2)
     cluster.join("c", 0)
-    assert populator().target_jobs(cluster.state) == 6
+    assert populator().target_selfplay_cores(cluster.state) == 6
     cluster.do(Drain(node="a"))
-    assert populator().target_jobs(cluster.state) == 2
+    assert populator().target_selfplay_cores(cluster.state) == 2
 
 
 def test_jobs_on_a_node_that_drains_do_not_stand_for_those_of_other_nodes(cluster: Commanded):
@@ -115,7 +117,7 @@ def test_jobs_on_a_node_that_drains_do_not_stand_for_those_of_other_nodes(cluste
 def test_cores_of_other_jobs_are_not_counted_on_down_to_the_share_of_selfplay(cluster: Commanded, others, wanted):
     for game in (GAME, OTHER_GAME, "hex8_3p", "hex8_4p")[:others]:
         cluster.running(cluster.queued(training(game)))
-    assert populator().target_jobs(cluster.state) == wanted
+    assert populator().target_selfplay_cores(cluster.state) == wanted
 
 
 def test_a_job_that_waits_for_a_core_is_not_queued_again(cluster: Commanded):
@@ -246,7 +248,7 @@ def test_a_configuration_that_rests_is_nobody_to_end_for(cluster: Commanded, res
 
 def test_nothing_is_decided_while_all_is_halted(cluster: Commanded):
     cluster.do(HaltAll(by="people", reason="a look"))
-    assert populator().decide(cluster.state, cluster.now).bodies == ()
+    assert populator().decide(cluster.state, cluster.now).commands == ()
 
 
 def test_a_job_that_has_not_begun_is_not_over(cluster: Commanded):

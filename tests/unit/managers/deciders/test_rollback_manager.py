@@ -56,7 +56,7 @@ def test_a_champion_that_keeps_up_stays():
 def test_a_champion_that_loses_to_the_one_before_it_is_taken_back_and_blocked():
     world = reigning(A, B)
     world.state = with_learner(world, seen=seen(LOST))
-    (body,) = decided(world.state).bodies
+    (body,) = decided(world.state).commands
     assert isinstance(body, RollBack)
     assert (body.expected, body.to, body.trigger) == (B, A, "auto_elo")
     assert body.metrics["games"] == 120
@@ -74,7 +74,7 @@ def test_without_the_manager_a_weak_champion_stays():
 
 def test_a_champion_whose_games_fail_is_taken_back():
     failing = (JobGames(at=START + 300.0, games=30, failed=30),) * 20
-    (body,) = decided(with_learner(reigning(A, B), job_games=failing)).bodies
+    (body,) = decided(with_learner(reigning(A, B), job_games=failing)).commands
     assert isinstance(body, RollBack)
     assert body.trigger == "auto_error"
 
@@ -82,7 +82,7 @@ def test_a_champion_whose_games_fail_is_taken_back():
 def test_right_after_the_installation_nothing_is_decided():
     state = with_learner(reigning(A, B), seen=seen(LOST))
     assert decided(state, START + 100.0) == Decision()
-    assert decided(state, START + 301.0).bodies
+    assert decided(state, START + 301.0).commands
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_right_after_the_installation_nothing_is_decided():
 )
 def test_a_restrained_rollback_says_why_it_would_be_and_what_holds_it(changes, held, why):
     decision = decided(with_learner(reigning(A, B), seen=seen(LOST), held=held), **changes)
-    assert decision.bodies == ()
+    assert decision.commands == ()
     (wait,) = decision.waits
     assert (wait.game, wait.subject) == (GAME, "rollback")
     assert wait.message.endswith(f"; {why}")
@@ -101,7 +101,7 @@ def test_a_restrained_rollback_says_why_it_would_be_and_what_holds_it(changes, h
 def test_with_nothing_to_go_back_to_a_person_is_called():
     baseline = Baseline(opponent=HEURISTIC, blocks=(0, 0, 100))
     state = with_learner(reigning(A), seen=seen(LOST, HEURISTIC), baselines=(baseline,))
-    (body,) = decided(state).bodies
+    (body,) = decided(state).commands
     assert isinstance(body, HoldRollbacks)
     assert "no earlier champion is available to roll back to" in body.reason
 
@@ -111,7 +111,7 @@ def test_a_third_rollback_in_a_day_is_left_to_a_person():
     for bad in (B, C):
         world.do(RollBack(game=GAME, expected=bad, to=A, trigger="auto_elo", reason="weak"))
         world.sealed(D if bad == C else C)
-    (body,) = decided(with_learner(world, seen=seen(LOST))).bodies
+    (body,) = decided(with_learner(world, seen=seen(LOST))).commands
     assert isinstance(body, HoldRollbacks)
     assert "2 rollbacks in the last 24 hours did not help" in body.reason
 
@@ -121,7 +121,7 @@ def test_rollbacks_by_hand_do_not_count_for_the_day():
     for bad in (B, C):
         world.do(RollBack(game=GAME, expected=bad, to=A, trigger="manual", reason="weak"))
         world.sealed(D if bad == C else C)
-    (body,) = decided(with_learner(world, seen=seen(LOST))).bodies
+    (body,) = decided(with_learner(world, seen=seen(LOST))).commands
     assert isinstance(body, RollBack)
 
 

@@ -49,7 +49,7 @@ def test_every_gpu_slot_keeps_a_core_busy_and_the_others_play_too(cores, gpus, s
 )
 def test_selfplay_keeps_its_share_of_a_node_but_never_all_of_it(cores, share, kept):
     scheduler = scheduler_of(selfplay={"minimum_share_of_cores": share})
-    assert scheduler.cores_of_selfplay(member(cores)) == kept
+    assert scheduler.reserved_cores(member(cores)) == kept
 
 
 # ---- shares ----
@@ -59,7 +59,7 @@ def test_selfplay_keeps_its_share_of_a_node_but_never_all_of_it(cores, share, ke
 def test_shares_sum_to_one_and_nobody_has_less_than_the_floor(cluster: Commanded, games):
     cluster.counted(10_000, game=TWELVE[0])
     cluster.later(1e6)
-    shares = scheduler_of(*TWELVE[:games]).shares(cluster.state, cluster.now)
+    shares = scheduler_of(*TWELVE[:games]).target_shares(cluster.state, cluster.now)
     assert math.isclose(sum(shares.values()), 1.0)
     assert min(shares.values()) >= min(0.1, 1 / games) - 1e-9
 
@@ -69,7 +69,9 @@ def test_a_configuration_with_stale_games_gets_more(cluster: Commanded):
     cluster.counted(100, game=OTHER_GAME)
     cluster.later(7200)
     cluster.counted(101)
-    parts = [scheduler_of(GAME, OTHER_GAME).parts(cluster.state, game, cluster.now) for game in (GAME, OTHER_GAME)]
+    parts = [
+        scheduler_of(GAME, OTHER_GAME).score_components(cluster.state, game, cluster.now) for game in (GAME, OTHER_GAME)
+    ]
     assert [part["staleness"] for part in parts] == [0.0, pytest.approx(0.3 * 2 / 6)]
 
 
@@ -78,26 +80,26 @@ def test_games_that_are_dated_in_the_future_are_fresh_and_no_more_than_that(clus
     """Files bear the time of the machine's clock, which somebody may have put forward for a while."""
     cluster.counted(100, newest_at=cluster.now + ahead_s)
     scheduler = scheduler_of(GAME, OTHER_GAME)
-    assert scheduler.parts(cluster.state, GAME, cluster.now)["staleness"] == 0.0
-    assert all(0.1 <= share <= 0.9 for share in scheduler.shares(cluster.state, cluster.now).values())
+    assert scheduler.score_components(cluster.state, GAME, cluster.now)["staleness"] == 0.0
+    assert all(0.1 <= share <= 0.9 for share in scheduler.target_shares(cluster.state, cluster.now).values())
 
 
 def test_a_configuration_that_lacks_games_for_its_training_gets_more(cluster: Commanded):
     scheduler = scheduler_of(selfplay={"bootstrap_games": 400})
-    assert scheduler.parts(cluster.state, GAME, cluster.now)["data_deficit"] == pytest.approx(0.15)
+    assert scheduler.score_components(cluster.state, GAME, cluster.now)["data_deficit"] == pytest.approx(0.15)
     cluster.counted(300)
-    assert scheduler.parts(cluster.state, GAME, cluster.now)["data_deficit"] == pytest.approx(0.15 / 4)
+    assert scheduler.score_components(cluster.state, GAME, cluster.now)["data_deficit"] == pytest.approx(0.15 / 4)
     cluster.counted(800)
-    assert scheduler.parts(cluster.state, GAME, cluster.now)["data_deficit"] == 0.0
+    assert scheduler.score_components(cluster.state, GAME, cluster.now)["data_deficit"] == 0.0
 
 
 def test_canaries_that_fail_lower_the_quality(cluster: Commanded):
     cluster.crowned(A)
     task = CanaryTask(game=GAME, model=A, opponents=("heuristic",), number=0, games=16, seed=1)
     name = cluster.do(Enqueue(task=task, priority=90)).job or ""
-    assert scheduler_of().parts(cluster.state, GAME, cluster.now)["quality"] == pytest.approx(0.15)
+    assert scheduler_of().score_components(cluster.state, GAME, cluster.now)["quality"] == pytest.approx(0.15)
     cluster.failed(name)
-    assert scheduler_of().parts(cluster.state, GAME, cluster.now)["quality"] == 0.0
+    assert scheduler_of().score_components(cluster.state, GAME, cluster.now)["quality"] == 0.0
 
 
 def test_only_the_proportions_of_the_weights_count(cluster: Commanded):
@@ -112,7 +114,7 @@ def test_only_the_proportions_of_the_weights_count(cluster: Commanded):
         for it in (1.0, 10.0)
     )  # fmt: skip
     cluster.counted(500)
-    assert one.shares(cluster.state, cluster.now) == pytest.approx(ten.shares(cluster.state, cluster.now))
+    assert one.target_shares(cluster.state, cluster.now) == pytest.approx(ten.target_shares(cluster.state, cluster.now))
 
 
 # ---- the next choice ----
@@ -169,10 +171,10 @@ def test_one_core_plays_every_configuration_and_none_less_than_its_floor(games, 
 def test_waiting_and_running_jobs_count_ahead_of_time(cluster: Commanded):
     scheduler = scheduler_of(selfplay={"minutes_per_job": 10.0})
     name = cluster.queued(selfplay(), cores=2)
-    assert scheduler.received(cluster.state, cluster.now)[GAME] == 1200
+    assert scheduler.recent_core_seconds(cluster.state, cluster.now)[GAME] == 1200
     cluster.running(name)
-    assert scheduler.received(cluster.state, cluster.later(100))[GAME] == 1200
-    assert scheduler.received(cluster.state, cluster.later(800))[GAME] == 1800
+    assert scheduler.recent_core_seconds(cluster.state, cluster.later(100))[GAME] == 1200
+    assert scheduler.recent_core_seconds(cluster.state, cluster.later(800))[GAME] == 1800
 
 
 def test_ended_jobs_count_as_long_as_they_ran_until_they_are_forgotten(cluster: Commanded):
@@ -181,33 +183,33 @@ def test_ended_jobs_count_as_long_as_they_ran_until_they_are_forgotten(cluster: 
     cluster.running(name)
     cluster.later(100)
     cluster.do(Cancel(job=name, reason="over"))
-    assert scheduler.received(cluster.state, cluster.now)[GAME] == 100
-    assert scheduler.received(cluster.state, cluster.later(1e6))[GAME] == 0
+    assert scheduler.recent_core_seconds(cluster.state, cluster.now)[GAME] == 100
+    assert scheduler.recent_core_seconds(cluster.state, cluster.later(1e6))[GAME] == 0
 
 
 def test_a_job_that_never_ran_received_nothing(cluster: Commanded):
     name = cluster.queued(selfplay())
     cluster.do(Cancel(job=name, reason="over"))
-    assert scheduler_of().received(cluster.state, cluster.now)[GAME] == 0
+    assert scheduler_of().recent_core_seconds(cluster.state, cluster.now)[GAME] == 0
 
 
 # ---- nets ----
 
 
 def test_before_there_is_a_net_bootstrap_says_who_plays(cluster: Commanded):
-    assert scheduler_of().model_of(cluster.state, GAME) == "heuristic"
-    assert scheduler_of(selfplay={"bootstrap": "none"}).model_of(cluster.state, GAME) == "random"
+    assert scheduler_of().choose_model(cluster.state, GAME) == "heuristic"
+    assert scheduler_of(selfplay={"bootstrap": "none"}).choose_model(cluster.state, GAME) == "random"
     cluster.trained(A)
-    assert scheduler_of().model_of(cluster.state, GAME) == A
+    assert scheduler_of().choose_model(cluster.state, GAME) == A
 
 
 def test_the_current_net_plays_and_not_the_champion(cluster: Commanded):
     cluster.crowned(A)
     cluster.candidate(B)
-    assert scheduler_of().model_of(cluster.state, GAME) == A
+    assert scheduler_of().choose_model(cluster.state, GAME) == A
     job = cluster.gauntlet()
     cluster.do(Qualify(job=job.id, fence=cluster.running(job.id), games=64, wins=40))
-    assert (scheduler_of().model_of(cluster.state, GAME), cluster.learner().champion) == (B, A)
+    assert (scheduler_of().choose_model(cluster.state, GAME), cluster.learner().champion) == (B, A)
 
 
 def test_the_first_games_have_their_own_search_and_no_opponents(cluster: Commanded):
@@ -218,10 +220,10 @@ def test_the_first_games_have_their_own_search_and_no_opponents(cluster: Command
         "full_share": 0.5,
         "heuristic_share": 0.2,
     }
-    task = scheduler_of(selfplay=selfplay_form).selfplay_task(cluster.state, GAME)
+    task = scheduler_of(selfplay=selfplay_form).build_task(cluster.state, GAME)
     assert (task.model, task.sims, task.cheap_sims, task.full_share, task.opponents) == ("heuristic", 8, None, None, ())
     cluster.trained(A)
-    task = scheduler_of(selfplay=selfplay_form).selfplay_task(cluster.state, GAME)
+    task = scheduler_of(selfplay=selfplay_form).build_task(cluster.state, GAME)
     assert (task.model, task.sims, task.cheap_sims, task.full_share) == (A, 32, 4, 0.5)
     assert task.opponents == (SelfplayOpponent(model="heuristic", share=0.2),)
 
@@ -229,9 +231,9 @@ def test_the_first_games_have_their_own_search_and_no_opponents(cluster: Command
 def test_a_share_against_the_previous_champion_needs_one(cluster: Commanded):
     scheduler = scheduler_of(selfplay={"previous_share": 0.1})
     cluster.crowned(A)
-    assert scheduler.selfplay_task(cluster.state, GAME).opponents == ()
+    assert scheduler.build_task(cluster.state, GAME).opponents == ()
     cluster.crowned(B)
-    assert scheduler.selfplay_task(cluster.state, GAME).opponents == (SelfplayOpponent(model=A, share=0.1),)
+    assert scheduler.build_task(cluster.state, GAME).opponents == (SelfplayOpponent(model=A, share=0.1),)
 
 
 # ---- the heuristic stops ----
@@ -243,35 +245,35 @@ SHORT: dict[str, object] = {"bootstrap_steps": 10, "batch_size": 128}
 def test_the_heuristic_stops_when_its_games_are_played(cluster: Commanded):
     scheduler = scheduler_of(selfplay=BOOTSTRAP, training=SHORT)
     cluster.counted(99)
-    assert not scheduler.bootstrapped(cluster.state, GAME, cluster.now)
+    assert not scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
     cluster.counted(100)
-    assert scheduler.bootstrapped(cluster.state, GAME, cluster.now)
+    assert scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
     cluster.trained(A)
-    assert not scheduler.bootstrapped(cluster.state, GAME, cluster.now)
+    assert not scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
 
 
 def test_the_heuristic_plays_on_while_its_rows_do_not_allow_the_first_training(cluster: Commanded):
     """Or nobody would ever play again: the training waits for rows."""
     scheduler = scheduler_of(selfplay=BOOTSTRAP, training={"bootstrap_steps": 100, "batch_size": 256})
     cluster.counted(100)  # 3000 rows allow 12,000 samples
-    assert not scheduler.bootstrapped(cluster.state, GAME, cluster.now)
+    assert not scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
     cluster.counted(220)
-    assert scheduler.bootstrapped(cluster.state, GAME, cluster.now)
+    assert scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
 
 
 def test_the_heuristic_plays_on_when_its_games_are_too_old_for_the_first_training(cluster: Commanded):
     """A loop that stood still for days before its first net: the training waits for new games, who else plays them?"""
     scheduler = scheduler_of(selfplay=BOOTSTRAP, training=SHORT | {"max_age_hours": 48})
     cluster.counted(100)
-    assert scheduler.bootstrapped(cluster.state, GAME, cluster.later(48 * 3600))
-    assert not scheduler.bootstrapped(cluster.state, GAME, cluster.later(1))
+    assert scheduler.is_bootstrapped(cluster.state, GAME, cluster.later(48 * 3600))
+    assert not scheduler.is_bootstrapped(cluster.state, GAME, cluster.later(1))
     cluster.counted(101)
-    assert scheduler.bootstrapped(cluster.state, GAME, cluster.now)
+    assert scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
 
 
 def test_without_the_heuristic_nothing_stops(cluster: Commanded):
     cluster.counted(10_000_000)
-    assert not scheduler_of(selfplay={"bootstrap": "none"}).bootstrapped(cluster.state, GAME, cluster.now)
+    assert not scheduler_of(selfplay={"bootstrap": "none"}).is_bootstrapped(cluster.state, GAME, cluster.now)
 
 
 def test_choosing_changes_nothing(cluster: Commanded):
@@ -283,8 +285,8 @@ def test_choosing_changes_nothing(cluster: Commanded):
 def test_a_current_net_that_is_rated_as_a_disaster_leaves_selfplay_to_the_champion(cluster: Commanded):
     cluster.crowned(A)
     cluster.trained(B)
-    assert scheduler_of().model_of(cluster.state, GAME) == B
+    assert scheduler_of().choose_model(cluster.state, GAME) == B
     cluster.do(QueueGauntlet(game=GAME, candidate=B, seed=1, form=GateOptions()))
     ratings = tuple(AgentRating(sha256=net, sims=64, elo=elo, margin=5) for net, elo in ((A, 1300.0), (B, 1149.0)))
     cluster.done(cluster.gauntlet().id, gauntlet_outcome("failed", ratings=ratings))
-    assert scheduler_of().model_of(cluster.state, GAME) == A
+    assert scheduler_of().choose_model(cluster.state, GAME) == A

@@ -32,7 +32,7 @@ def settle(cluster: Commanded) -> dict[str, list[int]]:
     """The cores of each node's selfplay jobs when nothing more is decided."""
     for decider in (DISPATCHER, POPULATOR, DISPATCHER):
         cluster.follow(decider.decide(cluster.state, cluster.now))
-    assert not POPULATOR.decide(cluster.state, cluster.now).bodies
+    assert not POPULATOR.decide(cluster.state, cluster.now).commands
     running = cluster.state.jobs.by_node().items()
     return {node: sorted(job.cores for job in jobs if job.kind == "selfplay") for node, jobs in running}
 
@@ -55,8 +55,8 @@ def test_no_team_is_queued_for_a_silent_machine_and_one_without_room_is_cancelle
     assert [job.cores for job in cluster.follow(POPULATOR.decide(cluster.state, cluster.now, unfit))] == [4, 4]
     large = cluster.queued(selfplay(), cores=16)
     cluster.follow(DISPATCHER.decide(cluster.state, cluster.now, unfit))
-    assert not POPULATOR.decide(cluster.state, cluster.later(TEAM_WAIT_S), unfit).bodies
-    assert [body.job for body in POPULATOR.decide(cluster.state, cluster.later(1), unfit).bodies] == [large]
+    assert not POPULATOR.decide(cluster.state, cluster.later(TEAM_WAIT_S), unfit).commands
+    assert [body.job for body in POPULATOR.decide(cluster.state, cluster.later(1), unfit).commands] == [large]
 
 
 def test_selfplay_leaves_places_in_the_queue_for_other_jobs(cluster: Commanded, monkeypatch: pytest.MonkeyPatch):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.shadow_tournament import ShadowTournament, opponents_of
+from managers.deciders.shadow_tournament import ShadowTournament, canary_opponents
 from managers.state.commands import AddNet, Cancel, Enqueue, Promote
 from managers.state.tasks import CanaryTask
 from tests.commanded import GAME, A, B, C, Commanded, canary_outcome
@@ -19,7 +19,7 @@ def due(cluster: Commanded, decider: ShadowTournament | None = None) -> CanaryTa
     """The canary that is queued now."""
     tasks = [
         body.task
-        for body in (decider or tournament()).decide(cluster.state, cluster.now).bodies
+        for body in (decider or tournament()).decide(cluster.state, cluster.now).commands
         if isinstance(body, Enqueue) and isinstance(body.task, CanaryTask)
     ]
     assert len(tasks) <= 1
@@ -55,7 +55,7 @@ def test_a_first_champion_is_held_to_the_heuristic(cluster: Commanded):
 def test_a_later_champion_is_held_to_the_one_before_and_to_the_heuristic(cluster: Commanded):
     cluster.crowned(A)
     cluster.crowned(B)
-    assert opponents_of(cluster.learner()) == (A, "heuristic")
+    assert canary_opponents(cluster.learner()) == (A, "heuristic")
 
 
 def test_a_champion_that_was_measured_against_nobody_is_held_to_nobody(cluster: Commanded):
@@ -104,7 +104,7 @@ def test_a_new_champion_plays_on_until_it_has_proven_itself_then_at_intervals(cl
         assert due(cluster) is not None
         played(cluster, 8)  # 16 games
     decision = tournament().decide(cluster.state, cluster.now + 100)
-    assert decision.bodies == ()
+    assert decision.commands == ()
     assert [wait.message for wait in decision.waits] == ["the next check of the champion starts in 200 s"]
     cluster.later(300)
     assert due(cluster) is not None
@@ -148,7 +148,7 @@ def test_one_of_a_former_champion_ends_and_makes_way_for_the_new_one(cluster: Co
     (old,) = cluster.state.jobs.of_game(GAME, "canary")
     cluster.crowned(B)
     decision = tournament().decide(cluster.state, cluster.now)
-    assert decision.bodies == (Cancel(job=old.id, reason="the tested net is no longer champion"),)
+    assert decision.commands == (Cancel(job=old.id, reason="the tested net is no longer champion"),)
     cluster.follow(decision)
     task = due(cluster)
     assert task is not None

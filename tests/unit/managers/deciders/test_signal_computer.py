@@ -3,12 +3,12 @@
 import pytest
 
 from managers.deciders.signal_computer import (
-    Signals,
+    TrainingSignals,
+    TrainingUrgency,
     UnifiedSignalComputer,
-    Urgency,
+    count_failed_candidates,
     elo_velocity,
-    rating_of,
-    stuck_of,
+    elo_with_margin,
 )
 from managers.state.tasks import AgentRating, GateOptions
 from tests.commanded import GAME, A, B, C, Commanded, gauntlet_outcome
@@ -17,7 +17,7 @@ from tests.game_settings import settings_of
 NETS = tuple(f"{number:064x}" for number in range(1, 9))
 
 
-def signals(cluster: Commanded, at: float | None = None) -> Signals:
+def signals(cluster: Commanded, at: float | None = None) -> TrainingSignals:
     settings = settings_of(training={"trigger_threshold_games": 100, "steps": 1, "batch_size": 2})
     return UnifiedSignalComputer(settings).compute_signals(cluster.state, GAME, cluster.now if at is None else at)
 
@@ -43,7 +43,7 @@ def test_of_nothing_nothing_is_known(cluster: Commanded):
     found = signals(cluster)
     assert (found.elo, found.elo_margin, found.elo_per_h, found.freshness_h) == (None, None, 0.0, None)
     assert (found.new_games, found.games_wanted, found.rows_per_new_row, found.stuck) == (0, 8000, 0.0, 0)
-    assert (found.regression, found.urgency, found.should_train) == (False, Urgency.NONE, False)
+    assert (found.regression, found.urgency, found.should_train) == (False, TrainingUrgency.NONE, False)
     assert found.reason == "0 of 8000 new games"
 
 
@@ -57,8 +57,8 @@ def test_freshness_is_the_age_of_the_newest_games_and_never_negative(cluster: Co
 def test_the_rating_of_the_champion_is_that_with_the_search_of_the_gate(cluster: Commanded):
     reign(cluster, A, rated(A, 1300, sims=0), rated(A, 1500, 12, sims=64), rated(B, 1700))
     assert (signals(cluster).elo, signals(cluster).elo_margin) == (1500, 12)
-    assert rating_of(cluster.learner(), C) is None
-    assert rating_of(cluster.learner(), None) is None
+    assert elo_with_margin(cluster.learner(), C) is None
+    assert elo_with_margin(cluster.learner(), None) is None
 
 
 def test_velocity_is_the_gain_from_the_first_to_the_present_champion_per_hour(cluster: Commanded):
@@ -85,11 +85,12 @@ def test_stuck_counts_the_latest_candidates_that_did_not_pass(cluster: Commanded
         cluster.trained(sha256, gate=None if letter == "u" else GateOptions())
         if letter != "u":
             cluster.decided(cluster.gauntlet().id, "passed" if letter == "p" else "failed")
-    assert stuck_of(cluster.learner()) == stuck
+    assert count_failed_candidates(cluster.learner()) == stuck
 
 
 @pytest.mark.parametrize(
-    ("games", "urgency"), [(49, Urgency.NONE), (50, Urgency.LOW), (99, Urgency.LOW), (100, Urgency.NORMAL)]
+    ("games", "urgency"),
+    [(49, TrainingUrgency.NONE), (50, TrainingUrgency.LOW), (99, TrainingUrgency.LOW), (100, TrainingUrgency.NORMAL)],
 )
 def test_urgency_grows_with_the_games_that_wait(cluster: Commanded, games, urgency):
     cluster.trained(A)
@@ -101,16 +102,16 @@ def test_urgency_grows_with_the_games_that_wait(cluster: Commanded, games, urgen
 def test_five_candidates_without_success_are_urgent(cluster: Commanded):
     cluster.counted(1)
     for sha256 in NETS[:5]:
-        assert signals(cluster).urgency is not Urgency.HIGH
+        assert signals(cluster).urgency is not TrainingUrgency.HIGH
         cluster.candidate(sha256)
         cluster.decided(cluster.gauntlet().id, "failed")
-    assert (signals(cluster).stuck, signals(cluster).urgency) == (5, Urgency.HIGH)
+    assert (signals(cluster).stuck, signals(cluster).urgency) == (5, TrainingUrgency.HIGH)
 
 
 def test_a_configuration_that_nobody_plays_any_more_is_critical(cluster: Commanded):
     cluster.counted(1)
-    assert signals(cluster, cluster.now + 24 * 3600).urgency is Urgency.NONE
-    assert signals(cluster, cluster.now + 25 * 3600).urgency is Urgency.CRITICAL
+    assert signals(cluster, cluster.now + 24 * 3600).urgency is TrainingUrgency.NONE
+    assert signals(cluster, cluster.now + 25 * 3600).urgency is TrainingUrgency.CRITICAL
 
 
 @pytest.mark.parametrize(("elo", "regression"), [(1500, False), (1450, False), (1400, True)])
@@ -118,7 +119,7 @@ def test_a_champion_that_is_surely_below_the_one_before_has_regressed(cluster: C
     reign(cluster, A, rated(A, 1500))
     reign(cluster, B, rated(A, 1500), rated(B, elo))
     assert signals(cluster).regression is regression
-    assert (signals(cluster).urgency is Urgency.HIGH) is regression
+    assert (signals(cluster).urgency is TrainingUrgency.HIGH) is regression
 
 
 def test_the_samples_of_the_current_net_are_set_against_the_rows(cluster: Commanded):

@@ -34,7 +34,7 @@ def why(cluster: Commanded, decider: TrainingCoordinator, game: str = GAME) -> s
 
 
 def runs(cluster: Commanded, decider: TrainingCoordinator) -> list[tuple[Enqueue, TrainingTask]]:
-    bodies = decider.decide(cluster.state, cluster.now).bodies
+    bodies = decider.decide(cluster.state, cluster.now).commands
     return [(it, it.task) for it in bodies if isinstance(it, Enqueue) and isinstance(it.task, TrainingTask)]
 
 
@@ -112,7 +112,7 @@ def test_a_net_that_a_person_brought_does_not_change_how_many_games_the_first_ru
     cluster.do(AddNet(game=GAME, sha256=A, size_bytes=1, version=1, parent=None))
     assert cluster.learner().current is None
     decider = coordinator(selfplay={"bootstrap_games": 60})
-    assert decider.games_wanted(cluster.learner()) == (60, 0)
+    assert decider.games_needed_and_new(cluster.learner()) == (60, 0)
     cluster.counted(60)
     assert asked(cluster, decider) == [GAME]
 
@@ -199,7 +199,7 @@ def test_the_gpus_of_a_dead_member_do_not_allow_more_runs(cluster: Commanded):
     cluster.queued(training(OTHER_GAME))
     decider = coordinator(GAME, OTHER_GAME)
     assert asked(cluster, decider) == [GAME]
-    assert not decider.decide(cluster.state, cluster.now, silent={"dead"}).bodies
+    assert not decider.decide(cluster.state, cluster.now, silent={"dead"}).commands
 
 
 def test_runs_of_other_configurations_count_up_to_the_limit(cluster: Commanded):

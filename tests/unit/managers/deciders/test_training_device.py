@@ -4,7 +4,7 @@ import pytest
 
 from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.gpu_slots import GPU_WAIT_S
-from managers.deciders.room import NodeCapacity
+from managers.deciders.room import ReportedCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.deciders.training_device import RESIZED, has_usable_gpu
@@ -16,7 +16,7 @@ from tests.game_settings import settings_of
 from tests.unit.managers.deciders.test_learning_pace import Learning
 
 SETTINGS = settings_of()
-BROKEN = {"gpu": NodeCapacity(1 << 40, 0, frozenset(), frozenset())}
+BROKEN = {"gpu": ReportedCapacity(1 << 40, 0, frozenset(), frozenset())}
 
 
 @pytest.fixture
@@ -37,7 +37,7 @@ def coordinate(cluster, machines):
 def assigned(cluster, machines, unfit=()):
     dispatcher = Dispatcher(SETTINGS, SelfplayScheduler(SETTINGS))
     decision = dispatcher.decide(cluster.state, cluster.now, dict.fromkeys(unfit, "silent"), machines)
-    return [body.node for body in decision.bodies]
+    return [body.node for body in decision.commands]
 
 
 def test_a_gpu_run_waits_with_a_warning_and_is_then_replaced_by_a_shorter_one(cluster):
@@ -45,7 +45,7 @@ def test_a_gpu_run_waits_with_a_warning_and_is_then_replaced_by_a_shorter_one(cl
     assert assigned(cluster, {}) == ["gpu"]
     assert assigned(cluster, BROKEN) == assigned(cluster, {}, unfit=["gpu"]) == []
     waiting = coordinate(cluster, BROKEN)
-    assert not waiting.bodies
+    assert not waiting.commands
     assert any(render_wait(wait).is_trouble and "doctor --gpu" in wait.message for wait in waiting.waits)
     cluster.later(GPU_WAIT_S)
     assert assigned(cluster, BROKEN) == []

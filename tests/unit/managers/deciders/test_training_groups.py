@@ -3,7 +3,7 @@
 import pytest
 
 from managers.deciders.group_status import REPORT_S, group_conditions
-from managers.deciders.learning_pace import BEGIN_S, LearningPace
+from managers.deciders.learning_pace import RUN_OVERHEAD_S, LearningPace
 from managers.deciders.training_groups import decide_helpers
 from managers.deciders.trusted_network import SLOW_PAUSE_S
 from managers.report.job_view import Surroundings, explain_job_status
@@ -183,17 +183,17 @@ def test_the_batch_of_a_long_run_grows_to_fill_its_group():
     lan = Lan(dict.fromkeys("abcd", 1))
     lan.done(lan.queued(training().model_copy(update={"steps": 4})), training_outcome(A))
     lan.do(CountData(game=GAME, node="a", count={"games": 10**5, "rows": 10**7}))
-    assert LearningPace(lan.settings).run_size(lan.state, GAME).batch == 4096
-    assert LearningPace(settings_of()).run_size(lan.state, GAME).batch == 256
+    assert LearningPace(lan.settings).choose_run_size(lan.state, GAME).batch == 4096
+    assert LearningPace(settings_of()).choose_run_size(lan.state, GAME).batch == 256
 
 
 @pytest.mark.parametrize(("nodes", "speedup"), [("abcd", 1.5), ("a", 1)])
 def test_rivals_and_contests_are_sized_by_the_measured_speedup_and_not_by_the_number_of_helpers(nodes, speedup):
     lan = Lan(dict.fromkeys(nodes, 1))
     lan.train()
-    lan.later(BEGIN_S + ALONE_S / 1.5)
+    lan.later(RUN_OVERHEAD_S + ALONE_S / 1.5)
     lan.do(Complete(job=lan.run, fence=lan.job(lan.run).fence, outcome=training_outcome(A)))
-    assert LearningPace(lan.settings).speedup(lan.state, GAME) == pytest.approx(speedup)
+    assert LearningPace(lan.settings).helper_speedup(lan.state, GAME) == pytest.approx(speedup)
 
 
 def test_a_wrong_network_and_a_pending_upgrade_are_reported():

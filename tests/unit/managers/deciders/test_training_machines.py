@@ -3,7 +3,7 @@
 import pytest
 
 from config.loading import load_settings
-from managers.deciders.training_machines import concurrent_runs, helpers_for, machines_for
+from managers.deciders.training_machines import concurrent_runs_max, diloco_group_size, rank_helper_nodes
 from managers.state.commands import Drain
 from managers.state.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
@@ -32,8 +32,8 @@ def test_a_long_run_gets_a_fifth_of_the_gpus_unless_a_person_has_chosen(gpus, ba
         cluster.join(f"n{number}", gpus=count)
     job = cluster.job(cluster.queued(training().model_copy(update={"batch": batch})))
     request = {"diloco": True} if asked == "auto" else {"machines": asked}
-    assert machines_for(cluster.state, settings_of(training=request), job, alone_s) == machines
-    assert machines_for(cluster.state, settings_of(), job, alone_s) == 1, "DiLoCo runs only on request"
+    assert diloco_group_size(cluster.state, settings_of(training=request), job, alone_s) == machines
+    assert diloco_group_size(cluster.state, settings_of(), job, alone_s) == 1, "DiLoCo runs only on request"
 
 
 def test_only_free_nodes_that_are_trusted_with_training_help():
@@ -43,9 +43,9 @@ def test_only_free_nodes_that_are_trusted_with_training_help():
     cluster.do(Drain(node="leaving"))
     cluster.running(cluster.queued(training(OTHER_GAME)), "busy")
     cluster.running(name := cluster.queued(training().model_copy(update={"batch": 4096})))
-    assert helpers_for(cluster.state, settings_of(), cluster.job(name)) == ["four", "one"]
+    assert rank_helper_nodes(cluster.state, settings_of(), cluster.job(name)) == ["four", "one"]
     trusting = settings_of(jobs={"trained_by": "invited"})
-    assert helpers_for(cluster.state, trusting, cluster.job(name)) == ["four", invited, "one"]
+    assert rank_helper_nodes(cluster.state, trusting, cluster.job(name)) == ["four", invited, "one"]
 
 
 @pytest.mark.parametrize(
@@ -66,7 +66,7 @@ def test_half_of_the_gpus_may_train_different_games_unless_a_limit_is_set(prefix
     cluster = Commanded("a")
     for number, count in enumerate(gpus):
         cluster.join(f"{prefix}{number:06x}", gpus=count, session=CLOCK_SESSION_MIN)
-    assert concurrent_runs(cluster.state, settings_of(*map(str, CONFIG_KEYS), training=training_settings)) == runs
+    assert concurrent_runs_max(cluster.state, settings_of(*map(str, CONFIG_KEYS), training=training_settings)) == runs
 
 
 def test_loaded_default_settings_set_no_limit():
@@ -82,4 +82,4 @@ def test_rented_helpers_are_limited_by_their_traffic(prefix, machines):
     for number in range(100):
         cluster.join(f"{prefix}{number:06x}", gpus=1, session=CLOCK_SESSION_MIN)
     job = cluster.job(cluster.queued(training(parent=A)))
-    assert machines_for(cluster.state, settings_of(training={"diloco": True}), job, 9999) == machines
+    assert diloco_group_size(cluster.state, settings_of(training={"diloco": True}), job, 9999) == machines

@@ -5,7 +5,7 @@ import pytest
 from managers.deciders.dispatcher import AGEING_S, Dispatcher
 from managers.deciders.node_selector import OTHER_NODE_WAIT_S, NodeSelector
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.trust import Trust, is_vouched
+from managers.deciders.trust import TrustPolicy, is_trusted_net
 from managers.state.commands import AddNet, Assign, Complete
 from managers.state.tasks import GateOptions, TrainingOutcome
 from p2p.membership.invitation import invite
@@ -23,8 +23,8 @@ def cluster() -> Commanded:
     return made
 
 
-def takers(cluster: Commanded, job: str, trust: Trust | None = None) -> set[str]:
-    ranked = NodeSelector(cluster.state, {}, trust or Trust()).rank_nodes(cluster.state.jobs.active[job])
+def takers(cluster: Commanded, job: str, trust: TrustPolicy | None = None) -> set[str]:
+    ranked = NodeSelector(cluster.state, {}, trust or TrustPolicy()).rank_nodes(cluster.state.jobs.active[job])
     return {it.node for it in ranked if not it.unfit}
 
 
@@ -49,20 +49,20 @@ def test_in_schema_1_the_name_of_a_guest_shows_whether_its_machine_is_rented():
 )
 def test_settings_say_who_trains_and_who_judges_and_everybody_plays(cluster: Commanded, least: str, able: set[str]):
     trained = cluster.queued(training())
-    assert takers(cluster, trained, Trust.of(settings_of(jobs={"trained_by": least}))) == able
+    assert takers(cluster, trained, TrustPolicy.from_settings(settings_of(jobs={"trained_by": least}))) == able
     assert takers(cluster, cluster.queued(selfplay())) == {OWN, RENTED, INVITED}
 
 
 def test_nobody_judges_a_net_that_it_made(cluster: Commanded):
     job = gauntlet_of_a_net_made_by(cluster, RENTED)
     assert takers(cluster, job) == {OWN}
-    assert takers(cluster, job, Trust.of(settings_of(jobs={"judged_by": "invited"}))) == {OWN, INVITED}
+    assert takers(cluster, job, TrustPolicy.from_settings(settings_of(jobs={"judged_by": "invited"}))) == {OWN, INVITED}
 
 
 def test_the_only_machine_that_may_judge_also_judges_its_own_nets(cluster: Commanded):
     job = gauntlet_of_a_net_made_by(cluster, OWN)
     assert takers(cluster, job) == {RENTED}
-    assert takers(cluster, job, Trust.of(settings_of(jobs={"judged_by": "own"}))) == {OWN}
+    assert takers(cluster, job, TrustPolicy.from_settings(settings_of(jobs={"judged_by": "own"}))) == {OWN}
 
 
 def test_an_own_machine_with_a_gpu_leaves_its_nets_only_to_another_one_with_a_gpu():
@@ -89,18 +89,18 @@ def test_a_job_that_only_others_may_have_reserves_no_machine_that_may_not(cluste
     cluster.queued(training(), priority=70)
     now = cluster.later(AGEING_S + 1)
     cluster.queued(selfplay())
-    (body,) = dispatcher.decide(cluster.state, now, away).bodies
+    (body,) = dispatcher.decide(cluster.state, now, away).commands
     assert isinstance(body, Assign)
 
 
 def test_who_is_doubted_trains_and_judges_nothing_and_still_plays(cluster: Commanded):
-    trust = Trust(doubted={RENTED: "its gauntlet failed verification"})
+    trust = TrustPolicy(doubted={RENTED: "its gauntlet failed verification"})
     assert takers(cluster, cluster.queued(training()), trust) == {OWN}
     assert takers(cluster, cluster.queued(selfplay()), trust) == {OWN, RENTED, INVITED}
 
 
 def test_a_doubted_machine_of_ones_own_still_works_if_there_is_no_other(cluster: Commanded):
-    trust = Trust(doubted={OWN: "its disk has lost a net"})
+    trust = TrustPolicy(doubted={OWN: "its disk has lost a net"})
     name = cluster.queued(training())
     assert takers(cluster, name, trust) == {RENTED}
     alone = Commanded("a")
@@ -112,15 +112,17 @@ def test_a_job_says_that_it_waits_for_a_machine_that_is_trusted(cluster: Command
     settings = settings_of(jobs={"trained_by": "own"})
     dispatcher = Dispatcher(settings, SelfplayScheduler(settings))
     name = cluster.queued(training(), cores=4)
-    why = dispatcher.obstacles(cluster.state.jobs.active[name], cluster.state, cluster.now, {OWN: "disk full"})
+    why = dispatcher.unschedulable_reasons(
+        cluster.state.jobs.active[name], cluster.state, cluster.now, {OWN: "disk full"}
+    )
     assert why[INVITED] == "training jobs do not run on invited machines (jobs.trained_by is own)"
     assert why[OWN] == "disk full"
-    assert not dispatcher.decide(cluster.state, cluster.now, {OWN: "disk full"}).bodies
+    assert not dispatcher.decide(cluster.state, cluster.now, {OWN: "disk full"}).commands
 
 
 def test_a_net_is_vouched_for_by_its_maker_if_that_is_ones_own_and_by_people(cluster: Commanded):
     gauntlet_of_a_net_made_by(cluster, RENTED)
-    assert not is_vouched(cluster.state, A)
-    assert not is_vouched(cluster.state, B), "nobody knows it"
+    assert not is_trusted_net(cluster.state, A)
+    assert not is_trusted_net(cluster.state, B), "nobody knows it"
     cluster.do(AddNet(game="hex8_2p", sha256=B, size_bytes=1, version=1, parent=None))
-    assert is_vouched(cluster.state, B)
+    assert is_trusted_net(cluster.state, B)

@@ -55,7 +55,7 @@ class Churn:
             self.cluster.do(TakeRole(role=LEADER, node=self.leader, session=session, lease_s=60, term=term))
         members = self.cluster.state.members.keys() - self.up
         silent_s = {it: now - self.gone_at[it] for it in members if now - self.gone_at[it] > SILENT_S}
-        for body in self.policy.decide(self.cluster.state, now, silent_s).bodies:
+        for body in self.policy.decide(self.cluster.state, now, silent_s).commands:
             self.cluster.do(body)
         if wanted := {*self.cluster.state.voters}:
             before = self.group or frozenset({self.leader})

@@ -2,12 +2,19 @@
 
 import pytest
 
-from managers.deciders.voter_policy import PATIENCE_S, STABLE_S, VoterPolicy, better_leader, choose, waits_for
+from managers.deciders.voter_policy import (
+    REPLACE_AFTER_S,
+    STABLE_S,
+    VoterPolicy,
+    choose_voters,
+    describe_voter_wait,
+    find_better_leader,
+)
 from managers.state.commands import Drain, Join, SetVoters, TakeRole
 from managers.state.members import LEADER
 from tests.commanded import Commanded
 
-LONG = PATIENCE_S + 1
+LONG = REPLACE_AFTER_S + 1
 
 
 def cluster_of(nodes: str, *, spot: str = "", idle: str = "", deaf: str = "") -> Commanded:
@@ -25,7 +32,7 @@ def cluster_of(nodes: str, *, spot: str = "", idle: str = "", deaf: str = "") ->
 
 def wanted(cluster: Commanded, stable: str = "abcdefg", **silent_s: float) -> str:
     """The voters after one decision."""
-    voters = choose(cluster.state, silent_s, {*stable})
+    voters = choose_voters(cluster.state, silent_s, {*stable})
     if voters != cluster.state.voters:
         cluster.do(SetVoters(voters=voters))
     return "".join(voters)
@@ -101,11 +108,11 @@ def test_a_spot_instance_votes_only_while_there_is_no_better_node():
 def test_a_spot_instance_leads_only_while_there_is_no_better_node():
     cluster = cluster_of("abc", spot="a")
     assert wanted(cluster) == "abc"
-    assert better_leader(cluster.state, set()) is None
-    assert better_leader(cluster.state, {"a", "c"}) == "c"
+    assert find_better_leader(cluster.state, set()) is None
+    assert find_better_leader(cluster.state, {"a", "c"}) == "c"
     steady = cluster_of("abc", spot="b")
     wanted(steady)
-    assert better_leader(steady.state, {"a", "b", "c"}) is None
+    assert find_better_leader(steady.state, {"a", "b", "c"}) is None
 
 
 def test_a_lone_spot_instance_hands_the_state_over_by_way_of_a_group_of_two():
@@ -146,13 +153,13 @@ def test_who_joined_with_a_token_of_its_own_never_votes():
     cluster.do(Join(node="guest.0123abcd", origin="rented", session=1, cores=0, raft_address="guest:8771"))
     assert wanted(cluster) == ""
     cluster.do(Join(node="guest.example", session=1, cores=0, raft_address="guest:8771"))
-    assert choose(cluster.state, {}, set()) == ("a", "b", "guest.example")
+    assert choose_voters(cluster.state, {}, set()) == ("a", "b", "guest.example")
 
 
 def test_a_short_silence_changes_nothing():
     cluster = cluster_of("abcd")
     assert wanted(cluster) == "abc"
-    assert wanted(cluster, c=PATIENCE_S - 1) == "abc"
+    assert wanted(cluster, c=REPLACE_AFTER_S - 1) == "abc"
 
 
 def test_a_long_silence_costs_a_voter_its_place():
@@ -208,7 +215,7 @@ def test_a_voter_that_people_have_chosen_stays():
         ("abc", "c", {}, "for 3 nodes that can vote; reachable: a, b"),
         ("abc", "", {}, ""),
         ("abc", "", {"c": 40.0}, "for c, silent for 40 s: no node can take its place"),
-        ("abcd", "", {"c": 40.0}, f"for c, silent for 40 s: d takes its place after {PATIENCE_S:.0f} s"),
+        ("abcd", "", {"c": 40.0}, f"for c, silent for 40 s: d takes its place after {REPLACE_AFTER_S:.0f} s"),
         ("abcd", "", {"d": 40.0}, ""),
         ("asz", "", {}, "for a second node that can vote and is not a spot instance"),
     ],
@@ -216,4 +223,4 @@ def test_a_voter_that_people_have_chosen_stays():
 def test_it_says_what_it_waits_for(nodes: str, deaf: str, silent_s: dict[str, float], expected: str):
     cluster = cluster_of(nodes, deaf=deaf, spot="sz")
     wanted(cluster)
-    assert waits_for(cluster.state, silent_s) == expected
+    assert describe_voter_wait(cluster.state, silent_s) == expected

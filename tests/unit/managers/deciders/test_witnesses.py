@@ -50,7 +50,7 @@ def decided(cluster: Commanded, *withdrawn: str) -> Decision:
 
 
 def rolls_back(cluster: Commanded, *withdrawn: str) -> bool:
-    return [it.kind for it in decided(cluster, *withdrawn).bodies] == ["roll_back"]
+    return [it.kind for it in decided(cluster, *withdrawn).commands] == ["roll_back"]
 
 
 @pytest.mark.parametrize("witness", ["a", OTHER_RENTED])
@@ -68,7 +68,7 @@ def test_a_guest_cannot_outweigh_an_honest_machine():
     cluster = reigning(RENTED)
     plays(cluster, "a", EVEN)
     plays(cluster, RENTED, 10 * LOST)
-    assert not decided(cluster).bodies
+    assert not decided(cluster).commands
 
 
 @pytest.mark.parametrize("retry_after_s", [None, 0.0])
@@ -135,8 +135,8 @@ def test_a_champion_is_tested_again_once_after_a_withdrawal():
     tournament = ShadowTournament(settings_of(evaluation={"shadow_interval_seconds": 3600}), lambda: withdrawn)
     plays(cluster, RENTED, EVEN)
     withdrawn[RENTED] = cluster.now + 10
-    assert not tournament.decide(cluster.state, cluster.now).bodies, "the accuser's clock is ahead"
+    assert not tournament.decide(cluster.state, cluster.now).commands, "the accuser's clock is ahead"
     (job,) = cluster.follow(tournament.decide(cluster.state, cluster.later(10)))
     assert job.task.games * len(job.task.opponents) >= 64
     cluster.done(job.id, canary_outcome((1,) * 32, A))
-    assert not tournament.decide(cluster.state, cluster.later(10)).bodies
+    assert not tournament.decide(cluster.state, cluster.later(10)).commands

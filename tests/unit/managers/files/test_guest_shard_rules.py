@@ -48,8 +48,8 @@ def test_a_shard_must_have_the_search_that_the_settings_give_its_job():
     cluster, scheduler = Commanded("guest"), scheduler_of(selfplay={"search_version": 2, "target_weight": 25})
     cluster.trained(digest(1))
     unfinalized = cluster.state.model_copy(update={"form": "ringrift.state/1"})
-    assert "search_version" not in scheduler.selfplay_task(unfinalized, GAME).model_dump_json()
-    job = cluster.queued(scheduler.selfplay_task(cluster.state, GAME))
+    assert "search_version" not in scheduler.build_task(unfinalized, GAME).model_dump_json()
+    job = cluster.queued(scheduler.build_task(cluster.state, GAME))
     spec = spec_of(cluster.state.jobs.active[job], NodeFolder(Path("data")), cores=1, seed=1)
     record = settings_of(spec, by_net=True).to_record()
 

@@ -43,7 +43,7 @@ def test_an_index_that_knows_fewer_games_than_were_counted_is_told(folder: NodeF
     cluster.join(settings.node.node_id)
     cluster.do(CountData(game=GAME, node=settings.node.node_id, count=DataCount(games=5, rows=50)))
     decision = counter.decide(cluster.state)
-    assert decision.bodies == ()
+    assert decision.commands == ()
     assert "has 0 games, but 5 were counted before" in decision.waits[0].message
 
 
@@ -69,11 +69,11 @@ def test_only_announced_shards_count_and_fetched_ones_never(folder: NodeFolder):
     cluster.join("n1")
     cluster.join("n2")
     counter.shards.announce([second.stem])
-    (body,) = counter.decide(cluster.state).bodies
+    (body,) = counter.decide(cluster.state).commands
     assert isinstance(body, CountData)
     assert (body.count.games, body.count.rows) == (2, 20)
     counter.shards.announce([first.stem])
-    (body,) = counter.decide(cluster.state).bodies
+    (body,) = counter.decide(cluster.state).commands
     assert isinstance(body, CountData)
     assert (body.count.games, body.count.rows) == (4, 30)
 
@@ -109,9 +109,9 @@ def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder,
     made = {guest: DataCount(games=5, rows=50), "guest.ffffffff": DataCount(games=7, rows=70)}
     monkeypatch.setattr(GuestGames, "of", lambda _games, game: made if game == GAME else {})
     counter = counter_of(settings, folder)
-    assert counter.decide(cluster.state).bodies == (CountData(game=GAME, node=guest, count=made[guest]),)
+    assert counter.decide(cluster.state).commands == (CountData(game=GAME, node=guest, count=made[guest]),)
     cluster.do(CountData(game=GAME, node=guest, count=made[guest]))
-    assert counter.decide(cluster.state).bodies == ()
+    assert counter.decide(cluster.state).commands == ()
 
     put_shard(folder.shards(GAME), b"games")
     node = settings.node.model_copy(update={"node_id": guest})
@@ -120,7 +120,7 @@ def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder,
     cluster.do(CountData(game=GAME, node="guest.ffffffff", count=DataCount(games=1)))
     uncounted = Commanded(guest)
     uncounted.join()
-    assert [len(own.decide(uncounted.state).bodies) for _ in range(3)] == [1, 0, 0]
+    assert [len(own.decide(uncounted.state).commands) for _ in range(3)] == [1, 0, 0]
 
 
 @pytest.mark.parametrize(("members", "is_paced"), [(data_counter.UNPACED_MAX, False), (200, True)])
@@ -133,14 +133,14 @@ def test_the_nodes_of_a_large_cluster_report_their_counts_less_often(
         cluster.join(name)
     counter = counter_of(settings, folder)
     counter.shards.announce([put_shard(folder.shards(GAME), b"one").stem])
-    cluster.do(*counter.decide(cluster.state).bodies)
+    cluster.do(*counter.decide(cluster.state).commands)
     counter.shards.announce([put_shard(folder.shards(GAME), b"two").stem])
-    assert bool(counter.decide(cluster.state).bodies) != is_paced
+    assert bool(counter.decide(cluster.state).commands) != is_paced
     now[0] += 2 * members / data_counter.COUNTS_PER_S_MAX
-    assert counter.decide(cluster.state).bodies
+    assert counter.decide(cluster.state).commands
 
 
 def test_a_node_counts_whichever_game_the_leader_had_it_play(folder: NodeFolder):
     settings, cluster = settings_of("square19_4p"), Commanded("a")
     put_shard(folder.shards(GAME), b"games")
-    assert [body.game for body in counter_of(settings, folder).decide(cluster.state).bodies] == [GAME]
+    assert [body.game for body in counter_of(settings, folder).decide(cluster.state).commands] == [GAME]

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from managers.deciders.gpu_slots import devices_of
+from managers.deciders.gpu_slots import usable_devices
 from managers.jobs.gpu_grants import GIB, REST_S, GpuGrants, describe_device_mismatch
 from managers.runtime.gpu_probe import Gpu
 from tests.commanded import A, selfplay, training
@@ -62,8 +62,8 @@ def test_memory_is_promised_until_the_driver_sees_it():
 
 def test_a_training_with_large_batches_gets_several_cards_and_no_slices():
     batches = {256: 1, 2048: 2, 8192: 8}
-    assert {batch: devices_of(training().model_copy(update={"batch": batch})) for batch in batches} == batches
-    assert devices_of(selfplay(model=A)) == 1
+    assert {batch: usable_devices(training().model_copy(update={"batch": batch})) for batch in batches} == batches
+    assert usable_devices(selfplay(model=A)) == 1
     grants = grants_of(gpu(0), gpu(1), gpu(2))
     assert [it.index for it in grants.take("training1", "training", 2)] == [0, 1]
     assert taken(grants, "gauntlet1", "gauntlet2") == [2, None]

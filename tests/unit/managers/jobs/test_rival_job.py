@@ -6,7 +6,7 @@ import json
 import pytest
 
 from managers.deciders.child_jobs import decide_rivals
-from managers.deciders.net_growth import Rival, rival_beside
+from managers.deciders.net_growth import RivalNet, find_rival
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.runtime.gpu_probe import Gpu
 from managers.state.commands import Cancel, Complete
@@ -90,11 +90,11 @@ def keeper(tmp_path):
 
 
 def test_it_needs_a_lost_contest_a_second_machine_and_a_free_choice_of_size():
-    assert rival_beside(after_contest().state, GAME, settings_of(training=TWO)) == Rival("a", "micro")
-    assert rival_beside(after_contest(schema=1).state, GAME, settings_of(training=TWO)) is None
-    assert rival_beside(after_contest("micro").state, GAME, settings_of(training=TWO)) is None
-    assert rival_beside(after_contest().state, GAME, settings_of()) is None
-    assert rival_beside(after_contest().state, GAME, settings_of(training=TWO | {"size": "nano"})) is None
+    assert find_rival(after_contest().state, GAME, settings_of(training=TWO)) == RivalNet("a", "micro")
+    assert find_rival(after_contest(schema=1).state, GAME, settings_of(training=TWO)) is None
+    assert find_rival(after_contest("micro").state, GAME, settings_of(training=TWO)) is None
+    assert find_rival(after_contest().state, GAME, settings_of()) is None
+    assert find_rival(after_contest().state, GAME, settings_of(training=TWO | {"size": "nano"})) is None
 
 
 def test_the_status_names_the_net_and_its_node():

@@ -74,7 +74,7 @@ class Desk:
     def decided(self) -> str:
         """What is promoted, or why nothing is."""
         decision = self.controller.decide(self.cluster.state, self.cluster.now)
-        return decision.waits[0].message if decision.waits else decision.bodies[0].kind
+        return decision.waits[0].message if decision.waits else decision.commands[0].kind
 
     def run(self, story: Callable[[], Awaitable[None]]) -> None:
         async def live() -> None:
@@ -113,7 +113,7 @@ def test_what_others_have_played_promotes_only_after_a_check(tmp_path: Path, jud
         child.say({"event": "done", "fault": "", "decisions": 100})
         child.end()
         await until(lambda: desk.decided == "promote")
-        assert not desk.quarantine.present(desk.cluster.now)
+        assert not desk.quarantine.active_entries(desk.cluster.now)
 
     desk.run(story)
 
@@ -126,7 +126,7 @@ def test_who_lies_is_named_and_the_net_is_judged_again(tmp_path: Path, judge: st
     async def story() -> None:
         desk.bring_files()
         assert "verifying the gauntlet games" in desk.decided
-        assert not again.decide(desk.cluster.state, desk.cluster.now).bodies
+        assert not again.decide(desk.cluster.state, desk.cluster.now).commands
         await until(lambda: bool(desk.launcher.children))
         faults = [FAULT, "" if judge == GUEST else FAULT]  # the second check finds out who it was
         for number, fault in enumerate(faults):
@@ -134,8 +134,8 @@ def test_who_lies_is_named_and_the_net_is_judged_again(tmp_path: Path, judge: st
             desk.launcher.children[number].say({"event": "done", "fault": fault})
             desk.launcher.children[number].end()
         await until(lambda: FAULT in desk.decided)
-        assert list(desk.quarantine.present(desk.cluster.now)) == [GUEST]
-        (body,) = again.decide(desk.cluster.state, desk.cluster.now).bodies
+        assert list(desk.quarantine.active_entries(desk.cluster.now)) == [GUEST]
+        (body,) = again.decide(desk.cluster.state, desk.cluster.now).commands
         assert isinstance(body, QueueGauntlet)
         assert body.candidate == A
 
@@ -148,14 +148,14 @@ def test_a_net_that_others_let_fail_falsely_is_judged_again(tmp_path: Path):
 
     async def story() -> None:
         desk.bring_files()
-        assert not again.decide(desk.cluster.state, desk.cluster.now).bodies
+        assert not again.decide(desk.cluster.state, desk.cluster.now).commands
         for number in range(2):
             await until(lambda number=number: len(desk.launcher.children) > number)
             assert json.loads(desk.launcher.children[number].order.spec)["verdict"] == "failed"
             desk.launcher.children[number].say({"event": "done", "fault": FAULT})
             desk.launcher.children[number].end()
-        await until(lambda: bool(again.decide(desk.cluster.state, desk.cluster.now).bodies))
-        assert list(desk.quarantine.present(desk.cluster.now)) == [GUEST]
+        await until(lambda: bool(again.decide(desk.cluster.state, desk.cluster.now).commands))
+        assert list(desk.quarantine.active_entries(desk.cluster.now)) == [GUEST]
 
     desk.run(story)
 
@@ -172,7 +172,7 @@ def test_a_check_that_cannot_be_made_is_tried_again_and_blames_nobody(tmp_path: 
         assert "verifying the gauntlet games" in desk.decided
         desk.cluster.later(AGAIN_S)
         await until(lambda: bool(desk.launcher.children))
-        assert not desk.quarantine.present(desk.cluster.now)
+        assert not desk.quarantine.active_entries(desk.cluster.now)
 
     desk.run(story)
 
@@ -231,7 +231,7 @@ def test_a_net_that_downloads_slowly_is_awaited_and_blames_nobody(tmp_path: Path
         desk.cluster.later(MISSING_S + 1)
         await asyncio.sleep(0.1)
         assert "verifying" in desk.decided
-        assert not desk.quarantine.present(desk.cluster.now)
+        assert not desk.quarantine.active_entries(desk.cluster.now)
 
     desk.run(story)
 

@@ -90,7 +90,7 @@ class Desk:
     async def promote(self) -> None:
         """Promote what has passed, for ever."""
         while True:
-            await self.do(*self.controller.decide(self.consensus.state, self.now).bodies)
+            await self.do(*self.controller.decide(self.consensus.state, self.now).commands)
             await self.consensus.changed(self.consensus.version, 0.05)
 
     @property

@@ -4,7 +4,7 @@ import pytest
 
 from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.job_memory import GB, NET_BYTES
-from managers.deciders.room import NodeCapacity
+from managers.deciders.room import ReportedCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.report.job_view import Surroundings, explain_job_status
@@ -28,7 +28,7 @@ def test_a_job_that_waits_for_memory_says_how_much_each_node_has_left():
     cluster.join("c", 4, memory_bytes=64 * GB)
     cluster.running(cluster.queued(selfplay(model=A)), "b")
     player, other = cluster.queued(selfplay(model=A)), cluster.queued(training())
-    machines = {"a": NodeCapacity(GB // 10, 0, frozenset(), frozenset())}
+    machines = {"a": ReportedCapacity(GB // 10, 0, frozenset(), frozenset())}
     around = Surroundings(cluster.state, cluster.now, machines=machines)
     room = "has capacity; the job will start within a second"
     small = f"a: has 0.10 GB of memory left for jobs; the job needs {NET_BYTES / GB:.2f} GB"

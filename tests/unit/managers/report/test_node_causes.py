@@ -6,7 +6,7 @@ from managers.cluster.machine_records import GpuReport, MachineCondition, Machin
 from managers.cluster.node_output import NodeThroughput
 from managers.cluster.sightings import DUPLICATE_NODE, NodeReport, NodesSnapshot
 from managers.cluster.versions import OWN_VERSIONS
-from managers.deciders.decision import waiting
+from managers.deciders.decision import build_wait
 from managers.report.advice import build_advice_rows, slow_machines
 from managers.report.cluster_rows import node_rows
 from managers.report.node_causes import SlowdownInputs, explained, gpu_names
@@ -219,7 +219,7 @@ def test_a_machine_without_work_is_the_fault_of_the_cluster():
     fleet.loop.do(Join(node="idle", session=1, cores=16))
     text = "no work is available: 16 of 16 cores are idle; "
     assert fleet.cause("idle") == ("work", f"{text}the queue is empty")
-    fleet.waits = (waiting(GAME, "training", "few games"), waiting(GAME, "selfplay", "failed 3 times in a row"))
+    fleet.waits = (build_wait(GAME, "training", "few games"), build_wait(GAME, "selfplay", "failed 3 times in a row"))
     assert fleet.cause("idle") == ("work", f"{text}selfplay of {GAME} is paused: failed 3 times in a row")
     fleet.loop.do(HaltAll(by="admin", reason="the fan is loud"))
     (cause,) = fleet.rows()["idle"].causes

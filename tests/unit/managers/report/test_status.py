@@ -11,7 +11,7 @@ from managers.cluster.machine_records import GPUS_MAX, NodeGpus
 from managers.cluster.net_reports import NetReports, PendingNetDownload
 from managers.cluster.sightings import NodeReport, NodesSnapshot
 from managers.cluster.versions import OWN_VERSIONS
-from managers.deciders.decision import waiting
+from managers.deciders.decision import build_wait
 from managers.events.outcomes import OutcomeLine, outcomes_of
 from managers.jobs.job_progress import JobProgress
 from managers.promotion.model_installer import file_condition
@@ -116,7 +116,9 @@ def test_it_reads_back_as_it_was_written():
     loop = alone()
     loop.crowned(digest(1), elo=1400)
     loop.do(HaltAll(by="admin", reason="a test"))
-    status = status_of(sight(loop, waits=(waiting(GAME, "training", "why"),), services=(service("A"),), running=True))
+    status = status_of(
+        sight(loop, waits=(build_wait(GAME, "training", "why"),), services=(service("A"),), running=True)
+    )
     assert Status.model_validate_json(encode_status(status)) == status
     assert json.loads(encode_status(status))["halt"]["reason"] == "a test"
 
@@ -230,7 +232,7 @@ def test_it_never_is_larger_than_it_may_be():
     status = status_of(
         sight(
             loop,
-            waits=tuple(waiting(GAME, text, text) for _ in range(1000)),
+            waits=tuple(build_wait(GAME, text, text) for _ in range(1000)),
             conditions=tuple(file_condition("Damaged", text, GAME) for _ in range(1000)),
             services=tuple(service(f"{number}", last_error=text) for number in range(1000)),
             recent=tuple(OutcomeLine(at=1, event=text, weight="step", text=text) for _ in range(1000)),

@@ -4,7 +4,7 @@ import pytest
 
 from config.loading import load_settings
 from managers.deciders.decider_set import DeciderSet
-from managers.deciders.training_machines import machines_max
+from managers.deciders.training_machines import diloco_machines_max
 from managers.rental.demand import DemandLimit, find_demand_limit
 from managers.report.advice import advice
 from managers.report.status import StatusInputs, status_of
@@ -36,7 +36,7 @@ def run_deciders(cluster):
     deciders, reasons = follow(cluster).derive(build_deciders), set()
     for decider in (deciders.populator, deciders.training, deciders.feedback, deciders.shadow):
         decision = decider.decide(cluster.state, cluster.now)
-        reasons |= {body.reason for body in decision.bodies if isinstance(body, Cancel)}
+        reasons |= {body.reason for body in decision.commands if isinstance(body, Cancel)}
         cluster.follow(decision)
     return reasons
 
@@ -133,8 +133,8 @@ def test_with_all_games_paused_nothing_is_rented_and_queued_work_finishes(cluste
     run_deciders(cluster)
     settings, state = follow(cluster).current, cluster.state
     assert list_jobs(cluster) == {("training", GAME)}
-    assert build_deciders(settings).dispatcher.decide(state, cluster.now).bodies
-    assert machines_max(state, settings) == 1
+    assert build_deciders(settings).dispatcher.decide(state, cluster.now).commands
+    assert diloco_machines_max(state, settings) == 1
     assert find_demand_limit(state, settings, None) == DemandLimit(0, "all games are paused")
     (game,) = status_of(StatusInputs(state, settings, cluster.now, settings.games, running=True)).games
     assert (game.paused, game.champion.sha256, game.milestones) == (True, A, ())

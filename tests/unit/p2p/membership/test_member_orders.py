@@ -8,7 +8,7 @@ from typing import TypeVar
 
 import pytest
 
-from managers.deciders.voter_policy import choose
+from managers.deciders.voter_policy import choose_voters
 from managers.files.ref import Ref
 from managers.state.cluster_state import Result
 from managers.state.commands import CommandPayload, Complete, CountData, SetVoters, TakeRole
@@ -64,7 +64,7 @@ class Leader:
 
     def policy(self) -> None:
         """One pass of what chooses the voters, and of what changes their group."""
-        voters = choose(self.cluster.state, dict.fromkeys(self.silent, 40.0), self.cluster.state.members.keys())
+        voters = choose_voters(self.cluster.state, dict.fromkeys(self.silent, 40.0), self.cluster.state.members.keys())
         if voters != self.cluster.state.voters:
             self.cluster.do(SetVoters(voters=voters))
         self.voting = set(self.cluster.state.voters)
