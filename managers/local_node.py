@@ -20,8 +20,8 @@ from managers.cluster.sightings import NodeReport, reported_capacities
 from managers.cluster.silence import GossipView
 from managers.deciders.room import ReportedCapacity
 from managers.events.event_router import EventRouter
-from managers.events.node_events import NodeEvents
-from managers.events.service_events import ServiceEvents
+from managers.events.node_events import NodeEventPublisher
+from managers.events.service_events import ServiceEventPublisher
 from managers.jobs.gpu_fallbacks import GpuFallbacks
 from managers.jobs.gpu_grants import GpuGrants
 from managers.jobs.job_manager import JobManager, NodeIdentity, OnReport
@@ -101,7 +101,7 @@ class LocalNode:
         self.supervisors: list[Supervisor] = []  # that of the pipeline, then that of the services around it
 
         identity = NodeIdentity(self.name, self.session, run.own.is_guest)
-        self.events = NodeEvents(run.router, self.name, time.monotonic)
+        self.events = NodeEventPublisher(run.router, self.name, time.monotonic)
         self.leadership = Leadership(consensus, self.name, self.session)
         self.machine = LocalMachine(NodePause(run.clock))
         gpus = GpuGrants.of(settings, self.machine.gpus, self.machine.memory_bytes)
@@ -177,7 +177,7 @@ class LocalNode:
 
     def create_supervisor(self, services: Sequence[Service]) -> Supervisor:
         """Create a supervisor for some of this node's services; `async with` runs them."""
-        rng, events = np.random.default_rng(self.session), ServiceEvents(self.router, self.name)
+        rng, events = np.random.default_rng(self.session), ServiceEventPublisher(self.router, self.name)
         self.supervisors.append(Supervisor(services, rng, on_change=events))
         return self.supervisors[-1]
 

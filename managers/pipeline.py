@@ -503,7 +503,7 @@ class Pipeline:
         """Emit an event when the curriculum weights change; the scheduler computes them itself."""
         weights = curriculum_weights(self.node.state, self.node.settings, self.node.clock())
         if weights != self._weights:
-            self.node.events.publish_weights(weights, self._weights)
+            self.node.events.publish_curriculum(weights, self._weights)
             self._weights = weights
 
     async def _install_champions(self) -> None:
@@ -528,7 +528,7 @@ class Pipeline:
         log("distribution: canonical net of %s: %s: %s", condition.game, condition.reason.lower(), condition.message)
         champion = self.node.state.learner(condition.game).champion
         if condition.reason == "Damaged" and champion is not None:
-            self.node.events.publish_damaged(condition, champion)
+            self.node.events.publish_damaged_champion(condition, champion)
 
     # ---- the state ----
 
@@ -570,5 +570,5 @@ class Pipeline:
         """A snapshot replaced the state: emit an event about the skipped changes and run the controllers at once."""
         if after.seq > before.seq:
             self.journal.note_gap(before.seq, after.seq)
-            self.node.events.publish_missed(before.seq, after.seq)
+            self.node.events.publish_events_missed(before.seq, after.seq)
         self.wake_controllers()

@@ -31,7 +31,7 @@ class CustomEvent(Event):
 def encode_payload(name: str, payload: Mapping[str, object]) -> str:
     """The payload of a custom event as JSON; InvalidArgumentError unless every node and dashboard can show it."""
     try:
-        _validate(dict(payload), DEPTH_MAX)
+        _validate_payload(dict(payload), DEPTH_MAX)
         text = json.dumps(dict(payload), allow_nan=False, ensure_ascii=False)
         size_bytes = len(text.encode())
     except (TypeError, ValueError) as error:
@@ -43,7 +43,7 @@ def encode_payload(name: str, payload: Mapping[str, object]) -> str:
     return text
 
 
-def _validate(value: object, levels_left: int) -> None:
+def _validate_payload(value: object, levels_left: int) -> None:
     if levels_left < 0:
         raise ValueError(f"it is nested more than {DEPTH_MAX} levels deep")
     if isinstance(value, int) and not -(1 << 63) <= value < 1 << 64:
@@ -54,4 +54,4 @@ def _validate(value: object, levels_left: int) -> None:
         value = list(value.values())
     if isinstance(value, list | tuple):
         for item in value:
-            _validate(item, levels_left - 1)
+            _validate_payload(item, levels_left - 1)

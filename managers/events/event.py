@@ -164,7 +164,7 @@ class Event(BaseModel):
 
     @model_validator(mode="before")
     @classmethod
-    def _named_after_seq(cls, data: object) -> object:
+    def _derive_event_id(cls, data: object) -> object:
         if isinstance(data, dict) and data.get("seq") is not None:
             return {**data, "event_id": f"{data['seq']}.{data.get('index', 0)}"}
         return data
@@ -218,7 +218,7 @@ class GameEvent(Event):
 
     @model_validator(mode="before")
     @classmethod
-    def _split_key(cls, data: object) -> object:
+    def _expand_config_key(cls, data: object) -> object:
         if not isinstance(data, dict):
             return data
         data = dict(data)
@@ -239,7 +239,7 @@ class GameEvent(Event):
         return data
 
 
-def refusal(name: str, error: ValidationError) -> RulesError:
+def invalid_event_error(name: str, error: ValidationError) -> RulesError:
     """Make a RulesError that names the first invalid field of an event."""
     found = error.errors(include_url=False, include_input=False)[0]
     field_path = ".".join(map(str, found["loc"]))

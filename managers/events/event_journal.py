@@ -24,16 +24,16 @@ from operator import attrgetter
 from pydantic import ValidationError
 
 from managers.events.event import DataEventType, Event, EventType
-from managers.events.event_source import events_of
-from managers.events.event_text import text_of, weight_of
+from managers.events.event_source import derive_events
+from managers.events.event_text import describe_event, event_importance
 from managers.events.events import INCIDENT_TYPES
-from managers.events.outcomes import Weight
+from managers.events.outcomes import Importance
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.line import Line
 from managers.state.record import StateRecord
 from ringrift_core.errors import InvalidArgumentError, RulesError
 
-KEPT_MAX = 4000  # events
+EVENTS_KEPT_MAX = 4000  # events
 RETAINED_MAX = 3000  # incidents; room for 1,000 nodes that go down and come back
 HOLES_MAX = 64  # remembered gaps between events; the latest are kept
 LAST = 10**8  # number of a cursor after all events of its seq; after a snapshot, later events of the node follow it
@@ -54,7 +54,7 @@ class EventRow(StateRecord):
     source: str
     event_id: str  # of a transition: seq.index, the same on every node; otherwise node/boot id/number
     payload: Mapping[str, object]
-    weight: Weight = "step"
+    weight: Importance = "step"
     text: Line = ""  # the event as a sentence
 
 
@@ -63,7 +63,7 @@ class EventFilter:
     """The events that a reader wants; a part that is left out wants all."""
 
     types: Collection[EventType] = ()
-    weights: Collection[Weight] = ()
+    weights: Collection[Importance] = ()
     game: str | None = None
     node: str | None = None  # that the event is about, or that published it
 
@@ -71,7 +71,7 @@ class EventFilter:
         """Whether the reader wants an event."""
         return (
             (not self.types or event.type in self.types)
-            and (not self.weights or weight_of(event) in self.weights)
+            and (not self.weights or event_importance(event) in self.weights)
             and self.game in {None, getattr(event, "config_key", None)}
             and self.node in {None, event.source, getattr(event, "node_id", None)}
         )
@@ -81,7 +81,7 @@ EVERY_EVENT = EventFilter()
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class JournalEntry:
     """An event and its cursor."""
 
     cursor: Cursor
@@ -97,8 +97,8 @@ class Entry:
             source=self.event.source,
             event_id=self.event.event_id,
             payload=self.event.payload,
-            weight=weight_of(self.event),
-            text=text_of(self.event),
+            weight=event_importance(self.event),
+            text=describe_event(self.event),
         )
 
 
@@ -106,7 +106,7 @@ class Entry:
 class JournalPage:
     """Events in order, and the cursor to continue from."""
 
-    entries: tuple[Entry, ...]
+    entries: tuple[JournalEntry, ...]
     next: Cursor
     gap: bool  # events between the requested cursor and the first event here are missing
 
@@ -114,10 +114,10 @@ class JournalPage:
 class EventJournal:
     """The latest `kept_max` events of a node, and its incidents."""
 
-    def __init__(self, kept_max: int = KEPT_MAX) -> None:
+    def __init__(self, kept_max: int = EVENTS_KEPT_MAX) -> None:
         self._kept_max = kept_max
-        self._entries: deque[Entry] = deque()
-        self.retained: tuple[Entry, ...] = ()  # in the order of their cursors
+        self._entries: deque[JournalEntry] = deque()
+        self.retained: tuple[JournalEntry, ...] = ()  # in the order of their cursors
         self._forgotten = BEGINNING  # up to this cursor, only retained events are kept
         self._seq = 0
         self._holes: tuple[tuple[int, int], ...] = ()  # pairs of seqs: no events are known in between
@@ -134,7 +134,7 @@ class EventJournal:
             return
         self.begin(before.seq)
         try:
-            for event in events_of(before, after, result):
+            for event in derive_events(before, after, result):
                 self.append(event)
         except (RulesError, ValidationError, LookupError):
             logger.exception("cannot reconstruct the events of state transition %s", result.seq)
@@ -161,7 +161,7 @@ class EventJournal:
         self.advance(event.seq or 0)
         seq, number = self.end
         cursor = (seq, number + 1) if seq == self._seq else (self._seq, 0)
-        self._entries.append(Entry(cursor, event))
+        self._entries.append(JournalEntry(cursor, event))
         while len(self._entries) > self._kept_max:
             self._forgotten = self._entries.popleft().cursor
         self._changed.set()
@@ -180,7 +180,7 @@ class EventJournal:
                 entry for entry in self.retained if entry.cursor > cutoff or _incident_kind(entry) != kind
             )
 
-    def restore(self, saved: Iterable[Entry]) -> None:
+    def restore(self, saved: Iterable[JournalEntry]) -> None:
         """Retain the entries of an earlier run, in their order; each keeps its cursor if that is possible."""
         entries = {entry.cursor: entry for entry in self._entries}
         retained = {entry.event.event_id: entry for entry in self.retained}
@@ -192,7 +192,7 @@ class EventJournal:
             cursor = max(previous, entry.cursor if entry.cursor[0] <= self._seq else self.end)
             while cursor in entries or cursor == previous:
                 cursor = (cursor[0], cursor[1] + 1)
-            entries[cursor] = retained[entry.event.event_id] = Entry(cursor, entry.event)
+            entries[cursor] = retained[entry.event.event_id] = JournalEntry(cursor, entry.event)
             previous = cursor
         self._entries = deque(entries[cursor] for cursor in sorted(entries) if cursor > self._forgotten)
         self.retained = tuple(sorted(retained.values(), key=attrgetter("cursor")))
@@ -223,7 +223,7 @@ class EventJournal:
         missed = any(before < cursor[0] < after for before, after in self._holes)
         return JournalPage(found, reached, gap=not is_complete and (cursor < forgotten or missed))
 
-    def latest(self, count: int) -> tuple[Entry, ...]:
+    def latest(self, count: int) -> tuple[JournalEntry, ...]:
         """The last events, oldest first."""
         entries = tuple(self._entries)
         return entries[max(0, len(entries) - count) :]
@@ -236,11 +236,11 @@ class EventJournal:
                     await self._changed.wait()
 
 
-def _incident_kind(entry: Entry) -> str:
+def _incident_kind(entry: JournalEntry) -> str:
     return getattr(entry.event, "condition", entry.event.type)
 
 
-def cursor_text(cursor: Cursor) -> str:
+def format_cursor(cursor: Cursor) -> str:
     """Format a cursor as text."""
     seq, number = cursor
     if number < 0:
@@ -248,7 +248,7 @@ def cursor_text(cursor: Cursor) -> str:
     return f"{seq}" if number == LAST else f"{seq}.{number}"
 
 
-def cursor_of(text: str) -> Cursor:
+def parse_cursor(text: str) -> Cursor:
     """Parse a cursor; RulesError when the text is none."""
     found = CURSOR.fullmatch(text)
     if found is None:

@@ -17,9 +17,9 @@ from types import TracebackType
 from typing import Any, Self, TypeVar, overload
 
 from managers.events.event import CUSTOM, Event, parse_event_type
-from managers.events.event_journal import KEPT_MAX, LAST, EventJournal
+from managers.events.event_journal import EVENTS_KEPT_MAX, LAST, EventJournal
 from managers.events.events import make_event
-from managers.events.subscriber import DeadLetter, Handler, Subscriber, SubscriberStatus, handling
+from managers.events.subscriber import DeadLetter, Handler, Subscriber, SubscriberStatus, current_subscriber
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
 
 EVERYTHING = "*"
@@ -51,7 +51,7 @@ class CoordinatorStats:
     by_type: Mapping[str, int]
 
 
-class Published:
+class PublishResult:
     """The result of `publish`, which need not be awaited; if it is, that waits until the node has the event."""
 
     __slots__ = ("_arrived", "event")
@@ -85,7 +85,7 @@ class BaseRouter:
         self._source = source
         self._wall = wall
 
-    def _event(self, event: Event | EventName, payload: Mapping[str, object] | None, source: str | None) -> Event:
+    def _build_event(self, event: Event | EventName, payload: Mapping[str, object] | None, source: str | None) -> Event:
         """The event that the arguments of `publish` describe; RulesError for an invalid one."""
         if not isinstance(event, Event):
             name = event if isinstance(event, str) else event.type
@@ -109,17 +109,17 @@ class BaseRouter:
         own thread. RulesError for unknown kinds and too many subscribers; outside a node, NodeUnreachable when no node
         answers.
         """
-        topic = _topic(kind)
+        topic = _canonical_topic(kind)
         if handler is not None:
-            return self._subscribed(topic, handler, name)
+            return self._add_subscription(topic, handler, name)
 
         def decorate(function: Decorated) -> Decorated:
-            self._subscribed(topic, function, name)
+            self._add_subscription(topic, function, name)
             return function
 
         return decorate
 
-    def _subscribed(self, topic: str, handler: Handler, name: str | None) -> Subscription:
+    def _add_subscription(self, topic: str, handler: Handler, name: str | None) -> Subscription:
         raise NotImplementedError
 
 
@@ -162,8 +162,8 @@ class EventRouter(BaseRouter):
     async def __aenter__(self) -> Self:
         self._loop, self._thread = asyncio.get_running_loop(), threading.get_ident()
         for subscriber in self._subscribers.values():
-            self._start(subscriber)
-        self._take_inbox()
+            self._start_subscriber(subscriber)
+        self._drain_inbox()
         return self
 
     async def __aexit__(
@@ -171,7 +171,7 @@ class EventRouter(BaseRouter):
     ) -> None:
         try:
             if error is None:
-                await self._drain()
+                await self._drain_subscribers()
         finally:
             self._closed = True
             for task in self._tasks:
@@ -179,7 +179,7 @@ class EventRouter(BaseRouter):
             if self._tasks:
                 await asyncio.wait(self._tasks)
 
-    def _subscribed(self, topic: str, handler: Handler, name: str | None) -> Subscription:
+    def _add_subscription(self, topic: str, handler: Handler, name: str | None) -> Subscription:
         subscriber = self._subscribers.get(handler) or self._add_subscriber(handler, name)
         subscriber.topics.add(topic)
         return Subscription(lambda: self._remove_topic(handler, {topic}))
@@ -191,7 +191,7 @@ class EventRouter(BaseRouter):
 
     def publish(
         self, event: Event | EventName, payload: Mapping[str, object] | None = None, source: str | None = None
-    ) -> Published:
+    ) -> PublishResult:
         """Publish an event, or one made from a name, a payload and a source (default: the node), on all nodes.
 
         May be called from any thread, and never waits for a handler. RulesError for an invalid event, and when a
@@ -207,20 +207,20 @@ class EventRouter(BaseRouter):
 
     def publish_here(
         self, event: Event | EventName, payload: Mapping[str, object] | None = None, source: str | None = None
-    ) -> Published:
+    ) -> PublishResult:
         """Publish an event on this node only."""
-        event = self._event(event, payload, source)
+        event = self._build_event(event, payload, source)
         if not event.event_id:
             name = f"{self._source}/{self._boot_id}/{next(self._numbers)}"
             event = event.model_copy(update={"event_id": name})
-        publisher = handling.get()
+        publisher = current_subscriber.get()
         if publisher is not None and self._loop is not None:
-            publisher.charge(self._loop.time())
+            publisher.count_publish(self._loop.time())
         if threading.get_ident() == self._thread:
-            self._accept(event)
+            self._deliver(event)
         else:
-            self._hand_over(event)
-        return Published(event)
+            self._enqueue_from_thread(event)
+        return PublishResult(event)
 
     def get_recent_events(self, limit: int = 100) -> list[Event]:
         """The latest events, oldest first."""
@@ -231,7 +231,7 @@ class EventRouter(BaseRouter):
 
         So a reader can continue from the last event's seq. RulesError when some of the events are no longer kept.
         """
-        page = self.journal.after((seq, LAST), KEPT_MAX)
+        page = self.journal.after((seq, LAST), EVENTS_KEPT_MAX)
         if page.gap:
             raise PreconditionError(
                 f"events after {seq} are no longer available; read the current state, then resume from there"
@@ -265,7 +265,7 @@ class EventRouter(BaseRouter):
             by_type=dict(self._by_type),
         )
 
-    def _accept(self, event: Event) -> None:
+    def _deliver(self, event: Event) -> None:
         """Record an event and put it into its subscribers' queues; on the loop's thread."""
         if event.event_id in self._seen:
             self._duplicates += 1
@@ -282,7 +282,7 @@ class EventRouter(BaseRouter):
                 if event.type in subscriber.topics or EVERYTHING in subscriber.topics:
                     self._dropped += not subscriber.put(event)
 
-    def _hand_over(self, event: Event) -> None:
+    def _enqueue_from_thread(self, event: Event) -> None:
         """Queue an event for the loop's thread."""
         with self._inbox_lock:
             self._inbox_dropped += len(self._inbox) == INBOX_MAX
@@ -290,13 +290,13 @@ class EventRouter(BaseRouter):
             first = len(self._inbox) == 1  # the loop knows of the others
         if first and self._loop is not None:
             with suppress(RuntimeError):  # the loop is closed, so subscribers no longer run
-                self._loop.call_soon_threadsafe(self._take_inbox)
+                self._loop.call_soon_threadsafe(self._drain_inbox)
 
-    def _take_inbox(self) -> None:
+    def _drain_inbox(self) -> None:
         with self._inbox_lock:
             events, self._inbox = self._inbox, deque(maxlen=INBOX_MAX)
         for event in events:
-            self._accept(event)
+            self._deliver(event)
 
     def _add_subscriber(self, handler: Handler, name: str | None) -> Subscriber:
         """Add a subscriber; RulesError on another thread or when there are too many."""
@@ -305,17 +305,17 @@ class EventRouter(BaseRouter):
         if len(self._subscribers) >= SUBSCRIBERS_MAX:
             raise PreconditionError(f"a router can have at most {SUBSCRIBERS_MAX} subscribers")
         module, function = getattr(handler, "__module__", ""), getattr(handler, "__qualname__", type(handler).__name__)
-        subscriber = Subscriber(name or f"{module}.{function}", handler, self._handled, trace=self._trace)
+        subscriber = Subscriber(name or f"{module}.{function}", handler, self._record_delivery, trace=self._trace)
         if subscriber.in_thread and sum(it.in_thread for it in self._subscribers.values()) >= THREADS_MAX:
             raise PreconditionError(
                 f"a router can have at most {THREADS_MAX} non-async subscribers; make {subscriber.name} a coroutine"
             )
         self._subscribers[handler] = subscriber
         if self._loop is not None and not self._closed:
-            self._start(subscriber)
+            self._start_subscriber(subscriber)
         return subscriber
 
-    def _start(self, subscriber: Subscriber) -> None:
+    def _start_subscriber(self, subscriber: Subscriber) -> None:
         task = asyncio.create_task(subscriber.run(), name=f"subscriber {subscriber.name}")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -329,7 +329,7 @@ class EventRouter(BaseRouter):
                 del self._subscribers[handler]
                 subscriber.close()
 
-    def _handled(self, event: Event, name: str, error: str | None) -> None:
+    def _record_delivery(self, event: Event, name: str, error: str | None) -> None:
         """Count an event that a subscriber has handled, and keep it if that failed."""
         if error is None:
             self._delivered += 1
@@ -337,7 +337,7 @@ class EventRouter(BaseRouter):
             self._failures += 1
             self._dead_letters.append(DeadLetter(event, name, error, self._wall()))
 
-    async def _drain(self) -> None:
+    async def _drain_subscribers(self) -> None:
         """Let the handlers finish queued events, for up to DRAIN_S."""
         with suppress(TimeoutError):
             async with asyncio.timeout(DRAIN_S):
@@ -345,7 +345,7 @@ class EventRouter(BaseRouter):
                     await busy[0].idle.wait()
 
 
-def _topic(kind: EventName) -> str:
+def _canonical_topic(kind: EventName) -> str:
     """The canonical name of a kind of events, so that aliases subscribe to the same."""
     if isinstance(kind, str):
         return kind if kind == EVERYTHING else parse_event_type(kind)

@@ -30,12 +30,12 @@ Payload = dict[str, object]
 TypedPayloads = Iterator[tuple[DataEventType, Payload]]
 
 
-def events_of(before: ClusterState, after: ClusterState, result: Result) -> tuple[Event, ...]:
+def derive_events(before: ClusterState, after: ClusterState, result: Result) -> tuple[Event, ...]:
     """The events of an accepted command, in order; a refused command has none."""
     payloads = [
         (name, payload)
         for transition in result.transitions
-        for name, payload in _payloads_of(transition, before, after)
+        for name, payload in _transition_payloads(transition, before, after)
     ]
     return tuple(
         EVENTS[name].model_validate(
@@ -51,7 +51,7 @@ def events_of(before: ClusterState, after: ClusterState, result: Result) -> tupl
     )
 
 
-def _payloads_of(transition: StateTransition, before: ClusterState, after: ClusterState) -> TypedPayloads:
+def _transition_payloads(transition: StateTransition, before: ClusterState, after: ClusterState) -> TypedPayloads:
     if transition.job is not None and transition.what in JOB_EVENTS:
         job = after.jobs.get(transition.job)
         if job is not None:
@@ -59,7 +59,7 @@ def _payloads_of(transition: StateTransition, before: ClusterState, after: Clust
     elif transition.game is not None and transition.what in GAME_EVENTS:
         yield from GAME_EVENTS[transition.what](transition.game, before, after)
     elif transition.what is TransitionKind.SETTINGS_CHANGED and after.settings is not None:
-        yield from _settings_changed(after.settings.history[-1])
+        yield from _settings_events(after.settings.history[-1])
     elif transition.what is TransitionKind.HALTED and after.halt is not None:
         yield DataEventType.LOOP_HALTED, {"reason": after.halt.reason or NO_REASON, "by": after.halt.by}
     elif transition.what is TransitionKind.RESUMED:
@@ -68,7 +68,7 @@ def _payloads_of(transition: StateTransition, before: ClusterState, after: Clust
         yield DataEventType.UPGRADE_FINALIZED, {"schema_version": after.schema_version}
 
 
-def _settings_changed(revision: Revision) -> TypedPayloads:
+def _settings_events(revision: Revision) -> TypedPayloads:
     origin = revision.origin
     if origin.source is not ChangeSource.SEED:  # a seed records what is already in force
         payload: Payload = {"revision": origin.revision, "by": origin.by, "trigger": origin.source.value}
@@ -78,24 +78,24 @@ def _settings_changed(revision: Revision) -> TypedPayloads:
 # ---- jobs ----
 
 
-def _work(job: Job) -> Payload:
+def _job_payload(job: Job) -> Payload:
     return {"work_id": job.id, "work_type": job.kind, "config_key": job.game}
 
 
-def _queued(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
-    yield DataEventType.WORK_QUEUED, _work(job)
+def _job_queued_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
+    yield DataEventType.WORK_QUEUED, _job_payload(job)
     if isinstance(job.task, TrainingTask) and not job.attempts:
         payload: Payload = {"config_key": job.game, "sample_count": job.task.rows_made}
         yield DataEventType.TRAINING_THRESHOLD_REACHED, {**payload, "threshold": job.task.steps * job.task.batch}
 
 
-def _leased(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
+def _job_leased_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
     more = {"node_id": job.node, "fence": job.fence, "attempt": job.attempts + 1}
-    yield DataEventType.WORK_CLAIMED, {**_work(job), **more}
+    yield DataEventType.WORK_CLAIMED, {**_job_payload(job), **more}
 
 
-def _started(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
-    yield DataEventType.WORK_STARTED, {**_work(job), "node_id": job.node, "fence": job.fence}
+def _job_started_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
+    yield DataEventType.WORK_STARTED, {**_job_payload(job), "node_id": job.node, "fence": job.fence}
     if isinstance(job.task, TrainingTask):
         yield (
             DataEventType.TRAINING_STARTED,
@@ -115,9 +115,9 @@ def _started(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayl
         )
 
 
-def _succeeded(job: Job, before: ClusterState, _after: ClusterState) -> TypedPayloads:
+def _job_succeeded_events(job: Job, before: ClusterState, _after: ClusterState) -> TypedPayloads:
     took_s = None if job.started_at is None or job.ended_at is None else job.ended_at - job.started_at
-    yield DataEventType.WORK_COMPLETED, {**_work(job), "node_id": job.node, "duration_seconds": took_s}
+    yield DataEventType.WORK_COMPLETED, {**_job_payload(job), "node_id": job.node, "duration_seconds": took_s}
     match job.outcome:
         case TrainingOutcome() as made:
             yield (
@@ -136,9 +136,9 @@ def _succeeded(job: Job, before: ClusterState, _after: ClusterState) -> TypedPay
             )
         case GauntletOutcome() as found:
             yield from _gauntlet_events(job, found)
-            yield from _rated(job, before, found)
+            yield from _elo_events(job, before, found)
         case CanaryOutcome() as seen:
-            yield from _rated(job, before, seen)
+            yield from _elo_events(job, before, seen)
 
 
 def _gauntlet_events(job: Job, found: GauntletOutcome) -> TypedPayloads:
@@ -179,7 +179,7 @@ def _gauntlet_events(job: Job, found: GauntletOutcome) -> TypedPayloads:
         )
 
 
-def _rated(job: Job, before: ClusterState, found: GauntletOutcome | CanaryOutcome) -> TypedPayloads:
+def _elo_events(job: Job, before: ClusterState, found: GauntletOutcome | CanaryOutcome) -> TypedPayloads:
     """An ELO_UPDATED event for each known net whose rating has changed."""
     assert isinstance(job.task, GauntletTask | CanaryTask)
     learner = before.learner(job.game)
@@ -193,19 +193,19 @@ def _rated(job: Job, before: ClusterState, found: GauntletOutcome | CanaryOutcom
             yield DataEventType.ELO_UPDATED, {"config_key": job.game, **payload}
 
 
-def _failed(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
+def _attempt_failed_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
     yield (
         DataEventType.WORK_FAILED,
-        {**_work(job), "reason": job_reason(job) or NO_REASON, "attempts_left": _attempts_left(job)},
+        {**_job_payload(job), "reason": job_reason(job) or NO_REASON, "attempts_left": _attempts_left(job)},
     )
 
 
-def _failed_for_good(job: Job, before: ClusterState, after: ClusterState) -> TypedPayloads:
-    yield from _failed(job, before, after)
-    yield from _given_up(job)
+def _job_failed_events(job: Job, before: ClusterState, after: ClusterState) -> TypedPayloads:
+    yield from _attempt_failed_events(job, before, after)
+    yield from _training_failed_events(job)
 
 
-def _given_up(job: Job) -> TypedPayloads:
+def _training_failed_events(job: Job) -> TypedPayloads:
     if isinstance(job.task, TrainingTask):
         payload: Payload = {"config_key": job.game, "job_id": job.id, "node_id": job.node}
         yield DataEventType.TRAINING_FAILED, {**payload, "reason": job_reason(job) or NO_REASON}
@@ -216,25 +216,25 @@ def _attempts_left(job: Job) -> int:
     return job.attempts_max - job.attempts if job.ended_at is None else 0
 
 
-def _released(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
-    yield DataEventType.WORK_QUEUED, _work(job)
+def _job_released_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
+    yield DataEventType.WORK_QUEUED, _job_payload(job)
 
 
-def _cancelled(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
-    yield DataEventType.WORK_CANCELLED, {**_work(job), "reason": job_reason(job) or NO_REASON}
+def _job_cancelled_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
+    yield DataEventType.WORK_CANCELLED, {**_job_payload(job), "reason": job_reason(job) or NO_REASON}
 
 
-def _lost(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
+def _job_lost_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
     payload: Payload = {"reason": job_reason(job) or NO_REASON, "attempts_left": _attempts_left(job)}
-    yield DataEventType.WORK_LOST, {**_work(job), **payload}
+    yield DataEventType.WORK_LOST, {**_job_payload(job), **payload}
     if job.ended_at is not None:
-        yield from _given_up(job)
+        yield from _training_failed_events(job)
 
 
 # ---- learners ----
 
 
-def _counted(game: str, before: ClusterState, after: ClusterState) -> TypedPayloads:
+def _new_games_events(game: str, before: ClusterState, after: ClusterState) -> TypedPayloads:
     earlier, now = before.learner(game).total, after.learner(game).total
     if now.games > earlier.games:
         payload: Payload = {"games_completed": now.games - earlier.games, "total_games": now.games}
@@ -242,12 +242,12 @@ def _counted(game: str, before: ClusterState, after: ClusterState) -> TypedPaylo
         yield DataEventType.SELFPLAY_COMPLETE, {"config_key": game, **payload}
 
 
-def _current(game: str, before: ClusterState, after: ClusterState) -> TypedPayloads:
+def _current_net_events(game: str, before: ClusterState, after: ClusterState) -> TypedPayloads:
     payload: Payload = {"config_key": game, "model_sha256": after.learner(game).current}
     yield DataEventType.CURRENT_NET_CHANGED, {**payload, "previous_sha256": before.learner(game).current}
 
 
-def _promoted(game: str, _before: ClusterState, after: ClusterState) -> TypedPayloads:
+def _promotion_events(game: str, _before: ClusterState, after: ClusterState) -> TypedPayloads:
     learner = after.learner(game)
     reign = learner.reign
     assert reign is not None, "a promotion begins one"
@@ -269,10 +269,10 @@ def _promoted(game: str, _before: ClusterState, after: ClusterState) -> TypedPay
     )
 
 
-def _rolled_back(game: str, _before: ClusterState, after: ClusterState) -> TypedPayloads:
+def _rollback_events(game: str, _before: ClusterState, after: ClusterState) -> TypedPayloads:
     rollback = after.learner(game).rollbacks[-1]
     if rollback.trigger == "auto_elo":  # failing games say nothing about strength
-        yield from _regression(game, rollback.metrics)
+        yield from _regression_events(game, rollback.metrics)
     yield (
         DataEventType.MODEL_ROLLED_BACK,
         {
@@ -285,7 +285,7 @@ def _rolled_back(game: str, _before: ClusterState, after: ClusterState) -> Typed
     )
 
 
-def _regression(game: str, metrics: Mapping[str, float | None]) -> TypedPayloads:
+def _regression_events(game: str, metrics: Mapping[str, float | None]) -> TypedPayloads:
     drop = metrics.get("drop_elo")
     if drop is None:
         return
@@ -295,19 +295,19 @@ def _regression(game: str, metrics: Mapping[str, float | None]) -> TypedPayloads
 
 SEVERITIES = (("critical", 75.0), ("severe", 50.0), ("moderate", 35.0))  # Elo lost; below that it is minor
 JOB_EVENTS: Mapping[TransitionKind, Callable[[Job, ClusterState, ClusterState], TypedPayloads]] = {
-    TransitionKind.JOB_QUEUED: _queued,
-    TransitionKind.JOB_LEASED: _leased,
-    TransitionKind.JOB_STARTED: _started,
-    TransitionKind.JOB_SUCCEEDED: _succeeded,
-    TransitionKind.JOB_RETRIED: _failed,
-    TransitionKind.JOB_FAILED: _failed_for_good,
-    TransitionKind.JOB_RELEASED: _released,
-    TransitionKind.JOB_CANCELLED: _cancelled,
-    TransitionKind.JOB_LOST: _lost,
+    TransitionKind.JOB_QUEUED: _job_queued_events,
+    TransitionKind.JOB_LEASED: _job_leased_events,
+    TransitionKind.JOB_STARTED: _job_started_events,
+    TransitionKind.JOB_SUCCEEDED: _job_succeeded_events,
+    TransitionKind.JOB_RETRIED: _attempt_failed_events,
+    TransitionKind.JOB_FAILED: _job_failed_events,
+    TransitionKind.JOB_RELEASED: _job_released_events,
+    TransitionKind.JOB_CANCELLED: _job_cancelled_events,
+    TransitionKind.JOB_LOST: _job_lost_events,
 }
 GAME_EVENTS: Mapping[TransitionKind, Callable[[str, ClusterState, ClusterState], TypedPayloads]] = {
-    TransitionKind.DATA_COUNTED: _counted,
-    TransitionKind.CURRENT_CHANGED: _current,
-    TransitionKind.CHAMPION_PROMOTED: _promoted,
-    TransitionKind.CHAMPION_ROLLED_BACK: _rolled_back,
+    TransitionKind.DATA_COUNTED: _new_games_events,
+    TransitionKind.CURRENT_CHANGED: _current_net_events,
+    TransitionKind.CHAMPION_PROMOTED: _promotion_events,
+    TransitionKind.CHAMPION_ROLLED_BACK: _rollback_events,
 }

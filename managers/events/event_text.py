@@ -21,7 +21,7 @@ from managers.events.events import (
     WorkFailed,
     WorkLost,
 )
-from managers.events.outcomes import Weight, short
+from managers.events.outcomes import Importance, short_digest
 from managers.runtime.condition import Severity
 
 OUTCOMES = frozenset(
@@ -43,7 +43,7 @@ PROBLEM_TYPES = frozenset(
         *(Type.CONDITION_RAISED, Type.NODE_RESTARTED),
     }
 )
-OF_NODES = frozenset(
+NODE_EVENT_TYPES = frozenset(
     {
         *(Type.TRAINING_PROGRESS, Type.EVALUATION_PROGRESS, Type.CURRICULUM_REBALANCED, Type.DATA_SYNC_COMPLETED),
         *(Type.DAEMON_STARTED, Type.DAEMON_STOPPED, Type.DAEMON_STATUS_CHANGED, Type.EVENTS_MISSED),
@@ -54,66 +54,68 @@ OF_NODES = frozenset(
 GB = 1e9
 
 
-def weight_of(event: Event) -> Weight:
+def event_importance(event: Event) -> Importance:
     """Whether an event is a result, a problem, or a step on the way."""
     if isinstance(event, ConditionEvent) and event.severity == Severity.INFO:
         return "outcome"
     if event.type in OUTCOMES or (isinstance(event, EvaluationCompleted) and event.passed):
         return "outcome"  # of a gauntlet that was lost MODEL_PROMOTION_FAILED is the outcome
-    if event.type in PROBLEM_TYPES or (isinstance(event, DaemonStatusChanged) and _is_down(event)):
+    if event.type in PROBLEM_TYPES or (isinstance(event, DaemonStatusChanged) and _is_service_down(event)):
         return "trouble"
     return "step"
 
 
-def text_of(event: Event) -> str:
+def describe_event(event: Event) -> str:
     """The sentence about an event; it names the node of a program that claims what only others can know."""
     text = f"{event.type} was published." if isinstance(event, CustomEvent) else _TEXTS[event.type](event)
     publisher = event.event_id.rpartition("/")[0].partition("/")[0]
-    of_itself = event.type in OF_NODES and getattr(event, "node_id", None) in {None, publisher}
+    of_itself = event.type in NODE_EVENT_TYPES and getattr(event, "node_id", None) in {None, publisher}
     of_itself |= isinstance(event, ConditionEvent) and text.removeprefix("Resolved: ").startswith(f"{publisher}: ")
     return text if event.seq is not None or not publisher or of_itself else f"{publisher} reports: {text}"
 
 
-def _is_down(event: DaemonStatusChanged) -> bool:
+def _is_service_down(event: DaemonStatusChanged) -> bool:
     return event.stalled or event.status != "running"
 
 
-def _on(event: DaemonEvent | TrainingEvent) -> str:
+def _on_node(event: DaemonEvent | TrainingEvent) -> str:
     return "" if event.node_id is None else f" on {event.node_id}"
 
 
-def _again(event: WorkFailed | WorkLost) -> str:
+def _retry_note(event: WorkFailed | WorkLost) -> str:
     return "It will be retried." if event.attempts_left else "It will not be retried."
 
 
 def _describe_gauntlet(event: EvaluationCompleted) -> str:
-    share = "" if event.win_rate is None else f": it won {_percent(event.win_rate)} of {event.games_played} games"
+    share = (
+        "" if event.win_rate is None else f": it won {_format_percent(event.win_rate)} of {event.games_played} games"
+    )
     passed = "passed" if event.passed else "did not pass"
-    return f"{event.config_key}: candidate {short(event.model_sha256)} {passed} its gauntlet{share}."
+    return f"{event.config_key}: candidate {short_digest(event.model_sha256)} {passed} its gauntlet{share}."
 
 
-def _promoted(event: ModelPromoted) -> str:
-    name = short(event.model_sha256) if event.version is None else f"v{event.version}"
+def _describe_promotion(event: ModelPromoted) -> str:
+    name = short_digest(event.model_sha256) if event.version is None else f"v{event.version}"
     elo = "" if event.new_elo is None else f", Elo {event.new_elo:.0f}"
     gain = "" if event.elo_delta is None else f", {event.elo_delta:+.0f} over the previous champion"
     return f"{event.config_key} has a new champion: {name}{elo}{gain}."
 
 
-def _service(event: DaemonStatusChanged) -> str:
-    if not _is_down(event):
-        return f"{event.daemon}{_on(event)} is running again."
+def _describe_service(event: DaemonStatusChanged) -> str:
+    if not _is_service_down(event):
+        return f"{event.daemon}{_on_node(event)} is running again."
     reason = "" if event.reason is None else f": {event.reason}"
-    return f"{event.daemon}{_on(event)} {'is stalled' if event.stalled else f'is {event.status}'}{reason}."
+    return f"{event.daemon}{_on_node(event)} {'is stalled' if event.stalled else f'is {event.status}'}{reason}."
 
 
-def _progress(event: TrainingProgress) -> str:
+def _describe_training(event: TrainingProgress) -> str:
     step = "" if event.step is None or event.steps is None else f", step {event.step} of {event.steps}"
     loss = "" if event.loss is None else f", loss {event.loss:.3f}"
     return f"{event.config_key}: training{step}{loss}."
 
 
-def _playing(event: EvaluationProgress) -> str:
-    won = "" if event.win_rate is None else f", {_percent(event.win_rate)} won"
+def _describe_evaluation(event: EvaluationProgress) -> str:
+    won = "" if event.win_rate is None else f", {_format_percent(event.win_rate)} won"
     games = f"{event.games_played or 0} games against {event.opponent or 'its opponents'}"
     return f"{event.config_key}: testing a candidate, {games}{won}."
 
@@ -123,7 +125,7 @@ def _describe_restart(event: NodeRestarted) -> str:
     return f"{event.node_id} is back after being down{duration}. It had not been shut down cleanly."
 
 
-def _percent(share: float) -> str:
+def _format_percent(share: float) -> str:
     return f"{100 * share:.0f} %"
 
 
@@ -133,34 +135,38 @@ _TEXTS: Mapping[Type, Callable[[Any], str]] = MappingProxyType(
         Type.WORK_CLAIMED: lambda it: f"{it.work_id} was assigned to {it.node_id}.",
         Type.WORK_STARTED: lambda it: f"{it.work_id} started on {it.node_id}.",
         Type.WORK_COMPLETED: lambda it: f"{it.work_id} finished.",
-        Type.WORK_FAILED: lambda it: f"{it.work_id} failed: {it.reason}. {_again(it)}",
-        Type.WORK_LOST: lambda it: f"{it.work_id} was interrupted: {it.reason}. {_again(it)}",
+        Type.WORK_FAILED: lambda it: f"{it.work_id} failed: {it.reason}. {_retry_note(it)}",
+        Type.WORK_LOST: lambda it: f"{it.work_id} was interrupted: {it.reason}. {_retry_note(it)}",
         Type.WORK_CANCELLED: lambda it: f"{it.work_id} was cancelled: {it.reason}.",
         Type.SELFPLAY_COMPLETE: lambda it: f"{it.config_key}: {it.games_completed:,} new games.",
         Type.TRAINING_THRESHOLD_REACHED: lambda it: f"{it.config_key} has enough games for the next training run.",
-        Type.TRAINING_STARTED: lambda it: f"{it.config_key}: training started{_on(it)}.",
-        Type.TRAINING_PROGRESS: _progress,
-        Type.TRAINING_COMPLETED: lambda it: f"{it.config_key}: candidate {short(it.model_sha256)} is ready.",
+        Type.TRAINING_STARTED: lambda it: f"{it.config_key}: training started{_on_node(it)}.",
+        Type.TRAINING_PROGRESS: _describe_training,
+        Type.TRAINING_COMPLETED: lambda it: f"{it.config_key}: candidate {short_digest(it.model_sha256)} is ready.",
         Type.TRAINING_FAILED: lambda it: f"{it.config_key}: training ended without a candidate: {it.reason}.",
-        Type.EVALUATION_STARTED: lambda it: f"{it.config_key}: the gauntlet of {short(it.model_sha256)} started.",
-        Type.EVALUATION_PROGRESS: _playing,
-        Type.EVALUATION_COMPLETED: _describe_gauntlet,
-        Type.CURRENT_NET_CHANGED: lambda it: f"{it.config_key}: selfplay now uses {short(it.model_sha256)}.",
-        Type.MODEL_PROMOTED: _promoted,
-        Type.MODEL_PROMOTION_FAILED: lambda it: (
-            f"{it.config_key}: candidate {short(it.model_sha256)} was not promoted: {it.reason}."
+        Type.EVALUATION_STARTED: lambda it: (
+            f"{it.config_key}: the gauntlet of {short_digest(it.model_sha256)} started."
         ),
-        Type.MODEL_ROLLED_BACK: lambda it: f"{it.config_key}: rolled back to {short(it.to_sha256)}: {it.reason}.",
+        Type.EVALUATION_PROGRESS: _describe_evaluation,
+        Type.EVALUATION_COMPLETED: _describe_gauntlet,
+        Type.CURRENT_NET_CHANGED: lambda it: f"{it.config_key}: selfplay now uses {short_digest(it.model_sha256)}.",
+        Type.MODEL_PROMOTED: _describe_promotion,
+        Type.MODEL_PROMOTION_FAILED: lambda it: (
+            f"{it.config_key}: candidate {short_digest(it.model_sha256)} was not promoted: {it.reason}."
+        ),
+        Type.MODEL_ROLLED_BACK: lambda it: (
+            f"{it.config_key}: rolled back to {short_digest(it.to_sha256)}: {it.reason}."
+        ),
         Type.REGRESSION_DETECTED: lambda it: f"{it.config_key}: the champion has lost {it.elo_drop:.0f} Elo.",
-        Type.ELO_UPDATED: lambda it: f"{it.config_key}: {short(it.model_id)} is rated {it.new_elo:.0f} Elo.",
+        Type.ELO_UPDATED: lambda it: f"{it.config_key}: {short_digest(it.model_id)} is rated {it.new_elo:.0f} Elo.",
         Type.CURRICULUM_REBALANCED: lambda _: "Selfplay time was rebalanced among the configurations.",
         Type.SETTINGS_CHANGED: lambda event: f"{event.by} changed the settings: {event.changes}.",
         Type.LOOP_HALTED: lambda it: f"{it.by or 'Someone'} halted all jobs: {it.reason}.",
         Type.LOOP_RESUMED: lambda _: "All jobs were resumed.",
         Type.UPGRADE_FINALIZED: lambda it: f"The upgrade was finalized: the state schema is now {it.schema_version}.",
-        Type.DAEMON_STARTED: lambda it: f"{it.daemon}{_on(it)} has started.",
-        Type.DAEMON_STOPPED: lambda it: f"{it.daemon}{_on(it)} has stopped.",
-        Type.DAEMON_STATUS_CHANGED: _service,
+        Type.DAEMON_STARTED: lambda it: f"{it.daemon}{_on_node(it)} has started.",
+        Type.DAEMON_STOPPED: lambda it: f"{it.daemon}{_on_node(it)} has stopped.",
+        Type.DAEMON_STATUS_CHANGED: _describe_service,
         Type.DISK_SPACE_LOW: lambda it: (
             f"{it.node_id} is not getting jobs: only {it.free_bytes / GB:.1f} GB of disk space is left (minimum "
             f"{it.threshold_bytes / GB:.1f} GB)."

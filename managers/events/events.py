@@ -22,8 +22,8 @@ from managers.events.event import (
     Reason,
     Seconds,
     Share,
+    invalid_event_error,
     parse_event_type,
-    refusal,
 )
 from managers.runtime.condition import Condition
 from ringrift_core.errors import InvalidArgumentError
@@ -488,4 +488,4 @@ def make_event(name: str, payload: Mapping[str, object], source: str, at: float)
     try:
         return kind.model_validate({**payload, "source": source, "at": at})
     except ValidationError as error:
-        raise refusal(event_type, error) from None
+        raise invalid_event_error(event_type, error) from None

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from pydantic import BaseModel, ValidationError
 
 from managers.events.event import Event
-from managers.events.event_journal import Cursor, Entry
+from managers.events.event_journal import Cursor, JournalEntry
 from managers.events.event_router import EventRouter
 from managers.events.events import ConditionCleared, ConditionEvent, make_event
 from managers.runtime.condition import Condition, ConditionKey
@@ -36,7 +36,7 @@ class IncidentHistory:
 
     async def restore(self) -> dict[ConditionKey, Condition]:
         """Put the saved events back into the journal, and return the incidents that were left open; StorageError."""
-        entries = list(_decode(await self._store.load_records(KIND)))
+        entries = list(_decode_entries(await self._store.load_records(KIND)))
         self._journal.restore(entries)
         self._saved = {entry.event.event_id for entry in entries}
         incidents = {}
@@ -60,16 +60,16 @@ class IncidentHistory:
             return
         retained = self._journal.retained
         entries = {entry.event.event_id: entry for entry in retained}
-        added = {name: _encode(entry) for name, entry in entries.items() if name not in self._saved}
+        added = {name: _encode_entry(entry) for name, entry in entries.items() if name not in self._saved}
         await self._store.save_records(KIND, {**dict.fromkeys(self._saved - entries.keys()), **added})
         self._saved, self._is_dirty = set(entries), self._journal.retained is not retained
 
 
-def _encode(entry: Entry) -> str:
+def _encode_entry(entry: JournalEntry) -> str:
     return _StoredEvent(cursor=entry.cursor, **entry.event.as_json()).model_dump_json()
 
 
-def _decode(records: Mapping[str, str]) -> Iterator[Entry]:
+def _decode_entries(records: Mapping[str, str]) -> Iterator[JournalEntry]:
     for event_id, text in records.items():
         try:
             stored = _StoredEvent.model_validate_json(text)
@@ -79,4 +79,4 @@ def _decode(records: Mapping[str, str]) -> Iterator[Entry]:
         except (ValidationError, RulesError) as error:
             logger.warning("skipping the unreadable event %s in the incident history: %s", event_id, error)
         else:
-            yield Entry(stored.cursor, event.model_copy(update={"event_id": event_id}))
+            yield JournalEntry(stored.cursor, event.model_copy(update={"event_id": event_id}))

@@ -11,7 +11,7 @@ from pydantic import ValidationError
 
 from managers.events.event import DataEventType
 from managers.events.event_router import EventRouter
-from managers.events.event_source import events_of
+from managers.events.event_source import derive_events
 from managers.runtime.condition import Condition
 from managers.runtime.resource_watch import Resources
 from managers.state.cluster_state import ClusterState, Result
@@ -25,7 +25,7 @@ PROGRESS_S = 5.0  # between two progress events of a job
 logger = logging.getLogger(__name__)
 
 
-class NodeEvents:
+class NodeEventPublisher:
     """Publishes a node's events; the clock `monotonic` limits the rate of progress events."""
 
     def __init__(self, router: EventRouter, node: str, monotonic: Callable[[], float]) -> None:
@@ -37,7 +37,7 @@ class NodeEvents:
     def publish_transitions(self, before: ClusterState, after: ClusterState, result: Result) -> None:
         """Publish the events of a command that was applied."""
         try:
-            for event in events_of(before, after, result):
+            for event in derive_events(before, after, result):
                 self._router.publish_here(event)
         except (RulesError, ValidationError, LookupError):
             logger.exception("cannot publish the events of state transition %s", result.seq)
@@ -54,11 +54,13 @@ class NodeEvents:
             case TrainingTask():
                 loss = report.get("total")
                 payload = {"step": report.get("step"), "steps": report.get("steps"), "loss": loss}
-                self._publish(DataEventType.TRAINING_PROGRESS, {**self._of(job), "node_id": self._node, **payload})
+                self._publish(
+                    DataEventType.TRAINING_PROGRESS, {**self._job_fields(job), "node_id": self._node, **payload}
+                )
             case GauntletTask() as task:
-                games, share = report.get("games"), _share(report)
+                games, share = report.get("games"), _win_rate(report)
                 payload = {"opponent": report.get("opponent"), "games_played": games, "win_rate": share}
-                who = {**self._of(job), "model_sha256": task.candidate}
+                who = {**self._job_fields(job), "model_sha256": task.candidate}
                 self._publish(DataEventType.EVALUATION_PROGRESS, {**who, **payload})
             case _:
                 pass
@@ -72,7 +74,7 @@ class NodeEvents:
             payload = {"available_bytes": found.memory_free_bytes, "threshold_bytes": found.memory_floor_bytes}
             self._publish(DataEventType.MEMORY_PRESSURE, {"node_id": self._node, **payload})
 
-    def publish_damaged(self, condition: Condition, expected: str) -> None:
+    def publish_damaged_champion(self, condition: Condition, expected: str) -> None:
         """Publish that a canonical file does not contain the `expected` net."""
         payload = {"expected_sha256": expected, "found_sha256": condition.subject or None}
         path = f"models/canonical_{condition.game}.pth"
@@ -81,25 +83,25 @@ class NodeEvents:
             {"config_key": condition.game, "node_id": self._node, "path": path, **payload},
         )
 
-    def publish_copied(self, game: str, games: int) -> None:
+    def publish_games_copied(self, game: str, games: int) -> None:
         """Publish that this node has copied games from other nodes."""
         payload = {"config_key": game, "node_id": self._node, "games_copied": games}
         self._publish(DataEventType.DATA_SYNC_COMPLETED, payload)
 
-    def publish_missed(self, before: int, after: int) -> None:
+    def publish_events_missed(self, before: int, after: int) -> None:
         """Publish that a snapshot replaced the state, so the events after seq `before`, up to `after`, are missing."""
         payload = {"node_id": self._node, "first_seq": before + 1, "last_seq": after}
         self._publish(DataEventType.EVENTS_MISSED, payload)
 
-    def publish_replaced(self, node: str, reason: str) -> None:
+    def publish_state_replaced(self, node: str, reason: str) -> None:
         """Publish that the replicated state of a voter was not that of the cluster."""
         self._publish(DataEventType.STATE_REPLACED, {"node_id": node, "reason": reason})
 
-    def publish_weights(self, weights: Mapping[str, float], before: Mapping[str, float]) -> None:
+    def publish_curriculum(self, weights: Mapping[str, float], before: Mapping[str, float]) -> None:
         """Publish new curriculum weights of the configurations."""
         self._publish(DataEventType.CURRICULUM_REBALANCED, {"weights": weights, "previous_weights": before or None})
 
-    def _of(self, job: Job) -> dict[str, object]:
+    def _job_fields(self, job: Job) -> dict[str, object]:
         return {"config_key": job.game, "job_id": job.id}
 
     def _publish(self, name: DataEventType, payload: Mapping[str, object]) -> None:
@@ -110,7 +112,7 @@ class NodeEvents:
             logger.exception("%s cannot be published", name)
 
 
-def _share(report: Report) -> float | None:
+def _win_rate(report: Report) -> float | None:
     """The share of games won, if a report contains both numbers."""
     games, wins = report.get("games"), report.get("wins")
     return wins / games if isinstance(games, int) and isinstance(wins, int) and 0 <= wins <= games > 0 else None

@@ -19,10 +19,10 @@ from managers.state.wording import job_reason
 DIGEST_CHARS = 10  # of a net's digest, in texts for people
 
 
-Weight = Literal["outcome", "step", "trouble"]  # a result of the loop; a step towards one; a problem
+Importance = Literal["outcome", "step", "trouble"]  # a result of the loop; a step towards one; a problem
 
 
-class OutcomeLine(StateRecord):
+class ActivityLine(StateRecord):
     """A line for people about something that happened, such as a promotion or a problem."""
 
     at: Time
@@ -30,15 +30,15 @@ class OutcomeLine(StateRecord):
     game: str | None = None
     job: str | None = None
     node: str | None = None
-    weight: Weight
+    weight: Importance
     text: Line
 
 
-def outcomes_of(state: ClusterState, result: Result) -> Iterator[OutcomeLine]:
+def describe_transitions(state: ClusterState, result: Result) -> Iterator[ActivityLine]:
     """Describe each transition of a command, given the state after it."""
     for transition in result.transitions:
-        weight, text = _text_of(state, transition)
-        yield OutcomeLine(
+        weight, text = _describe_transition(state, transition)
+        yield ActivityLine(
             at=state.now,
             event=transition.what.value,
             game=transition.game,
@@ -49,33 +49,33 @@ def outcomes_of(state: ClusterState, result: Result) -> Iterator[OutcomeLine]:
         )
 
 
-def short(sha256: str | None) -> str:
+def short_digest(sha256: str | None) -> str:
     """Shorten a net's digest for people."""
     return "none" if sha256 is None else sha256[:DIGEST_CHARS]
 
 
-def net_name(learner: Learner, sha256: str | None) -> str:
+def format_net_name(learner: Learner, sha256: str | None) -> str:
     """A net by its version, as on every page, and by its digest, because nets of one parent share a version."""
     version = None if sha256 is None else learner.version_of(sha256)
-    return f"v{version} ({short(sha256)})" if version else short(sha256)
+    return f"v{version} ({short_digest(sha256)})" if version else short_digest(sha256)
 
 
-WeightedText = tuple[Weight, str]
+WeightedText = tuple[Importance, str]
 
 
-def _text_of(state: ClusterState, transition: StateTransition) -> WeightedText:
+def _describe_transition(state: ClusterState, transition: StateTransition) -> WeightedText:
     job = state.jobs.get(transition.job or "")
     if transition.what.startswith("job_") and job is not None:
-        return _of_job(state, transition.what, job, transition.node)
+        return _describe_job(state, transition.what, job, transition.node)
     if transition.what is TransitionKind.SETTINGS_CHANGED and state.settings is not None:
         return _describe_revision(state.settings.history[-1])
     if transition.what is TransitionKind.HALTED and state.halt is not None:
         return "outcome", f"halted by {state.halt.by}: {state.halt.reason}"
     if transition.what is TransitionKind.RESUMED:
         return "outcome", "resumed"
-    tell = _OF_LEARNER.get(transition.what)
-    if tell is not None and transition.game is not None:
-        return tell(state.learner(transition.game))
+    describe = _LEARNER_DESCRIBERS.get(transition.what)
+    if describe is not None and transition.game is not None:
+        return describe(state.learner(transition.game))
     subject = transition.game or transition.node or ""
     return "step", f"{subject} {transition.what.value.replace('_', ' ')}".strip()
 
@@ -86,28 +86,31 @@ def _describe_revision(revision: Revision) -> WeightedText:
     return "outcome", f"settings changed by {revision.origin.by}: {revision.summary}"
 
 
-def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | None) -> WeightedText:
-    name = partial(net_name, state.learner(job.game))
+def _describe_job(state: ClusterState, what: TransitionKind, job: Job, node: str | None) -> WeightedText:
+    name = partial(format_net_name, state.learner(job.game))
     gauntlet = "dry run" if is_dry_run(job.task) else "gauntlet"
     if what in {TransitionKind.JOB_FAILED, TransitionKind.JOB_RETRIED, TransitionKind.JOB_LOST}:
         again = "; it was queued again" if job.status is JobStatus.QUEUED else ""
         where = "" if node is None else f" on {node}"
         # Routine when a whole cluster stops, and has no majority left to record its last jobs. Crashes have an event.
-        weight: Weight = "step" if again and job.cause is JobCause.NODE_RESTARTED else "trouble"
+        weight: Importance = "step" if again and job.cause is JobCause.NODE_RESTARTED else "trouble"
         return weight, f"{job.id} {what.removeprefix('job_')}{where}: {job_reason(job)}{again}"
     match job.task, job.outcome:
         case _, GauntletOutcome() as outcome:
             assert isinstance(job.task, GauntletTask)
-            return "outcome", f"{gauntlet} of {name(job.task.candidate)}: {verdict_text(outcome)}"
+            return "outcome", f"{gauntlet} of {name(job.task.candidate)}: {describe_verdict(outcome)}"
         case TrainingTask(size=str(smaller), rival_size=str(larger)), TrainingOutcome() as outcome:
-            return "outcome", _contest_text(smaller, larger, outcome.arch)
+            return "outcome", _describe_size_contest(smaller, larger, outcome.arch)
         case _, TrainingOutcome() as outcome:
             losses = ", ".join(f"{name} {value:.3f}" for name, value in sorted(outcome.losses.items()))
-            return "step", f"trained {short(outcome.candidate)}: {outcome.steps} steps, {losses or 'no validation'}"
+            return (
+                "step",
+                f"trained {short_digest(outcome.candidate)}: {outcome.steps} steps, {losses or 'no validation'}",
+            )
         case GauntletTask() as task, _ if what is TransitionKind.JOB_STARTED:
             return "outcome", f"{gauntlet} of {name(task.candidate)} started"
         case TrainingTask() as task, _ if what is TransitionKind.JOB_STARTED:
-            if _may_have_run(state, job):
+            if _may_have_run_before(state, job):
                 return "outcome", f"training of {task.steps:,} steps restarted, from its last checkpoint if it has one"
             parent = name(task.parent) if task.parent else "random weights"
             contest = f"; a {task.rival_size} net competes, so this takes longer" if task.rival_size else ""
@@ -117,20 +120,20 @@ def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | Non
             return "step", f"{job.id} {what.removeprefix('job_')}{reason}"
 
 
-def _contest_text(smaller: str, larger: str, winner: str) -> str:
+def _describe_size_contest(smaller: str, larger: str, winner: str) -> str:
     if winner == larger:
         return f"the net grows from {smaller} to {larger}, which played better in the same time"
     return f"the net stays {smaller}: a {larger} net was not clearly stronger in the same time"
 
 
-def verdict_text(outcome: GauntletOutcome) -> str:
+def describe_verdict(outcome: GauntletOutcome) -> str:
     """The verdict of a gauntlet with its reason."""
     if outcome.verdict == "passed":
         return f"passed against {', '.join(matchup.opponent for matchup in outcome.rows)}"
     return f"{outcome.verdict}: {outcome.reason}"
 
 
-def _may_have_run(state: ClusterState, job: Job) -> bool:
+def _may_have_run_before(state: ClusterState, job: Job) -> bool:
     """Whether a job may have been started before: it has failed or lost a node, or its node has restarted since.
 
     Only the job itself finds out whether it has a checkpoint.
@@ -139,47 +142,47 @@ def _may_have_run(state: ClusterState, job: Job) -> bool:
     return bool(job.attempts or job.losses) or (member is not None and member.joined_at > job.queued_at)
 
 
-def _added(learner: Learner) -> WeightedText:
+def _describe_candidate(learner: Learner) -> WeightedText:
     net = next(reversed(learner.nets.values()))
-    return "outcome", f"candidate {net_name(learner, net.sha256)} is ready"
+    return "outcome", f"candidate {format_net_name(learner, net.sha256)} is ready"
 
 
-def _current(learner: Learner) -> WeightedText:
-    return "outcome", f"selfplay now uses {net_name(learner, learner.current)}"
+def _describe_current_net(learner: Learner) -> WeightedText:
+    return "outcome", f"selfplay now uses {format_net_name(learner, learner.current)}"
 
 
-def _promoted(learner: Learner) -> WeightedText:
+def _describe_promotion(learner: Learner) -> WeightedText:
     reign, rating = learner.reign, learner.rating(learner.champion)
     assert reign is not None, "a promotion begins a reign"
     elo = "" if rating is None else f", Elo {rating.elo:.0f} +- {rating.margin:.0f}"
     by_hand = "" if reign.kind == "gate" else ", promoted by hand"
-    return "outcome", f"new champion {net_name(learner, reign.sha256)}{elo}{by_hand}: {reign.reason}"
+    return "outcome", f"new champion {format_net_name(learner, reign.sha256)}{elo}{by_hand}: {reign.reason}"
 
 
-def _rolled_back(learner: Learner) -> WeightedText:
+def _describe_rollback(learner: Learner) -> WeightedText:
     last = learner.rollbacks[-1]
     return "trouble", (
-        f"champion {net_name(learner, last.from_sha256)} was rolled back ({last.trigger}): {last.reason}; "
-        f"{net_name(learner, last.to_sha256)} is champion again"
+        f"champion {format_net_name(learner, last.from_sha256)} was rolled back ({last.trigger}): {last.reason}; "
+        f"{format_net_name(learner, last.to_sha256)} is champion again"
     )
 
 
-def _rollbacks_held(learner: Learner) -> WeightedText:
+def _describe_rollback_hold(learner: Learner) -> WeightedText:
     if not learner.held:
         return "outcome", "automatic rollbacks are on again"
     return "trouble", f"automatic rollbacks are paused until someone reviews them: {learner.held}"
 
 
-def _counted(learner: Learner) -> WeightedText:
+def _describe_game_totals(learner: Learner) -> WeightedText:
     total = learner.total
     return "step", f"{total.games} games, {total.rows} rows"
 
 
-_OF_LEARNER: dict[TransitionKind, Callable[[Learner], WeightedText]] = {
-    TransitionKind.CANDIDATE_ADDED: _added,
-    TransitionKind.CURRENT_CHANGED: _current,
-    TransitionKind.CHAMPION_PROMOTED: _promoted,
-    TransitionKind.CHAMPION_ROLLED_BACK: _rolled_back,
-    TransitionKind.ROLLBACKS_HELD: _rollbacks_held,
-    TransitionKind.DATA_COUNTED: _counted,
+_LEARNER_DESCRIBERS: dict[TransitionKind, Callable[[Learner], WeightedText]] = {
+    TransitionKind.CANDIDATE_ADDED: _describe_candidate,
+    TransitionKind.CURRENT_CHANGED: _describe_current_net,
+    TransitionKind.CHAMPION_PROMOTED: _describe_promotion,
+    TransitionKind.CHAMPION_ROLLED_BACK: _describe_rollback,
+    TransitionKind.ROLLBACKS_HELD: _describe_rollback_hold,
+    TransitionKind.DATA_COUNTED: _describe_game_totals,
 }

@@ -4,10 +4,10 @@ from managers.events.event_router import EventRouter
 from managers.events.events import DaemonStarted, DaemonStatusChanged, DaemonStopped
 from managers.runtime.service import ServiceStatus, State
 
-PASSING = {State.WAITING, State.STOPPING}  # not published: another state follows soon
+TRANSIENT_STATES = {State.WAITING, State.STOPPING}  # not published: another state follows soon
 
 
-class ServiceEvents:
+class ServiceEventPublisher:
     """A Supervisor's `on_change` that publishes DAEMON_STARTED, DAEMON_STOPPED and DAEMON_STATUS_CHANGED."""
 
     def __init__(self, router: EventRouter, node_id: str) -> None:
@@ -18,7 +18,7 @@ class ServiceEvents:
     def __call__(self, status: ServiceStatus) -> None:
         """Publish the new state of a service."""
         before, self._last[status.name] = self._last.get(status.name), status.state
-        if status.state in PASSING:
+        if status.state in TRANSIENT_STATES:
             return
         payload: dict[str, object] = {"daemon": status.name, "node_id": self._node_id}
         if status.state is State.RUNNING and before is not State.RUNNING:

@@ -24,12 +24,14 @@ CANCEL_GRACE_S = 1.0  # for a handler to end after its timeout
 PUBLISHES_MAX = 1000  # events that a handler may publish in PUBLISHES_WINDOW_S
 PUBLISHES_WINDOW_S = 60.0
 FAILURES_LOGGED_MAX = 5  # in a row; further ones are only counted and kept as dead letters
-ERROR_LETTERS_MAX = 500
+ERROR_CHARS_MAX = 500
 
 Handler = Callable[[Any], object]  # takes an event; a coroutine function, or a plain one that runs in a thread
 
 logger = logging.getLogger(__name__)
-handling: ContextVar["Subscriber | None"] = ContextVar("handling", default=None)  # the one whose handler is running
+current_subscriber: ContextVar["Subscriber | None"] = ContextVar(
+    "handling", default=None
+)  # the one whose handler is running
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +125,7 @@ class Subscriber:
             disabled=self._disabled,
         )
 
-    def charge(self, now: float) -> None:
+    def count_publish(self, now: float) -> None:
         """Count an event that the handler publishes; PreconditionError when it publishes too many."""
         if now - self._window_began >= PUBLISHES_WINDOW_S:
             self._window_began, self._published = now, 0
@@ -136,13 +138,13 @@ class Subscriber:
 
     async def _handle(self, event: Event) -> None:
         """Run the handler for one event, within its time limit, and record the result."""
-        call = asyncio.create_task(self._call(event), name=f"{self.name} handles {event.type}")
+        call = asyncio.create_task(self._call_handler(event), name=f"{self.name} handles {event.type}")
         try:
             await asyncio.wait({call}, timeout=HANDLER_TIMEOUT_S)
             if call.done():
-                self._note(event, call.result())
+                self._record_result(event, call.result())
                 return
-            self._note(event, TimeoutError(f"not finished after {HANDLER_TIMEOUT_S:g} s"))
+            self._record_result(event, TimeoutError(f"not finished after {HANDLER_TIMEOUT_S:g} s"))
             if not self.in_thread:  # a thread cannot be interrupted
                 call.cancel()
                 await asyncio.wait({call}, timeout=CANCEL_GRACE_S)
@@ -159,9 +161,9 @@ class Subscriber:
             await asyncio.wait({call}, timeout=CANCEL_GRACE_S)
             raise
 
-    async def _call(self, event: Event) -> BaseException | None:
+    async def _call_handler(self, event: Event) -> BaseException | None:
         """Run the handler; return what it raised, or None."""
-        handling.set(self)
+        current_subscriber.set(self)
         try:
             if self.in_thread:
                 self._thread = self._thread or _HandlerThread(self.name)
@@ -181,7 +183,7 @@ class Subscriber:
             return error
         return None
 
-    def _note(self, event: Event, error: BaseException | None) -> None:
+    def _record_result(self, event: Event, error: BaseException | None) -> None:
         if self._trace:
             logger.info("event %s %s at %s: %s", event.type, event.event_id, self.name, error or "handled")
         if error is None:
@@ -199,10 +201,10 @@ class Subscriber:
                 self.name,
                 self._in_a_row,
             )
-        self._handled(event, self.name, f"{type(error).__name__}: {error}"[:ERROR_LETTERS_MAX])
+        self._handled(event, self.name, f"{type(error).__name__}: {error}"[:ERROR_CHARS_MAX])
 
 
-Outcome = tuple[object, BaseException | None]  # what a handler returned, or raised
+HandlerResult = tuple[object, BaseException | None]  # what a handler returned, or raised
 
 
 class _HandlerThread:
@@ -212,12 +214,12 @@ class _HandlerThread:
         self._calls: SimpleQueue[Callable[[], None] | None] = SimpleQueue()  # short: its only user awaits each call
         threading.Thread(target=self._run, name=name, daemon=True).start()
 
-    async def call(self, handler: Handler, event: Event) -> Outcome:
+    async def call(self, handler: Handler, event: Event) -> HandlerResult:
         """Run the handler in the thread."""
-        done: Future[Outcome] = Future()
+        done: Future[HandlerResult] = Future()
         done.set_running_or_notify_cancel()  # so that nobody cancels it before the thread sets its result
         context = copy_context()
-        self._calls.put(lambda: done.set_result(context.run(_outcome, handler, event)))
+        self._calls.put(lambda: done.set_result(context.run(_call_and_catch, handler, event)))
         return await asyncio.wrap_future(done)
 
     def close(self) -> None:
@@ -229,7 +231,7 @@ class _HandlerThread:
             call()
 
 
-def _outcome(handler: Handler, event: Event) -> Outcome:
+def _call_and_catch(handler: Handler, event: Event) -> HandlerResult:
     try:
         return handler(event), None
     except BaseException as error:  # noqa: BLE001  even SystemExit would end only this thread

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.signal_computer import CANDIDATES_STUCK
-from managers.events.outcomes import short
+from managers.events.outcomes import short_digest
 from managers.report.condition_rows import parse_findings
 from managers.report.status_records import ChampionStatus, GameStatus, Status
 from managers.report.words import ago, capital, ended, listed, number, sentence, since
@@ -77,7 +77,7 @@ def running_since(status: Status) -> float:
 
 def named(champion: ChampionStatus) -> str:
     """A champion by its version, or by its digest if it has none."""
-    return f"v{champion.version}" if champion.version else short(champion.sha256)
+    return f"v{champion.version}" if champion.version else short_digest(champion.sha256)
 
 
 def idle_machines(status: Status) -> dict[str, str]:

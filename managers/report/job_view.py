@@ -10,8 +10,8 @@ from managers.deciders.gauntlet_parts import count_chunks_by_node
 from managers.deciders.group_status import ENGINE_NAMES, describe_group
 from managers.deciders.room import ReportedCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.events.event_journal import Entry, EventRow
-from managers.events.outcomes import verdict_text
+from managers.events.event_journal import EventRow, JournalEntry
+from managers.events.outcomes import describe_verdict
 from managers.report.milestones import Outlook
 from managers.report.status import JobActivity, job_row, net_of, outlook_of, running_first
 from managers.report.status_records import JobStatusRow
@@ -85,7 +85,7 @@ def job_rows(
     return tuple(job_row(job, work.get(job.id), outlook) for job in wanted[:limit]), len(wanted)
 
 
-def job_detail(job: Job, work: JobActivity | None, around: Surroundings, entries: Iterable[Entry]) -> JobDetail:
+def job_detail(job: Job, work: JobActivity | None, around: Surroundings, entries: Iterable[JournalEntry]) -> JobDetail:
     """All details of a job; `entries` are events, those of other jobs included."""
     of_it = [entry.row for entry in entries if job.id in _jobs_of(entry)]
     outlook = outlook_of(around.state, around.settings, around.now, {} if work is None else {job.id: work})
@@ -117,13 +117,13 @@ def explain_job_status(job: Job, around: Surroundings) -> str:
         case JobStatus.SUCCEEDED:
             found = job.outcome
             if isinstance(found, GauntletOutcome):
-                return f"{verdict_text(found)}{_helped(job, around.state)}"
+                return f"{describe_verdict(found)}{_helped(job, around.state)}"
             return "finished successfully"
         case _:
             return f"{job.status}: {job_reason(job) or 'no reason given'}"
 
 
-def find_job_node(job: Job, entries: Iterable[Entry]) -> str | None:
+def find_job_node(job: Job, entries: Iterable[JournalEntry]) -> str | None:
     """The node that has a job, or had it last by the events that are still kept; None if none is known."""
     if job.node is not None:
         return job.node
@@ -204,5 +204,5 @@ def _fits(job: Job, job_filter: JobFilter) -> bool:
     return by_status and by_net and by_place and job_filter.kind in {None, job.kind}
 
 
-def _jobs_of(entry: Entry) -> set[object]:
+def _jobs_of(entry: JournalEntry) -> set[object]:
     return {getattr(entry.event, name, None) for name in ("work_id", "job_id")}

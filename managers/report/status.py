@@ -19,8 +19,8 @@ from managers.cluster.versions import OWN_VERSIONS
 from managers.deciders.learning_pace import LearningPace
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.signal_computer import UnifiedSignalComputer
-from managers.events.event_journal import Entry
-from managers.events.outcomes import OutcomeLine
+from managers.events.event_journal import JournalEntry
+from managers.events.outcomes import ActivityLine
 from managers.files.shard_table import MissingShards
 from managers.jobs.job_progress import JobGauge, JobProgress
 from managers.pipeline import PASS_S, Pipeline
@@ -125,8 +125,8 @@ class StatusInputs:
     work: Mapping[str, JobActivity] = field(default_factory=dict)
     games_per_h: Mapping[str, float | None] = field(default_factory=dict)
     games_spread: Mapping[str, tuple[float, float] | None] = field(default_factory=dict)  # lowest and highest rates
-    recent: tuple[OutcomeLine, ...] = ()
-    events: tuple[Entry, ...] = ()
+    recent: tuple[ActivityLine, ...] = ()
+    events: tuple[JournalEntry, ...] = ()
     promotions: Mapping[int, Ticket] = field(default_factory=dict)  # requests that this node has accepted
     nets: NetReports = NO_REPORTS
     silent: Mapping[str, str] = field(default_factory=dict)  # other nodes without heartbeats, and for how long

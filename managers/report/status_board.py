@@ -18,7 +18,7 @@ from managers.cluster.member_conditions import LEADER_TYPES
 from managers.cluster.node_output import ThroughputMeter
 from managers.cluster.sightings import NodesSnapshot
 from managers.cluster.size import is_large_cluster
-from managers.events.outcomes import OutcomeLine, outcomes_of
+from managers.events.outcomes import ActivityLine, describe_transitions
 from managers.pipeline import Pipeline
 from managers.report.curves import Sample, Sampler
 from managers.report.resume_times import ResumeTimes
@@ -64,7 +64,7 @@ class StatusBoard:
     """Holds the status of a node; every method but `refresh` returns at once."""
 
     def __init__(
-        self, pipeline: Pipeline, network: Networked, on_outcome: Callable[[OutcomeLine], None], monotonic: Monotonic
+        self, pipeline: Pipeline, network: Networked, on_outcome: Callable[[ActivityLine], None], monotonic: Monotonic
     ) -> None:
         """`on_outcome` is called with each new line for people."""
         self._pipeline, self._node = pipeline, pipeline.node
@@ -76,7 +76,7 @@ class StatusBoard:
         self._samplers = defaultdict[str, Sampler](Sampler)
         self._meter = ThroughputMeter()
         self._efficiency = EfficiencyMeter()
-        self._recent: deque[OutcomeLine] = deque(maxlen=OUTCOMES_MAX)
+        self._recent: deque[ActivityLine] = deque(maxlen=OUTCOMES_MAX)
         self._notes: tuple[str, ...] = ()
         self.addresses: tuple[str, ...] = ()  # where the node listens
         self._ailing: tuple[str, ...] = ()
@@ -258,10 +258,10 @@ class StatusBoard:
         self._meter.record(now, state)
 
     def _applied(self, _before: ClusterState, after: ClusterState, result: Result) -> None:
-        for outcome in outcomes_of(after, result):
+        for outcome in describe_transitions(after, result):
             self.add_outcome(outcome)
 
-    def add_outcome(self, outcome: OutcomeLine) -> None:
+    def add_outcome(self, outcome: ActivityLine) -> None:
         """Show a line in the terminal, the log and the status."""
         if outcome.weight != "step":
             self._recent.append(outcome)

@@ -11,7 +11,7 @@ from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.machine_records import GpuReport, NodeResources, NodeVersions
 from managers.cluster.net_reports import NetDownloadReceipt, PendingNetDownload
 from managers.events.event_journal import EventRow
-from managers.events.outcomes import OutcomeLine
+from managers.events.outcomes import ActivityLine
 from managers.files.shard_table import MissingShards
 from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import Ticket
@@ -328,7 +328,7 @@ class Status(StateRecord):
     waits: tuple[WaitRow, ...]
     findings: tuple[FindingRow, ...]
     missing: tuple[MissingShards, ...] = ()
-    recent: tuple[OutcomeLine, ...]  # what happened recently, for people; the latest last
+    recent: tuple[ActivityLine, ...]  # what happened recently, for people; the latest last
     recent_events: tuple[EventRow, ...]  # the same for programs, and more
     notes: tuple[Line, ...] = ()  # what was found at the start, such as a port that was taken
 

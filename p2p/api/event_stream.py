@@ -13,7 +13,7 @@ from functools import partial
 
 from aiohttp import web
 
-from managers.events.event_journal import Cursor, EventFilter, EventJournal, JournalPage, cursor_text
+from managers.events.event_journal import Cursor, EventFilter, EventJournal, JournalPage, format_cursor
 from p2p.api.guard import GRANT, PRINCIPAL
 from p2p.net.errors import RequestError
 from p2p.net.principals import OUTSIDERS
@@ -84,7 +84,7 @@ class EventStreams:
 
     async def _run(self, cursor: Cursor, wanted: EventFilter, response: web.StreamResponse) -> None:
         """Write events as they come. A gap at the start is reported to the client; a later one ends the stream."""
-        await write_part(response, f"retry: {RETRY_MS}\nid: {cursor_text(cursor)}\n\n")
+        await write_part(response, f"retry: {RETRY_MS}\nid: {format_cursor(cursor)}\n\n")
         page = self._journal.after(cursor, PAGE, wanted)
         if page.gap:
             await write_part(response, "event: gap\ndata: {}\n\n")
@@ -94,7 +94,7 @@ class EventStreams:
             else:
                 await self._journal.wait(page.next, self._heartbeat_s)
                 if self._journal.end <= page.next:
-                    await write_part(response, f": heartbeat\nid: {cursor_text(page.next)}\n\n")
+                    await write_part(response, f": heartbeat\nid: {format_cursor(page.next)}\n\n")
             page = self._journal.after(page.next, PAGE, wanted)
             if page.gap:
                 await write_part(response, ": cut off: this client is too slow; reconnect for the rest\n\n")
@@ -118,6 +118,6 @@ async def _write_all(
 def messages_of(page: JournalPage) -> str:
     """The events of a page as server-sent events."""
     return "".join(
-        f"id: {cursor_text(entry.cursor)}\ndata: {json.dumps(entry.row.model_dump(mode='json'))}\n\n"
+        f"id: {format_cursor(entry.cursor)}\ndata: {json.dumps(entry.row.model_dump(mode='json'))}\n\n"
         for entry in page.entries
     )

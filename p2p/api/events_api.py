@@ -13,9 +13,9 @@ from typing import get_args
 from aiohttp import web
 
 from managers.events.event import EventType, parse_event_type
-from managers.events.event_journal import Cursor, EventFilter, EventJournal, JournalPage, cursor_of, cursor_text
+from managers.events.event_journal import Cursor, EventFilter, EventJournal, JournalPage, format_cursor, parse_cursor
 from managers.events.event_router import EventRouter
-from managers.events.outcomes import Weight
+from managers.events.outcomes import Importance
 from p2p.api.answers import EventsResponse, PublishEventResponse
 from p2p.api.cluster_api import game_of
 from p2p.api.event_stream import EventStreams
@@ -35,7 +35,7 @@ def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStr
         wanted = wanted_by(request)
         if STREAM in request.headers.get("Accept", ""):
             last = request.headers.get(LAST_ID)
-            cursor = cursor_of(last) if last else since_of(request)
+            cursor = parse_cursor(last) if last else since_of(request)
             return await streams.stream_journal(request, journal.end if cursor is None else cursor, wanted)
         limit, is_newest = limit_of(request), number_of(request, "newest", 0, 1)
         page = journal.after(since_of(request), sys.maxsize if is_newest else limit, wanted)
@@ -53,13 +53,13 @@ def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStr
 def page_json(page: JournalPage) -> str:
     """A page of events as the JSON of the response."""
     rows = tuple(entry.row for entry in page.entries)
-    return EventsResponse(events=rows, next=cursor_text(page.next), gap=page.gap).model_dump_json()
+    return EventsResponse(events=rows, next=format_cursor(page.next), gap=page.gap).model_dump_json()
 
 
 def since_of(request: web.Request) -> Cursor | None:
     """The query parameter `since`, None if it is absent; RulesError if it is not a cursor."""
     text = get_query(request, "since")
-    return cursor_of(text) if text else None
+    return parse_cursor(text) if text else None
 
 
 def wanted_by(request: web.Request) -> EventFilter:
@@ -67,12 +67,12 @@ def wanted_by(request: web.Request) -> EventFilter:
     return EventFilter(types_of(request), weights_of(request), game_of(request), get_query(request, "node"))
 
 
-def weights_of(request: web.Request) -> frozenset[Weight]:
+def weights_of(request: web.Request) -> frozenset[Importance]:
     """The weights in a query; an empty set means all. RequestError for an unknown one."""
     values = [value.lower() for value in parse_list_param(request, "weight")]
-    if unknown := sorted(set(values) - set(get_args(Weight))):
-        raise RequestError(f"unknown weight {unknown[0][:20]!r}; use one or more of {', '.join(get_args(Weight))}")
-    return frozenset(weight for weight in get_args(Weight) if weight in values)
+    if unknown := sorted(set(values) - set(get_args(Importance))):
+        raise RequestError(f"unknown weight {unknown[0][:20]!r}; use one or more of {', '.join(get_args(Importance))}")
+    return frozenset(weight for weight in get_args(Importance) if weight in values)
 
 
 def parse_list_param(request: web.Request, name: str) -> list[str]:

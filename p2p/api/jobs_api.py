@@ -9,7 +9,7 @@ from functools import partial
 
 from aiohttp import web
 
-from managers.events.event_journal import KEPT_MAX
+from managers.events.event_journal import EVENTS_KEPT_MAX
 from managers.report.job_view import JobFilter, Surroundings, after_cancelling, find_job_node, job_detail, job_rows
 from managers.report.status import JobActivity, outlook_of
 from managers.runtime.node_folder import NodeFolder
@@ -100,7 +100,7 @@ def known_job(source: NodeFacade, request: web.Request) -> Job:
 
 def require_job_node(source: NodeFacade, job: Job) -> str:
     """The node that has a job, or had it last; RequestError if none had."""
-    node = find_job_node(job, source.journal.latest(KEPT_MAX))
+    node = find_job_node(job, source.journal.latest(EVENTS_KEPT_MAX))
     if node is None:
         raise RequestError(f"{job.id} has not started yet; GET /jobs/{job.id} shows what it is waiting for", 404)
     return node
@@ -110,7 +110,7 @@ def _detail(source: NodeFacade, job: Job) -> Callable[[], JobResponse]:
     """A function for a thread that makes the answer from what is known now."""
     local, doubted = source.local, source.local.membership.reliability.quarantined
     around = Surroundings(source.state, source.clock(), local.unfit_nodes, local.machines, source.settings, doubted)
-    work, entries = source.work.get(job.id), source.journal.latest(KEPT_MAX)
+    work, entries = source.work.get(job.id), source.journal.latest(EVENTS_KEPT_MAX)
     return lambda: JobResponse(**dict(job_detail(job, work, around, entries)))
 
 

@@ -8,7 +8,7 @@ from functools import partial
 
 from aiohttp import web
 
-from managers.events.event_journal import KEPT_MAX
+from managers.events.event_journal import EVENTS_KEPT_MAX
 from managers.jobs.job_log import read_log, read_tail
 from managers.jobs.log_tail_store import ATTEMPTS_MAX, LogTail, LogTailStore, LogTailUpload, TailKey
 from managers.report.job_view import ENDED, find_job_node
@@ -191,7 +191,7 @@ class LogsApi:
         return await in_thread(lambda: self._store.contains(TailKey(job.id, fence, node)))
 
     def _find_node(self, job: Job) -> str | None:
-        return job.node or find_job_node(job, self._source.journal.latest(KEPT_MAX))
+        return job.node or find_job_node(job, self._source.journal.latest(EVENTS_KEPT_MAX))
 
     # ---- the log of a node ----
 

@@ -19,7 +19,7 @@ from rich.console import Console, RenderableType
 from rich.live import Live
 from rich.text import Text
 
-from managers.events.outcomes import OutcomeLine
+from managers.events.outcomes import ActivityLine
 from managers.state.line import one_line
 from managers.state.record import StateRecord
 from p2p.cli.loop_view import Display, Shown, clock_line
@@ -86,7 +86,7 @@ class PlainTextDisplay(Generic[Shown]):
         self._summed_at = -math.inf
         self._summary: dict[Hashable, str] = {}
 
-    def show_outcome(self, outcome: OutcomeLine) -> None:
+    def show_outcome(self, outcome: ActivityLine) -> None:
         """Print an outcome, unless it is only a step."""
         if outcome.weight != "step":
             self.show_message(clock_line(outcome))
@@ -114,7 +114,7 @@ class JsonLinesDisplay(Generic[Shown]):
         self._out = out
         self._wall = wall
 
-    def show_outcome(self, outcome: OutcomeLine) -> None:
+    def show_outcome(self, outcome: ActivityLine) -> None:
         """Print an outcome."""
         self._print(outcome)
 
@@ -123,7 +123,7 @@ class JsonLinesDisplay(Generic[Shown]):
 
     def show_message(self, text: str) -> None:
         """Print a message as an outcome with the event `said`."""
-        self._print(OutcomeLine(at=self._wall(), event="said", weight="step", text=text))
+        self._print(ActivityLine(at=self._wall(), event="said", weight="step", text=text))
 
     def _print(self, record: StateRecord) -> None:
         line = record.model_dump_json()
@@ -150,7 +150,7 @@ class LiveDisplay(Generic[Shown]):
     ) -> None:
         self._writer.put(self._end)
 
-    def show_outcome(self, _outcome: OutcomeLine) -> None:
+    def show_outcome(self, _outcome: ActivityLine) -> None:
         """Do nothing: the status that is shown next contains the outcome."""
 
     def show(self, shown: Shown, /) -> None:

@@ -10,7 +10,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table as Grid
 from rich.text import Text
 
-from managers.events.outcomes import OutcomeLine, short
+from managers.events.outcomes import ActivityLine, short_digest
 from managers.report.advice import advice
 from managers.report.milestones import span
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, Status
@@ -57,7 +57,7 @@ def details(status: Status) -> RenderableType:
     return Group(*parts)
 
 
-def clock_line(outcome: OutcomeLine) -> str:
+def clock_line(outcome: ActivityLine) -> str:
     """Format an outcome as a line with its local time."""
     at = datetime.fromtimestamp(outcome.at, UTC).astimezone().strftime("%H:%M:%S")
     subject = "" if outcome.game is None else f"{outcome.game}: "
@@ -76,7 +76,11 @@ def _stage(game: GameStatus) -> Hashable:
 
 
 def _summary(game: GameStatus) -> str:
-    parts = [] if game.champion is None else [f"champion {short(game.champion.sha256)} Elo {elo_text(game.champion)}"]
+    parts = (
+        []
+        if game.champion is None
+        else [f"champion {short_digest(game.champion.sha256)} Elo {elo_text(game.champion)}"]
+    )
     parts.append(game.training if game.step is None else game.step.text)
     if game.games_per_h:
         parts.append(f"{game.games_per_h:,.0f} games/h")
@@ -140,7 +144,7 @@ def games_table(status: Status) -> Table:
 def _champion_text(champion: ChampionStatus) -> str:
     """Its name as everywhere else, and how it became champion unless by a gauntlet."""
     how = "" if champion.kind == "gate" else f", {champion.kind}"
-    return f"v{champion.version} ({short(champion.sha256)}{how})"
+    return f"v{champion.version} ({short_digest(champion.sha256)}{how})"
 
 
 def _win_rates(champion: ChampionStatus) -> list[str]:

@@ -5,7 +5,7 @@ from collections.abc import Hashable, Iterator
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from managers.events.outcomes import short
+from managers.events.outcomes import short_digest
 from managers.report.milestones import span
 from managers.report.status_records import Status
 from managers.state.line import one_line
@@ -124,7 +124,7 @@ def _nodes(view: LocalClusterView) -> Table:
 
 def _cells(view: LocalClusterView, node: NodeView) -> tuple[str, ...]:
     status, rate = node.status, view.games_per_h(node)
-    nets = [short(sha256) for game in view.games if (sha256 := installed(node, game)) is not None]
+    nets = [short_digest(sha256) for game in view.games if (sha256 := installed(node, game)) is not None]
     return (
         node.plan.name,
         NOTHING if status is None else status.role,

@@ -19,7 +19,14 @@ from functools import lru_cache
 from typing import Any
 
 from managers.events.event import DataEventType, Event
-from managers.events.event_router import BaseRouter, CoordinatorStats, EventName, EventRouter, Published, Subscription
+from managers.events.event_router import (
+    BaseRouter,
+    CoordinatorStats,
+    EventName,
+    EventRouter,
+    PublishResult,
+    Subscription,
+)
 from managers.events.subscriber import DeadLetter, Handler, SubscriberStatus
 from managers.state.ports import BusyError
 from p2p.client.attached import attached
@@ -48,20 +55,20 @@ class RemoteRouter(BaseRouter):
 
     def publish(
         self, event: Event | EventName, payload: Mapping[str, object] | None = None, source: str | None = None
-    ) -> Published:
+    ) -> PublishResult:
         """Publish an event in the node, given as an object or by name, payload and source.
 
         Without a running event loop, this blocks until the node has the event; NodeUnreachable or NodeRefusal if that
         fails. With a running loop, a thread sends the events in order; await the result to see errors. RulesError for
         an invalid event, BusyError if too many are waiting to be sent.
         """
-        event = self._event(event, payload, source)
+        event = self._build_event(event, payload, source)
         body = {"type": event.type.value, "payload": event.payload, "source": event.source}
         try:
             asyncio.get_running_loop()
         except RuntimeError:
             self._http.post(STREAM, NodeAnswer, body)
-            return Published(event)
+            return PublishResult(event)
         if not self._sending.acquire(blocking=False):
             raise BusyError(
                 f"too many pending events: {SENDING_MAX} are still being sent to {self._http.url}; await them "
@@ -69,14 +76,14 @@ class RemoteRouter(BaseRouter):
             )
         arrived = self._sender.submit(self._http.post, STREAM, NodeAnswer, body)
         arrived.add_done_callback(self._sent)
-        return Published(event, arrived)
+        return PublishResult(event, arrived)
 
     def _sent(self, arrived: "Future[NodeAnswer]") -> None:
         self._sending.release()
         if not arrived.cancelled() and (error := arrived.exception()) is not None:
             logger.error("an event was not delivered to the node: %s", error)
 
-    def _subscribed(self, topic: str, handler: Handler, name: str | None) -> Subscription:
+    def _add_subscription(self, topic: str, handler: Handler, name: str | None) -> Subscription:
         with self._lock:
             if self._follower is None:
                 follower = EventFollower(self._http)
@@ -152,17 +159,17 @@ class UnifiedEventCoordinator(EventRouter, metaclass=_CalledPlainly):
 
 def publish(
     event: Event | EventName, payload: Mapping[str, object] | None = None, source: str | None = None
-) -> Published:
+) -> PublishResult:
     """Publish an event; need not be awaited."""
     return get_router().publish(event, payload, source)
 
 
-def emit_training_started(config: str, source: str | None = None, **more: object) -> Published:
+def emit_training_started(config: str, source: str | None = None, **more: object) -> PublishResult:
     """Publish that a training run of a configuration began; `more` are fields of TRAINING_STARTED."""
     return publish(DataEventType.TRAINING_STARTED, {"config": config, **more}, source)
 
 
-def emit_training_completed(config: str, source: str | None = None, **more: object) -> Published:
+def emit_training_completed(config: str, source: str | None = None, **more: object) -> PublishResult:
     """Publish that a training run of a configuration finished; `more` are fields of TRAINING_COMPLETED."""
     return publish(DataEventType.TRAINING_COMPLETED, {"config": config, **more}, source)
 

@@ -210,7 +210,7 @@ class ShardReplicator:
             for ref in refs:
                 group.create_task(fetch(ref))
         for game in sorted({ref.game for ref in fetched}):
-            self._node.events.publish_copied(game, sum(ref.games for ref in fetched if ref.game == game))
+            self._node.events.publish_games_copied(game, sum(ref.games for ref in fetched if ref.game == game))
         return len(fetched)
 
     async def _fetch(self, ref: Ref, holders: Holders) -> bool:

@@ -7,7 +7,7 @@ node come from its own status. Nothing is measured here.
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from managers.events.outcomes import OutcomeLine, short
+from managers.events.outcomes import ActivityLine, short_digest
 from managers.report.status_records import JobStatusRow, Status
 from p2p.local_cluster.plan import NodePlan
 
@@ -81,9 +81,9 @@ class NewOutcomes:
     """Picks the new outcomes out of the leader's statuses, so that each is shown once, even when the leader changes."""
 
     def __init__(self) -> None:
-        self._shown: tuple[OutcomeLine, ...] = ()
+        self._shown: tuple[ActivityLine, ...] = ()
 
-    def of(self, status: Status | None) -> list[OutcomeLine]:
+    def of(self, status: Status | None) -> list[ActivityLine]:
         """The outcomes that are new since the last status."""
         if status is None:
             return []
@@ -104,7 +104,7 @@ def missing_champions(view: LocalClusterView) -> Iterator[str]:
             continue
         late = [node.plan.name for node in view.nodes if installed(node, game) != champion.sha256]
         if late:
-            yield f"the {game} champion {short(champion.sha256)} is not installed on {', '.join(late)}"
+            yield f"the {game} champion {short_digest(champion.sha256)} is not installed on {', '.join(late)}"
 
 
 def installed(node: NodeView, game: str) -> str | None:

@@ -17,7 +17,7 @@ from typing import Protocol
 
 import numpy as np
 
-from managers.events.outcomes import OutcomeLine
+from managers.events.outcomes import ActivityLine
 from managers.runtime.every import every
 from managers.runtime.service import Beat, RestartBudget, Service, ServiceStatus, State
 from managers.runtime.supervisor import Supervisor
@@ -49,7 +49,7 @@ STATE_LABELS = {  # values of `process` in the JSON output, which programs read
 class ClusterDisplay(Protocol):
     """Shows people how a cluster works. No method may block, however slowly they read."""
 
-    def show_outcome(self, outcome: OutcomeLine) -> None:
+    def show_outcome(self, outcome: ActivityLine) -> None:
         """Show something that has happened."""
 
     def show(self, view: LocalClusterView, /) -> None:

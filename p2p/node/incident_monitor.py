@@ -11,7 +11,7 @@ from pydantic import BaseModel, ValidationError
 from managers.cluster.reachability import Reachability
 from managers.events.events import ConditionCleared, ConditionRaised, LeaderChanged, NodeRestarted
 from managers.events.incident_history import IncidentHistory
-from managers.events.outcomes import OutcomeLine
+from managers.events.outcomes import ActivityLine
 from managers.report.incidents import IncidentChange, IncidentTracker, Observer, group_changes
 from managers.report.outages import Connectivity, OutageDetector
 from managers.report.status_board import StatusBoard
@@ -115,9 +115,9 @@ class IncidentMonitor:
             self._record(change)
         for kind, text in group_changes(filter(_is_shown, changes)):
             if kind == "raised":
-                self._board.add_outcome(OutcomeLine(at=now, event="trouble", weight="trouble", text=text))
+                self._board.add_outcome(ActivityLine(at=now, event="trouble", weight="trouble", text=text))
             else:
-                self._board.add_outcome(OutcomeLine(at=now, event="recovered", weight="outcome", text=text))
+                self._board.add_outcome(ActivityLine(at=now, event="recovered", weight="outcome", text=text))
 
     def _collect(self) -> list[Condition]:
         """Informational conditions are routine and are left out, except for outages."""

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 from config.environment import SECRETS, process_environment, read_secret
 from config.node_section import NodeSettings
-from managers.events.outcomes import OutcomeLine
+from managers.events.outcomes import ActivityLine
 from managers.jobs.log_tail_store import LogTailStore
 from managers.jobs.move_workers import MoveWorkers
 from managers.jobs.play_process import play_process
@@ -304,7 +304,7 @@ class NodeServer:
         scheme = "http" if self._access.tls is None else "https"
         return "" if address is None else f"{scheme}://{address}/"
 
-    def _on_outcome(self, outcome: OutcomeLine) -> None:
+    def _on_outcome(self, outcome: ActivityLine) -> None:
         log(outcome)
         self._display.show_outcome(outcome)
 
@@ -313,7 +313,7 @@ class NodeServer:
         self._display.show_message(text)
 
 
-def log(outcome: OutcomeLine) -> None:
+def log(outcome: ActivityLine) -> None:
     """Write an outcome to the node's log."""
     level = logging.ERROR if outcome.weight == "trouble" else logging.INFO
     names = (("game", outcome.game), ("job", outcome.job), ("node", outcome.node))

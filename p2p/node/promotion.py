@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from config.schema import Settings
-from managers.events.outcomes import outcomes_of
+from managers.events.outcomes import describe_transitions
 from managers.jobs.job_outcome import outcome_of
 from managers.jobs.job_spec import spec_of
 from managers.local_node import LocalNode
@@ -173,7 +173,7 @@ async def _own_node(settings: Settings, duty: frozenset[str]) -> AsyncIterator[P
 
 
 def _logged(_before: ClusterState, after: ClusterState, result: Result) -> None:
-    for outcome in outcomes_of(after, result):
+    for outcome in describe_transitions(after, result):
         log(outcome)
 
 
@@ -241,7 +241,7 @@ async def _evaluate(settings: Settings, interval_s: float, show_message: ShowMes
 
 
 def _applied(show_message: ShowMessage, _before: ClusterState, after: ClusterState, result: Result) -> None:
-    for outcome in outcomes_of(after, result):
+    for outcome in describe_transitions(after, result):
         if outcome.event in {"champion_promoted", "champion_rolled_back"}:
             show_message(f"{outcome.game}: {outcome.text}")
 

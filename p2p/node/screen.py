@@ -2,7 +2,7 @@
 
 from typing import Protocol
 
-from managers.events.outcomes import OutcomeLine
+from managers.events.outcomes import ActivityLine
 from managers.report.status_records import Status
 
 
@@ -11,7 +11,7 @@ class NodeDisplay(Protocol):
 
     live: bool  # whether it changes all the time, or a status now and then is enough
 
-    def show_outcome(self, outcome: OutcomeLine) -> None:
+    def show_outcome(self, outcome: ActivityLine) -> None:
         """Show something that has happened."""
 
     def show(self, status: Status) -> None:
@@ -26,7 +26,7 @@ class NullDisplay:
 
     live = False
 
-    def show_outcome(self, outcome: OutcomeLine) -> None:
+    def show_outcome(self, outcome: ActivityLine) -> None:
         """Ignore an outcome."""
 
     def show(self, status: Status) -> None:

@@ -11,7 +11,7 @@ import socket
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 
-from managers.events.outcomes import OutcomeLine
+from managers.events.outcomes import ActivityLine
 from managers.report.advice import advice
 from managers.report.status_records import Status
 from managers.state.line import one_line
@@ -54,7 +54,7 @@ class SystemdDisplay:
         self._systemd = systemd
         self.live = display.live
 
-    def show_outcome(self, outcome: OutcomeLine) -> None:
+    def show_outcome(self, outcome: ActivityLine) -> None:
         """Pass on an outcome."""
         self._display.show_outcome(outcome)
 

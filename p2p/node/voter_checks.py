@@ -62,7 +62,7 @@ class VoterChecks:
             self._others.problems, self._is_outvoted = {}, False
         outdated = self._outdated_nodes()
         for node in outdated.keys() - self._published:
-            self._local.events.publish_replaced(node, outdated[node])
+            self._local.events.publish_state_replaced(node, outdated[node])
         self._published = outdated.keys()
         if not isinstance(engine, RaftConsensus):
             return

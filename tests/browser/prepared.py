@@ -13,7 +13,7 @@ from managers.cluster.net_reports import PendingNetDownload
 from managers.cluster.usage_history import MachineUsage, UsageSample
 from managers.cluster.versions import OWN_VERSIONS
 from managers.events.event_journal import EventRow
-from managers.events.outcomes import OutcomeLine, Weight
+from managers.events.outcomes import ActivityLine, Importance
 from managers.jobs.log_tail_store import LogTail
 from managers.rental.costs import Costs, KindCosts, MachineCosts
 from managers.rental.ledger import Phase
@@ -100,7 +100,7 @@ GATE = (  # opponent, share, its 95 %, what it must exceed, games
     ("champion", 0.553, 0.521, 0.585, 0.5, 1010),
     ("anchor", 0.71, 0.65, 0.77, 0.45, 196),
 )
-EVENTS: tuple[tuple[str, Weight, str], ...] = (
+EVENTS: tuple[tuple[str, Importance, str], ...] = (
     ("WORK_COMPLETED", "step", "selfplay of 64 games on node-007 succeeded"),
     ("MODEL_PROMOTED", "outcome", "hex8_2p has a new champion: v6, Elo 1482 ± 21"),
     ("WORK_LOST", "trouble", "node-028 is not responding; its selfplay went to node-004"),
@@ -235,10 +235,10 @@ class Cluster:
             }
         )  # fmt: skip
 
-    def _outcome(self, number: int) -> OutcomeLine:
+    def _outcome(self, number: int) -> ActivityLine:
         text = (EVENTS[1], EVENTS[3])[number % 2][2] + self.stranger
         at = self.now - (9 - number) * 2800
-        return OutcomeLine(at=at, event="champion_promoted", game=GAMES[0], weight="outcome", text=text)
+        return ActivityLine(at=at, event="champion_promoted", game=GAMES[0], weight="outcome", text=text)
 
     def on_curves(self, game: str, query: Query) -> BaseModel:
         """Ten minutes of games, and unless the cluster is empty a training and a gauntlet."""
@@ -462,7 +462,7 @@ class Cluster:
 
     def on_events(self, _name: str, query: Query) -> BaseModel:
         """Forty events, and what has happened since."""
-        wanted = query.get("weight", ",".join(get_args(Weight))).split(",")
+        wanted = query.get("weight", ",".join(get_args(Importance))).split(",")
         end = 0 if self.is_empty else 40 + self.happened
         some = [self._event(number) for number in range(int(query.get("since", 0)), end)]
         some = [event for event in some if event.type in query.get("types", event.type).split(",")]

@@ -2,7 +2,7 @@
 
 from pydantic import ValidationError
 
-from managers.events.event_source import events_of
+from managers.events.event_source import derive_events
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.jobs import ASSIGNED, Job, JobStatus
@@ -139,7 +139,7 @@ def check_told(before: ClusterState, after: ClusterState, result: Result) -> Non
 def check_events(before: ClusterState, after: ClusterState, result: Result) -> None:
     """Whatever happened can be told, and bears the names that every node gives it."""
     try:
-        events = events_of(before, after, result)
+        events = derive_events(before, after, result)
     except ValidationError as error:
         raise AssertionError(f"it cannot be told: {error}") from error
     assert [event.event_id for event in events] == [f"{result.seq}.{index}" for index in range(len(events))]

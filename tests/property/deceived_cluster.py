@@ -29,8 +29,8 @@ from managers.deciders.shadow_tournament import ShadowTournament
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.deciders.voter_policy import VoterPolicy, describe_voter_wait
 from managers.events.event_router import EventRouter
-from managers.events.node_events import NodeEvents
-from managers.events.outcomes import outcomes_of
+from managers.events.node_events import NodeEventPublisher
+from managers.events.outcomes import describe_transitions
 from managers.jobs.job_manager import NodeIdentity
 from managers.report.status import StatusInputs, status_of
 from managers.report.status_records import encode_status
@@ -93,7 +93,7 @@ class Log:
         self.machine = StateMachine()
         self.state = ClusterState()
         self.version = 0
-        self.events = NodeEvents(router, "v", lambda: 0.0)
+        self.events = NodeEventPublisher(router, "v", lambda: 0.0)
         self.longest = 0  # bytes of a command that was accepted
 
     async def changed(self, version: int, _timeout_s: float) -> int:
@@ -107,7 +107,7 @@ class Log:
         self.state, result = self.machine.apply(before, content)
         self.version += 1
         self.events.publish_transitions(before, self.state, result)
-        for line in outcomes_of(self.state, result):
+        for line in describe_transitions(self.state, result):
             assert line.text
         if result.accepted:
             self.longest = max(self.longest, len(content))

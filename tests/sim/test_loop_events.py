@@ -8,8 +8,8 @@ from config.schema import Settings
 from managers.events import subscriber
 from managers.events.event import Event
 from managers.events.event_journal import EventJournal
-from managers.events.event_router import EventRouter, Published
-from managers.events.node_events import NodeEvents
+from managers.events.event_router import EventRouter, PublishResult
+from managers.events.node_events import NodeEventPublisher
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import HaltAll
 from ringrift_core.errors import RulesError
@@ -31,16 +31,16 @@ HISTORY_MAX = 100_000  # events that the test looks at
 class Dropping(EventRouter):
     """Loses every event."""
 
-    def publish_here(self, event: object, *_: object) -> Published:
+    def publish_here(self, event: object, *_: object) -> PublishResult:
         """Nobody gets it."""
         assert isinstance(event, Event)
-        return Published(event)
+        return PublishResult(event)
 
 
 class Refusing(EventRouter):
     """Takes no event."""
 
-    def publish_here(self, *_: object) -> Published:
+    def publish_here(self, *_: object) -> PublishResult:
         """As when a handler publishes too much."""
         raise RulesError("a handler publishes too much")
 
@@ -57,7 +57,7 @@ def router(kind: type[EventRouter] = EventRouter) -> EventRouter:
 
 
 def telling(kind: type[EventRouter]) -> Told:
-    return NodeEvents(router(kind), "a", lambda: 0.0).publish_transitions
+    return NodeEventPublisher(router(kind), "a", lambda: 0.0).publish_transitions
 
 
 def run(told: Told) -> tuple[bytes, list[tuple[float, str, int]]]:
@@ -78,7 +78,7 @@ def test_a_loop_whose_events_are_told_to_somebody_who_never_looks_does_the_same(
 ):
     monkeypatch.setattr(subscriber, "QUEUE_MAX", 3)
     listening = router()
-    assert run(NodeEvents(listening, "a", lambda: 0.0).publish_transitions) == unheard
+    assert run(NodeEventPublisher(listening, "a", lambda: 0.0).publish_transitions) == unheard
     stats = listening.coordinator_stats()
     told = {"WORK_COMPLETED", "SELFPLAY_COMPLETE", "TRAINING_COMPLETED", "EVALUATION_COMPLETED", "MODEL_PROMOTED"}
     assert told <= set(stats.by_type), "there was something to tell"
@@ -93,7 +93,7 @@ def test_a_loop_whose_events_are_all_lost_does_the_same(unheard, kind, caplog):
 
 def test_no_event_of_a_loop_under_faults_is_left_untold(caplog: pytest.LogCaptureFixture):
     listening = router()
-    told = NodeEvents(listening, "a", lambda: 0.0).publish_transitions
+    told = NodeEventPublisher(listening, "a", lambda: 0.0).publish_transitions
     with caplog.at_level(logging.ERROR):
         sim = Loop(Plan(6, SETTINGS, {"a": 4}, Faults(900.0, every_s=40.0, failing_share=0.4), told=told))
         sim.run(1800)

@@ -119,7 +119,7 @@ class GuestShards:
         except (FetchError, StorageError) as error:
             logger.warning("cannot copy a shard of %s: %s", guest, error)
             return False
-        self._node.events.publish_copied(ref.game, ref.games)
+        self._node.events.publish_games_copied(ref.game, ref.games)
         return True
 
 

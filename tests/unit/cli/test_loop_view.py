@@ -9,7 +9,7 @@ from rich.console import Console
 from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.deciders.decision import build_wait
-from managers.events.outcomes import OutcomeLine
+from managers.events.outcomes import ActivityLine
 from managers.jobs.job_progress import JobProgress
 from managers.promotion.model_installer import file_condition
 from managers.report.status import JobActivity, StatusInputs, status_of
@@ -104,8 +104,8 @@ def test_nothing_that_is_shown_steers_the_terminal():
     assert "[red]x[/nope]" in text
 
 
-def outcome(text: str, weight: str = "outcome") -> OutcomeLine:
-    return OutcomeLine.model_validate({"at": 10.0, "event": "e", "game": GAME, "weight": weight, "text": text})
+def outcome(text: str, weight: str = "outcome") -> ActivityLine:
+    return ActivityLine.model_validate({"at": 10.0, "event": "e", "game": GAME, "weight": weight, "text": text})
 
 
 def test_plain_lines_leave_out_steps_and_repeat_nothing():

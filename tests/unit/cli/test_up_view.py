@@ -11,7 +11,7 @@ from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.cluster.node_output import NodeThroughput
 from managers.cluster.sightings import NodesSnapshot
-from managers.events.outcomes import OutcomeLine, outcomes_of
+from managers.events.outcomes import ActivityLine, describe_transitions
 from managers.report.status import StatusInputs, status_of
 from managers.report.status_records import Distribution, JobStatusRow, Status, Step
 from managers.state.commands import Join
@@ -120,8 +120,8 @@ def test_a_cluster_of_which_nobody_answers_has_a_picture_too():
 
 
 def test_plain_lines_tell_each_outcome_once_whoever_leads():
-    def told(text: str) -> OutcomeLine:
-        return OutcomeLine(at=3.0, event="e", game=GAME, weight="outcome", text=text)
+    def told(text: str) -> ActivityLine:
+        return ActivityLine(at=3.0, event="e", game=GAME, weight="outcome", text=text)
 
     first, second = said("node-1", recent=(told("one"),)), said("node-2", recent=(told("one"), told("two")))
     out, news = io.StringIO(), NewOutcomes()
@@ -150,7 +150,7 @@ def test_a_job_that_is_queued_again_after_a_restart_is_no_alarm():
     loop = alone()
     job = loop.running_selfplay()
     result = loop.submit(Join(node=loop.state.jobs.get(job).node, session=99, cores=2))
-    assert [line.weight for line in outcomes_of(loop.state, result) if line.event == "job_lost"] == ["step"]
+    assert [line.weight for line in describe_transitions(loop.state, result) if line.event == "job_lost"] == ["step"]
 
 
 def test_plain_lines_report_progress_in_fifths():

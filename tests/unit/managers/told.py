@@ -1,7 +1,7 @@
 """A commanded state and the events that its transitions are told as."""
 
 from managers.events.event import Event
-from managers.events.event_source import events_of
+from managers.events.event_source import derive_events
 from managers.state import commands as asked
 from managers.state.cluster_state import Result, TransitionKind
 from managers.state.jobs import TrainingPace
@@ -39,7 +39,7 @@ class Told(Commanded):
         """One command as it is."""
         before = self.state
         result = super().send(command)
-        self.events = events_of(before, self.state, result)
+        self.events = derive_events(before, self.state, result)
         self.every += self.events
         self.whats |= {it.what for it in result.transitions}
         return result

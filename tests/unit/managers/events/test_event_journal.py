@@ -13,8 +13,8 @@ from managers.events.event_journal import (
     EventFilter,
     EventJournal,
     JournalPage,
-    cursor_of,
-    cursor_text,
+    format_cursor,
+    parse_cursor,
 )
 from managers.events.events import make_event
 from managers.state.apply import apply
@@ -121,9 +121,9 @@ def test_events_of_the_node_that_follow_a_snapshot_are_kept_and_a_reader_goes_on
     start = journal.end
     journal.append(local(daemon="A"))
     journal.append(local(daemon="B"))
-    page = journal.after(cursor_of(cursor_text(start)), 1)
+    page = journal.after(parse_cursor(format_cursor(start)), 1)
     assert ([entry.row.seq for entry in page.entries], page.gap) == ([4], False)
-    page = journal.after(cursor_of(cursor_text(page.next)), 10)
+    page = journal.after(parse_cursor(format_cursor(page.next)), 10)
     assert [entry.event.payload["daemon"] for entry in page.entries] == ["B"]
     journal.note_gap(4, 9)
     assert not journal.after(page.next, 10).gap
@@ -185,13 +185,13 @@ def test_whoever_waits_is_woken_by_an_event_and_by_time():
 
 @pytest.mark.parametrize("cursor", [(0, -1), (1, 0), (120, 7), (120, LAST)])
 def test_cursors_are_read_as_they_are_written(cursor: Cursor):
-    assert cursor_of(cursor_text(cursor)) == cursor
+    assert parse_cursor(format_cursor(cursor)) == cursor
 
 
 @pytest.mark.parametrize("text", ["", "x", "-1", "1.", ".1", "1.2.3", "1e3", "٣", " 1", "9" * 30])
 def test_a_text_that_is_no_cursor_is_refused(text: str):
     with pytest.raises(RulesError, match="is not a cursor"):
-        cursor_of(text)
+        parse_cursor(text)
 
 
 def test_a_node_has_its_share_and_readers_go_on():

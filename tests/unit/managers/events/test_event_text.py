@@ -8,9 +8,9 @@ from pydantic.fields import FieldInfo
 
 from managers.events.event import DataEventType, Event
 from managers.events.event_journal import EventFilter
-from managers.events.event_text import text_of, weight_of
+from managers.events.event_text import describe_event, event_importance
 from managers.events.events import EVENTS, make_event
-from managers.events.outcomes import Weight
+from managers.events.outcomes import Importance
 from tests.commanded import GAME, digest
 
 VALUES: dict[str, object] = {
@@ -38,30 +38,30 @@ def least(name: DataEventType) -> Event:
 @pytest.mark.parametrize("name", list(DataEventType))
 def test_every_event_is_a_sentence_also_when_most_is_unknown(name: DataEventType):
     event = least(name)
-    text = text_of(event)
+    text = describe_event(event)
     assert text.endswith(".")
     assert "None" not in text
-    assert weight_of(event) in get_args(Weight)
+    assert event_importance(event) in get_args(Importance)
 
 
 def test_a_promotion_says_how_strong_the_champion_is():
     more = {"version": 14, "new_elo": 1482.4, "elo_delta": 27.0}
     event = make_event("MODEL_PROMOTED", {"config_key": GAME, "model_sha256": digest(7), **more}, "here", 1.0)
-    assert text_of(event) == "hex8_2p has a new champion: v14, Elo 1482, +27 over the previous champion."
-    assert weight_of(event) == "outcome"
+    assert describe_event(event) == "hex8_2p has a new champion: v14, Elo 1482, +27 over the previous champion."
+    assert event_importance(event) == "outcome"
 
 
 @pytest.mark.parametrize(("status", "weight"), [("running", "step"), ("failed", "trouble")])
 def test_a_service_is_trouble_only_while_it_is_down(status: str, weight: str):
     event = make_event("DAEMON_STATUS_CHANGED", {"daemon": "SYNC", "status": status}, "here", 1.0)
-    assert weight_of(event) == weight
+    assert event_importance(event) == weight
 
 
 def test_one_outcome_is_told_of_a_gauntlet():
     """That it was lost is told by MODEL_PROMOTION_FAILED, which has the reason."""
     payload = {"config_key": GAME, "games_played": 50, "model_sha256": digest(7)}
     found = [make_event("EVALUATION_COMPLETED", {**payload, "passed": it}, "here", 1.0) for it in (True, False)]
-    assert [weight_of(it) for it in found] == ["outcome", "step"]
+    assert [event_importance(it) for it in found] == ["outcome", "step"]
 
 
 def test_a_filter_takes_what_fits_all_its_parts():

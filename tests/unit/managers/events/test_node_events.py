@@ -8,8 +8,8 @@ import pytest
 from managers.events.event import DataEventType
 from managers.events.event_router import EventRouter
 from managers.events.events import INCIDENT_TYPES
-from managers.events.node_events import PROGRESS_S, NodeEvents
-from managers.events.service_events import ServiceEvents
+from managers.events.node_events import PROGRESS_S, NodeEventPublisher
+from managers.events.service_events import ServiceEventPublisher
 from managers.promotion.model_installer import file_condition
 from managers.runtime.resource_watch import Resources
 from managers.runtime.service import ServiceStatus, State
@@ -38,7 +38,7 @@ class Node:
     def __init__(self, router: EventRouter | None = None) -> None:
         self.now = 100.0
         self.router = router or EventRouter("n1", "life", lambda: 5.0)
-        self.events = NodeEvents(self.router, "n1", lambda: self.now)
+        self.events = NodeEventPublisher(self.router, "n1", lambda: self.now)
 
     def told(self) -> list[tuple[str, dict[str, object]]]:
         return [(event.type.value, short(event)) for event in self.router.get_recent_events()]
@@ -97,7 +97,7 @@ def test_a_router_that_takes_nothing_stops_nobody(caplog: pytest.LogCaptureFixtu
     with caplog.at_level(logging.ERROR):
         node.events.publish_transitions(ClusterState(), cluster.state, result)
         node.events.publish_progress(job(training()), TRAINING_STEP)
-        node.events.publish_weights({GAME: 1.0}, {})
+        node.events.publish_curriculum({GAME: 1.0}, {})
     assert len(caplog.records) == 3
 
 
@@ -199,15 +199,15 @@ def test_too_little_memory():
 @pytest.mark.parametrize("found", [None, B])
 def test_a_damaged_canonical_file(found: str | None):
     node = Node()
-    node.events.publish_damaged(file_condition("Damaged", "it is strange", GAME, found), A)
+    node.events.publish_damaged_champion(file_condition("Damaged", "it is strange", GAME, found), A)
     payload = {"config_key": GAME, "node_id": "n1", "path": f"models/canonical_{GAME}.pth", "expected_sha256": A}
     assert node.told() == [("CANONICAL_DAMAGED", payload if found is None else {**payload, "found_sha256": B})]
 
 
 def test_weights_are_told_with_those_before():
     node = Node()
-    node.events.publish_weights({GAME: 1.0}, {})
-    node.events.publish_weights({GAME: 1.5}, {GAME: 1.0})
+    node.events.publish_curriculum({GAME: 1.0}, {})
+    node.events.publish_curriculum({GAME: 1.5}, {GAME: 1.0})
     assert node.told() == [
         ("CURRICULUM_REBALANCED", {"weights": {GAME: 1.0}}),
         ("CURRICULUM_REBALANCED", {"weights": {GAME: 1.5}, "previous_weights": {GAME: 1.0}}),
@@ -234,17 +234,17 @@ def of_a_node() -> set[DataEventType]:
     node.events.publish_progress(job(gauntlet(), "j2"), GAUNTLET_ROW)
     node.events.publish_low_resources(RESOURCES, "/data")
     node.events.publish_low_resources(Resources(0, 1, 0, 1, 0.0, 0, 1, "memory: none"), "/data")
-    node.events.publish_damaged(file_condition("Damaged", "gone", GAME), A)
-    node.events.publish_weights({GAME: 1.0}, {})
-    node.events.publish_missed(3, 9)
-    node.events.publish_copied(GAME, 17)
-    node.events.publish_replaced("n2", "restored")
+    node.events.publish_damaged_champion(file_condition("Damaged", "gone", GAME), A)
+    node.events.publish_curriculum({GAME: 1.0}, {})
+    node.events.publish_events_missed(3, 9)
+    node.events.publish_games_copied(GAME, 17)
+    node.events.publish_state_replaced("n2", "restored")
     return node.types()
 
 
 def of_services() -> set[DataEventType]:
     node = Node()
-    tell = ServiceEvents(node.router, "n1")
+    tell = ServiceEventPublisher(node.router, "n1")
     for state in (State.RUNNING, State.BACKOFF, State.STOPPED):
         tell(ServiceStatus("REAPER", state, False, 0, None, 0.0, None, False, ()))
     return node.types()

@@ -5,7 +5,7 @@ import asyncio
 import numpy as np
 
 from managers.events.event_router import EventRouter
-from managers.events.service_events import ServiceEvents
+from managers.events.service_events import ServiceEventPublisher
 from managers.runtime.service import Beat, RestartBudget, Service
 from managers.runtime.supervisor import Supervisor
 from tests.virtual_time import run_virtual
@@ -25,7 +25,7 @@ def test_starts_failures_stalls_and_stops_of_services_are_events():
     async def main() -> list[tuple[str, dict[str, object]]]:
         router = EventRouter("a", "b1", lambda: 1.0)
         service = Service("REAPER", fails_once, progress_s=10, budget=RestartBudget(first_s=1, jitter=0))
-        async with Supervisor([service], np.random.default_rng(1), on_change=ServiceEvents(router, "a")):
+        async with Supervisor([service], np.random.default_rng(1), on_change=ServiceEventPublisher(router, "a")):
             await asyncio.sleep(50)
         return [(event.type.value, event.payload) for event in router.get_recent_events()]
 

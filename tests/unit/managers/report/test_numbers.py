@@ -10,7 +10,7 @@ from config.schema import Settings
 from managers.cluster.leader_summary import JOBS_MAX
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import OWN_VERSIONS
-from managers.events.outcomes import outcomes_of
+from managers.events.outcomes import describe_transitions
 from managers.jobs.job_progress import JobGauge, JobProgress, RunTime
 from managers.report.curves import EVERY_S, POINTS_MAX, Sampler, curves_of
 from managers.report.job_view import JobFilter, job_rows
@@ -87,11 +87,11 @@ def test_a_training_that_is_taken_up_after_a_restart_does_not_claim_to_begin_ane
     loop = alone()
     job = loop.queued_training()
     fence = loop.running(job)
-    (first,) = outcomes_of(loop.state, loop.results[-1])
+    (first,) = describe_transitions(loop.state, loop.results[-1])
     loop.do(Release(job=job, fence=fence, reason="the node is stopping"))
     loop.do(Join(node=NODE, session=2, cores=2))
     started = loop.do(Start(job=job, fence=loop.do(Assign(job=job, node=NODE, session=2)).seq))
-    (second,) = outcomes_of(loop.state, started)
+    (second,) = describe_transitions(loop.state, started)
     assert first.text == "training started: 100 steps from random weights"
     assert second.text == "training of 100 steps restarted, from its last checkpoint if it has one"
 
@@ -107,11 +107,11 @@ def test_the_output_says_that_two_sizes_compete_and_which_one_won(winner, wanted
     loop = alone()
     job = loop.queued(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
     fence = loop.running(job)
-    (began,) = outcomes_of(loop.state, loop.results[-1])
+    (began,) = describe_transitions(loop.state, loop.results[-1])
     made = training_outcome(digest(1)).model_copy(update={"arch": winner})
     ended = loop.do(Complete(job=job, fence=fence, outcome=made))
     assert began.text.endswith("; a micro net competes, so this takes longer")
-    assert ("outcome", wanted) in [(it.weight, it.text) for it in outcomes_of(loop.state, ended)]
+    assert ("outcome", wanted) in [(it.weight, it.text) for it in describe_transitions(loop.state, ended)]
 
 
 def test_curves_begin_with_the_first_status_and_stay_short():

@@ -12,7 +12,7 @@ from managers.cluster.net_reports import NetReports, PendingNetDownload
 from managers.cluster.sightings import NodeReport, NodesSnapshot
 from managers.cluster.versions import OWN_VERSIONS
 from managers.deciders.decision import build_wait
-from managers.events.outcomes import OutcomeLine, outcomes_of
+from managers.events.outcomes import ActivityLine, describe_transitions
 from managers.jobs.job_progress import JobProgress
 from managers.promotion.model_installer import file_condition
 from managers.report.advice import build_advice_rows
@@ -235,7 +235,7 @@ def test_it_never_is_larger_than_it_may_be():
             waits=tuple(build_wait(GAME, text, text) for _ in range(1000)),
             conditions=tuple(file_condition("Damaged", text, GAME) for _ in range(1000)),
             services=tuple(service(f"{number}", last_error=text) for number in range(1000)),
-            recent=tuple(OutcomeLine(at=1, event=text, weight="step", text=text) for _ in range(1000)),
+            recent=tuple(ActivityLine(at=1, event=text, weight="step", text=text) for _ in range(1000)),
         )
     )
     assert (len(status.jobs), status.jobs_total, len(status.recent)) == (JOBS_MAX, 1000, OUTCOMES_MAX)
@@ -277,7 +277,7 @@ def test_health_names_nodes_in_trouble_with_the_reason_and_this_node_is_well_all
 
 
 def told(loop: Commanded, since: int = 0) -> list[tuple[str, str, str]]:
-    found = [outcome for result in loop.results[since:] for outcome in outcomes_of(loop.state, result)]
+    found = [outcome for result in loop.results[since:] for outcome in describe_transitions(loop.state, result)]
     return [(it.event, it.weight, it.text) for it in found]
 
 

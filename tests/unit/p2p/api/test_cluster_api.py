@@ -7,7 +7,7 @@ import pytest
 
 from config.catalog import all_settings
 from managers.events.event_journal import EventJournal
-from managers.events.event_source import events_of
+from managers.events.event_source import derive_events
 from managers.state.commands import Drain, Fail, HaltAll, Join
 from p2p.api.cluster_api import ResultCache
 from ringrift_core.registry.admission import admit
@@ -56,7 +56,7 @@ def test_a_job_tells_its_spec_its_history_and_why_it_waits():
     result = loop.do(Fail(job=job, fence=fence, reason="killed", retry_after_s=30))
     door = FakeFacade(loop)
     door.journal = EventJournal()
-    for event in events_of(before, loop.state, result):
+    for event in derive_events(before, loop.state, result):
         door.journal.append(event)
 
     async def use(client: Client) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from managers.events.event_journal import EventJournal
-from managers.events.event_source import events_of
+from managers.events.event_source import derive_events
 from managers.jobs.job_log import JobLog
 from managers.report.status import JobActivity
 from managers.state.commands import Assign, Complete, Fail, Join, Start
@@ -103,7 +103,7 @@ def test_a_job_that_went_back_to_the_queue_has_its_log_where_it_ran_last():
                 fence = loop.state.jobs.active[job].fence
                 loop.do(Fail(job=job, fence=fence, reason="killed", retry_after_s=30))
             for result in loop.results[known:]:
-                for event in events_of(before, loop.state, result):
+                for event in derive_events(before, loop.state, result):
                     door.journal.append(event)
         assert loop.state.jobs.active[job].node is None
         await client.get(f"/jobs/{job}/log")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.events.outcomes import OutcomeLine
+from managers.events.outcomes import ActivityLine
 from p2p.node import coordination_log
 from p2p.node.coordination_log import NAME, BoundedHandler, FileHandler, SecretsFilter, logging_to
 from p2p.node.node_server import log
@@ -90,8 +90,10 @@ def test_a_disk_that_refuses_costs_lines_and_nothing_else(tmp_path: Path, capsys
 
 def test_the_greps_of_the_documents_find_their_lines(tmp_path: Path):
     with logging_to(tmp_path, debug=False):
-        log(OutcomeLine(at=1, event="job_started", game="hex8_2p", job="gauntlet-7", weight="outcome", text="begins"))
-        log(OutcomeLine(at=1, event="job_failed", game="hex8_2p", job="gauntlet-7", weight="trouble", text="no memory"))
+        log(ActivityLine(at=1, event="job_started", game="hex8_2p", job="gauntlet-7", weight="outcome", text="begins"))
+        log(
+            ActivityLine(at=1, event="job_failed", game="hex8_2p", job="gauntlet-7", weight="trouble", text="no memory")
+        )
         try:
             int("x")
         except ValueError:

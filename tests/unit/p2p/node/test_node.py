@@ -12,7 +12,7 @@ import pytest
 import p2p.client
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.events.outcomes import OutcomeLine
+from managers.events.outcomes import ActivityLine
 from managers.report.status_records import Status
 from managers.state.commands import Promote
 from managers.state.tally import promotions_of
@@ -26,7 +26,7 @@ class FakeDisplay:
     def __init__(self) -> None:
         self.said: list[str] = []
 
-    def show_outcome(self, outcome: OutcomeLine) -> None: ...
+    def show_outcome(self, outcome: ActivityLine) -> None: ...
 
     def show(self, status: Status) -> None: ...
 
@@ -88,8 +88,8 @@ def test_champions_are_counted_however_they_became_it_and_also_when_they_were_ta
 
 def test_the_log_names_the_event_its_subject_and_troubles_as_errors(caplog: pytest.LogCaptureFixture):
     caplog.set_level("INFO")
-    log(OutcomeLine(at=1, event="job_failed", game=GAME, job="gauntlet-1", weight="trouble", text="boom"))
-    log(OutcomeLine(at=1, event="halted", weight="outcome", text="by admin"))
+    log(ActivityLine(at=1, event="job_failed", game=GAME, job="gauntlet-1", weight="trouble", text="boom"))
+    log(ActivityLine(at=1, event="halted", weight="outcome", text="by admin"))
     assert [(it.levelname, it.getMessage()) for it in caplog.records] == [
         ("ERROR", f"job_failed game={GAME} job=gauntlet-1: boom"),
         ("INFO", "halted: by admin"),

@@ -37,7 +37,7 @@ class Node:
         self.published: list[tuple[str, str]] = []
         self.name, self.membership = "a", self.others
         self.settings = SimpleNamespace(jobs=SimpleNamespace(lease_seconds=LEASE_S))
-        self.events = SimpleNamespace(publish_replaced=lambda node, why: self.published.append((node, why)))
+        self.events = SimpleNamespace(publish_state_replaced=lambda node, why: self.published.append((node, why)))
         given: Any = (self, self, consensus, self.heartbeat)
         self.checks = VoterChecks(*given, lambda: self.now)
 
