@@ -77,7 +77,7 @@ def describe_net(learner: Learner, net: NetRecord) -> str:
     return net.name or (f"v{net.version}" if is_unique else net.sha256[:12])
 
 
-def plan_players(request: ExperimentRequest, learner: Learner) -> list[PlannedArm]:
+def plan_match_arms(request: ExperimentRequest, learner: Learner) -> list[PlannedArm]:
     """The arms of a match, the base first."""
     if len(request.players) < 2:
         raise InvalidArgumentError("a match needs at least two players; the last one is the base")
@@ -114,7 +114,9 @@ def _default_search(request: ExperimentRequest) -> str:
     return f":{request.seconds:g}s"
 
 
-def plan_runs(request: ExperimentRequest, state: ClusterState, settings: Settings, game: str) -> list[PlannedArm]:
+def plan_training_arms(
+    request: ExperimentRequest, state: ClusterState, settings: Settings, game: str
+) -> list[PlannedArm]:
     """The arms of a training experiment; the first has the cluster's settings."""
     learner = state.learner(game)
     if not learner.total.rows:
@@ -123,7 +125,7 @@ def plan_runs(request: ExperimentRequest, state: ClusterState, settings: Setting
         )
     named = request.parent or (learner.player or NO_PARENT)
     parent = None if keyword(named) == NO_PARENT else find_net(learner, named)
-    base = _base_size(request, state, settings, game, parent)
+    base = _base_run_size(request, state, settings, game, parent)
     player, arms = TrialPlayer(search=_default_search(request)), list[PlannedArm]()
     for typed in ({}, *request.variants):
         values = _parse_variant(typed, settings)
@@ -153,7 +155,7 @@ def _parse_variant(typed: Values, settings: Settings) -> Values:
     return values
 
 
-def _base_size(
+def _base_run_size(
     request: ExperimentRequest, state: ClusterState, settings: Settings, game: str, parent: NetRecord | None
 ) -> RunSize:
     """The steps and batch in the request, else in the settings, else in the loop's latest run."""

@@ -17,7 +17,7 @@ GPU_SAMPLES_PER_S_MAX = 20_000  # small nets wait for their loaders
 
 
 @dataclass(frozen=True, slots=True)
-class CostModel:
+class TrialCostModel:
     """The speed of one slot; `speed` is that of the loop's own runs with a net of `loop_size`."""
 
     game: str
@@ -26,7 +26,7 @@ class CostModel:
     loop_size: str
 
     @property
-    def start_s(self) -> float:
+    def startup_s(self) -> float:
         """Seconds before a process or a run works at full speed."""
         return GPU_START_S if self.on_gpu else CPU_START_S
 
@@ -42,14 +42,14 @@ class CostModel:
         base_s, *variants_s = decisions_s
         return scale_to_board(self.game, DECISIONS) * sum(own_s + (players - 1) * base_s for own_s in variants_s)
 
-    def run_s(self, run: TrainingTask, size: str) -> float:
+    def training_s(self, run: TrainingTask, size: str) -> float:
         """Seconds for one training run."""
         cost = cost_of(self.game, size)
         if self.speed is not None and self.speed.on_gpu == self.on_gpu:
             samples_per_s = self.speed.samples_per_s / self.speed.speedup * cost_of(self.game, self.loop_size) / cost
         else:
             samples_per_s = min(GPU_SAMPLES_PER_S_MAX, (GPU_TRAIN_PER_S if self.on_gpu else CPU_COST_PER_S) / cost)
-        return self.start_s + run.steps * run.batch / samples_per_s
+        return self.startup_s + run.steps * run.batch / samples_per_s
 
 
 def format_cost(seconds: float, unit: str) -> str:

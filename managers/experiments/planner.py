@@ -7,8 +7,8 @@ from config.schema import Settings
 from managers.deciders.experiments import count_trial_slots
 from managers.deciders.learning_pace import LearningPace
 from managers.deciders.net_growth import FIRST_SIZE
-from managers.experiments.arms import PlannedArm, plan_players, plan_runs
-from managers.experiments.cost import CostModel, format_cost
+from managers.experiments.arms import PlannedArm, plan_match_arms, plan_training_arms
+from managers.experiments.cost import TrialCostModel, format_cost
 from managers.experiments.records import GAMES_MAX, SEEDS_MIN, ExperimentRequest
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
@@ -36,15 +36,17 @@ def plan_experiment(
         raise InvalidArgumentError("give either the settings of variants to train, or the players of a match")
     key = ConfigKey.parse_typed(request.game or (settings.active_games or settings.games)[0])
     game, learner = str(key), state.learner(str(key))
-    arms = plan_runs(request, state, settings, game) if request.variants else plan_players(request, learner)
+    arms = plan_training_arms(request, state, settings, game) if request.variants else plan_match_arms(request, learner)
     on_gpu, current = (
         count_trial_slots(state, settings, unfit, needs_gpu=True) > 0,
         learner.nets.get(learner.player or ""),
     )
     speed = LearningPace(settings).learning_speeds(state).get(game)
-    model = CostModel(game, on_gpu, speed, current.arch if current else FIRST_SIZE)
-    fixed_s, block_s = _estimate(model, arms, key.players)
-    trials, blocks = (_size_training if request.variants else _size_match)(request, key.players, fixed_s, block_s)
+    model = TrialCostModel(game, on_gpu, speed, current.arch if current else FIRST_SIZE)
+    fixed_s, block_s = _estimate_trial_cost(model, arms, key.players)
+    trials, blocks = (_plan_training_size if request.variants else _plan_match_size)(
+        request, key.players, fixed_s, block_s
+    )
     trial_s = fixed_s + blocks * block_s
     if trials * trial_s > (limit_s := request.budget_s or ESTIMATE_MAX_S):
         needed, limit = (format_cost(seconds, "GPU" if on_gpu else "core") for seconds in (trials * trial_s, limit_s))
@@ -72,14 +74,14 @@ def plan_experiment(
     )
 
 
-def _estimate(model: CostModel, arms: Sequence[PlannedArm], players: int) -> tuple[float, float]:
+def _estimate_trial_cost(model: TrialCostModel, arms: Sequence[PlannedArm], players: int) -> tuple[float, float]:
     """The seconds of a trial before its games, and for each block of games."""
-    runs_s = sum(model.run_s(arm.run, arm.size) for arm in arms if arm.run and arm.size)
+    runs_s = sum(model.training_s(arm.run, arm.size) for arm in arms if arm.run and arm.size)
     decisions_s = [model.decision_s(arm.size, parse_player(EXPERT + arm.player.search)[1] or 0) for arm in arms]
-    return model.start_s + runs_s, model.block_s(decisions_s, players)
+    return model.startup_s + runs_s, model.block_s(decisions_s, players)
 
 
-def _size_training(request: ExperimentRequest, players: int, fixed_s: float, block_s: float) -> tuple[int, int]:
+def _plan_training_size(request: ExperimentRequest, players: int, fixed_s: float, block_s: float) -> tuple[int, int]:
     """Seeds, and blocks for each. A budget buys seeds, and then as many games as fit."""
     blocks = ceil((request.games or SEED_GAMES) / players)
     if request.budget_s is None:
@@ -93,7 +95,7 @@ def _size_training(request: ExperimentRequest, players: int, fixed_s: float, blo
     return seeds, blocks
 
 
-def _size_match(request: ExperimentRequest, players: int, fixed_s: float, block_s: float) -> tuple[int, int]:
+def _plan_match_size(request: ExperimentRequest, players: int, fixed_s: float, block_s: float) -> tuple[int, int]:
     """Trials, and blocks for each."""
 
     def count_trials(total_s: float) -> int:

@@ -42,13 +42,15 @@ def build_report(state: ClusterState, experiment: Experiment) -> ExperimentRepor
         status=experiment.status,
         created_at=experiment.created_at,
         ended_at=experiment.ended_at,
-        summary=_progress(state, experiment) if experiment.is_running else _conclusion(experiment, variants, winner),
+        summary=_describe_progress(state, experiment)
+        if experiment.is_running
+        else _describe_conclusion(experiment, variants, winner),
         plan=tuple(_describe_plan(state, plan)),
         cost=f"Cost: {used} (budget: {budget}), on {used_share:.0%} of the cluster (share: {plan.share:.0%}).",
         variants=variants,
         winner=None if winner is None else winner.number,
         adopted=_adopted_variant(state, experiment),
-        detectable_elo=round(_detectable(plan), 1),
+        detectable_elo=round(_detectable_elo(plan), 1),
         trials_planned=design.trials,
         trials=tuple(_report_trials(experiment)),
         jobs=tuple(job.id for job in state.jobs.trials(experiment.id)) if experiment.is_running else (),
@@ -93,7 +95,7 @@ def _adopted_variant(state: ClusterState, experiment: Experiment) -> int | None:
     return number if experiment.plan.arms[number].settings.items() <= state.settings.values.items() else None
 
 
-def _detectable(plan: ExperimentPlan) -> float:
+def _detectable_elo(plan: ExperimentPlan) -> float:
     design, players = plan.design, ConfigKey.parse(plan.design.game).players
     seeds = design.trials if design.runs else None
     return detectable_elo(design.trials * design.blocks * players, players, len(plan.arms) - 1, seeds)
@@ -116,22 +118,22 @@ def _describe_plan(state: ClusterState, plan: ExperimentPlan) -> Iterator[str]:
         yield f"Each player plays {design.trials * games:,} games of {design.game} against {plan.arms[0].label}."
     estimate, budget = (format_cost(seconds, plan.unit) for seconds in (design.trials * plan.trial_s, plan.budget_s))
     yield f"Estimated cost: {estimate} (budget: {budget}), on up to {plan.share:.0%} of the cluster."
-    yield f"Smallest detectable difference: about {_detectable(plan):.0f} Elo (found {POWER:.0%} of the time)."
+    yield f"Smallest detectable difference: about {_detectable_elo(plan):.0f} Elo (found {POWER:.0%} of the time)."
 
 
-def _count_done(experiment: Experiment) -> str:
+def _format_completed(experiment: Experiment) -> str:
     design = experiment.plan.design
     each, noun = (1, "seeds") if design.runs else (design.blocks * ConfigKey.parse(design.game).players, "games")
     return f"{len(experiment.results) * each:,} of {design.trials * each:,} {noun}"
 
 
-def _progress(state: ClusterState, experiment: Experiment) -> str:
+def _describe_progress(state: ClusterState, experiment: Experiment) -> str:
     if experiment.id not in state.experiments:
         return "Dry run: nothing was started."
-    return f"{_count_done(experiment)} finished. {_activity(state, experiment)}"
+    return f"{_format_completed(experiment)} finished. {_describe_activity(state, experiment)}"
 
 
-def _activity(state: ClusterState, experiment: Experiment) -> str:
+def _describe_activity(state: ClusterState, experiment: Experiment) -> str:
     jobs, unit = state.jobs.trials(experiment.id), experiment.plan.unit
     if state.halt is not None:
         return "The cluster is halted."
@@ -146,8 +148,10 @@ def _activity(state: ClusterState, experiment: Experiment) -> str:
     return f"Waiting for a free {unit}." if jobs or not experiment.results else "Pausing to stay within its share."
 
 
-def _conclusion(experiment: Experiment, variants: Sequence[VariantReport], winner: VariantReport | None) -> str:
-    done = _count_done(experiment)
+def _describe_conclusion(
+    experiment: Experiment, variants: Sequence[VariantReport], winner: VariantReport | None
+) -> str:
+    done = _format_completed(experiment)
     if experiment.status is ExperimentStatus.CANCELLED:
         return f"Cancelled after {done}, without a verdict."
     early = f" Stopped after {done}: {experiment.reason}." if experiment.reason else ""
