@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 
-from managers.files.game_folders import choose_game, is_data_dir, list_shard_folders
+from managers.files.game_folders import infer_game, is_data_dir, list_shard_folders
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.batch import Ragged
 from ringrift_core.game.config_key import ConfigKey
@@ -42,7 +42,7 @@ def iter_samples(
     root = Path(folder).expanduser()
     if game is None and any(root.glob("*.npz")):
         raise InvalidArgumentError('a folder of shards may hold several games; specify one, such as game="hex8_2p"')
-    key = ConfigKey.parse_typed(game or choose_game(root))
+    key = ConfigKey.parse_typed(game or infer_game(root))
     seen, count = set[str](), 0
     for shard in _read_shards(list_shard_folders(root, str(key)) if is_data_dir(root) else [root], key):
         for span in _find_new_games(shard, seen, batch_games):

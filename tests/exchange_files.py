@@ -10,7 +10,7 @@ from pathlib import Path
 
 from aiohttp import web
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.files.shard_table import ShardTable
 from managers.runtime.node_folder import NodeFolder
 from p2p.exchange.arriving import ArrivingFiles
@@ -124,7 +124,7 @@ class Holder:
 
         return {"GET /blobs/{sha256}": blob, "GET /blobs/{sha256}/chunks": chunks}
 
-    def ref(self, sha256: str) -> Ref:
+    def ref(self, sha256: str) -> FileRef:
         """What it says of a file."""
         return next(ref for ref in self.catalogue.read_contents().refs if ref.sha256 == sha256)
 

@@ -16,7 +16,7 @@ from managers.cluster.sightings import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.deciders.room import ReportedCapacity
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
-from managers.files.ref import Kind, Ref
+from managers.files.ref import FileKind, FileRef
 from managers.jobs.log_tail_store import LogTailStore
 from managers.report.status import JobActivity, StatusInputs, status_of
 from managers.report.status_records import Status, encode_status
@@ -120,8 +120,8 @@ class FakeFacade:
     def holders(self, sha256: str) -> tuple[str, ...]:
         return self.files.get(sha256, ())
 
-    def find_by_stem(self, kind: Kind, game: str, stem: str) -> tuple[Ref, tuple[str, ...]] | None:
-        ref = Ref(kind=kind, game=game, sha256=f"{stem:0<64}", size_bytes=1, chunks="0" * 64, at=1, own=True)
+    def find_by_stem(self, kind: FileKind, game: str, stem: str) -> tuple[FileRef, tuple[str, ...]] | None:
+        ref = FileRef(kind=kind, game=game, sha256=f"{stem:0<64}", size_bytes=1, chunks="0" * 64, at=1, own=True)
         return (ref, self.files[stem]) if stem in self.files else None
 
     def clock(self) -> float:

@@ -19,15 +19,15 @@ def list_shard_folders(data_dir: Path, game: str | None = None) -> list[Path]:
     """The folders with the games that a node has played or fetched; StorageError if there are none."""
     folder = NodeFolder(data_dir)
     paths = [path for name in GAMES for path in (folder.shards(name), folder.fetched_shards(name))]
-    return _select(data_dir, paths, game, "games")
+    return _select_nonempty(data_dir, paths, game, "games")
 
 
 def list_match_folders(data_dir: Path, game: str | None = None) -> list[Path]:
     """The folders with a node's matches; StorageError if there are none."""
-    return _select(data_dir, list(map(NodeFolder(data_dir).results, GAMES)), game, "matches")
+    return _select_nonempty(data_dir, list(map(NodeFolder(data_dir).results, GAMES)), game, "matches")
 
 
-def choose_game(data_dir: Path) -> str:
+def infer_game(data_dir: Path) -> str:
     """The only game of which a node has shards; StorageError if it has none or several."""
     games = sorted({path.name for path in list_shard_folders(data_dir)})
     if len(games) > 1:
@@ -35,7 +35,7 @@ def choose_game(data_dir: Path) -> str:
     return games[0]
 
 
-def _select(data_dir: Path, paths: list[Path], game: str | None, content: str) -> list[Path]:
+def _select_nonempty(data_dir: Path, paths: list[Path], game: str | None, content: str) -> list[Path]:
     if not is_data_dir(data_dir):
         node = next(filter(is_data_dir, sorted(data_dir.glob("node-*"))), None)
         advice = f"use {node}" if node else "use the --data-dir with which the node was started"

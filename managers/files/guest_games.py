@@ -1,4 +1,4 @@
-"""GuestGames: remembers in a file which shards guests have made, and counts the games that this node has read.
+"""GuestShardLog: remembers in a file which shards guests have made, and counts the games that this node has read.
 
 A guest's games count once one of the cluster's own nodes has replayed them, and that node counts them, so a guest
 cannot count what it has not played. The file has a line for each shard, with the counts of its maker from then on: a
@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from threading import Lock
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.state.learners import DataCount
 from managers.state.tokens import GUEST_NAME
 from ringrift_core.errors import StorageError
@@ -20,44 +20,44 @@ from ringrift_core.storage import exists, make_folder, write_whole
 SHARDS_MAX = 200_000  # that are remembered, the latest; a line has 100 bytes
 
 
-class GuestGames:
+class GuestShardLog:
     """The file of guests' shards."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._lines: dict[tuple[str, str], str] = {}  # by configuration and shard, the latest last
         self._counts: dict[str, dict[str, DataCount]] = {}  # by configuration and guest
-        self._read = False
+        self._is_loaded = False
         self._lock = Lock()
 
-    def of(self, game: str) -> Mapping[str, DataCount]:
+    def counts_by_guest(self, game: str) -> Mapping[str, DataCount]:
         """What each guest has made of a configuration, as far as this node counts it."""
         with self._lock:
             self._load()
             return self._counts.get(game, {}).copy()
 
-    def maker_of(self, game: str, stem: str) -> str | None:
+    def find_producer(self, game: str, stem: str) -> str | None:
         """The guest that made a shard; None if no guest did, as far as this node knows."""
         with self._lock:
             self._load()
             line = self._lines.get((game, stem))
         return None if line is None else line.split(" ")[2]
 
-    def note_copy(self, ref: Ref) -> None:
+    def record_copy(self, ref: FileRef) -> None:
         """Remember who made a shard that another node has read; StorageError when it cannot be stored."""
         if ref.guest is not None:
-            self.add(ref, ref.guest, DataCount(), DataCount())
+            self.record_shard(ref, ref.guest, DataCount(), DataCount())
 
-    def add(self, ref: Ref, guest: str, made: DataCount, known: DataCount) -> None:
+    def record_shard(self, ref: FileRef, guest: str, made: DataCount, known: DataCount) -> None:
         """Add what a shard has to the counts of its maker; `known` are those in the state.
 
         StorageError when it cannot be stored: then it does not count.
         """
         with self._lock:
             self._load()
-            self._add(ref.game, ref.stem, guest, made, known)
+            self._append_entry(ref.game, ref.stem, guest, made, known)
 
-    def _add(self, game: str, stem: str, guest: str, made: DataCount, known: DataCount) -> None:
+    def _append_entry(self, game: str, stem: str, guest: str, made: DataCount, known: DataCount) -> None:
         if (game, stem) in self._lines:
             return
         before = self._counts.get(game, {}).get(guest, DataCount())
@@ -74,23 +74,23 @@ class GuestGames:
                 file.write(line)
         except OSError as error:
             raise StorageError(f"{self._path}: cannot be written: {error.strerror}") from error
-        self._note(line)
+        self._apply_line(line)
 
     def _load(self) -> None:
         """Read the file, the first time only; what a crash cut off is removed, and what is beyond SHARDS_MAX."""
-        if self._read:
+        if self._is_loaded:
             return
         try:
             content = self._path.read_text("ascii", "replace") if exists(self._path) else ""
         except OSError as error:
             raise StorageError(f"{self._path}: cannot be read: {error.strerror}") from error
         for line in content.splitlines(keepends=True):
-            self._note(line)
+            self._apply_line(line)
         if content != (kept := "".join(self._lines.values())):
             write_whole(self._path, kept.encode())
-        self._read = True
+        self._is_loaded = True
 
-    def _note(self, line: str) -> None:
+    def _apply_line(self, line: str) -> None:
         fields = line.split(" ")
         if (
             not line.endswith("\n")

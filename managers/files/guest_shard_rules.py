@@ -4,7 +4,7 @@ import json
 from dataclasses import asdict
 from functools import lru_cache
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.state.cluster_state import ClusterState
 from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingTask
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
@@ -19,10 +19,10 @@ AHEAD_S = 120.0  # by which the clock of an audited guest may be ahead: voters r
 SHARD_BYTES_MAX = 64 << 20  # an auditor holds a shard in memory; jobs write at most a quarter of that
 NET = "net"  # stands for every net of a configuration, because running jobs switch to new ones
 
-Kind = tuple[str, str, int, str]  # of selfplay: configuration, player, simulations, and `_describe_search`
+SelfplayKind = tuple[str, str, int, str]  # of selfplay: configuration, player, simulations, and `_search_key`
 
 
-def window_start(state: ClusterState, game: str, node: str = "") -> float:
+def replay_window_start(state: ClusterState, game: str, node: str = "") -> float:
     """A time before the oldest shard in the replay window of any running or future training; 0 if unknown.
 
     The trials on `node` count too: they read one window for much longer than a run of the loop.
@@ -38,12 +38,12 @@ def window_start(state: ClusterState, game: str, node: str = "") -> float:
     return 0.0
 
 
-def is_auditable(ref: Ref, now: float) -> bool:
+def is_auditable(ref: FileRef, now: float) -> bool:
     """Whether an audit could draw a shard. No other shard of an audited guest is copied or trained on."""
     return ref.kind == "shard" and not ref.parts and ref.size_bytes <= SHARD_BYTES_MAX and ref.at <= now + AHEAD_S
 
 
-def matches_listing(ref: Ref, manifest: Manifest) -> bool:
+def matches_listing(ref: FileRef, manifest: Manifest) -> bool:
     """Whether a shard is what its node has listed."""
     made_at, parts = int(manifest.header.created_at.timestamp()), tuple(it.stem for it in manifest.parts)
     actual = (manifest.blob.size_bytes, made_at, manifest.counts.samples, manifest.counts.games, parts)
@@ -55,17 +55,17 @@ class RequestedSelfplay:
 
     def __init__(self, state: ClusterState) -> None:
         self.state = state
-        self._until: dict[Kind, float] = {}  # when the last job of each kind ended
-        self._latest: dict[tuple[str | None, str], Kind] = {}  # by node and configuration
+        self._until: dict[SelfplayKind, float] = {}  # when the last job of each kind ended
+        self._latest: dict[tuple[str | None, str], SelfplayKind] = {}  # by node and configuration
         for job in (*state.jobs.finished.values(), *state.jobs.active.values()):
             if isinstance(task := job.task, SelfplayTask):
-                search = _requested_search(task.search_version, task.sims, task.target_weight)
+                search = _requested_search_key(task.search_version, task.sims, task.target_weight)
                 kind = (job.game, task.model if task.model in NET_FREE_EVALUATORS else NET, task.sims, search)
                 ended_at = float("inf") if job.ended_at is None else job.ended_at
                 self._until[kind] = max(ended_at, self._until.get(kind, 0.0))
                 self._latest[job.node, job.game] = kind
 
-    def mismatch(self, guest: str, manifest: Manifest) -> str:
+    def mismatch_reason(self, guest: str, manifest: Manifest) -> str:
         """Why no job has asked for the games of a shard; "" if one has.
 
         A guest's latest job always matches, because a node continues it while it is cut off.
@@ -77,12 +77,7 @@ class RequestedSelfplay:
             return f"its games were played by an unknown {game} net"
         if type(sims) is not int:
             return "it does not name its number of simulations"
-        kind = (
-            game,
-            player,
-            sims,
-            _describe_search(header.search.get("search_version", 1), header.search.get("search")),
-        )
+        kind = (game, player, sims, _search_key(header.search.get("search_version", 1), header.search.get("search")))
         is_recent = kind in self._until and header.created_at.timestamp() <= self._until[kind] + JOB_LAG_S
         if is_recent or self._latest.get((guest, game)) == kind:
             return ""
@@ -90,10 +85,10 @@ class RequestedSelfplay:
 
 
 @lru_cache(maxsize=64)
-def _requested_search(version: int, sims: int, target_weight: float | None) -> str:
-    return _describe_search(version, asdict(net_search_settings(version, sims, target_weight)))
+def _requested_search_key(version: int, sims: int, target_weight: float | None) -> str:
+    return _search_key(version, asdict(net_search_settings(version, sims, target_weight)))
 
 
-def _describe_search(version: object, settings: object) -> str:
+def _search_key(version: object, settings: object) -> str:
     """What a shard must share with its job. The settings of version 2 count, because some of them save work."""
     return "" if version == 1 else json.dumps([version, settings], sort_keys=True)

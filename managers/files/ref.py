@@ -1,4 +1,4 @@
-"""Ref: describes a file that a node holds, to this node and to others. Pure."""
+"""FileRef: describes a file that a node holds, to this node and to others. Pure."""
 
 from typing import Annotated, Literal
 
@@ -9,8 +9,8 @@ from managers.state.tokens import GuestName
 from ringrift_core.selfplay.manifest import PARTS_MAX, STEM_DIGITS
 
 SIZE_MAX = 1 << 30  # of a file that can be fetched
-Kind = Literal["net", "shard", "match", "gauntlet", "part", "run", "weights"]  # the last three are never listed
-KINDS: tuple[Kind, ...] = ("net", "shard", "match", "gauntlet")
+FileKind = Literal["net", "shard", "match", "gauntlet", "part", "run", "weights"]  # the last three are never listed
+KINDS: tuple[FileKind, ...] = ("net", "shard", "match", "gauntlet")
 
 
 class PeerMessage(BaseModel):
@@ -19,10 +19,10 @@ class PeerMessage(BaseModel):
     model_config = ConfigDict(frozen=True, extra="ignore", allow_inf_nan=False)
 
 
-class Ref(PeerMessage):
+class FileRef(PeerMessage):
     """A file that a node holds."""
 
-    kind: Kind
+    kind: FileKind
     game: Game
     sha256: Digest
     size_bytes: Annotated[int, Field(ge=1, le=SIZE_MAX)]

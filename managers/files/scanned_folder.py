@@ -9,11 +9,11 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from ringrift_core.storage import UnreadableError, stat_if_exists
 
 SCAN_S = 1.0  # between two scans of a folder; also the coarsest clock of a file system that is expected
-Stamp = tuple[int, int, int]  # size, mtime_ns, inode
+FileStamp = tuple[int, int, int]  # size, mtime_ns, inode
 
 
 @dataclass(slots=True)
@@ -21,7 +21,7 @@ class ScannedFolder:
     """A folder and the files found in it."""
 
     folder: Path
-    read: Callable[[Path], Ref | None]  # None for a file that is invalid; may raise UnreadableError
+    read: Callable[[Path], FileRef | None]  # None for a file that is invalid; may raise UnreadableError
     suffix: str  # of the files that `read` takes
     # Whether its files also need an entry in the registry, so that one may become valid without a change here.
     is_index: bool = False
@@ -30,9 +30,9 @@ class ScannedFolder:
     read_error: str = ""  # why one of its files cannot be read; each scan tries again
     _changed: tuple[int, float] = (-1, 0.0)  # the time of the folder, and when a scan first saw it
     _settled: bool = False  # listed SCAN_S after that: any later change gives it a new time
-    _found: dict[str, tuple[Stamp, Ref | None]] = field(default_factory=dict)  # by file name
+    _found: dict[str, tuple[FileStamp, FileRef | None]] = field(default_factory=dict)  # by file name
 
-    def __iter__(self) -> Iterator[tuple[str, Ref]]:
+    def __iter__(self) -> Iterator[tuple[str, FileRef]]:
         """The valid files with their names, as of the last scan."""
         return ((name, ref) for name, (_, ref) in self._found.items() if ref is not None)
 
@@ -50,18 +50,20 @@ class ScannedFolder:
             is_missing = isinstance(error, FileNotFoundError)
             self.problem = "" if is_missing else f"{self.folder}: cannot be listed: {error.strerror}"
         errors: list[str] = []
-        found = {name: entry for name in names if name.endswith(self.suffix) and (entry := self._entry(name, errors))}
+        found = {
+            name: entry for name in names if name.endswith(self.suffix) and (entry := self._scan_file(name, errors))
+        }
         self.read_error = errors[0] if errors else ""
         self._settled = now - self._changed[1] >= SCAN_S and not (self.is_index or self.read_error)
         changed, self._found = found != self._found, found
         return changed
 
-    def _entry(self, name: str, errors: list[str]) -> tuple[Stamp, Ref | None] | None:
+    def _scan_file(self, name: str, errors: list[str]) -> tuple[FileStamp, FileRef | None] | None:
         known = self._found.get(name)
         if self.never_change and known is not None and known[1] is not None:
             return known
         try:
-            stamp = stamp_of(path := self.folder / name)
+            stamp = file_stamp(path := self.folder / name)
             if stamp is None:
                 return None
             if known is None or known[0] != stamp or (known[1] is None and self.is_index):
@@ -72,7 +74,7 @@ class ScannedFolder:
         return known
 
 
-def stamp_of(path: Path) -> Stamp | None:
+def file_stamp(path: Path) -> FileStamp | None:
     """What changes when a file does; None if it is missing, UnreadableError after any other error."""
     status = stat_if_exists(path)
     return None if status is None else (status.st_size, status.st_mtime_ns, status.st_ino)

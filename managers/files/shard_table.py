@@ -1,6 +1,6 @@
 """ShardTable: all that a node knows of its shards. The exchange, the count of games and a training's inputs read it.
 
-It has a row, a `Ref`, for each shard in the node's folders, and nothing else on the node scans them. An own shard is
+It has a row, a `FileRef`, for each shard in the node's folders, and nothing else on the node scans them. An own shard is
 *announced* once enough nodes hold it. Then it enters the index, which remembers it after a restart and after it is
 deleted. Only what is in the index counts, so a kill at any moment neither loses a count nor repeats one.
 
@@ -19,9 +19,9 @@ from functools import partial
 from pathlib import Path
 from threading import Lock
 
-from managers.files.guest_games import GuestGames
-from managers.files.ref import Ref
-from managers.files.scanned_folder import SCAN_S, ScannedFolder, stamp_of
+from managers.files.guest_games import GuestShardLog
+from managers.files.ref import FileRef
+from managers.files.scanned_folder import SCAN_S, ScannedFolder, file_stamp
 from managers.runtime.node_folder import NodeFolder
 from managers.state.record import StateRecord
 from ringrift_core.errors import StorageError
@@ -49,7 +49,7 @@ class MissingShards(StateRecord):
 
 
 @dataclass(frozen=True, slots=True)
-class Counted:
+class OwnShardCounts:
     """The own shards of a configuration."""
 
     total: ShardTotals  # of those that were ever announced
@@ -64,34 +64,34 @@ class ShardTable:
         self._folder = folder
         self._monotonic = monotonic
         self._index = ShardIndex(folder.shard_index)
-        self._own = {game: self._scanned(game, own=True) for game in map(str, CONFIG_KEYS)}
-        self._copied = [self._scanned(game, own=False) for game in self._own]
+        self._own = {game: self._new_scanner(game, own=True) for game in map(str, CONFIG_KEYS)}
+        self._copied = [self._new_scanner(game, own=False) for game in self._own]
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="shards")  # those who wait for a scan take no other
         self._scanned_at: float | None = None
-        self._refs: tuple[Ref, ...] = ()
-        self._by_digest: dict[str, Ref] = {}  # also by the digests of the manifests
+        self._refs: tuple[FileRef, ...] = ()
+        self._by_digest: dict[str, FileRef] = {}  # also by the digests of the manifests
         self._lock = Lock()  # for changes of `announced`
-        self._counted: dict[str, tuple[object, Counted]] = {}  # by configuration, with what was counted
+        self._counted: dict[str, tuple[object, OwnShardCounts]] = {}  # by configuration, with what was counted
         self._delete_error = "", 0.0  # of the latest deletion, with its monotonic time
         self.announced = frozenset[str]()  # names of own shards
-        self.guests = GuestGames(folder.guest_games)
+        self.guests = GuestShardLog(folder.guest_games)
         self.false_merges: set[str] = set()  # merged shards that lack games of shards that they name
         self.rejected: dict[str, None] = {}  # digests of guests' shards that cannot be verified, the oldest first
         self.deleted_until: dict[str, int] = {}  # `at` of the newest shard that retention has deleted, by configuration
         self.missing: tuple[MissingShards, ...] = ()
 
-    async def refs(self, *, at_once: bool = False) -> tuple[Ref, ...]:
+    async def list_shards(self, *, at_once: bool = False) -> tuple[FileRef, ...]:
         """The shards that are here, newest first; the same object until they change.
 
         They are as of a scan at most SCAN_S old, or with `at_once` a new one. Invalid shards are left out.
         """
         return await asyncio.wrap_future(self._thread.submit(self._scan, at_once=at_once))
 
-    def read_refs(self) -> tuple[Ref, ...]:
-        """As `refs`; blocks."""
+    def list_shards_blocking(self) -> tuple[FileRef, ...]:
+        """As `list_shards`; blocks."""
         return self._thread.submit(self._scan).result()
 
-    def path(self, sha256: str) -> Path | None:
+    def find_path(self, sha256: str) -> Path | None:
         """The path of a shard, or of a manifest, as of the last scan; None when it is not here."""
         ref = self._by_digest.get(sha256)
         if ref is None:
@@ -105,7 +105,7 @@ class ShardTable:
             if not new <= self.announced:  # else it stays the same object, which is quick to compare
                 self.announced |= new
 
-    def count(self, game: str, *, is_alone: bool) -> Counted | None:
+    def index_and_count(self, game: str, *, is_alone: bool) -> OwnShardCounts | None:
         """Add announced shards to the index, and count it; None during a long scan. Blocks; for one thread at a time.
 
         A node that `is_alone` announces all. StorageError or OSError when the folder or the index cannot be used.
@@ -126,11 +126,11 @@ class ShardTable:
         self.announce(here if is_alone else ())
         announced = self.announced
         found = self._index.scan(folder, INDEXED_MAX, here & announced)
-        counted = Counted(found.of(ConfigKey.parse(game)), len(here - announced), found.whole)
+        counted = OwnShardCounts(found.of(ConfigKey.parse(game)), len(here - announced), found.whole)
         self._counted[game] = (refs, announced, is_alone) if found.whole else None, counted
         return counted
 
-    def delete(self, refs: Iterable[Ref]) -> int:
+    def delete(self, refs: Iterable[FileRef]) -> int:
         """Delete shards, and return the number of bytes that this frees; blocks.
 
         Those in the window of a training run stay, even if the run was stopped: it continues from its last saved state.
@@ -169,7 +169,7 @@ class ShardTable:
                         stems.update(WINDOW_STEMS.findall(path.read_text("utf-8", "replace")))
         return stems
 
-    def _scan(self, *, at_once: bool = False) -> tuple[Ref, ...]:
+    def _scan(self, *, at_once: bool = False) -> tuple[FileRef, ...]:
         now, is_first = self._monotonic(), self._scanned_at is None
         if self._scanned_at is not None and now - self._scanned_at < SCAN_S and not at_once:
             return self._refs
@@ -187,11 +187,11 @@ class ShardTable:
     def _shard_folder(self, game: str, *, own: bool) -> Path:
         return self._folder.shards(game) if own else self._folder.fetched_shards(game)
 
-    def _scanned(self, game: str, *, own: bool) -> ScannedFolder:
-        read = partial(self._read, game, own=own)
+    def _new_scanner(self, game: str, *, own: bool) -> ScannedFolder:
+        read = partial(self._read_manifest, game, own=own)
         return ScannedFolder(self._shard_folder(game, own=own), read, MANIFEST, never_change=True)
 
-    def _read(self, game: str, path: Path, *, own: bool) -> Ref | None:
+    def _read_manifest(self, game: str, path: Path, *, own: bool) -> FileRef | None:
         """A shard as its manifest at `path` describes it; None when it is invalid."""
         if not STEM.fullmatch(path.stem):
             return None
@@ -202,7 +202,7 @@ class ShardTable:
             raise
         except StorageError:
             return None
-        blob, stamp = manifest.blob, stamp_of(path.with_suffix(ARRAYS))
+        blob, stamp = manifest.blob, file_stamp(path.with_suffix(ARRAYS))
         right = (manifest.stem, str(manifest.header.config_key), manifest.rules_digest) == (
             path.stem,
             game,
@@ -210,7 +210,7 @@ class ShardTable:
         )
         if not right or stamp is None or stamp[0] != blob.size_bytes:
             return None
-        return Ref(
+        return FileRef(
             kind="shard",
             game=game,
             sha256=blob.sha256,
@@ -222,7 +222,7 @@ class ShardTable:
             games=manifest.counts.games,
             manifest=hashlib.sha256(content).hexdigest(),
             parts=tuple(part.stem for part in manifest.parts),
-            guest=None if own else self.guests.maker_of(game, path.stem),
+            guest=None if own else self.guests.find_producer(game, path.stem),
         )
 
 

@@ -101,7 +101,7 @@ class DataCounter:
 
     def _guests_of(self, state: ClusterState, learner: Learner) -> Iterator[CountData]:
         """The counts of guests that have grown beyond the state's."""
-        for guest, count in self.shards.guests.of(learner.game).items():
+        for guest, count in self.shards.guests.counts_by_guest(learner.game).items():
             if guest in state.members and count.games > learner.data.get(guest, DataCount()).games:
                 yield CountData(game=learner.game, node=guest, count=count)
 
@@ -110,7 +110,7 @@ class DataCounter:
         if not folder.exists():
             return Decision()
         try:
-            counted = self.shards.count(learner.game, is_alone=is_alone)
+            counted = self.shards.index_and_count(learner.game, is_alone=is_alone)
         except (StorageError, OSError) as error:
             self.error, reason = str(error), f"cannot count new games: {error}"
             return Decision(waits=(build_wait(learner.game, "data", reason, is_stuck=True),))

@@ -125,7 +125,7 @@ class GauntletVerifier:
         async def poll() -> None:
             for key in tuple(self._wanted):
                 (stem, job), began = self._wanted[key], self._clock()
-                if not self._is_settled(stem, job) and self._budget.level(began) > 0:
+                if not self._is_settled(stem, job) and self._budget.fill_level(began) > 0:
                     await self._examine(stem, job)
                     self._budget.spend(self._clock() - began, began)
                 if self._is_settled(stem, job):

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from aiohttp import web
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.files.shard_table import remove_shard, shard_path
 from managers.runtime.node_folder import NodeFolder
 from p2p.api.node_facade import NodeFacade
@@ -48,9 +48,9 @@ def export_handlers(node: NodeFacade, inputs: ExchangeInputs) -> Handlers:
     return {"POST /admin/export": export}
 
 
-def _replace_export(folder: NodeFolder, game: str, window: Sequence[Ref]) -> list[Ref]:
+def _replace_export(folder: NodeFolder, game: str, window: Sequence[FileRef]) -> list[FileRef]:
     """Copy the shards that are on this node and return them. They replace the previous export, if there are any."""
-    target, exported = folder.exports(game), dict[str, Ref]()
+    target, exported = folder.exports(game), dict[str, FileRef]()
     make_folder(target)
     for shard in window:
         arrays = shard_path(folder, game, shard.stem)

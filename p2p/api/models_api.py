@@ -10,7 +10,7 @@ from typing import Protocol
 
 from aiohttp import web
 
-from managers.files.ref import Kind, Ref
+from managers.files.ref import FileKind, FileRef
 from managers.report.model_history import Ancestor, GateReport, gate_of_file, gate_of_state, lineage
 from managers.report.model_rows import ModelRow, model_rows
 from managers.runtime.live_settings import list_cluster_games
@@ -34,7 +34,7 @@ class FileHolders(Protocol):
     def holders(self, sha256: str) -> tuple[str, ...]:
         """The nodes that hold a file."""
 
-    def find_by_stem(self, kind: Kind, game: str, stem: str) -> tuple[Ref, tuple[str, ...]] | None:
+    def find_by_stem(self, kind: FileKind, game: str, stem: str) -> tuple[FileRef, tuple[str, ...]] | None:
         """A file by the first digits of its digest, and the nodes that hold it."""
 
 

@@ -2,7 +2,7 @@
 
 from aiohttp import web
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from p2p.api.guard import SENDER
 from p2p.exchange.shard_keeper import ShardReplicator
 from p2p.net.errors import RequestError, body_of
@@ -13,7 +13,7 @@ def new_shards_handlers(shards: ShardReplicator) -> Handlers:
     """The handler, by route."""
 
     async def copy(request: web.Request) -> web.Response:
-        ref = await body_of(request, Ref)
+        ref = await body_of(request, FileRef)
         if ref.kind != "shard" or not await shards.copy(ref, request[SENDER]):
             raise RequestError("this node cannot copy the shard", 409, code="not_copied")
         return web.Response(status=204)

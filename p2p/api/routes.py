@@ -15,7 +15,7 @@ from config.sections import RollbackSettings
 from managers.cluster.sightings import NodeReport
 from managers.deciders.audit_schedule import AuditRequest, AuditResult
 from managers.experiments.records import AdoptRequest, ExperimentList, ExperimentReport, ExperimentRequest
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.jobs.log_tail_store import UPLOAD_BYTES_MAX, LogTailUpload
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.promotion_ticket import Ticket
@@ -444,7 +444,7 @@ ROUTES = (
     Route("POST", "/cluster/games/{sha256}", NODES, "fetch and continue the unfinished selfplay games of "
     "a calling node that is about to lose its machine", None),
     Route("POST", "/cluster/shards", NODES, "copy a shard that the calling spot machine has just written", None,
-          Ref),
+          FileRef),
     get("/cluster/shards", "the recent shards of an audited guest, for trainers and auditors", ShardListing, NODES,
         (Query("game", "only of this game"), Query("after", "only those made since this unix time", number=True))),
     without_guests(Route("POST", "/cluster/handover", NODES, "have an audited guest's shards copied and counted before "

@@ -168,10 +168,10 @@ def _find_shards(paths: list[Path] | None, data_dir: Path | None, game: str | No
 
 
 def _choose_game(data_dir: Path | None, game: str | None, board_type: str | None, num_players: int | None) -> str:
-    from managers.files.game_folders import choose_game
+    from managers.files.game_folders import infer_game
 
     if data_dir is not None and (game, board_type, num_players) == (None, None, None):
-        return choose_game(data_dir)
+        return infer_game(data_dir)
     return config_key(game, board_type, num_players)
 
 

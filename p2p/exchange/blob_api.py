@@ -16,7 +16,7 @@ from time import monotonic
 from aiohttp import web
 
 from managers.cluster.net_reports import PendingNetDownload, Receipts
-from managers.files.ref import KINDS, Kind
+from managers.files.ref import KINDS, FileKind
 from p2p.exchange.arriving import ArrivingFile, ArrivingFiles
 from p2p.exchange.byte_planes import ENCODING, encode_frame
 from p2p.exchange.byte_range import Unsatisfiable, range_of
@@ -221,7 +221,7 @@ def _missing(request: web.Request) -> RequestError:
     return RequestError(f"{request.match_info['sha256']} is missing or incomplete on this node", 404)
 
 
-def _kind(text: str | None) -> Kind | None:
+def _kind(text: str | None) -> FileKind | None:
     found = next((kind for kind in KINDS if kind == (text or "").lower()), None)
     if text is not None and found is None:
         raise RequestError(f"kind is {text[:20]!r}; use {', '.join(KINDS)}")

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from managers.files.ref import SIZE_MAX, Kind, Ref
-from managers.files.scanned_folder import SCAN_S, ScannedFolder, Stamp, stamp_of
+from managers.files.ref import SIZE_MAX, FileKind, FileRef
+from managers.files.scanned_folder import SCAN_S, FileStamp, ScannedFolder, file_stamp
 from managers.files.shard_table import ShardTable
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
@@ -38,11 +38,11 @@ UNLISTED_MAX = 100  # unlisted files that are served by digest; the oldest are d
 class Contents:
     """The result of a scan."""
 
-    refs: tuple[Ref, ...]  # newest first
+    refs: tuple[FileRef, ...]  # newest first
     paths: Mapping[str, Path]  # by digest; the table of shards has theirs
     root: str
 
-    def of(self, kind: Kind | None, game: str | None) -> tuple[Ref, ...]:
+    def of(self, kind: FileKind | None, game: str | None) -> tuple[FileRef, ...]:
         """Return the references of a kind and a configuration, None for any."""
         return tuple(ref for ref in self.refs if kind in {None, ref.kind} and game in {None, ref.game})
 
@@ -61,7 +61,7 @@ class Catalogue:
         self._lists_copies = lists_copies
         self.folder = folder
         self.shards = shards
-        self._listed_shards: tuple[Ref, ...] = ()
+        self._listed_shards: tuple[FileRef, ...] = ()
         self._monotonic = monotonic
         self._registry = ModelRegistry(folder.models)
         self._folders = tuple(self._all_folders(folder))
@@ -69,7 +69,7 @@ class Catalogue:
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="catalogue")
         self._scanned_at = -SCAN_S
         self._contents = Contents((), {}, root_of(()))
-        self._lists: dict[tuple[Path, int], tuple[Stamp, tuple[str, ...]]] = {}
+        self._lists: dict[tuple[Path, int], tuple[FileStamp, tuple[str, ...]]] = {}
         self._verified: dict[str, ChunkList] = {}  # of nets that came from other nodes, until they are found here
         self.changes = ManifestChanges()
         self.unlisted: dict[str, Path] = {}  # files that are served by digest but not listed
@@ -95,7 +95,7 @@ class Catalogue:
     def read_contents(self) -> Contents:
         """Return the current files, as of a scan at most SCAN_S old. Files that cannot be read are left out."""
         with self._lock:
-            shards = self.shards.read_refs()
+            shards = self.shards.list_shards_blocking()
             if self._scan_folders() or shards is not self._listed_shards:
                 listed = shards if self._lists_copies() else [ref for ref in shards if ref.own]
                 before, self._contents, self._listed_shards = self._contents, _contents(self._folders, listed), shards
@@ -122,18 +122,20 @@ class Catalogue:
 
     def path(self, sha256: str) -> Path | None:
         """Return the path of a file that other nodes may fetch; None when it is not here."""
-        if (path := self.shards.path(sha256) or self.latest.paths.get(sha256) or self.unlisted.get(sha256)) is not None:
+        if (
+            path := self.shards.find_path(sha256) or self.latest.paths.get(sha256) or self.unlisted.get(sha256)
+        ) is not None:
             return path
         if self._is_on_disk(sha256):  # the state may name a file that is newer than the last scan
             with self._lock:
                 self._scanned_at = -SCAN_S
-        return self.read_contents().paths.get(sha256) or self.shards.path(sha256)
+        return self.read_contents().paths.get(sha256) or self.shards.find_path(sha256)
 
     def chunks(self, sha256: str, chunk_bytes: int = CHUNK_BYTES) -> tuple[int, tuple[str, ...]] | None:
         """Return the size of a file and the digests of its chunks; None when it is missing or damaged."""
         self.read_contents()
         path = self.path(sha256)
-        stamp = None if path is None else stamp_of(path)
+        stamp = None if path is None else file_stamp(path)
         if path is None or stamp is None:
             return None
         with self._lock:
@@ -155,7 +157,7 @@ class Catalogue:
         records = (scanned.folder / f"{sha256[:STEM_DIGITS]}{RECORD}" for scanned in self._folders)
         return any(map(os.path.exists, (self.folder.net(sha256), *records)))
 
-    def _remember(self, path: Path, chunk_bytes: int, stamp: Stamp, chunks: tuple[str, ...]) -> None:
+    def _remember(self, path: Path, chunk_bytes: int, stamp: FileStamp, chunks: tuple[str, ...]) -> None:
         """Remember the digests of a file's chunks. The caller holds the lock."""
         self._lists[path, chunk_bytes] = stamp, chunks
         while len(self._lists) > LISTS_MAX:
@@ -176,19 +178,19 @@ class Catalogue:
             yield ScannedFolder(folder.parts(game), partial(self._record, "part", game), RECORD)
         yield ScannedFolder(self._registry.files.versions, self._net, "", is_index=True)
 
-    def _net(self, path: Path) -> Ref | None:
+    def _net(self, path: Path) -> FileRef | None:
         try:
             game = str(self._registry.find(path.stem).key) if len(path.stem) == 64 else None
         except (RulesError, StorageError):
             return None
         return None if game is None else self._measured("net", game, path, NET_CHUNK_BYTES)
 
-    def _record(self, kind: Kind, game: str, path: Path) -> Ref | None:
+    def _record(self, kind: FileKind, game: str, path: Path) -> FileRef | None:
         return self._measured(kind, game, path, CHUNK_BYTES) if STEM.fullmatch(path.stem) else None
 
-    def _measured(self, kind: Kind, game: str, path: Path, chunk_bytes: int) -> Ref | None:
+    def _measured(self, kind: FileKind, game: str, path: Path, chunk_bytes: int) -> FileRef | None:
         """Return the reference of a file; None when it is missing, or its digest does not begin with its name."""
-        stamp, known = stamp_of(path), self._verified.pop(path.stem, None)
+        stamp, known = file_stamp(path), self._verified.pop(path.stem, None)
         if stamp is None or not 0 < stamp[0] <= SIZE_MAX:
             return None
         if known is not None and (known.size_bytes, known.chunk_bytes) == (stamp[0], chunk_bytes):
@@ -205,12 +207,12 @@ class Catalogue:
         if kind == "net":  # all nodes ask for its chunks as soon as it is champion
             self._remember(path, chunk_bytes, stamp, chunks)
         at = max(0, stamp[1] // 10**9)
-        return Ref(
+        return FileRef(
             kind=kind, game=game, sha256=blob.sha256, size_bytes=blob.size_bytes, chunks=blob.chunks, at=at, own=True
         )
 
 
-def _contents(folders: Iterable[ScannedFolder], shards: Iterable[Ref]) -> Contents:
+def _contents(folders: Iterable[ScannedFolder], shards: Iterable[FileRef]) -> Contents:
     """Keep one reference for each digest."""
     found = {ref.sha256: (ref, scanned.folder / name) for scanned in folders for name, ref in scanned}
     listed = (ref for ref, _ in found.values() if ref.kind != "part")  # the state names the nodes that have parts

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from managers.files.ref import Kind
+from managers.files.ref import FileKind
 from managers.files.shard_table import remove_shard, shard_path
 from managers.runtime.node_folder import NodeFolder
 from p2p.exchange.download import FetchError
@@ -37,7 +37,7 @@ class DownloadInstaller:
         self,
         file: PartialFile,
         sha256: str,
-        kind: Kind,
+        kind: FileKind,
         game: str,
         manifest: bytes | None,
         read: ReadFirst | None = None,
@@ -85,7 +85,7 @@ class DownloadInstaller:
             await asyncio.to_thread(remove_shard, aside)
         return target
 
-    def _put(self, file: PartialFile, sha256: str, kind: Kind, game: str, manifest: bytes | None) -> Path:
+    def _put(self, file: PartialFile, sha256: str, kind: FileKind, game: str, manifest: bytes | None) -> Path:
         target = target_of(self._folder, sha256, kind, game)
         if kind == "weights":  # the training process checks them
             file.move(target)
@@ -109,7 +109,7 @@ class DownloadInstaller:
         return target
 
 
-def target_of(folder: NodeFolder, sha256: str, kind: Kind, game: str) -> Path:
+def target_of(folder: NodeFolder, sha256: str, kind: FileKind, game: str) -> Path:
     """Return the path of a file, present or not; a shard that was made here keeps its own path."""
     stem = sha256[:STEM_DIGITS]
     match kind:
@@ -129,7 +129,7 @@ def target_of(folder: NodeFolder, sha256: str, kind: Kind, game: str) -> Path:
             return folder.gauntlet(game, stem)
 
 
-def _game_of(path: Path, kind: Kind) -> str:
+def _game_of(path: Path, kind: FileKind) -> str:
     """Return the configuration of a file that is neither a net nor a shard; StorageError when it is invalid."""
     match kind:
         case "run":
@@ -140,7 +140,7 @@ def _game_of(path: Path, kind: Kind) -> str:
             return read_match(path).config_key
 
 
-def local_path(folder: NodeFolder, sha256: str, kind: Kind, game: str) -> Path | None:
+def local_path(folder: NodeFolder, sha256: str, kind: FileKind, game: str) -> Path | None:
     """Return the path of a file; None when it is missing or incomplete."""
     path = target_of(folder, sha256, kind, game)
     complete = path.exists() and (kind != "shard" or path.with_suffix(MANIFEST).exists())
@@ -163,7 +163,7 @@ def check_manifest(content: bytes, sha256: str, game: str) -> None:
 
 
 @contextmanager
-def _as_fetch_errors(sha256: str, kind: Kind) -> Iterator[None]:
+def _as_fetch_errors(sha256: str, kind: FileKind) -> Iterator[None]:
     """Raise errors about the content of a file as FetchError: the file is to blame, not the disk."""
     try:
         yield

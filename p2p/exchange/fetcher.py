@@ -28,7 +28,7 @@ from pydantic import ValidationError
 
 from config.sections import SyncStrategyName
 from managers.cluster.net_reports import SENDERS_MAX, NetDownloadReceipt
-from managers.files.ref import SIZE_MAX, Kind, Ref
+from managers.files.ref import SIZE_MAX, FileKind, FileRef
 from managers.runtime.machine_conditions import wall_time
 from managers.state.record import with_newest
 from p2p.exchange.arriving import ArrivingFile, ArrivingFiles
@@ -63,9 +63,9 @@ class _Wanted:
     """A file to fetch."""
 
     sha256: str
-    kind: Kind
+    kind: FileKind
     game: str
-    ref: Ref | None  # what another node has reported about it
+    ref: FileRef | None  # what another node has reported about it
     read: ReadFirst | None  # of a shard that must be read first
     strategy: SyncStrategyName  # of a net
 
@@ -100,10 +100,10 @@ class Fetcher:
     async def fetch(
         self,
         sha256: str,
-        kind: Kind,
+        kind: FileKind,
         game: str,
         holders: Sequence[str],
-        ref: Ref | None = None,
+        ref: FileRef | None = None,
         throttle: Throttle = unpaced,
         read: ReadFirst | None = None,
         *,
@@ -152,7 +152,7 @@ class Fetcher:
                         self._catalogue.note_download(sha256, content)
                         self._record_receipt(wanted, arriving)
                     if kind == "shard" and wanted.ref is not None:
-                        await asyncio.to_thread(self._catalogue.shards.guests.note_copy, wanted.ref)
+                        await asyncio.to_thread(self._catalogue.shards.guests.record_copy, wanted.ref)
                     return await self._installer.install(file, sha256, kind, game, beside, wanted.read)
             for holder in group if complete else ():
                 problems[holder] = "it reports chunk digests that do not match the file"
@@ -165,7 +165,7 @@ class Fetcher:
         receipt = NetDownloadReceipt(strategy=wanted.strategy, at=round(wall_time(), 2), bytes_from=bytes_from)
         self.receipts = with_newest(self.receipts, wanted.sha256, receipt, RECEIPTS_MAX)
 
-    def _pace(self, kind: Kind, throttle: Throttle) -> Throttle:
+    def _pace(self, kind: FileKind, throttle: Throttle) -> Throttle:
         """Return a throttle that also gives way to more urgent files."""
 
         async def pace(size: int) -> None:

@@ -12,7 +12,7 @@ import logging
 from collections.abc import Collection, Iterator
 
 from managers.deciders.trust import TrustPolicy
-from managers.files.ref import KINDS, Ref
+from managers.files.ref import KINDS, FileRef
 from managers.files.scanned_folder import SCAN_S
 from managers.runtime.every import periodic
 from p2p.exchange.audits.guest_handover import GuestHandover
@@ -48,12 +48,12 @@ class Handover:
         wanted.sort(key=lambda it: it[0].sha256 in self._failed)
         return sum([await self._bring(ref, holders) for ref, holders in wanted[:FETCHES_PER_PASS]])
 
-    async def _find_endangered(self, alive: LivingNodes) -> list[tuple[Ref, list[str]]]:
+    async def _find_endangered(self, alive: LivingNodes) -> list[tuple[FileRef, list[str]]]:
         leaving = (alive.draining | alive.spot) - {alive.me}
         if not leaving or alive.me not in alive.keeping:
             return []
         mine = {ref.sha256 for ref in (await self._files.catalogue.contents()).refs} | unneeded_nets(self._node.state)
-        wanted = list[tuple[Ref, list[str]]]()
+        wanted = list[tuple[FileRef, list[str]]]()
         for kind in (it for it in KINDS if it != "shard"):
             holders = self._files.peers.holders_by_digest(kind, among=alive.neighbours)
             at_risk = {
@@ -64,11 +64,11 @@ class Handover:
             wanted += ((ref, nodes_of(holders[ref.sha256])) for ref in wanted_here(at_risk, mine, alive))
         return wanted
 
-    async def only_at(self, node: str) -> tuple[Ref, ...] | None:
+    async def only_at(self, node: str) -> tuple[FileRef, ...] | None:
         """The files of a node of which no other node has a lasting copy; None if their list is not known."""
         if self._files.policy.is_audited(node):
             return await self._guests.only_at(node)
-        found: tuple[Ref, ...] = ()
+        found: tuple[FileRef, ...] = ()
         for pause_s in (0.0, SCAN_S):  # a manifest may be that old: then the next one has a file that is new
             await asyncio.sleep(pause_s)
             alive = self._files.alive().without_audited
@@ -80,7 +80,7 @@ class Handover:
                 break
         return found
 
-    def _only_at(self, node: str, mine: Collection[Ref], alive: LivingNodes) -> Iterator[Ref]:
+    def _only_at(self, node: str, mine: Collection[FileRef], alive: LivingNodes) -> Iterator[FileRef]:
         unneeded = unneeded_nets(self._node.state).union(self._files.table.rejected)
         held = {
             sha256: dict(found) for kind in KINDS for sha256, found in self._files.peers.holders_by_digest(kind).items()
@@ -95,7 +95,7 @@ class Handover:
             if node in refs and sha256 not in unneeded and not others & refs.keys() and self._expected(node, refs[node])
         )
 
-    async def _bring(self, ref: Ref, holders: list[str]) -> bool:
+    async def _bring(self, ref: FileRef, holders: list[str]) -> bool:
         self._failed.pop(ref.sha256, None)
         try:
             await self._files.fetcher.fetch(ref.sha256, ref.kind, ref.game, holders, ref)
@@ -106,7 +106,7 @@ class Handover:
             return False
         return True
 
-    def _expected(self, node: str, ref: Ref) -> bool:
+    def _expected(self, node: str, ref: FileRef) -> bool:
         """Whether a node has a reason to hold a file: a guest only nets of the cluster, and results if it may judge."""
         if not self._node.state.is_guest(node) or ref.kind == "shard":
             return True

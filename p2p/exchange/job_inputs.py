@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from managers.cluster.size import is_large_cluster
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.files.shard_table import shard_path
 from managers.jobs.distillation import NAME as DISTILLATION
 from managers.jobs.job_manager import OWN
@@ -146,12 +146,14 @@ class ExchangeInputs:
         for error in errors:
             logger.warning("skipping a shard and continuing training: %s", error)
 
-    async def fetch_window(self, game: str) -> tuple[list[Ref], list[str]]:
+    async def fetch_window(self, game: str) -> tuple[list[FileRef], list[str]]:
         """Fetch a configuration's whole replay window; return its shards, and the errors of those that did not come."""
         locations = await self._find_holders(game) if self._files.others() else {}
         return await self._fetch_choice(game, ShardChoice(self._node.state.learner(game).total.rows), locations)
 
-    async def _fetch_choice(self, game: str, choice: ShardChoice, locations: Holders) -> tuple[list[Ref], list[str]]:
+    async def _fetch_choice(
+        self, game: str, choice: ShardChoice, locations: Holders
+    ) -> tuple[list[FileRef], list[str]]:
         mine = {ref.sha256: ref for ref in await self._files.delete_withdrawn() if ref.game == game}
         known = {**{sha256: found[0][1] for sha256, found in locations.items()}, **mine}
         chosen = await asyncio.to_thread(lambda: choice.choose(choice.in_order(known.values())))  # of 100,000 or more
@@ -161,15 +163,15 @@ class ExchangeInputs:
     async def _require_games(self, job: Job, task: TrainingTask) -> None:
         """Raise GamesLostError if too few of the games that a new run was queued for are here."""
         if required := count_required_samples(self._node.state, job):
-            refs = await self._files.table.refs(at_once=True)
+            refs = await self._files.table.list_shards(at_once=True)
             available = await asyncio.to_thread(self._count_available, task, refs)
             if available.rows < required:
                 if errors := self._files.table.io_errors:  # unreadable games are not lost
                     raise StorageError(errors[0])
                 raise GamesLostError(available)
 
-    def _count_available(self, task: TrainingTask, refs: Iterable[Ref]) -> DataCount:
-        def exists(ref: Ref) -> bool:  # the table notices only that a manifest is deleted
+    def _count_available(self, task: TrainingTask, refs: Iterable[FileRef]) -> DataCount:
+        def exists(ref: FileRef) -> bool:  # the table notices only that a manifest is deleted
             return shard_path(self._node.folder, ref.game, ref.stem).exists()
 
         choice = ShardChoice.of(task)

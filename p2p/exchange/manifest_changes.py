@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from p2p.exchange.refs import PAGE_MAX
 
 CHANGES_MAX = 256  # that are remembered: most come a second after the other
@@ -15,7 +15,7 @@ class Change:
     """How one list became the next one."""
 
     before: str  # the root of the list until then
-    new: tuple[Ref, ...]
+    new: tuple[FileRef, ...]
     gone: tuple[str, ...]  # digests
 
 
@@ -25,7 +25,7 @@ class ManifestChanges:
     def __init__(self) -> None:
         self._changes: deque[Change] = deque(maxlen=CHANGES_MAX)
 
-    def add(self, root: str, before: Iterable[Ref], after: Iterable[Ref]) -> None:
+    def add(self, root: str, before: Iterable[FileRef], after: Iterable[FileRef]) -> None:
         """Remember a change; `root` is that of the list before it."""
         old, new = ({ref.sha256: ref for ref in refs} for refs in (before, after))
         changed = tuple(ref for sha256, ref in new.items() if old.get(sha256) is not ref)
@@ -33,7 +33,7 @@ class ManifestChanges:
 
     def since(self, root: str) -> Change | None:
         """Everything that has changed since a list had this root; None if that is forgotten, or too much for a page."""
-        changes, new, gone = list(self._changes), dict[str, Ref](), set[str]()
+        changes, new, gone = list(self._changes), dict[str, FileRef](), set[str]()
         first = next((i for i in reversed(range(len(changes))) if changes[i].before == root), None)
         if first is None:
             return None

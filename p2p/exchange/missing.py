@@ -2,14 +2,14 @@
 
 from collections.abc import Collection, Mapping
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.files.shard_table import MissingShards
 
 ROWS_MAX = 50
 
 
 def missing_of(
-    silent: Mapping[str, Collection[Ref]], available: Collection[str], merged: Collection[str] = ()
+    silent: Mapping[str, Collection[FileRef]], available: Collection[str], merged: Collection[str] = ()
 ) -> tuple[MissingShards, ...]:
     """Return what silent nodes held last and nobody else holds, by configuration and nodes.
 
@@ -17,13 +17,13 @@ def missing_of(
     the names of shards that merged ones have replaced.
     """
     makers: dict[str, list[str]] = {}
-    refs: dict[str, Ref] = {}
+    refs: dict[str, FileRef] = {}
     for node, holds in silent.items():
         for ref in holds:
             if ref.kind == "shard" and ref.sha256 not in available and ref.stem not in merged:
                 makers.setdefault(ref.sha256, []).append(node)
                 refs[ref.sha256] = ref
-    found: dict[tuple[str, tuple[str, ...]], list[Ref]] = {}
+    found: dict[tuple[str, tuple[str, ...]], list[FileRef]] = {}
     for sha256, nodes in makers.items():
         found.setdefault((refs[sha256].game, tuple(sorted(nodes))), []).append(refs[sha256])
     rows = (

@@ -23,7 +23,7 @@ from managers.cluster.size import is_large_cluster
 from managers.deciders.net_traffic import should_install_champions
 from managers.deciders.promotion_controller import newest_passed_net
 from managers.deciders.trust import trainer_node
-from managers.files.ref import Kind
+from managers.files.ref import FileKind
 from managers.runtime.every import periodic
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
@@ -54,7 +54,7 @@ logger = logging.getLogger(__name__)
 class MissingFile:
     """A file that is not here: a net, by its digest, or a gauntlet or match, by its stem; `maker` should have it."""
 
-    kind: Kind
+    kind: FileKind
     game: str
     name: str
     maker: str | None

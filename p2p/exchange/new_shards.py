@@ -47,7 +47,7 @@ class NewShards:
     async def offer(self) -> None:
         """Have the nodes that should keep the waiting shards copy them now."""
         waiting, self._waiting = set(self._waiting), []
-        refs = await self._files.table.refs(at_once=True) if waiting else ()
+        refs = await self._files.table.list_shards(at_once=True) if waiting else ()
         alive = self._files.alive().without_audited
         async with asyncio.TaskGroup() as group:
             for ref in (it for it in refs if it.stem in waiting):

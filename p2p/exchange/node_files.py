@@ -9,7 +9,7 @@ from managers.cluster.size import is_large_cluster
 from managers.deciders.sync_strategy import choose_net_strategy
 from managers.deciders.trust import trainer_node
 from managers.files.guest_shard_rules import BUILT_IN_PLAYERS, RequestedSelfplay
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.files.shard_table import ShardTable
 from managers.local_node import LocalNode
 from managers.state.cluster_state import ClusterState
@@ -134,9 +134,9 @@ class NodeFiles:
                 return True
         return False
 
-    async def delete_withdrawn(self) -> list[Ref]:
+    async def delete_withdrawn(self) -> list[FileRef]:
         """Delete the copies of shards that withdrawn guests have made; return all other shards that are here."""
-        here = await self.table.refs()
+        here = await self.table.list_shards()
         unused = [ref for ref in here if ref.guest in self.withdrawn]
         freed_bytes = await asyncio.to_thread(self.table.delete, unused) if unused else 0
         if freed_bytes:

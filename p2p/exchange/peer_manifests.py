@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, replace
 from pydantic import ValidationError
 
 from managers.cluster.net_reports import PendingNetDownload, Receipts
-from managers.files.ref import Kind, Ref
+from managers.files.ref import FileKind, FileRef
 from p2p.exchange.refs import PAGE_MAX, ManifestPage, Withdrawal, root_of
 from p2p.net.node_calls import CallError, NodeCalls
 
@@ -53,7 +53,7 @@ class PeerManifest:
     """The files that one node reports. Pure."""
 
     root: str = ""
-    refs: Mapping[str, Ref] = field(default_factory=dict)  # by digest
+    refs: Mapping[str, FileRef] = field(default_factory=dict)  # by digest
     champions: Mapping[str, str] = field(default_factory=dict)
     awaited: Mapping[str, PendingNetDownload] = field(
         default_factory=dict
@@ -179,11 +179,11 @@ class PeerManifests:
         """The champions that each node has not installed yet, by node and digest."""
         return {node: known.awaited for node, known in self._manifests.items()}
 
-    def files_of_silent(self, members: Collection[str]) -> dict[str, Collection[Ref]]:
+    def files_of_silent(self, members: Collection[str]) -> dict[str, Collection[FileRef]]:
         """Return the last known files of the silent nodes among `members`."""
         return {node: it.refs.values() for node, it in self._silent.items() if node in members}
 
-    def listed_by(self, node: str) -> Mapping[str, Ref]:
+    def listed_by(self, node: str) -> Mapping[str, FileRef]:
         """Return the files that a node reports holding, by digest."""
         return self._manifests.get(node, PeerManifest()).refs
 
@@ -196,23 +196,23 @@ class PeerManifests:
         return tuple(dict.fromkeys(node for node, ref in self._refs() if ref.sha256.startswith(stem)))
 
     def holders_by_digest(
-        self, kind: Kind, game: str | None = None, among: Collection[str] | None = None
-    ) -> dict[str, list[tuple[str, Ref]]]:
+        self, kind: FileKind, game: str | None = None, among: Collection[str] | None = None
+    ) -> dict[str, list[tuple[str, FileRef]]]:
         """Return the files of a kind with the nodes that hold them, guests last, by digest; `among` some nodes only."""
-        found: dict[str, list[tuple[str, Ref]]] = {}
+        found: dict[str, list[tuple[str, FileRef]]] = {}
         for node, ref in self._refs(among):
             if ref.kind == kind and game in {None, ref.game}:
                 found.setdefault(ref.sha256, []).append((node, ref))
         return found
 
-    def find_by_stem(self, kind: Kind, game: str, stem: str) -> tuple[Ref, tuple[str, ...]] | None:
+    def find_by_stem(self, kind: FileKind, game: str, stem: str) -> tuple[FileRef, tuple[str, ...]] | None:
         """Find a file by the first digits of its digest; return it and the nodes that hold it."""
         for node, ref in self._refs():
             if (ref.kind, ref.game) == (kind, game) and ref.sha256.startswith(stem):
                 return ref, (node, *(other for other in self.holders(ref.sha256) if other != node))
         return None
 
-    def _refs(self, among: Collection[str] | None = None) -> Iterator[tuple[str, Ref]]:
+    def _refs(self, among: Collection[str] | None = None) -> Iterator[tuple[str, FileRef]]:
         manifests = tuple(self._manifests.items())  # a copy, since other threads may ask, too
         for node, known in sorted(manifests, key=lambda it: self._is_guest(it[0])):
             for ref in known.refs.values() if among is None or node in among else ():
@@ -271,7 +271,7 @@ class PeerManifests:
 
     async def _all(self, node: str) -> PeerManifest:
         """The whole list, page by page, and then what has changed since its first page."""
-        refs: dict[str, Ref] = {}
+        refs: dict[str, FileRef] = {}
         cursor, page = "", await self._page(node, "/manifest")
         root, most = page.root, self._files_max(node)
         for _ in range(most // PAGE_MAX + 1):

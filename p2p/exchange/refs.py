@@ -13,7 +13,7 @@ from pydantic import AfterValidator, Field
 
 from managers.cluster.net_reports import NetDownloadReceipt, PendingNetDownload
 from managers.cluster.sightings import CHAMPIONS_MAX
-from managers.files.ref import SIZE_MAX, PeerMessage, Ref
+from managers.files.ref import SIZE_MAX, FileRef, PeerMessage
 from managers.state.line import Line
 from managers.state.record import Digest, Game, Time
 from managers.state.tokens import GUEST_NAME
@@ -57,7 +57,7 @@ class ManifestPage(PeerMessage):
 
     root: Digest
     total: Annotated[int, Field(ge=0)]
-    refs: Annotated[tuple[Ref, ...], Field(max_length=PAGE_MAX)] = ()
+    refs: Annotated[tuple[FileRef, ...], Field(max_length=PAGE_MAX)] = ()
     next: str | None = None  # the cursor of the next page
     since: Digest | None = None
     gone: Annotated[tuple[Digest, ...], Field(max_length=PAGE_MAX)] = ()
@@ -83,17 +83,19 @@ class ChunkList(PeerMessage):
 
     @property
     def digest(self) -> str:
-        """The digest over the chunk digests, as in `Ref.chunks`."""
+        """The digest over the chunk digests, as in `FileRef.chunks`."""
         return hashlib.sha256(b"".join(map(bytes.fromhex, self.chunks))).hexdigest()
 
 
-def root_of(refs: Iterable[Ref]) -> str:
+def root_of(refs: Iterable[FileRef]) -> str:
     """Return one digest for a set of references, independent of their order."""
     lines = sorted(f"{ref.kind} {ref.sha256}\n" for ref in refs)
     return hashlib.sha256("".join(lines).encode()).hexdigest()
 
 
-def page_of(refs: Sequence[Ref], cursor: str | None, limit: int = PAGE_MAX) -> tuple[tuple[Ref, ...], str | None]:
+def page_of(
+    refs: Sequence[FileRef], cursor: str | None, limit: int = PAGE_MAX
+) -> tuple[tuple[FileRef, ...], str | None]:
     """Return a page of sorted references and the cursor of the next page; ValueError for an invalid cursor.
 
     A cursor never expires: its page begins with whatever follows it now.

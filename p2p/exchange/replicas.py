@@ -16,14 +16,14 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from p2p.exchange.ring import Ring
 
 REPLICAS = 2
 DAY_S = 86_400
 
 # Nodes that hold a shard, with what they say of it, by digest; guests come last.
-Holders = Mapping[str, Sequence[tuple[str, Ref]]]
+Holders = Mapping[str, Sequence[tuple[str, FileRef]]]
 
 
 @dataclass(frozen=True)
@@ -93,7 +93,7 @@ class LivingNodes:
         return bool(chosen - self.spot) or self.keeping <= self.spot
 
 
-def nodes_of(holdings: Iterable[tuple[str, Ref]]) -> list[str]:
+def nodes_of(holdings: Iterable[tuple[str, FileRef]]) -> list[str]:
     """Return the nodes among the holders of a file."""
     return [node for node, _ in holdings]
 
@@ -117,7 +117,7 @@ def keepers(key: str, makers: Collection[str], alive: LivingNodes) -> tuple[str,
     return tuple(chosen)
 
 
-def takers(ref: Ref, holdings: Sequence[tuple[str, Ref]], alive: LivingNodes) -> tuple[str, ...]:
+def takers(ref: FileRef, holdings: Sequence[tuple[str, FileRef]], alive: LivingNodes) -> tuple[str, ...]:
     """Return the nodes that should hold a shard, of which `holdings` are the present holders.
 
     Of a shard that only guests hold one other node takes the first copy.
@@ -136,7 +136,7 @@ def takers(ref: Ref, holdings: Sequence[tuple[str, Ref]], alive: LivingNodes) ->
     return keepers(key, makers, alive)
 
 
-def wanted_here(known: Holders, mine: Collection[str], alive: LivingNodes) -> list[Ref]:
+def wanted_here(known: Holders, mine: Collection[str], alive: LivingNodes) -> list[FileRef]:
     """Return the shards that this node should hold and does not, newest first.
 
     `known`: the living nodes that hold a shard, without this one, by digest; `mine`: the digests that are here.
@@ -152,8 +152,8 @@ def wanted_here(known: Holders, mine: Collection[str], alive: LivingNodes) -> li
 
 
 def merged_shards(
-    mine: Iterable[Ref], others: Holders, alive: LivingNodes, wrong: Collection[str] = ()
-) -> list[tuple[Ref, list[str]]]:
+    mine: Iterable[FileRef], others: Holders, alive: LivingNodes, wrong: Collection[str] = ()
+) -> list[tuple[FileRef, list[str]]]:
     """Return the merged shards that enough nodes hold, with these nodes.
 
     `mine`: the shards that are here; `others`: those of the other living nodes, by digest. Those in `wrong`
@@ -166,12 +166,16 @@ def merged_shards(
     return [(ref, nodes) for ref, nodes in merged.values() if ref.sha256 not in wrong and alive.safe(nodes)]
 
 
-def replaced(mine: Iterable[Ref], others: Holders, alive: LivingNodes, wrong: Collection[str] = ()) -> frozenset[str]:
+def replaced(
+    mine: Iterable[FileRef], others: Holders, alive: LivingNodes, wrong: Collection[str] = ()
+) -> frozenset[str]:
     """Return the names of the shards whose games should also be in a merged shard that enough nodes hold."""
     return frozenset(stem for ref, _ in merged_shards(mine, others, alive, wrong) for stem in ref.parts)
 
 
-def affordable(held: Iterable[Ref], wanted: Iterable[Ref], quota_bytes: int) -> tuple[list[Ref], list[Ref]]:
+def affordable(
+    held: Iterable[FileRef], wanted: Iterable[FileRef], quota_bytes: int
+) -> tuple[list[FileRef], list[FileRef]]:
     """Return which shards to fetch and which fetched ones to remove, so that the newest fit into the quota."""
     held = list(held)
     here = {ref.sha256 for ref in held}

@@ -10,8 +10,8 @@ import logging
 import shutil
 from collections.abc import Collection, Iterable, Mapping
 
-from managers.files.guest_shard_rules import window_start
-from managers.files.ref import Ref
+from managers.files.guest_shard_rules import replay_window_start
+from managers.files.ref import FileRef
 from managers.local_node import LocalNode
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
@@ -56,10 +56,10 @@ class Retention:
             return
         if lacking <= 0:
             return
-        mine = await self._files.table.refs()
+        mine = await self._files.table.list_shards()
         listed = self._files.peers.holders_by_digest("shard")
         elsewhere = {sha256 for sha256, found in listed.items() if not self._node.state.is_guest(found[0][0])}
-        chosen, missing = list[Ref](), lacking + FREED_GB * GB
+        chosen, missing = list[FileRef](), lacking + FREED_GB * GB
         samples_made = {game: self._node.state.learner(game).total.rows for game in {it.game for it in mine}}
         for ref in unneeded(mine, elsewhere, samples_made):
             if missing <= 0:
@@ -78,8 +78,8 @@ class Retention:
         table, state = self._files.table, self._node.state
         # A training may have fetched shards that its window does not name yet.
         training = {job.game for job in self._node.jobs.trainings}
-        mine = [ref for ref in await table.refs() if not ref.own or ref.stem in table.announced]
-        starts = {game: window_start(state, game, self._node.name) for game in {ref.game for ref in mine}}
+        mine = [ref for ref in await table.list_shards() if not ref.own or ref.stem in table.announced]
+        starts = {game: replay_window_start(state, game, self._node.name) for game in {ref.game for ref in mine}}
         chosen = choose_evicted(
             [it for it in mine if it.game not in training or it.at < starts[it.game]], starts, lacking
         )
@@ -88,12 +88,12 @@ class Retention:
             logger.warning("SHARD_RETENTION: the disk is nearly full; deleting %d copies of recent shards", recent)
 
 
-def choose_evicted(mine: Iterable[Ref], starts: Mapping[str, float], lacking: int) -> list[Ref]:
+def choose_evicted(mine: Iterable[FileRef], starts: Mapping[str, float], lacking: int) -> list[FileRef]:
     """The shards that an audited guest deletes to free `lacking` bytes; `starts`: of the windows, by configuration.
 
     These are all from before the window, then the oldest copies. Its own shards in the window always stay.
     """
-    chosen = list[Ref]()
+    chosen = list[FileRef]()
     for ref in sorted(mine, key=lambda it: (it.at >= starts[it.game], it.at)):
         if ref.at < starts[ref.game] or (lacking > 0 and not ref.own):
             chosen.append(ref)
@@ -106,13 +106,13 @@ def lacking_bytes(node: LocalNode) -> int:
     return int((node.settings.node.disk_floor_gb + SPARE_GB) * GB) - shutil.disk_usage(node.folder.root).free
 
 
-def unneeded(mine: Iterable[Ref], elsewhere: Collection[str], samples_made: Mapping[str, int]) -> list[Ref]:
+def unneeded(mine: Iterable[FileRef], elsewhere: Collection[str], samples_made: Mapping[str, int]) -> list[FileRef]:
     """The shards that are older than any window of a training, in the order in which to delete them.
 
     `elsewhere`: digests that other nodes hold; `samples_made`: by configuration, by the whole cluster.
     """
     left = {game: WINDOWS * replay_window_size(rows) for game, rows in samples_made.items()}
-    newest_first, old = sorted(mine, key=lambda it: it.sort_key), list[Ref]()
+    newest_first, old = sorted(mine, key=lambda it: it.sort_key), list[FileRef]()
     merged = {stem for ref in newest_first for stem in ref.parts}
     for ref in newest_first:
         if left[ref.game] <= 0:

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Collection, Iterable, Iterator
 
 from managers.cluster.size import is_large_cluster
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic
@@ -84,7 +84,7 @@ class ShardReplicator:
         """Record a failure if no waiting shard of this node was copied since the last pass."""
         if self._node.state.is_known_guest(self._node.name):  # its games wait for verification, which is rate-limited
             return
-        before, refs, announced = self._uncopied, await self._table.refs(), self._table.announced
+        before, refs, announced = self._uncopied, await self._table.list_shards(), self._table.announced
         if (refs, announced) != self._outbound_inputs:
             self._outbound_inputs = refs, announced
             self._uncopied = frozenset(ref.stem for ref in refs if ref.own and not ref.parts) - announced
@@ -99,7 +99,7 @@ class ShardReplicator:
             await self._files.catalogue.contents()  # others ask for this list when gossip reports that it has changed
         await self._files.peers.follow(followed)
         await asyncio.to_thread(self._files.withdrawn.restore)
-        here, withdrawn = await self._table.refs(), self._files.withdrawn
+        here, withdrawn = await self._table.list_shards(), self._files.withdrawn
         seen = here, self._files.peers.version, alive, frozenset(self._node.state.members), withdrawn.known
         if seen == self._settled:
             return 0
@@ -130,7 +130,7 @@ class ShardReplicator:
         self._settled = None if fetch or drop or unused or self._paused or self._source.left_alone else seen
         return await self._fetch_all(fetch[:FETCHED_PER_PASS], self._believed(holders))
 
-    async def copy(self, ref: Ref, holder: str) -> bool:
+    async def copy(self, ref: FileRef, holder: str) -> bool:
         """Fetch a shard that another node has just written; return whether it is here."""
         if self._files.policy.is_audited(holder):
             return await self._guest_shards.accept_offer(ref, holder)
@@ -146,7 +146,7 @@ class ShardReplicator:
     def planned(self) -> Iterator[PlannedFile]:
         """Yield the shards that the next passes will fetch, as of the last look at other nodes."""
         alive = self._files.alive().without_audited
-        mine, holders = self._table.read_refs(), self._holders(alive)
+        mine, holders = self._table.list_shards_blocking(), self._holders(alive)
         fetch, _ = self._affordable(mine, self._wanted(mine, holders, alive), holders, alive)
         for ref in fetch:
             nodes = tuple(nodes_of(holders[ref.sha256]))
@@ -167,10 +167,10 @@ class ShardReplicator:
         believed = ((sha256, [it for it in holdings if it[0] not in alone]) for sha256, holdings in holders.items())
         return {sha256: holdings for sha256, holdings in believed if holdings}
 
-    def _merged(self, mine: Collection[Ref], holders: Holders, alive: LivingNodes) -> frozenset[str]:
+    def _merged(self, mine: Collection[FileRef], holders: Holders, alive: LivingNodes) -> frozenset[str]:
         return replaced(mine, holders, alive, self._table.false_merges)
 
-    def _wanted(self, mine: Collection[Ref], holders: Holders, alive: LivingNodes) -> list[Ref]:
+    def _wanted(self, mine: Collection[FileRef], holders: Holders, alive: LivingNodes) -> list[FileRef]:
         merged = self._merged(mine, holders, alive)
         wanted, believed = wanted_here(holders, {ref.sha256 for ref in mine}, alive), self._believed(holders)
         wanted = [ref for ref in wanted if ref.stem not in merged and ref.sha256 in believed]
@@ -178,10 +178,10 @@ class ShardReplicator:
         return [ref for ref in wanted if ref.at > self._table.deleted_until.get(ref.game, -1)]
 
     def _affordable(
-        self, mine: Iterable[Ref], wanted: Iterable[Ref], holders: Holders, alive: LivingNodes
-    ) -> tuple[list[Ref], list[Ref]]:
+        self, mine: Iterable[FileRef], wanted: Iterable[FileRef], holders: Holders, alive: LivingNodes
+    ) -> tuple[list[FileRef], list[FileRef]]:
         """Return which shards to fetch and which ones to remove for that, but none for those that only guests have."""
-        offered, others, held = list[Ref](), list[Ref](), [ref for ref in mine if not ref.own]
+        offered, others, held = list[FileRef](), list[FileRef](), [ref for ref in mine if not ref.own]
         for ref in wanted:
             (offered if alive.guests.issuperset(nodes_of(holders[ref.sha256])) else others).append(ref)
         quota = int(self._node.settings.exchange.shards_gb * GB)
@@ -193,15 +193,15 @@ class ShardReplicator:
         if self.passes.started < SOON_PASSES and not self._table.announced and self._files.alive().ring is None:
             asyncio.get_running_loop().call_later(SOON_S, self.passes.wake.set)
 
-    def _announce(self, mine: Iterable[Ref], holders: Holders, alive: LivingNodes) -> None:
+    def _announce(self, mine: Iterable[FileRef], holders: Holders, alive: LivingNodes) -> None:
         """Announce the own shards that enough nodes hold."""
         pending = (ref for ref in mine if ref.own and ref.stem not in self._table.announced)
         self._table.announce(it.stem for it in pending if alive.safe([alive.me, *nodes_of(holders.get(it.sha256, ()))]))
 
-    async def _fetch_all(self, refs: Iterable[Ref], holders: Holders) -> int:
-        gate, fetched = asyncio.Semaphore(FETCHED_AT_ONCE), list[Ref]()
+    async def _fetch_all(self, refs: Iterable[FileRef], holders: Holders) -> int:
+        gate, fetched = asyncio.Semaphore(FETCHED_AT_ONCE), list[FileRef]()
 
-        async def fetch(ref: Ref) -> None:
+        async def fetch(ref: FileRef) -> None:
             async with gate:
                 if await self._fetch(ref, holders):
                     fetched.append(ref)
@@ -213,7 +213,7 @@ class ShardReplicator:
             self._node.events.publish_games_copied(game, sum(ref.games for ref in fetched if ref.game == game))
         return len(fetched)
 
-    async def _fetch(self, ref: Ref, holders: Holders) -> bool:
+    async def _fetch(self, ref: FileRef, holders: Holders) -> bool:
         try:
             await self._source.fetch(ref, holders, self._files.alive().guests, self._files.pace)
         except (FetchError, StorageError) as error:

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from math import inf
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic
@@ -67,7 +67,7 @@ class ShardMerger:
     async def _merge_old(self) -> None:
         if self._files.policy.is_audited(self._node.name):  # its shards are packed when written, and soon deleted
             return
-        mine = await self._files.table.refs()
+        mine = await self._files.table.list_shards()
         before = self._node.clock() - AGE_S
         alive = self._files.alive().without_audited
         holders = self._files.peers.holders_by_digest("shard", among=alive.neighbours)
@@ -84,7 +84,7 @@ class ShardMerger:
         now = self._node.clock()
         self._replaced_at = {stem: self._replaced_at.get(stem, now) for stem in there}
         useless = {it.stem: it for it in mine if self._replaced_at.get(it.stem, inf) < self._oldest_training(it.game)}
-        found = list[Ref]()
+        found = list[FileRef]()
         for ref, nodes in [it for it in merged if not useless.keys().isdisjoint(it[0].parts)][:READ_MAX]:
             found += await self._found_in(ref, nodes, [useless[stem] for stem in ref.parts if stem in useless])
         await asyncio.to_thread(self._files.table.delete, found)
@@ -94,12 +94,12 @@ class ShardMerger:
         jobs = (*self._node.state.jobs.of_game(game, "training"), *self._node.jobs.trainings)
         return min((job.queued_at for job in jobs if job.game == game), default=inf)
 
-    async def _found_in(self, merged: Ref, nodes: list[str], parts: Sequence[Ref]) -> Sequence[Ref]:
+    async def _found_in(self, merged: FileRef, nodes: list[str], parts: Sequence[FileRef]) -> Sequence[FileRef]:
         """Return the parts whose games are all in a merged shard, which is fetched from `nodes` if it is not here."""
         is_here = (
             await asyncio.to_thread(local_path, self._node.folder, merged.sha256, "shard", merged.game) is not None
         )
-        paths = tuple(path for it in parts if (path := self._files.table.path(it.sha256)) is not None)
+        paths = tuple(path for it in parts if (path := self._files.table.find_path(it.sha256)) is not None)
         try:
             path = await self._source.fetch(merged, {merged.sha256: [(node, merged) for node in nodes]}, ())
             response = await self._reader.query(ShardReadRequest(shard=path, parts=paths))

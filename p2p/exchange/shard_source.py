@@ -19,7 +19,7 @@ from typing import NoReturn
 
 from managers.deciders.audit_schedule import OWN_DUTY, SCREENED_GAMES
 from managers.files.guest_shard_rules import matches_listing
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.files.token_bucket import TokenBucket
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
@@ -110,20 +110,22 @@ class ShardSource:
         if not counted:
             return holders
 
-        def has_counted(node: str, ref: Ref) -> bool:
+        def has_counted(node: str, ref: FileRef) -> bool:
             return node in counted and ref.at <= counted[node].get(ref.game, -1)
 
         return {
             sha256: holdings for sha256, holdings in holders.items() if not has_counted(*holdings[0])
         }  # guests come last
 
-    def _maker_of(self, holdings: Sequence[tuple[str, Ref]]) -> str | None:
+    def _maker_of(self, holdings: Sequence[tuple[str, FileRef]]) -> str | None:
         """The guest that made a shard, if one did."""
         node, ref = holdings[0]  # guests come last
         own = node if ref.own and self._node.state.is_guest(node) else None
-        return ref.guest or own or self._files.table.guests.maker_of(ref.game, ref.stem)
+        return ref.guest or own or self._files.table.guests.find_producer(ref.game, ref.stem)
 
-    async def fetch(self, ref: Ref, holders: Holders, guests: Collection[str], throttle: Throttle = unpaced) -> Path:
+    async def fetch(
+        self, ref: FileRef, holders: Holders, guests: Collection[str], throttle: Throttle = unpaced
+    ) -> Path:
         """Fetch a shard from its holders; FetchError or StorageError if it is not here after that."""
         holdings = holders[ref.sha256]
         nodes = [node for node, _ in holdings]
@@ -139,7 +141,7 @@ class ShardSource:
                 self._leave_alone(guest, SILENT_S)
             raise
 
-    async def _fetch_parts(self, merged: Ref, holders: Holders, guests: Collection[str]) -> None:
+    async def _fetch_parts(self, merged: FileRef, holders: Holders, guests: Collection[str]) -> None:
         """Fetch the parts of a merged shard that are not here, because it is compared with them."""
         here = {path.stem for path in await asyncio.to_thread(self._parts_here, merged)}
         lacking = {*merged.parts} - here
@@ -147,11 +149,11 @@ class ShardSource:
             if not ref.parts:
                 await self.fetch(ref, holders, guests)
 
-    def _parts_here(self, merged: Ref) -> tuple[Path, ...]:
+    def _parts_here(self, merged: FileRef) -> tuple[Path, ...]:
         paths = (local_path(self._node.folder, stem, "shard", merged.game) for stem in merged.parts)
         return tuple(path for path in paths if path is not None)
 
-    async def _read(self, guest: str, ref: Ref, path: Path, manifest: bytes) -> None:
+    async def _read(self, guest: str, ref: FileRef, path: Path, manifest: bytes) -> None:
         """Read a shard that has come from a guest, and count its games; FetchError if it must not be kept.
 
         `path` is that of its arrays, with the manifest beside them.
@@ -178,22 +180,22 @@ class ShardSource:
             made = DataCount(games=result.games, rows=result.rows, evaluations=result.evaluations, newest_at=newest_at)
         self._rejections.pop(guest, None)
         known = self._node.state.learner(ref.game).data.get(guest, DataCount())
-        await asyncio.to_thread(self._files.table.guests.add, ref, guest, made, known)
+        await asyncio.to_thread(self._files.table.guests.record_shard, ref, guest, made, known)
 
-    async def _withdraw_guest(self, guest: str, ref: Ref, wrong: str) -> NoReturn:
+    async def _withdraw_guest(self, guest: str, ref: FileRef, wrong: str) -> NoReturn:
         self._compared.pop(guest, None)
         await asyncio.to_thread(self._files.withdrawn.add, guest, wrong)
         raise FetchError(f"discarded shard {ref.stem} and all other shards from {guest}: {wrong}")
 
     async def _check(self, guest: str, manifest: Manifest, path: Path) -> ShardReadResponse:
         """Replay a shard, and search some of its games again: fewer as the guest's part of the budget runs out."""
-        if problem := self._files.requested_selfplay().mismatch(guest, manifest):
+        if problem := self._files.requested_selfplay().mismatch_reason(guest, manifest):
             self._reject(guest, manifest.blob.sha256, problem)
         player = await self._files.fetch_player(manifest)
         self._budgets = {name: it for name, it in self._budgets.items() if name in self._node.state.members}
         budget = self._budgets.setdefault(guest, TokenBucket(OWN_DUTY, SEARCH_BURST_S))
         budget.per_s = OWN_DUTY / len(self._budgets)
-        share = self._compared[guest].next_share * budget.level(self._node.clock())
+        share = self._compared[guest].next_share * budget.fill_level(self._node.clock())
         query = ShardReadRequest(shard=path, replay=True, player=player, share=share, games_max=SCREENED_GAMES,
                             limit_s=SEARCH_S)  # fmt: skip
         result = await self._reader.query(query)
@@ -201,7 +203,7 @@ class ShardSource:
         budget.spend(result.searched_s, self._node.clock())
         return result
 
-    async def _check_merged(self, guest: str, ref: Ref, path: Path) -> ShardReadResponse:
+    async def _check_merged(self, guest: str, ref: FileRef, path: Path) -> ShardReadResponse:
         parts = await asyncio.to_thread(self._parts_here, ref)
         if len(set(parts)) < len(ref.parts):
             self._reject(guest, ref.sha256, "it was merged from shards that no node has checked")
@@ -218,7 +220,7 @@ class ShardSource:
             del rejected[next(iter(rejected))]
         raise FetchError(f"shard {sha256[:16]} of {guest} was discarded: {reason}")
 
-    def _difference(self, ref: Ref, manifest: Manifest) -> str:
+    def _difference(self, ref: FileRef, manifest: Manifest) -> str:
         """What is wrong with the manifest of a guest's shard; "" if nothing."""
         if not matches_listing(ref, manifest):
             return "it does not match its node's file list"

@@ -10,10 +10,10 @@ from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 
-from managers.files.ref import Kind
+from managers.files.ref import FileKind
 
 # The lowest comes first.
-URGENCY: dict[Kind, int] = {"net": 0, "gauntlet": 1, "part": 1, "match": 2, "weights": 2, "shard": 3, "run": 3}
+URGENCY: dict[FileKind, int] = {"net": 0, "gauntlet": 1, "part": 1, "match": 2, "weights": 2, "shard": 3, "run": 3}
 YIELD_S = 0.5  # longest pause after each piece of data, while a more urgent file is fetched
 
 
@@ -28,7 +28,7 @@ class TransferSlots:
         self._changed = asyncio.Event()  # set when the next transfer ends
 
     @asynccontextmanager
-    async def take(self, kind: Kind) -> AsyncIterator[None]:
+    async def take(self, kind: FileKind) -> AsyncIterator[None]:
         """Wait for a place, and hold it within the block."""
         urgency = URGENCY[kind]
         if self._free:
@@ -42,7 +42,7 @@ class TransferSlots:
             self._pass_on()
 
     @contextmanager
-    def prioritize(self, kind: Kind) -> Iterator[None]:
+    def prioritize(self, kind: FileKind) -> Iterator[None]:
         """Make less urgent transfers give way within the block, without taking a place."""
         urgency = URGENCY[kind]
         self._active[urgency] += 1
@@ -53,7 +53,7 @@ class TransferSlots:
             self._changed.set()
             self._changed = asyncio.Event()
 
-    async def yield_to_urgent(self, kind: Kind) -> None:
+    async def yield_to_urgent(self, kind: FileKind) -> None:
         """Pause briefly while a more urgent file is fetched."""
         if any(count and urgency < URGENCY[kind] for urgency, count in self._active.items()):
             with suppress(TimeoutError):

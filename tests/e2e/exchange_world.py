@@ -161,7 +161,7 @@ def only_replay(monkeypatch) -> None:
         return ""
 
     monkeypatch.setattr(Exchange, "fetch_player", nobody)
-    monkeypatch.setattr(RequestedSelfplay, "mismatch", lambda *_: "")
+    monkeypatch.setattr(RequestedSelfplay, "mismatch_reason", lambda *_: "")
 
 
 def run(tmp_path: Path, test: Test, names: tuple[str, ...] = NAMES, **exchange: float | str) -> None:

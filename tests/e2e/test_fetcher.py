@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from p2p.exchange import fetcher as module
 from p2p.exchange.download import FetchError
 from p2p.exchange.fetcher import SMALL_S, Fetcher
@@ -48,13 +48,13 @@ def holding(tmp_path: Path, names: str, content: bytes = BIG) -> dict[str, Holde
     return made
 
 
-def only(holder: Holder) -> Ref:
+def only(holder: Holder) -> FileRef:
     """The one file that a node holds."""
     (ref,) = holder.catalogue.read_contents().refs
     return ref
 
 
-async def fetched(fetcher: Fetcher, holders: dict[str, Holder], ref: Ref) -> Path:
+async def fetched(fetcher: Fetcher, holders: dict[str, Holder], ref: FileRef) -> Path:
     return await fetcher.fetch(ref.sha256, "shard", GAME, list(holders), ref)
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.state.commands import CountData
 from p2p.exchange import replicas
 from p2p.exchange.replicas import Holders
@@ -152,7 +152,7 @@ def test_a_guest_that_says_it_holds_everything_keeps_nobody_from_copying(tmp_pat
 def test_the_only_other_node_is_a_guest_and_takes_copies_but_its_refusal_stops_no_counting():
     home = replicas.LivingNodes("home", frozenset({"home", GUEST}), spot=frozenset({GUEST}), guests=frozenset({GUEST}))
     sha256 = "a" * 64
-    made = Ref(kind="shard", game=GAME, sha256=sha256, size_bytes=1, chunks=sha256, at=0, own=True)
+    made = FileRef(kind="shard", game=GAME, sha256=sha256, size_bytes=1, chunks=sha256, at=0, own=True)
     assert replicas.takers(made, [("home", made)], home) == ("home", GUEST)
     assert (home.enough(["home"]), home.safe(["home"]), home.safe([GUEST])) == (False, True, False)
 
@@ -213,5 +213,5 @@ def lying(listed: Callable[..., Holders], *which: str, **_among: object) -> Hold
     }
 
 
-def is_listed_last(place: tuple[str, Ref]) -> bool:
+def is_listed_last(place: tuple[str, FileRef]) -> bool:
     return place[0] in {GUEST, OTHER}

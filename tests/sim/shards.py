@@ -12,7 +12,7 @@ from math import ceil
 from random import Random
 from typing import TYPE_CHECKING
 
-from managers.files.guest_shard_rules import window_start
+from managers.files.guest_shard_rules import replay_window_start
 from managers.state.tasks import TrainingTask
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S, ARCHIVE_FILE_BYTES
 from p2p.exchange.job_inputs import AT_ONCE
@@ -31,7 +31,7 @@ RETENTION_S = 600.0  # while a disk has space; otherwise it runs with each shard
 
 @dataclass(slots=True, eq=False)
 class Shard:
-    """Games of one machine; the shipped rules read it as a `Ref`."""
+    """Games of one machine; the shipped rules read it as a `FileRef`."""
 
     game: str
     maker: str
@@ -137,7 +137,7 @@ class Shards:
 
     def _list_usable(self, game: str) -> list[Shard]:
         """What a trainer can fetch now, newest first."""
-        sim, start, listed = self._sim, window_start(self._sim.state, game), []
+        sim, start, listed = self._sim, replay_window_start(self._sim.state, game), []
         reachable = {name for name, node in sim.nodes.items() if node.reachable}
         for shard in reversed(self.by_game[game]):
             if shard.at < start:
@@ -180,7 +180,7 @@ class Shards:
 
     def _apply_retention(self, *only: "FakeNode") -> None:
         sim = self._sim
-        starts = {game: window_start(sim.state, game) for game in self.by_game}
+        starts = {game: replay_window_start(sim.state, game) for game in self.by_game}
         for node in only or sim.nodes.values():
             held = self.held[node.name]
             if node.up and node.is_audited:

@@ -79,7 +79,7 @@ class Verification:
 
     def _verify_next_gauntlet(self) -> None:
         sim = self._sim
-        if self._is_verifying or not self._gauntlets or not self._budget.level(sim.t):
+        if self._is_verifying or not self._gauntlets or not self._budget.fill_level(sim.t):
             return
         task, outcome = self._gauntlets.pop(next(iter(self._gauntlets)))
         games = sum(max(evidence.GAMES_LEAST, evidence.EXAMINED * row.games) for row in outcome.rows)

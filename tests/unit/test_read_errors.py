@@ -87,10 +87,10 @@ def test_no_shard_is_deleted_while_a_training_window_is_unreadable(folder, manif
     write(folder.run("training-1") / "window.json")
     table = ShardTable(folder)
     with unreadable(folder.jobs / name):
-        assert table.delete(table.read_refs()) == 0
+        assert table.delete(table.list_shards_blocking()) == 0
     assert manifest.exists()
     assert "cannot be deleted" in table.io_errors[0]
-    assert table.delete(table.read_refs())
+    assert table.delete(table.list_shards_blocking())
     assert not table.io_errors
 
 
@@ -189,7 +189,7 @@ def test_ratings_that_cannot_be_read_are_logged(tmp_path, caplog):
         ("raft/group", has_group),
         ("raft/copy/state", lambda folder: read_copy(folder.state_copy)),
         ("data/formats.json", check_formats),
-        ("data/guests.txt", lambda folder: ShardTable(folder).guests.of(GAME)),
+        ("data/guests.txt", lambda folder: ShardTable(folder).guests.counts_by_guest(GAME)),
         ("data/shards.sqlite", lambda folder: ShardIndex(folder.shard_index).totals(KEY)),
         ("data/rollback_history.json", lambda folder: read_history(folder.rollback_history)),
         ("unrated.txt", lambda folder: read_unrated(folder.root)),

@@ -13,7 +13,7 @@ from time import monotonic
 
 from managers.deciders.audit_schedule import AuditRequest, AuditResult
 from managers.files.guest_shard_rules import JOB_LAG_S, SHARD_BYTES_MAX
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.files.shard_table import remove_shard
 from managers.jobs.gpu_grants import names_of
 from p2p.exchange.audits.guest_shards import GuestShards
@@ -79,7 +79,9 @@ class Auditor:
             games -= ceil(result.compared.rows / LAST_SAMPLES)
         return AuditResult(compared=compared, games=read_games, auditable=auditable, error=error)
 
-    async def _check_shard(self, guest: str, ref: Ref, games: int, deadline: float, reader: ShardReader) -> AuditResult:
+    async def _check_shard(
+        self, guest: str, ref: FileRef, games: int, deadline: float, reader: ShardReader
+    ) -> AuditResult:
         content = await self._download(guest, ref.manifest or "", MANIFEST_BYTES_MAX)
         check_manifest(content, ref.sha256, ref.game)
         manifest = Manifest.parse(content)
@@ -113,7 +115,7 @@ class Auditor:
         return content
 
 
-def _sort_shards_for_audit(refs: Sequence[Ref], request: AuditRequest) -> list[Ref]:
+def _sort_shards_for_audit(refs: Sequence[FileRef], request: AuditRequest) -> list[FileRef]:
     """Newest first for a confirmation, because a fault may be recent; else at random, weighted by samples."""
     if request.is_confirmation:
         return sorted(refs, key=lambda ref: (ref.sha256 != request.shard, ref.sort_key))

@@ -3,7 +3,7 @@
 from itertools import takewhile
 
 from managers.deciders.trust import trainer_node
-from managers.files.ref import Kind, Ref
+from managers.files.ref import FileKind, FileRef
 from managers.state.cluster_state import ClusterState
 from p2p.exchange.audits.guest_replicator import GuestReplicator
 from p2p.exchange.audits.guest_shards import GuestShards
@@ -12,7 +12,7 @@ from p2p.exchange.replicas import LivingNodes, nodes_of
 from p2p.net.node_calls import CallError
 
 RESULTS_S = 300.0  # after a job, for which the leader reads the list of an audited guest for its results
-RESULTS: tuple[Kind, ...] = ("match", "gauntlet")
+RESULTS: tuple[FileKind, ...] = ("match", "gauntlet")
 
 
 class GuestHandover:
@@ -22,7 +22,7 @@ class GuestHandover:
         self._guest_shards, self._replicator = guest_shards, replicator
         self._files, self._node = files, files.node
 
-    async def find_results(self, alive: LivingNodes) -> list[tuple[Ref, list[str]]]:
+    async def find_results(self, alive: LivingNodes) -> list[tuple[FileRef, list[str]]]:
         """The matches and gauntlets of audited guests that this node lacks, if it leads."""
         state = self._node.state
         if leader_of(state) != alive.me or not (guests := alive.audited & _recent_evaluators(state)):
@@ -32,7 +32,7 @@ class GuestHandover:
         listed = (it for kind in RESULTS for it in self._files.peers.holders_by_digest(kind, among=guests).values())
         return [(found[0][1], nodes_of(found)) for found in listed if found[0][1].sha256 not in mine]
 
-    async def only_at(self, guest: str) -> tuple[Ref, ...] | None:
+    async def only_at(self, guest: str) -> tuple[FileRef, ...] | None:
         """As `Handover.only_at`. It usually takes one request, because a whole fleet may drain at once."""
         if guest in self._files.withdrawn:
             return ()

@@ -9,8 +9,8 @@ import logging
 from collections.abc import Sequence
 from math import inf
 
-from managers.files.guest_shard_rules import is_auditable, window_start
-from managers.files.ref import Ref
+from managers.files.guest_shard_rules import is_auditable, replay_window_start
+from managers.files.ref import FileRef
 from managers.jobs.data_counter import DataCounter
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
@@ -59,7 +59,7 @@ class GuestReplicator:
         )
         self.service = periodic("GUEST_REPLICATION", interval_s, self.replicate, timeout_s=timeout_s, wake=self.wake)
 
-    async def hand_over(self) -> list[Ref]:
+    async def hand_over(self) -> list[FileRef]:
         """Have all shards copied and counted, because this node is about to leave; return those that still wait."""
         alive, refs = self._files.alive(), await self._list_own()
         self._is_handing_over = True
@@ -95,19 +95,19 @@ class GuestReplicator:
         elif self._node.clock() >= self._archive_at:
             await self._archive(unarchived[:1], len(alive.audited))
 
-    async def _list_own(self) -> list[Ref]:
+    async def _list_own(self) -> list[FileRef]:
         if not self._files.policy.may_count(self._node.name):
             return []
-        own = [ref for ref in await self._files.table.refs(at_once=True) if ref.own]
-        starts = {game: window_start(self._node.state, game) for game in {ref.game for ref in own}}
+        own = [ref for ref in await self._files.table.list_shards(at_once=True) if ref.own]
+        starts = {game: replay_window_start(self._node.state, game) for game in {ref.game for ref in own}}
         return [ref for ref in own if ref.at >= starts[ref.game] and is_auditable(ref, self._node.clock())]
 
-    def _find_uncopied(self, refs: Sequence[Ref], peer: str, alive: LivingNodes) -> list[Ref]:
+    def _find_uncopied(self, refs: Sequence[FileRef], peer: str, alive: LivingNodes) -> list[FileRef]:
         staying = alive.audited - alive.draining
         uncopied = (ref for ref in refs if self._copied_to.get(ref.sha256) not in staying)
         return [ref for ref in uncopied if self._failures.get((ref.sha256, peer), 0) < ATTEMPTS_MAX]
 
-    async def _copy(self, refs: Sequence[Ref], peer: str) -> None:
+    async def _copy(self, refs: Sequence[FileRef], peer: str) -> None:
         for ref in refs:
             if not await self._offer(ref, peer):
                 failures = self._failures[ref.sha256, peer] = self._failures.get((ref.sha256, peer), 0) + 1
@@ -117,7 +117,7 @@ class GuestReplicator:
                 return
             self._copied_to[ref.sha256] = peer
 
-    async def _archive(self, refs: Sequence[Ref], guests: int) -> None:
+    async def _archive(self, refs: Sequence[FileRef], guests: int) -> None:
         leader = leader_of(self._node.state)
         for ref in refs:
             self._is_archive_full = leader is None or not await self._offer(ref, leader)
@@ -127,7 +127,7 @@ class GuestReplicator:
                 return
             self._archived.add(ref.sha256)
 
-    async def _offer(self, ref: Ref, node: str) -> bool:
+    async def _offer(self, ref: FileRef, node: str) -> bool:
         body = ref.model_dump_json().encode()
         return await self._files.offer(f"shard {ref.stem}", [node], "/cluster/shards", body, OFFER_S)
 

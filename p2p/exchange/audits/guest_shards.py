@@ -13,8 +13,8 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
-from managers.files.guest_shard_rules import is_auditable, matches_listing, window_start
-from managers.files.ref import PeerMessage, Ref
+from managers.files.guest_shard_rules import is_auditable, matches_listing, replay_window_start
+from managers.files.ref import FileRef, PeerMessage
 from managers.files.token_bucket import TokenBucket
 from p2p.exchange.download import FetchError
 from p2p.exchange.node_files import NodeFiles
@@ -38,7 +38,7 @@ logger = logging.getLogger(__name__)
 class ShardListing(PeerMessage):
     """Shards of an audited guest, newest first: its own, and its copies of those whose makers are gone."""
 
-    refs: Annotated[tuple[Ref, ...], Field(max_length=LISTED_MAX)] = ()
+    refs: Annotated[tuple[FileRef, ...], Field(max_length=LISTED_MAX)] = ()
 
 
 class GuestShards:
@@ -48,13 +48,13 @@ class GuestShards:
         self._files, self._node = files, files.node
         self._archive = TokenBucket(ARCHIVE_BYTES_S, ARCHIVE_BURST_BYTES)
 
-    async def list_local(self, game: str | None, after: int) -> list[Ref]:
+    async def list_local(self, game: str | None, after: int) -> list[FileRef]:
         """Return what this node lists of the shards that were made at or after a time."""
         alive = self._files.alive().nodes
-        recent = (ref for ref in await self._files.table.refs() if ref.at >= after and game in {None, ref.game})
+        recent = (ref for ref in await self._files.table.list_shards() if ref.at >= after and game in {None, ref.game})
         return [ref for ref in recent if ref.own or (ref.guest is not None and ref.guest not in alive)]
 
-    async def list_remote(self, guest: str, path: str, method: str = "GET") -> list[Ref]:
+    async def list_remote(self, guest: str, path: str, method: str = "GET") -> list[FileRef]:
         """Return the usable shards that a guest lists, with their makers in `guest`; CallError if it does not."""
         content = await self._files.calls.request(guest, method, path, timeout_s=LIST_S, bytes_max=LIST_BYTES_MAX)
         try:
@@ -64,14 +64,14 @@ class GuestShards:
         now = self._node.clock()
         return [_made_by(guest, ref) if ref.own else ref for ref in listing.refs if is_auditable(ref, now)]
 
-    async def list_window(self, game: str) -> dict[str, list[tuple[str, Ref]]]:
+    async def list_window(self, game: str) -> dict[str, list[tuple[str, FileRef]]]:
         """Return the shards of the other audited guests that a training may read, with their holders, by digest."""
         alive, state, withdrawn = self._files.alive(), self._node.state, self._files.withdrawn
         pending = {guest for guest in alive.audited - {alive.me} if guest not in withdrawn}
         departed = {it for it in state.learner(game).data.keys() - alive.nodes if self._files.policy.may_count(it)}
-        path = f"/cluster/shards?game={game}&after={int(window_start(state, game))}"
+        path = f"/cluster/shards?game={game}&after={int(replay_window_start(state, game))}"
         slots = asyncio.Semaphore(LISTS_AT_ONCE)
-        holders: dict[str, list[tuple[str, Ref]]] = {}
+        holders: dict[str, list[tuple[str, FileRef]]] = {}
 
         async def add(guest: str) -> None:
             async with slots:
@@ -90,7 +90,7 @@ class GuestShards:
             )
         return holders
 
-    async def fetch(self, ref: Ref, holders: Sequence[str]) -> None:
+    async def fetch(self, ref: FileRef, holders: Sequence[str]) -> None:
         """Fetch a shard whose `guest` names its maker; FetchError or StorageError if it is not here after that."""
 
         async def validate(_path: Path, manifest: bytes) -> None:
@@ -99,19 +99,19 @@ class GuestShards:
 
         await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, holders, ref, read=validate)
 
-    def find_mismatch(self, ref: Ref, manifest: Manifest) -> str:
+    def find_mismatch(self, ref: FileRef, manifest: Manifest) -> str:
         """Why a shard matches either no job or not its listing; "" if it does."""
         if not matches_listing(ref, manifest):
             return "it does not match its node's file list"
-        return self._files.requested_selfplay().mismatch(ref.guest or "", manifest)
+        return self._files.requested_selfplay().mismatch_reason(ref.guest or "", manifest)
 
-    async def accept_offer(self, ref: Ref, guest: str) -> bool:
+    async def accept_offer(self, ref: FileRef, guest: str) -> bool:
         """Copy a shard that an audited guest has written; return whether it is here."""
         now = self._node.clock()
         if guest in self._files.withdrawn or not is_auditable(ref, now):
             return False
         if not self._files.policy.is_audited(self._node.name):
-            if not self._archive.level(now):
+            if not self._archive.fill_level(now):
                 return False
             self._archive.spend(max(ARCHIVE_FILE_BYTES, ref.size_bytes), now)
         try:
@@ -123,5 +123,5 @@ class GuestShards:
         return True
 
 
-def _made_by(guest: str, ref: Ref) -> Ref:
+def _made_by(guest: str, ref: FileRef) -> FileRef:
     return ref.model_copy(update={"guest": guest})

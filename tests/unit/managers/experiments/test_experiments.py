@@ -10,7 +10,7 @@ from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.experiments.planner import plan_experiment
 from managers.experiments.records import ExperimentRequest
 from managers.experiments.report import build_report
-from managers.files.guest_shard_rules import window_start
+from managers.files.guest_shard_rules import replay_window_start
 from managers.state import commands
 from managers.state.experiments import EXPERIMENTS_MAX, RUNNING_MAX
 from managers.state.tasks import TrialOutcome
@@ -210,7 +210,7 @@ def test_a_guest_keeps_the_window_of_its_trial_while_the_loop_moves_on():
         lab.later(3600)
         lab.counted(number * 50_000, number * 3_000_000)
         lab.trained(digest(number), gate=None)
-    assert window_start(lab.state, GAME, job.node) < job.queued_at < window_start(lab.state, GAME)
+    assert replay_window_start(lab.state, GAME, job.node) < job.queued_at < replay_window_start(lab.state, GAME)
 
 
 @pytest.mark.parametrize("fields", [{}, {"players": ["champion:64", "champion:16"]}])

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 
-from managers.files.guest_shard_rules import COUNT_LAG_S, JOB_LAG_S, RequestedSelfplay, window_start
+from managers.files.guest_shard_rules import COUNT_LAG_S, JOB_LAG_S, RequestedSelfplay, replay_window_start
 from managers.jobs.job_spec import spec_of
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Cancel
@@ -19,16 +19,16 @@ from tests.unit.managers.deciders.test_selfplay_scheduler import scheduler_of
 def test_the_window_starts_before_its_oldest_row_and_waits_for_a_running_training():
     cluster, rows_per_s, every_s = Commanded(), 10_000, 300
     cluster.join()
-    assert window_start(cluster.state, GAME) == 0
+    assert replay_window_start(cluster.state, GAME) == 0
     for run in range(1, 50):
         cluster.later(every_s)
         cluster.counted(run, rows := run * every_s * rows_per_s)
         cluster.trained(digest(run))
-    start, oldest = window_start(cluster.state, GAME), cluster.now - replay_window_size(rows) / rows_per_s
+    start, oldest = replay_window_start(cluster.state, GAME), cluster.now - replay_window_size(rows) / rows_per_s
     assert oldest - COUNT_LAG_S - every_s <= start <= oldest - COUNT_LAG_S
     cluster.queued_training()
     cluster.counted(100, 2 * rows)
-    assert window_start(cluster.state, GAME) == start
+    assert replay_window_start(cluster.state, GAME) == start
 
 
 def test_an_ended_job_covers_later_games_only_for_the_node_that_may_be_continuing_it():
@@ -38,7 +38,7 @@ def test_an_ended_job_covers_later_games_only_for_the_node_that_may_be_continuin
     def mismatch(node, after_s):
         head = SimpleNamespace(config_key=GAME, players=[ShardPlayer("", HEURISTIC_V1_DIGEST)], search={"sims": 16},
                                created_at=datetime.fromtimestamp(cluster.now + after_s, UTC))  # fmt: skip
-        return RequestedSelfplay(cluster.state).mismatch(node, SimpleNamespace(header=head))
+        return RequestedSelfplay(cluster.state).mismatch_reason(node, SimpleNamespace(header=head))
 
     assert mismatch("other", JOB_LAG_S) == mismatch("cut-off", 10 * JOB_LAG_S) == ""
     assert "no job has asked" in mismatch("other", JOB_LAG_S + 1)
@@ -56,7 +56,7 @@ def test_a_shard_must_have_the_search_that_the_settings_give_its_job():
     def mismatch(**changes):
         head = SimpleNamespace(config_key=GAME, players=[ShardPlayer("", digest(1))], search=record | changes,
                                created_at=datetime.fromtimestamp(cluster.now, UTC))  # fmt: skip
-        return RequestedSelfplay(cluster.state).mismatch("guest", SimpleNamespace(header=head))
+        return RequestedSelfplay(cluster.state).mismatch_reason("guest", SimpleNamespace(header=head))
 
     assert (record["search"]["target_weight"], mismatch()) == (25, "")
     assert mismatch(search_version=1)

@@ -37,7 +37,7 @@ def put(folder: NodeFolder, count: int) -> list[str]:
 
 def counted(table: ShardTable, *, is_alone: bool = False) -> tuple[int, int]:
     """The games that count, and the shards that wait."""
-    while (found := table.count(GAME, is_alone=is_alone)) is None:
+    while (found := table.index_and_count(GAME, is_alone=is_alone)) is None:
         pass
     return found.total.games, found.pending
 
@@ -48,7 +48,7 @@ def test_what_has_counted_still_does_after_a_restart_and_after_it_is_deleted(fol
     table.announce(stems[:2])
     table.announce(stems[1:2])
     assert counted(table) == counted(started(folder)) == (4, 1)
-    assert table.delete(ref for ref in table.read_refs() if ref.stem == stems[0]) == 1
+    assert table.delete(ref for ref in table.list_shards_blocking() if ref.stem == stems[0]) == 1
     assert counted(table) == counted(started(folder)) == (4, 1)
 
 
@@ -77,7 +77,7 @@ def test_the_folder_of_an_earlier_release_counts_the_same_here_and_back_there(fo
     index.scan(folder.shards(GAME))
     folder.announced.write_text(f"{GAME} {stems[0]}\n{GAME} {stems[1][:9]}")
     table = started(folder)
-    table.delete(ref for ref in table.read_refs() if ref.stem == stems[0])
+    table.delete(ref for ref in table.list_shards_blocking() if ref.stem == stems[0])
     put_shard(folder.shards(GAME), b"new")
     assert counted(table) == (6, 1)
     assert not folder.announced.exists()
@@ -112,7 +112,7 @@ def test_a_count_does_not_wait_for_a_long_scan(folder: NodeFolder, monkeypatch: 
     monkeypatch.setattr(shard_table, "WAIT_S", 0.01)
     monkeypatch.setattr(shard_table, "read_bounded", lambda *given: go_on.wait(60.0) and read(*given))
     table, _ = started(folder), put(folder, 1)
-    assert table.count(GAME, is_alone=True) is None
+    assert table.index_and_count(GAME, is_alone=True) is None
     go_on.set()
     assert counted(table, is_alone=True) == (2, 0)
 
@@ -141,4 +141,4 @@ def test_a_shard_is_found_at_once_on_request_even_if_its_folder_keeps_its_time(f
     for count in (1, 2, 3):
         put(folder, count)
         os.utime(folder.shards(GAME), (0, 0))
-        assert len(asyncio.run(table.refs(at_once=True))) == count
+        assert len(asyncio.run(table.list_shards(at_once=True))) == count

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from config.schema import Settings
-from managers.files.guest_games import GuestGames
+from managers.files.guest_games import GuestShardLog
 from managers.files.shard_table import ShardTable
 from managers.jobs import data_counter
 from managers.jobs.data_counter import INCOMING_AGE_S, DataCounter
@@ -31,7 +31,7 @@ def folder(tmp_path: Path) -> NodeFolder:
 def counter_of(settings: Settings, folder: NodeFolder) -> DataCounter:
     """A counter of a node that has started without shards."""
     table = ShardTable(folder, fresh())
-    table.read_refs()
+    table.list_shards_blocking()
     return DataCounter(settings.node.node_id, folder, table)
 
 
@@ -107,7 +107,7 @@ def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder,
     settings, cluster, guest = settings_of(GAME), Commanded("a"), "guest.0123abcd"
     cluster.join(guest)
     made = {guest: DataCount(games=5, rows=50), "guest.ffffffff": DataCount(games=7, rows=70)}
-    monkeypatch.setattr(GuestGames, "of", lambda _games, game: made if game == GAME else {})
+    monkeypatch.setattr(GuestShardLog, "counts_by_guest", lambda _games, game: made if game == GAME else {})
     counter = counter_of(settings, folder)
     assert counter.decide(cluster.state).commands == (CountData(game=GAME, node=guest, count=made[guest]),)
     cluster.do(CountData(game=GAME, node=guest, count=made[guest]))

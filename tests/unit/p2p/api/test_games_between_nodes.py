@@ -10,7 +10,7 @@ from typing import Any
 
 from aiohttp import ClientSession
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.jobs.play_process import PlayResponse
 from p2p.api.games_api import Games
 from p2p.net.node_calls import NodeCalls
@@ -44,7 +44,7 @@ class Peers:
     def holders_by_stem(self, stem: str) -> tuple[str, ...]:
         return self.stems.get(stem, ())
 
-    def holders_by_digest(self, _kind: str) -> dict[str, list[tuple[str, Ref]]]:
+    def holders_by_digest(self, _kind: str) -> dict[str, list[tuple[str, FileRef]]]:
         return {}
 
 

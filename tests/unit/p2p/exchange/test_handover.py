@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from config.schema import Settings
-from managers.files.ref import Kind, Ref
+from managers.files.ref import FileKind, FileRef
 from p2p.exchange import handover
 from p2p.exchange.download import FetchError
 from p2p.exchange.handover import Handover
@@ -18,14 +18,14 @@ from tests.virtual_time import run_virtual
 ALL = frozenset("abc")
 
 
-def ref(name: str, kind: Kind = "net") -> Ref:
-    return Ref(kind=kind, game="hex8_2p", sha256=name * 64, size_bytes=5, chunks=name * 64, at=1, own=True)
+def ref(name: str, kind: FileKind = "net") -> FileRef:
+    return FileRef(kind=kind, game="hex8_2p", sha256=name * 64, size_bytes=5, chunks=name * 64, at=1, own=True)
 
 
 class Files:
     """Files by node, as node b sees them."""
 
-    def __init__(self, alive: LivingNodes, **files: Sequence[Ref]) -> None:
+    def __init__(self, alive: LivingNodes, **files: Sequence[FileRef]) -> None:
         self.files = {node: [*held] for node, held in files.items()}
         self.alive = alive
         self.broken: set[str] = set()
@@ -49,15 +49,15 @@ class Files:
     def champions(self) -> dict[str, dict[str, str]]:
         return {node: {} for node in self.files if node != "b"}
 
-    def holders_by_digest(self, kind: Kind, among: object = None) -> dict[str, list[tuple[str, Ref]]]:
-        places: dict[str, list[tuple[str, Ref]]] = {}
+    def holders_by_digest(self, kind: FileKind, among: object = None) -> dict[str, list[tuple[str, FileRef]]]:
+        places: dict[str, list[tuple[str, FileRef]]] = {}
         for node, held in self.files.items():
             for it in held:
                 if node != "b" and it.kind == kind:
                     places.setdefault(it.sha256, []).append((node, it))
         return places
 
-    async def fetch(self, sha256: str, kind: Kind, game: str, holders: list[str], found: Ref) -> None:
+    async def fetch(self, sha256: str, kind: FileKind, game: str, holders: list[str], found: FileRef) -> None:
         self.fetched.append(sha256[0])
         if sha256[0] in self.broken:
             raise FetchError("nobody sends it")

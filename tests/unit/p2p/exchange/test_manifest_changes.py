@@ -2,7 +2,7 @@
 
 import random
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from p2p.exchange.manifest_changes import CHANGES_MAX, ManifestChanges
 from p2p.exchange.peer_manifests import PeerManifest
 from p2p.exchange.refs import PAGE_MAX, ManifestPage, root_of
@@ -13,14 +13,14 @@ class Listed:
     """A list that changes."""
 
     def __init__(self) -> None:
-        self.refs: dict[str, Ref] = {}
+        self.refs: dict[str, FileRef] = {}
         self.changes = ManifestChanges()
 
     @property
     def root(self) -> str:
         return root_of(self.refs.values())
 
-    def change(self, new: list[Ref], gone: list[str]) -> None:
+    def change(self, new: list[FileRef], gone: list[str]) -> None:
         before = dict(self.refs)
         for sha256 in gone:
             del self.refs[sha256]

@@ -8,28 +8,28 @@ from dataclasses import replace
 import pytest
 from pydantic import ValidationError
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from p2p.exchange import peer_manifests
 from p2p.exchange.peer_manifests import MISFITS_MAX, ListBounds, PeerManifest, PeerManifests
 from p2p.exchange.refs import PAGE_MAX, ChunkList, ManifestPage, page_of, root_of
 from ringrift_core.blob import CHUNK_BYTES, BlobRef
 
 
-def ref(number: int, at: int | None = None) -> Ref:
+def ref(number: int, at: int | None = None) -> FileRef:
     sha256 = f"{number:064x}"
-    return Ref(
+    return FileRef(
         kind="shard", game="hex8_2p", sha256=sha256, size_bytes=5, chunks=sha256, own=True,
         at=number if at is None else at,
     )  # fmt: skip
 
 
-def page(refs: list[Ref], shown: list[Ref]) -> ManifestPage:
+def page(refs: list[FileRef], shown: list[FileRef]) -> ManifestPage:
     return ManifestPage(root=root_of(refs), total=len(refs), refs=tuple(shown), champions={"hex8_2p": "a" * 64})
 
 
 def test_pages_together_are_the_list_each_once_whatever_comes_between():
     refs = sorted((ref(number, at=number // 3) for number in range(1000)), key=lambda it: it.sort_key)
-    seen: list[Ref] = []
+    seen: list[FileRef] = []
     cursor = None
     while True:
         found, cursor = page_of(refs, cursor, 7)
@@ -116,7 +116,7 @@ def test_a_list_that_does_not_fit_its_root_is_not_taken_for_whole():
     """Its first and last page may name the same root, and a file between them was missed all the same."""
     files = [ref(1), ref(2)]
 
-    async def run(shown: list[Ref]) -> PeerManifest:
+    async def run(shown: list[FileRef]) -> PeerManifest:
         peers = PeerManifests(None, tuple, is_guest)  # type: ignore[arg-type]
 
         async def answer(_node: str, path: str) -> ManifestPage:

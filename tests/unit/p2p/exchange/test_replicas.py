@@ -2,15 +2,15 @@
 
 from collections import Counter
 
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from p2p.exchange.replicas import LivingNodes, affordable, keepers, wanted_here
 
 NODES = frozenset("abcdefgh")
 DIGESTS = [f"{number:064x}" for number in range(400)]
 
 
-def ref(sha256: str, *, own: bool = True, at: int = 0, size: int = 10) -> Ref:
-    return Ref(
+def ref(sha256: str, *, own: bool = True, at: int = 0, size: int = 10) -> FileRef:
+    return FileRef(
         kind="shard", game="hex8_2p", sha256=sha256, size_bytes=size, chunks=sha256, at=at, own=own, manifest=sha256
     )
 

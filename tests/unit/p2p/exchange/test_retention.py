@@ -9,7 +9,7 @@ import pytest
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.files.shard_table import ShardTable
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import CountData
@@ -25,14 +25,14 @@ ROWS = 100_000  # of a shard; a window has 250,000 at least
 
 class Peers:
     def __init__(self) -> None:
-        self.held: dict[str, list[tuple[str, Ref]]] = {}
+        self.held: dict[str, list[tuple[str, FileRef]]] = {}
 
-    def holders_by_digest(self, _kind: str) -> dict[str, list[tuple[str, Ref]]]:
+    def holders_by_digest(self, _kind: str) -> dict[str, list[tuple[str, FileRef]]]:
         return self.held
 
 
-def refs_in(folder: NodeFolder) -> list[Ref]:
-    return list(ShardTable(folder).read_refs())
+def refs_in(folder: NodeFolder) -> list[FileRef]:
+    return list(ShardTable(folder).list_shards_blocking())
 
 
 def test_games_within_two_windows_stay_and_those_that_others_have_go_first(tmp_path: Path):

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from managers.files.ref import Kind
+from managers.files.ref import FileKind
 from p2p.exchange import transfer_slots as module
 from p2p.exchange.transfer_slots import TransferSlots
 from tests.virtual_time import run_virtual
@@ -14,7 +14,7 @@ def test_a_net_overtakes_the_shards_that_wait():
     async def run() -> list[str]:
         slots, order = TransferSlots(1), list[str]()
 
-        async def fetch(name: str, kind: Kind) -> None:
+        async def fetch(name: str, kind: FileKind) -> None:
             async with slots.take(kind):
                 order.append(name)
                 await asyncio.sleep(0)
@@ -53,7 +53,7 @@ def test_shards_give_way_to_a_net_but_never_stand_still():
     async def run() -> None:
         slots, time = TransferSlots(4), asyncio.get_running_loop().time
 
-        async def waited(kind: Kind) -> float:
+        async def waited(kind: FileKind) -> float:
             began = time()
             await slots.yield_to_urgent(kind)
             return time() - began

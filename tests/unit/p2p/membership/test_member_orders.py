@@ -9,7 +9,7 @@ from typing import TypeVar
 import pytest
 
 from managers.deciders.voter_policy import choose_voters
-from managers.files.ref import Ref
+from managers.files.ref import FileRef
 from managers.state.cluster_state import Result
 from managers.state.commands import CommandPayload, Complete, CountData, SetVoters, TakeRole
 from managers.state.learners import DataCount
@@ -20,7 +20,7 @@ from p2p.net.node_calls import CallRefused, Unreachable
 from tests.commanded import GAME, Commanded, training, training_outcome
 
 T = TypeVar("T")
-FILE = Ref(kind="net", game=GAME, sha256="a" * 64, size_bytes=2_000_000, chunks="a" * 64, at=1, own=True)
+FILE = FileRef(kind="net", game=GAME, sha256="a" * 64, size_bytes=2_000_000, chunks="a" * 64, at=1, own=True)
 
 
 class Leader:
@@ -35,7 +35,7 @@ class Leader:
             self.cluster.do(SetVoters(voters=tuple(voters)))
         self.voting = set(voters)
         self.silent: dict[str, str] = {}
-        self.files: dict[str, tuple[Ref, ...] | None] = {}
+        self.files: dict[str, tuple[FileRef, ...] | None] = {}
         self.told: list[tuple[str, object]] = []
         self.withdrawn: list[str] = []
         self.refusal = ""  # code with which nodes refuse calls
@@ -49,7 +49,7 @@ class Leader:
     async def write(self, body: CommandPayload) -> Result:
         return self.cluster.submit(body)
 
-    async def only_at(self, node: str) -> tuple[Ref, ...] | None:
+    async def only_at(self, node: str) -> tuple[FileRef, ...] | None:
         return self.files.get(node, ())
 
     async def request(
