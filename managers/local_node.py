@@ -22,8 +22,8 @@ from managers.deciders.room import ReportedCapacity
 from managers.events.event_router import EventRouter
 from managers.events.node_events import NodeEventPublisher
 from managers.events.service_events import ServiceEventPublisher
-from managers.jobs.gpu_fallbacks import GpuFallbacks
-from managers.jobs.gpu_grants import GpuGrants
+from managers.jobs.gpu_fallbacks import GpuFallbackTracker
+from managers.jobs.gpu_grants import GpuAllocator
 from managers.jobs.job_manager import JobManager, NodeIdentity, OnReport
 from managers.promotion.model_installer import ModelInstaller
 from managers.runtime.circuit_breaker import CircuitBreaker
@@ -104,11 +104,11 @@ class LocalNode:
         self.events = NodeEventPublisher(run.router, self.name, time.monotonic)
         self.leadership = Leadership(consensus, self.name, self.session)
         self.machine = LocalMachine(NodePause(run.clock))
-        gpus = GpuGrants.of(settings, self.machine.gpus, self.machine.memory_bytes)
+        gpus = GpuAllocator.of(settings, self.machine.gpus, self.machine.memory_bytes)
         self.jobs = JobManager(identity, settings, folder, launcher, self.proposer, self._on_job_report, gpus)
         self.membership = Membership(identity, settings, self.jobs, self.leadership, gossip)
         self.installer = ModelInstaller(settings, folder)
-        self._fallbacks = GpuFallbacks(self.name, time.monotonic)
+        self._fallbacks = GpuFallbackTracker(self.name, time.monotonic)
         self.conditions.add_source(self._fallbacks.conditions)
 
     # ---- settings ----
@@ -231,6 +231,6 @@ class LocalNode:
     def _on_job_report(self, job: Job, report: Report) -> None:
         self.events.publish_progress(job, report)
         if (running := self.jobs.running.get(job.id)) is not None and running.gpus:
-            self._fallbacks.record(job.id, report)
+            self._fallbacks.record_report(job.id, report)
         for listener in self.report_listeners:
             listener(job, report)

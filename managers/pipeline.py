@@ -36,11 +36,11 @@ from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.deciders.training_device import has_usable_gpu
 from managers.deciders.training_groups import decide_helpers
 from managers.deciders.voter_policy import VoterPolicy, describe_voter_wait, find_better_leader
-from managers.jobs.data_counter import COUNTING, DataCounter
-from managers.jobs.distillation import Distillation
-from managers.jobs.gpu_use import gpu_use_of
-from managers.jobs.own_selfplay import OwnSelfplay
-from managers.jobs.own_training import OwnTraining
+from managers.jobs.data_counter import COUNTING_DUTY, GameCounter
+from managers.jobs.distillation import DistillationService
+from managers.jobs.gpu_use import count_jobs_per_gpu
+from managers.jobs.own_selfplay import OfflineSelfplay
+from managers.jobs.own_training import BackgroundTraining
 from managers.local_node import LocalNode
 from managers.promotion.evidence import GauntletVerifier
 from managers.promotion.first_nets import FirstNets
@@ -98,7 +98,7 @@ class FileExchange(Protocol):
         """Fetches nets, and the files that jobs need."""
 
     @property
-    def counter(self) -> DataCounter:
+    def counter(self) -> GameCounter:
         """Counts the games that enough nodes hold."""
 
     @property
@@ -148,8 +148,8 @@ class Pipeline:
 
         # this node's machine
         self._resources = ResourceWatch(settings.local, node.folder.root, own_probe())
-        self.own_selfplay = OwnSelfplay(node.jobs, node.machine, time.monotonic)
-        self._own_training = OwnTraining(node.jobs, files.inputs, node, node.machine)
+        self.own_selfplay = OfflineSelfplay(node.jobs, node.machine, time.monotonic)
+        self._own_training = BackgroundTraining(node.jobs, files.inputs, node, node.machine)
 
         # deciders
         doubts = node.membership.reliability.quarantine
@@ -164,7 +164,10 @@ class Pipeline:
 
         # monitoring of outcomes
         self._counting = node.duties.register(
-            COUNTING, lambda: files.counter.deadline_s, is_pending=self._is_counting_games, is_blocked=node.is_cut_off
+            COUNTING_DUTY,
+            lambda: files.counter.deadline_s,
+            is_pending=self._is_counting_games,
+            is_blocked=node.is_cut_off,
         )
         self._learning = LearningWatchdog(node.duties)
         node.duties.add_observer(self._monitor_learning)
@@ -198,7 +201,7 @@ class Pipeline:
         await self._stack.__aexit__(kind, error, trace)
 
     async def _release_jobs(self) -> None:
-        await self.own_selfplay.end()
+        await self.own_selfplay.close()
         await self.node.jobs.close(self.node.state, lambda: self.consensus.write_problem)
 
     @property
@@ -302,7 +305,7 @@ class Pipeline:
         if self.node.own_record.is_guest:
             return ()
         role = self.node.role(DISTILLATION_LEADER)
-        return (Distillation(self._own_training, role, self.node.clock).service,)
+        return (DistillationService(self._own_training, role, self.node.clock).service,)
 
     def _periodic_service(
         self, name: str, tick: Tick, *, critical: bool = False, wake: bool = True, interval_s: float = PASS_S
@@ -434,9 +437,9 @@ class Pipeline:
     # ---- the other services ----
 
     async def _reconcile_jobs(self) -> None:
-        if self.node.jobs.running or self.own_selfplay.playing:
+        if self.node.jobs.running or self.own_selfplay.processes:
             self._worked_at = time.monotonic()
-        self.node.jobs.pause = self.node.machine.pause.reason
+        self.node.jobs.pause_reason = self.node.machine.pause.reason
         self.node.jobs.is_owner_waiting = self.node.machine.pause.is_for_owner
         self.node.jobs.reconcile(self.node.state, self._work, self.files.inputs)
 
@@ -451,7 +454,7 @@ class Pipeline:
 
     async def _count_new_games(self) -> None:
         if self._is_due("unfinished files", CLEAN_S):
-            count = await asyncio.to_thread(self.files.counter.discard_leftovers, self.node.clock())
+            count = await asyncio.to_thread(self.files.counter.delete_abandoned_files, self.node.clock())
             if count:
                 logger.info("removed %d unfinished files left by killed processes", count)
         is_idle = time.monotonic() - self._worked_at >= IDLE_S
@@ -493,7 +496,7 @@ class Pipeline:
             node.events.publish_low_resources(machine.resources, str(node.folder.root))
 
     def _measure_resources(self) -> Resources:
-        return self._resources.measure(gpu_use_of(self.node.jobs, self.node.live_settings.for_own_jobs))
+        return self._resources.measure(count_jobs_per_gpu(self.node.jobs, self.node.live_settings.for_own_jobs))
 
     async def _run_own_selfplay(self) -> None:
         await self.own_selfplay.update(self.node.state, self.consensus.write_problem, self._work)

@@ -6,7 +6,7 @@ from typing import Any
 from config.schema import Settings
 from managers.cluster.silence import NoGossip
 from managers.files.shard_table import ShardTable
-from managers.jobs.data_counter import DataCounter
+from managers.jobs.data_counter import GameCounter
 from managers.local_node import LocalNode, NodeSession
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.runtime.circuit_breaker import CircuitBreaker
@@ -24,7 +24,7 @@ class NoSharedFiles:
     """The FileExchange of a node that has all files, and knows of no other node's."""
 
     def __init__(self, node: LocalNode) -> None:
-        self.inputs, self.counter = NO_INPUTS, DataCounter(node.name, node.folder, ShardTable(node.folder))
+        self.inputs, self.counter = NO_INPUTS, GameCounter(node.name, node.folder, ShardTable(node.folder))
         self.accused, self.champions, self.all_awaited, self.lost = {}, {}, {}, frozenset[str]()
         self.conditions, self.all_receipts = (), {}
 

@@ -5,7 +5,7 @@ from managers.cluster.gpu_efficiency import POLL_S, EfficiencyMeter, GpuEfficien
 from managers.cluster.machine_records import GpuReport, NodeGpus
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import OWN_VERSIONS
-from managers.jobs.job_progress import JobGauge, JobProgress
+from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.report.status import StatusInputs, status_of
 from managers.report.status_records import Status
 from managers.state.commands import CountData
@@ -38,7 +38,7 @@ class Fleet:
         jobs = ()
         if job is not None:
             name = self.cluster.queued(selfplay(model=A))
-            progress = JobProgress(gauge=JobGauge(per_s=GAMES_PER_S))
+            progress = JobProgress(gauge=ProgressMetrics(per_s=GAMES_PER_S))
             jobs = (RunningJob(job=name, fence=getattr(self.cluster, job)(name, node), word=progress),)
         if job == "running":
             self.games[node] = 0.0

@@ -19,7 +19,7 @@ from managers.deciders.decision import Decision
 from managers.deciders.gauntlet_parts import PendingChunks
 from managers.deciders.job_reaper import expire_silent_leases
 from managers.jobs.job_manager import JobManager, NodeIdentity
-from managers.jobs.job_progress import JobProgress, progress_of
+from managers.jobs.job_progress import JobProgress, build_job_progress
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
@@ -215,7 +215,7 @@ class Membership:
 
     def _add_own_unfit(self, others: Mapping[str, str]) -> dict[str, str]:
         """The nodes that get no jobs, and why; this node is among them while it is paused."""
-        paused = self._jobs.pause
+        paused = self._jobs.pause_reason
         return {**others, **self.problems, **({self._own.node: paused} if paused else {})}
 
     # ---- this node's jobs ----
@@ -225,7 +225,7 @@ class Membership:
         usage, hang_s = self._jobs.usage(), self._settings.for_own_jobs.jobs.hang_seconds
         silent_s = {name: it.silent_s for name, it in usage.items()}
         return {
-            name: progress_of(it.job.kind, it.progress, silent_s.get(name), hang_s, it.gauge)
+            name: build_job_progress(it.job.kind, it.progress, silent_s.get(name), hang_s, it.gauge)
             for name, it in self._jobs.running.items()
         }
 

@@ -47,7 +47,7 @@ def build_node_report(
         versions=OWN_VERSIONS,
         resources=None
         if machine.resources is None
-        else summarize_resources(machine.resources, machine.unfit, jobs.gpus.usable),
+        else summarize_resources(machine.resources, machine.unfit, jobs.gpus.usable_gpu_count),
         jobs=tuple(
             RunningJob(job=name, fence=it.job.fence, ahead=parse_pending_chunks(it.progress), word=progress[name])
             for name, it in islice(jobs.running.items(), JOBS_MAX)

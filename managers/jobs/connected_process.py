@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from config.environment import SECRETS, process_environment
-from managers.jobs.job_environment import THREADS
+from managers.jobs.job_environment import THREAD_VARS
 from managers.jobs.process_group import OOM_SCORE
 from managers.runtime.uncancelled import uncancelled
 from ringrift_core.errors import StorageError
 
 
-class ConnectedProcess(NamedTuple):
+class SocketProcess(NamedTuple):
     """A running child process and the connection to it."""
 
     pid: int
@@ -27,24 +27,24 @@ class ConnectedProcess(NamedTuple):
 
 
 @asynccontextmanager
-async def connected_process(
+async def open_socket_process(
     command: Sequence[str], variables: Mapping[str, str], log: Path | None, end_s: float
-) -> AsyncIterator[ConnectedProcess]:
+) -> AsyncIterator[SocketProcess]:
     """The process, with one thread and without secrets, until the block ends; StorageError if it cannot be started.
 
     Its standard error goes to `log`, or without one to ours. It is killed if it still runs `end_s` after the block.
     """
     stack = AsyncExitStack()
     try:
-        yield await uncancelled(stack.enter_async_context(_running(command, variables, log, end_s)))
+        yield await uncancelled(stack.enter_async_context(_spawn_and_connect(command, variables, log, end_s)))
     finally:
         await uncancelled(stack.aclose())
 
 
 @asynccontextmanager
-async def _running(
+async def _spawn_and_connect(
     command: Sequence[str], variables: Mapping[str, str], log: Path | None, end_s: float
-) -> AsyncIterator[ConnectedProcess]:
+) -> AsyncIterator[SocketProcess]:
     mine, theirs = socket.socketpair()
     try:
         process = await asyncio.to_thread(_spawn, command, variables, log, theirs)
@@ -53,10 +53,10 @@ async def _running(
         raise StorageError(f"cannot start the game process: {error.strerror}; free some memory") from error
     reader, writer = await asyncio.open_unix_connection(sock=mine)
     try:
-        yield ConnectedProcess(process.pid, reader, writer)
+        yield SocketProcess(process.pid, reader, writer)
     finally:
         writer.transport.abort()
-        await asyncio.to_thread(_end, process, end_s)
+        await asyncio.to_thread(_wait_or_kill, process, end_s)
 
 
 def _spawn(
@@ -68,7 +68,7 @@ def _spawn(
             log.parent.mkdir(parents=True, exist_ok=True)
         process = subprocess.Popen(  # noqa: S603 - our own module
             command,
-            env={**inherited, **dict.fromkeys(THREADS, "1"), **variables},
+            env={**inherited, **dict.fromkeys(THREAD_VARS, "1"), **variables},
             stdin=connection.fileno(),
             stdout=connection.fileno(),
             stderr=None if log is None else stack.enter_context(log.open("wb")),
@@ -79,7 +79,7 @@ def _spawn(
     return process
 
 
-def _end(process: subprocess.Popen[bytes], end_s: float) -> None:
+def _wait_or_kill(process: subprocess.Popen[bytes], end_s: float) -> None:
     """Wait for the end of a process that has lost its connection, and kill it if it does not end."""
     with suppress(subprocess.TimeoutExpired):
         process.wait(end_s)

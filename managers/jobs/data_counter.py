@@ -1,4 +1,4 @@
-"""DataCounter: reports to the state how many games and rows this node has ever produced, and deletes abandoned files.
+"""GameCounter: reports to the state how many games and rows this node has ever produced, and deletes abandoned files.
 
 The counts come from the table of shards, which remembers deleted shards; the state keeps the largest counts that it
 got. When the table has fewer (its index was lost, or shards were quarantined), new games are added to the state's
@@ -25,7 +25,7 @@ from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.selfplay.shard_folder import leftovers
 
 # Between two reports of a guest that others count for. Voters refuse them, but those of earlier releases do not.
-GUEST_S = 60.0
+GUEST_PAUSE_S = 60.0
 # Every node applies every report, so the nodes of a larger cluster report less often.
 COUNTS_PER_S = 0.5  # of all nodes together, until each node waits PAUSE_S on average
 PAUSE_S = 45.0
@@ -33,7 +33,7 @@ COUNTS_PER_S_MAX = 2.0  # from here on the pauses grow again
 UNPACED_MAX = 5  # members; up to this size every count is reported at once
 INCOMING_AGE_S = 86_400.0  # without a change, before an unfinished download is deleted
 DEADLINE_S = 300.0  # for a count, in addition to the pauses of three attempts
-COUNTING = DutySpec(
+COUNTING_DUTY = DutySpec(
     "counting",
     ConditionType.COUNTING_STALLED,
     "Counting games",
@@ -41,13 +41,13 @@ COUNTING = DutySpec(
 )
 
 
-def count_pause_s(state: ClusterState, node: str) -> float:
+def report_interval_s(state: ClusterState, node: str) -> float:
     """How long a node waits after it has reported a count; it varies, so that nodes do not report in waves."""
     paced, share = max(0, len(state.members) - UNPACED_MAX), seed_of(node, state.seq) / (1 << SEED_BITS)
     return 2 * share * paced / min(COUNTS_PER_S_MAX, max(COUNTS_PER_S, paced / PAUSE_S))
 
 
-class DataCounter:
+class GameCounter:
     """Reports what the table of shards has counted; its methods block on the disk, so call them in a thread."""
 
     def __init__(
@@ -76,7 +76,7 @@ class DataCounter:
         """Whether the pause after the latest report is over; does not read the disk."""
         return time.monotonic() >= self._next_at
 
-    def end_pause(self) -> None:
+    def report_next_at_once(self) -> None:
         """Let the next count be reported at once, because this node is about to leave."""
         self._next_at = 0.0
 
@@ -88,24 +88,26 @@ class DataCounter:
         is_audited = self._may_count(self._node)
         learners = [state.learner(str(key)) for key in CONFIG_KEYS]  # the leader chooses what this node plays
         is_alone = is_audited or len(state.members) <= 1  # its games wait for no copy
-        own = sum((self._decide(state, learner, is_alone=is_alone) for learner in learners), Decision())
-        least_s = 0.0 if is_audited else GUEST_S
+        own = sum((self._decide_own_count(state, learner, is_alone=is_alone) for learner in learners), Decision())
+        least_s = 0.0 if is_audited else GUEST_PAUSE_S
         if not state.is_known_guest(self._node):
-            own += Decision(tuple(payload for learner in learners for payload in self._guests_of(state, learner)))
+            own += Decision(
+                tuple(payload for learner in learners for payload in self._guest_count_updates(state, learner))
+            )
             least_s = 0.0
         if own.commands:
-            pause_s = len(own.commands) * count_pause_s(state, self._node)
+            pause_s = len(own.commands) * report_interval_s(state, self._node)
             self._next_at = time.monotonic() + max(least_s, pause_s)
             self.deadline_s = max(self.deadline_s, DEADLINE_S + 3 * pause_s)
         return own
 
-    def _guests_of(self, state: ClusterState, learner: Learner) -> Iterator[CountData]:
+    def _guest_count_updates(self, state: ClusterState, learner: Learner) -> Iterator[CountData]:
         """The counts of guests that have grown beyond the state's."""
         for guest, count in self.shards.guests.counts_by_guest(learner.game).items():
             if guest in state.members and count.games > learner.data.get(guest, DataCount()).games:
                 yield CountData(game=learner.game, node=guest, count=count)
 
-    def _decide(self, state: ClusterState, learner: Learner, *, is_alone: bool) -> Decision:
+    def _decide_own_count(self, state: ClusterState, learner: Learner, *, is_alone: bool) -> Decision:
         folder, node = self._folder.shards(learner.game), self._node
         if not folder.exists():
             return Decision()
@@ -137,7 +139,7 @@ class DataCounter:
             return Decision()
         return Decision((CountData(game=learner.game, node=node, count=count),))
 
-    def discard_leftovers(self, now: float) -> int:
+    def delete_abandoned_files(self, now: float) -> int:
         """Delete unfinished files of killed writers an hour after their last change; returns how many there were.
 
         Unfinished downloads from other nodes are deleted after a day without progress.

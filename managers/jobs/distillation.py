@@ -8,9 +8,9 @@ import asyncio
 import logging
 
 from managers.deciders.training_coordinator import TrainingCoordinator
-from managers.jobs.job_manager import OWN
-from managers.jobs.job_outcome import outcome_of
-from managers.jobs.own_training import OwnTraining
+from managers.jobs.job_manager import LOCAL_JOB_PREFIX
+from managers.jobs.job_outcome import parse_outcome
+from managers.jobs.own_training import BackgroundTraining
 from managers.runtime.every import every
 from managers.runtime.live_settings import list_cluster_games
 from managers.runtime.service import Beat, Service
@@ -27,16 +27,16 @@ from ringrift_core.storage import copy_whole
 POLL_S = 60.0
 TRAINING_MAX_S = 86_400.0
 DAY_S = 86_400.0
-FAILED_S = 3600.0  # before another try
-NAME = f"{OWN}distillation"
+RETRY_S = 3600.0  # before another try
+JOB_PREFIX = f"{LOCAL_JOB_PREFIX}distillation"
 
 logger = logging.getLogger(__name__)
 
 
-class Distillation:
+class DistillationService:
     """Keeps a small net for each configuration whose champion is larger."""
 
-    def __init__(self, training: OwnTraining, role: ClusterRole, clock: Clock) -> None:
+    def __init__(self, training: BackgroundTraining, role: ClusterRole, clock: Clock) -> None:
         self._training, self._jobs, self._source = training, training.jobs, training.source
         self._settings = training.jobs.host.live_settings
         self._role = role
@@ -48,49 +48,51 @@ class Distillation:
     @property
     def service(self) -> Service:
         """The service that looks every POLL_S whether a champion has no small net."""
-        return Service(name="DISTILLATION", run=self._run, progress_s=2 * POLL_S, stop_timeout_s=self._jobs.stop_s + 5)
+        return Service(
+            name="DISTILLATION", run=self._run, progress_s=2 * POLL_S, stop_timeout_s=self._jobs.stop_timeout_s + 5
+        )
 
     async def _run(self, beat: Beat) -> None:
         async def run_pass() -> None:
-            await self.train_due(beat)
+            await self.train_due_nets(beat)
 
         await every(POLL_S, run_pass, timeout_s=TRAINING_MAX_S, beat=beat)
 
-    async def train_due(self, beat: Beat) -> None:
+    async def train_due_nets(self, beat: Beat) -> None:
         """Train the small nets that are due, one after the other, if this node may."""
         for game in list_cluster_games(self._source.state, self._settings.current):
-            if not self._training.is_allowed or (job := await asyncio.to_thread(self._due, game)) is None:
+            if not self._training.is_allowed or (job := await asyncio.to_thread(self._build_job_if_due, game)) is None:
                 continue
             if refusal := await self._role.take():
                 logger.info("cannot train a small net for %s here: %s", game, refusal)
                 continue
             try:
-                await self._distil(job, beat)
+                await self._train_small_net(job, beat)
             except RingriftError as error:
                 self._failed_at[game] = self._clock()
                 logger.warning("%s: %s", job.id, error)
             finally:
                 await self._role.give_back()
 
-    def _due(self, game: str) -> Job | None:
+    def _build_job_if_due(self, game: str) -> Job | None:
         """The training of a small net, if one is due."""
         settings = self._settings.current
         if (size := settings.training.distilled_size) is None or game in settings.paused_games:
             return None
         state, now, path = self._source.state, self._clock(), self._folder.distilled(game)
         learner, champion = state.learner(game), self._registry.production(ConfigKey.parse(game))
-        if champion is None or not learner.reigns or not _is_larger(game, champion.arch, size):
+        if champion is None or not learner.reigns or not _is_larger_net(game, champion.arch, size):
             return None
         made_at = path.stat().st_mtime if path.exists() else 0.0
-        if now - made_at < DAY_S or learner.reigns[-1].at < made_at or now - self._failed_at.get(game, 0.0) < FAILED_S:
+        if now - made_at < DAY_S or learner.reigns[-1].at < made_at or now - self._failed_at.get(game, 0.0) < RETRY_S:
             return None
         try:
             task = self._settings.derive(TrainingCoordinator).distillation_task(state, game, size)
         except RulesError:  # there are too few rows
             return None
-        return Job(id=f"{NAME}-{game}", task=task, priority=0, cores=1, attempts_max=1, queued_at=now)
+        return Job(id=f"{JOB_PREFIX}-{game}", task=task, priority=0, cores=1, attempts_max=1, queued_at=now)
 
-    async def _distil(self, job: Job, beat: Beat) -> None:
+    async def _train_small_net(self, job: Job, beat: Beat) -> None:
         """Train a small net and store it where people find it."""
 
         async def is_wanted() -> bool:
@@ -99,19 +101,19 @@ class Distillation:
             return self._role.other is None
 
         result = self._folder.distilled(job.game)
-        async with self._training.folder_for(job):
+        async with self._training.reserve_job_folder(job):
             done = await self._training.run(job, is_wanted)
         if done is None:
             logger.info("%s was stopped; it will be retried later", job.id)
             return
-        outcome = outcome_of(job, done)
+        outcome = parse_outcome(job, done)
         assert isinstance(outcome, TrainingOutcome), "a training ends with the outcome of one"
         if not await asyncio.to_thread(copy_whole, self._folder.net(outcome.candidate), result):
             raise StorageError(f"the net {outcome.candidate[:16]} is not in the registry")
         logger.info("%s: %s is new", job.id, result)
 
 
-def _is_larger(game: str, arch: str, size: str) -> bool:
+def _is_larger_net(game: str, arch: str, size: str) -> bool:
     try:
         return cost_of(game, arch) > cost_of(game, size)
     except RulesError:  # a size of a later release

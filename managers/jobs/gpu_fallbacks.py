@@ -1,4 +1,4 @@
-"""GpuFallbacks: conditions for jobs that have fallen back to a slower way of using their GPU."""
+"""GpuFallbackTracker: conditions for jobs that have fallen back to a slower way of using their GPU."""
 
 from collections.abc import Callable, Mapping
 
@@ -16,7 +16,7 @@ REMEDIES: Mapping[str, str] = {
 }
 
 
-class GpuFallbacks:
+class GpuFallbackTracker:
     """The latest fallback of each kind on one node."""
 
     def __init__(self, node: str, monotonic: Callable[[], float]) -> None:
@@ -24,7 +24,7 @@ class GpuFallbacks:
         self._latest: dict[str, Condition] = {}  # by kind
         self._reported_at: dict[tuple[str, str], float] = {}  # by kind and affected job
 
-    def record(self, job: str, report: Report) -> None:
+    def record_report(self, job: str, report: Report) -> None:
         """Take any report of a job that runs on a GPU."""
         now, kind = self._monotonic(), str(report.get(FALLBACK_EVENT))
         self._reported_at = {

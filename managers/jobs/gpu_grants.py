@@ -1,4 +1,4 @@
-"""GpuGrants: grants this node's GPUs to its jobs, and checks that their nets really compute there.
+"""GpuAllocator: grants this node's GPUs to its jobs, and checks that their nets really compute there.
 
 A process gets a GPU when it starts: among those that admit it (gpu_ledger.py), preferably one without a training run,
 then the one with the fewest processes. A run with large batches gets several. Training and matches ignore the slots
@@ -13,10 +13,10 @@ from math import inf
 
 from config.schema import Settings
 from managers.deciders.gpu_slots import GPU_WAIT_S, slots_per_device, usable_devices
-from managers.jobs.gpu_ledger import REST_S, GpuGrant, GpuLedger
+from managers.jobs.gpu_ledger import COOLDOWN_S, GpuGrant, GpuLedger
 from managers.jobs.gpu_memory import GIB as GIB  # noqa: PLC0414 - released under this module
-from managers.jobs.gpu_memory import needed_bytes, training_bytes
-from managers.jobs.memory_share import gpu_selfplay_max
+from managers.jobs.gpu_memory import estimate_training_bytes, required_gpu_bytes
+from managers.jobs.memory_share import selfplay_processes_max
 from managers.runtime.gpu_probe import Gpu
 from managers.runtime.live_settings import LiveSettings
 from managers.state.line import one_line
@@ -27,14 +27,14 @@ from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
 
 CPU = "cpu"  # the device that a job reports when its net computes on cores
 WHOLE_GPU_PREFIX = "GPU-"  # prefix of the UUID of a whole card; that of a slice begins with MIG-
-DEVICE_MAX = 100  # characters of a device's name
+DEVICE_CHARS_MAX = 100  # characters of a device's name
 POLL_S = 0.25  # between two checks by a process that waits for a GPU
 PREEMPTION_S = 60.0  # for selfplay to make room
 
 logger = logging.getLogger(__name__)
 
 
-class GpuGrants:
+class GpuAllocator:
     """The GPUs of one node and the processes that have them."""
 
     def __init__(
@@ -64,7 +64,7 @@ class GpuGrants:
         settings: LiveSettings | Settings,
         devices: Callable[[], tuple[Gpu, ...]],
         host_bytes: Callable[[], int | None] = lambda: None,
-    ) -> "GpuGrants":
+    ) -> "GpuAllocator":
         """The grants of a node with these settings on this machine, which has `host_bytes()` of memory if known."""
         live = settings if isinstance(settings, LiveSettings) else LiveSettings(settings)
         cores = live.local.node.cores or usable_cores()
@@ -72,38 +72,38 @@ class GpuGrants:
         def selfplay_max() -> float | None:
             if live.local.uses_slurm or live.for_own_jobs.jobs.gpu_slots_per_device != "auto":
                 return None
-            return gpu_selfplay_max(memory, len(devices())) if (memory := host_bytes()) else inf
+            return selfplay_processes_max(memory, len(devices())) if (memory := host_bytes()) else inf
 
         return cls(
             lambda count: slots_per_device(cores, count, live.for_own_jobs), devices=devices, selfplay_max=selfplay_max
         )
 
     @property
-    def usable(self) -> int:
+    def usable_gpu_count(self) -> int:
         """How many GPUs every kind of job can use, training included."""
-        return sum(not ledger.cannot_train_reason(self._monotonic()) for ledger in self._probed())
+        return sum(not ledger.cannot_train_reason(self._monotonic()) for ledger in self._refresh_ledgers())
 
     @property
     def unavailable_reason(self) -> str:
         """Why a job has found no GPU here, and what to do."""
-        if self.usable:
+        if self.usable_gpu_count:
             return "no GPU is available: other jobs are using them, or have recently failed on them"
         now = self._monotonic()
-        reasons = (f"GPU {ledger.gpu.index} {ledger.cannot_train_reason(now)}" for ledger in self._probed())
+        reasons = (f"GPU {ledger.gpu.index} {ledger.cannot_train_reason(now)}" for ledger in self._refresh_ledgers())
         return next(reasons, "the driver lists no GPU: run `ringrift-p2p doctor`")
 
     @property
-    def overflows_to_cores(self) -> bool:
+    def should_spill_to_cpu(self) -> bool:
         """Whether selfplay that gets no GPU should run on cores instead of waiting for one."""
         now = self._monotonic()
         return self._selfplay_max() is None or not any(
-            ledger.has_cuda and (ledger.preemptible or (ledger.is_working(now) and ledger.is_in_use(now)))
-            for ledger in self._probed()
+            ledger.has_cuda and (ledger.preemptible_grants or (ledger.is_healthy(now) and ledger.is_in_use(now)))
+            for ledger in self._refresh_ledgers()
         )
 
-    def must_wait(self, task: Task) -> bool:
+    def must_wait_for_gpu(self, task: Task) -> bool:
         """Whether a job that has found no GPU should wait for one instead of running on cores."""
-        now, ledgers = self._monotonic(), self._probed()
+        now, ledgers = self._monotonic(), self._refresh_ledgers()
         if task.kind == "trial":
             return task.needs_gpu
         if not isinstance(task, TrainingTask):  # a gauntlet takes turns with the runs on an exclusive GPU
@@ -117,31 +117,37 @@ class GpuGrants:
         """The grant of a process, if it has one."""
         return self._grants.get(job)
 
-    def granted(self, job: str) -> tuple[Gpu, ...]:
+    def granted_gpus(self, job: str) -> tuple[Gpu, ...]:
         """The GPUs that a process has."""
         return self._grants[job].gpus if job in self._grants else ()
 
-    def take(self, job: str, kind: str, count: int = 1, *, preemptible: bool = True) -> tuple[Gpu, ...]:
+    def try_allocate(self, job: str, kind: str, count: int = 1, *, preemptible: bool = True) -> tuple[Gpu, ...]:
         """Grant a process up to `count` GPUs, without making room on them; only selfplay can be `preemptible`."""
-        now, ledgers = self._monotonic(), self._probed()
+        now, ledgers = self._monotonic(), self._refresh_ledgers()
         slots, preemptible = self._slots(len(ledgers)), preemptible and kind == "selfplay"
-        fitting = [ledger for ledger in ledgers if ledger.admits(kind, slots, now)]
+        fitting = [ledger for ledger in ledgers if ledger.can_admit(kind, slots, now)]
         if preemptible and (limit := self._selfplay_max()) is not None:
             fits_host = sum(grant.kind == "selfplay" for grant in self._grants.values()) < limit
-            fitting = [ledger for ledger in fitting if fits_host and ledger.wants_selfplay(now)]
+            fitting = [ledger for ledger in fitting if fits_host and ledger.needs_more_selfplay(now)]
 
         def penalties(ledger: GpuLedger) -> tuple[float, ...]:
-            is_short = ledger.free_bytes() < needed_bytes(kind)
+            is_short = ledger.free_bytes() < required_gpu_bytes(kind)
             return ledger.is_training, is_short, len(ledger.grants), -(ledger.gpu.memory_free_bytes or 0)
 
-        if count > 1 and not all(name_of(ledger.gpu).startswith(WHOLE_GPU_PREFIX) for ledger in fitting):
+        if count > 1 and not all(cuda_device_id(ledger.gpu).startswith(WHOLE_GPU_PREFIX) for ledger in fitting):
             count = 1  # slices of a card cannot train together
         chosen = sorted(fitting, key=penalties)[:count]
-        grant = GpuGrant(tuple(ledger.gpu for ledger in chosen), kind, preemptible, is_alone=job == self._crowded_out)
+        grant = GpuGrant(
+            tuple(ledger.gpu for ledger in chosen), kind, preemptible, is_exclusive=job == self._crowded_out
+        )
         for ledger in chosen:
             self._grants[job] = ledger.grants[job] = grant
             logger.info(
-                "job %s was assigned GPU %d (%s, %s)", job, ledger.gpu.index, ledger.gpu.name, name_of(ledger.gpu)
+                "job %s was assigned GPU %d (%s, %s)",
+                job,
+                ledger.gpu.index,
+                ledger.gpu.name,
+                cuda_device_id(ledger.gpu),
             )
         return grant.gpus
 
@@ -150,26 +156,26 @@ class GpuGrants:
     ) -> tuple[Gpu, ...]:
         """Grant a job its GPUs and wait until selfplay has made room on them; none if there is no room.
 
-        `parent_size` is that of the net from which a run continues. Call `give_back` even after a cancellation.
+        `parent_size` is that of the net from which a run continues. Call `release` even after a cancellation.
         `devices` overrides the number of GPUs that the task can use.
         """
         process = process_task(task)
-        gpus = self.take(job, process.kind, devices or usable_devices(task), preemptible=False)
+        gpus = self.try_allocate(job, process.kind, devices or usable_devices(task), preemptible=False)
         ledgers = [self._ledgers[gpu.index] for gpu in gpus]
         if isinstance(process, TrainingTask):
             for ledger in ledgers:
-                ledger.reserve(training_bytes(process, parent_size, len(gpus)))
+                ledger.reserve_training_memory(estimate_training_bytes(process, parent_size, len(gpus)))
         if gpus and not await self._wait_for_preemption(job, process.kind, ledgers):
-            self.give_back(job)
+            self.release(job)
             gpus = ()
         if task.kind == "training" and not gpus:
             self._refused_at = min(self._refused_at, self._monotonic())
         return gpus
 
-    def check_report(self, job: str, report: Report) -> None:
+    def handle_job_report(self, job: str, report: Report) -> None:
         """Check a job's report: logs a device that was not granted, and rests one on which the job has failed."""
-        grant, event, device = self._grants.get(job), report.get("event"), device_in(report)
-        if warning := describe_device_mismatch("" if grant is None else names_of(grant.gpus), device):
+        grant, event, device = self._grants.get(job), report.get("event"), reported_device(report)
+        if warning := describe_device_mismatch("" if grant is None else cuda_visible_devices(grant.gpus), device):
             logger.warning("job %s: %s", job, warning)
         if grant is None:
             return
@@ -179,14 +185,14 @@ class GpuGrants:
                 grant.settled_at, grant.on_gpu = self._monotonic(), device != CPU
                 ledger.has_cuda = any(other.on_gpu for other in ledger.grants.values())
             elif event == "done" and grant.kind == "training":
-                ledger.training_rest_s, self._refused_at = REST_S, inf
+                ledger.training_cooldown_s, self._refused_at = COOLDOWN_S, inf
             elif event == "device_failed":
-                if not (grant.out_of_memory and any(other is not grant for other in ledger.preemptible)):
+                if not (grant.out_of_memory and any(other is not grant for other in ledger.preemptible_grants)):
                     ledger.record_failure(grant.kind, self._monotonic())
                 elif grant.kind == "training":
                     self._crowded_out = job
 
-    def give_back(self, job: str) -> None:
+    def release(self, job: str) -> None:
         """Free the GPUs of a process that has ended, if it had any."""
         self._grants.pop(job, None)
         for ledger in self._ledgers.values():
@@ -195,20 +201,20 @@ class GpuGrants:
 
     async def _wait_for_preemption(self, job: str, kind: str, ledgers: list[GpuLedger]) -> bool:
         for _ in range(round(PREEMPTION_S / POLL_S)):
-            self._probed()
+            self._refresh_ledgers()
             ready = [ledger.preempt_selfplay(job, self._monotonic()) for ledger in ledgers]
             if all(ready):
                 break
             await asyncio.sleep(POLL_S)
         fits = True
         for ledger in ledgers:
-            is_short, is_alone = ledger.free_bytes(job) < needed_bytes(kind), len(ledger.grants) == 1
+            is_short, is_alone = ledger.free_bytes(job) < required_gpu_bytes(kind), len(ledger.grants) == 1
             if kind == "training":
-                ledger.is_cramped = is_short and is_alone
+                ledger.is_low_on_memory = is_short and is_alone
             fits &= not is_short and (is_alone or not ledger.gpu.exclusive)
         return fits
 
-    def _probed(self) -> list[GpuLedger]:
+    def _refresh_ledgers(self) -> list[GpuLedger]:
         """The ledgers of the present GPUs, updated with the latest probe."""
         devices = self.devices()
         for gpu in devices:
@@ -216,19 +222,19 @@ class GpuGrants:
         return [self._ledgers[gpu.index] for gpu in devices]
 
 
-def name_of(gpu: Gpu) -> str:
+def cuda_device_id(gpu: Gpu) -> str:
     """The name of a device in CUDA_VISIBLE_DEVICES: its UUID, or its number if the driver gives none."""
     return gpu.uuid or str(gpu.index)
 
 
-def names_of(gpus: Iterable[Gpu]) -> str:
+def cuda_visible_devices(gpus: Iterable[Gpu]) -> str:
     """The value of CUDA_VISIBLE_DEVICES for a job that was granted these devices."""
-    return ",".join(map(name_of, gpus))
+    return ",".join(map(cuda_device_id, gpus))
 
 
-def device_in(report: Report) -> str:
+def reported_device(report: Report) -> str:
     """The device on which a job's net has computed, if this is the report about it; else ""."""
-    return one_line(str(report.get("device")), DEVICE_MAX) if report.get("event") == "device" else ""
+    return one_line(str(report.get("device")), DEVICE_CHARS_MAX) if report.get("event") == "device" else ""
 
 
 def describe_device_mismatch(granted: str, device: str) -> str:

@@ -3,12 +3,12 @@
 from dataclasses import dataclass, field
 from math import ceil, inf
 
-from managers.jobs.gpu_memory import GIB, PROCESS_BYTES, TRAINING_BYTES_MIN, needed_bytes
+from managers.jobs.gpu_memory import GIB, PROCESS_BYTES, TRAINING_BYTES_MIN, required_gpu_bytes
 from managers.runtime.gpu_probe import Gpu
 from ringrift_core.backoff import backoff_s
 
-REST_S = 300.0  # after a failure on a GPU; it doubles while training keeps failing there
-REST_MAX_S = 3600.0
+COOLDOWN_S = 300.0  # after a failure on a GPU; it doubles while training keeps failing there
+COOLDOWN_MAX_S = 3600.0
 PROBE_S = 5.0  # until the node's next probe shows the memory of an ended process as free
 FULL_PERCENT = 95.0
 FULL_S = 10.0  # for which a full GPU still counts as full: its load dips with each new net
@@ -27,7 +27,7 @@ class GpuGrant:
     settled_at: float = inf  # when it first computed; from then on the driver's free memory includes its use
     on_gpu: bool = False  # it has reported that its net computes there
     revoked: bool = False  # it should save its games and exit
-    is_alone: bool = False  # a run beside which no selfplay may start
+    is_exclusive: bool = False  # a run beside which no selfplay may start
     out_of_memory: bool = False
 
 
@@ -41,10 +41,10 @@ class GpuLedger:
     released_at: float = -inf
     full_at: float = -inf
     has_cuda: bool = True  # False: the processes that were granted this GPU computed on the CPU
-    is_cramped: bool = False  # the latest run had too little memory even without selfplay
-    rests_until: float = -inf  # for all but training
-    training_rests_until: float = -inf
-    training_rest_s: float = REST_S
+    is_low_on_memory: bool = False  # the latest run had too little memory even without selfplay
+    cooldown_until: float = -inf  # for all but training
+    training_cooldown_until: float = -inf
+    training_cooldown_s: float = COOLDOWN_S
 
     @property
     def is_training(self) -> bool:
@@ -52,7 +52,7 @@ class GpuLedger:
         return any(grant.kind == "training" for grant in self.grants.values())
 
     @property
-    def preemptible(self) -> list[GpuGrant]:
+    def preemptible_grants(self) -> list[GpuGrant]:
         """The selfplay that can make room, oldest first."""
         return [grant for grant in self.grants.values() if grant.preemptible]
 
@@ -61,11 +61,11 @@ class GpuLedger:
         if self.gpu.memory_free_bytes is None:
             return inf
         starting = (grant for name, grant in self.grants.items() if grant.settled_at == inf and name != without)
-        return self.gpu.memory_free_bytes - sum(needed_bytes(grant.kind) for grant in starting)
+        return self.gpu.memory_free_bytes - sum(required_gpu_bytes(grant.kind) for grant in starting)
 
-    def is_working(self, now: float) -> bool:
+    def is_healthy(self, now: float) -> bool:
         """Whether selfplay and matches may use this GPU."""
-        return not self.gpu.trouble and now >= self.rests_until
+        return not self.gpu.trouble and now >= self.cooldown_until
 
     def is_in_use(self, now: float) -> bool:
         """Whether the latest probe may include processes of this node."""
@@ -77,38 +77,42 @@ class GpuLedger:
             return f"cannot be used ({self.gpu.trouble}): check dmesg and restart the machine"
         if not self.has_cuda:
             return "cannot be used by PyTorch: install a CUDA build that supports this machine's driver"
-        if now < self.training_rests_until:
+        if now < self.training_cooldown_until:
             return "failed in a recent training run: see the node's log, and run `ringrift-p2p doctor --gpu`"
         if (self.gpu.memory_bytes or inf) < TRAINING_BYTES_MIN:
             return f"has less than the {TRAINING_BYTES_MIN // GIB} GiB of memory that training needs"
-        if self.free_bytes() < TRAINING_BYTES_MIN and (self.is_cramped or not self.is_in_use(now)):
+        if self.free_bytes() < TRAINING_BYTES_MIN and (self.is_low_on_memory or not self.is_in_use(now)):
             return (
                 f"has less than {TRAINING_BYTES_MIN // GIB} GiB of free memory: stop other programs that use it "
                 "(nvidia-smi lists them)"
             )
         return ""
 
-    def admits(self, kind: str, slots: int, now: float) -> bool:
+    def can_admit(self, kind: str, slots: int, now: float) -> bool:
         """Whether a process may start here; for all but selfplay, if need be after selfplay has made room."""
-        if self.cannot_train_reason(now) if kind == "training" else not self.is_working(now):
+        if self.cannot_train_reason(now) if kind == "training" else not self.is_healthy(now):
             return False
         if kind == "selfplay":
             reserve = self.reserve_bytes if self.grants else 0  # a small GPU still plays between runs
-            is_exclusive = self.gpu.exclusive or any(grant.is_alone for grant in self.grants.values())
+            is_exclusive = self.gpu.exclusive or any(grant.is_exclusive for grant in self.grants.values())
             has_slot = len(self.grants) < (1 if is_exclusive else slots)
             return has_slot and self.free_bytes() >= PROCESS_BYTES + reserve
         others = [grant for grant in self.grants.values() if grant.kind != "selfplay"]
-        if len(others) >= slots or (self.gpu.exclusive and len(self.grants) > len(self.preemptible)):
+        if len(others) >= slots or (self.gpu.exclusive and len(self.grants) > len(self.preemptible_grants)):
             return False
         matches = sum(grant.kind != "training" for grant in others)
         spare_bytes = (self.gpu.memory_bytes or inf) - self.reserve_bytes
         if kind != "training" and matches and (matches + 1) * PROCESS_BYTES > spare_bytes:
             return False
-        return self.free_bytes() >= needed_bytes(kind) or bool(self.preemptible) or now - self.released_at < PROBE_S
+        return (
+            self.free_bytes() >= required_gpu_bytes(kind)
+            or bool(self.preemptible_grants)
+            or now - self.released_at < PROBE_S
+        )
 
-    def wants_selfplay(self, now: float) -> bool:
+    def needs_more_selfplay(self, now: float) -> bool:
         """Whether one more selfplay process would get more work out of this GPU."""
-        if len(playing := self.preemptible) < SELFPLAY_MIN:
+        if len(playing := self.preemptible_grants) < SELFPLAY_MIN:
             return True
         if now - self.full_at < FULL_S:
             return False
@@ -125,16 +129,16 @@ class GpuLedger:
         if self.is_training or (gpu.busy_percent or 0.0) >= FULL_PERCENT:  # paused selfplay hides its load
             self.full_at = now
 
-    def reserve(self, wanted_bytes: int) -> None:
+    def reserve_training_memory(self, wanted_bytes: int) -> None:
         """Keep this much memory free of selfplay from now on, as far as the GPU's size allows."""
         limit = int(RESERVE_SHARE_MAX * (self.gpu.memory_bytes or 0))
         self.reserve_bytes = max(TRAINING_BYTES_MIN, min(wanted_bytes, limit))
 
     def preempt_selfplay(self, process: str, now: float) -> bool:
         """Revoke the newest selfplay until a process has its memory; True once nothing is left to wait for."""
-        playing = self.preemptible
+        playing = self.preemptible_grants
         wanted_bytes = self.reserve_bytes if self.grants[process].kind == "training" else PROCESS_BYTES
-        if playing and (self.gpu.exclusive or self.grants[process].is_alone):
+        if playing and (self.gpu.exclusive or self.grants[process].is_exclusive):
             surplus = playing
         elif (free_bytes := self.free_bytes(process)) >= wanted_bytes:
             return True
@@ -148,7 +152,7 @@ class GpuLedger:
 
     def record_failure(self, kind: str, now: float) -> None:
         """Rest the GPU after a process has failed on it; only a failed run keeps runs away."""
-        self.rests_until = now + REST_S
-        if kind == "training" and now >= self.training_rests_until:  # each rank reports the same failure
-            self.training_rests_until = now + self.training_rest_s
-            self.training_rest_s = backoff_s(self.training_rest_s, 1, REST_MAX_S)
+        self.cooldown_until = now + COOLDOWN_S
+        if kind == "training" and now >= self.training_cooldown_until:  # each rank reports the same failure
+            self.training_cooldown_until = now + self.training_cooldown_s
+            self.training_cooldown_s = backoff_s(self.training_cooldown_s, 1, COOLDOWN_MAX_S)

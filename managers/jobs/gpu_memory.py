@@ -16,12 +16,12 @@ ACTIVATION_BYTES = 10  # per sample, cell, channel and block, in 16 bits, with t
 OUTER_BLOCKS = 2  # the inputs and the heads take as much as this many blocks
 
 
-def needed_bytes(kind: str) -> int:
+def required_gpu_bytes(kind: str) -> int:
     """Free memory without which a job of a kind does not start on a GPU."""
     return TRAINING_BYTES_MIN if kind == "training" else PROCESS_BYTES
 
 
-def training_bytes(task: TrainingTask, parent_size: str | None, gpus: int) -> int:
+def estimate_training_bytes(task: TrainingTask, parent_size: str | None, gpus: int) -> int:
     """Memory on each GPU with which a run need not split its batches, on a node with this many GPUs."""
     size = task.rival_size or task.size or parent_size or ""
     try:

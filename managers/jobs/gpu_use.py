@@ -8,7 +8,7 @@ from managers.runtime.gpu_monitor import GpuUse
 from ringrift_core.capacity import usable_cores
 
 
-def gpu_use_of(jobs: JobManager, settings: Settings) -> GpuUse:
+def count_jobs_per_gpu(jobs: JobManager, settings: Settings) -> GpuUse:
     """How the jobs use the GPUs now; it reads files, so call it in a thread."""
     running = tuple(jobs.running.values())
     found = Counter(index for job in running if "device" in job.progress for index in job.gpus)  # not while starting

@@ -3,22 +3,22 @@
 from collections.abc import Mapping
 
 from config.environment import BACKGROUND_JOB, GPU_LEASES, SECRETS
-from managers.jobs.process_group import MARK
+from managers.jobs.process_group import JOB_MARK_VAR
 from managers.state.ports import LaunchRequest
 
-THREADS = ("OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS", "NUMEXPR_NUM_THREADS", "NUMBA_NUM_THREADS")
-DEVICES = "CUDA_VISIBLE_DEVICES"
-ORDER = "CUDA_DEVICE_ORDER"  # CUDA numbers devices by speed by default, but NVML in the order of the bus
-MANY_THREADS = frozenset({"training"})  # the kinds that use all their cores in one process
+THREAD_VARS = ("OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS", "NUMEXPR_NUM_THREADS", "NUMBA_NUM_THREADS")
+DEVICES_VAR = "CUDA_VISIBLE_DEVICES"
+DEVICE_ORDER_VAR = "CUDA_DEVICE_ORDER"  # CUDA numbers devices by speed by default, but NVML in the order of the bus
+MULTITHREADED_KINDS = frozenset({"training"})  # the kinds that use all their cores in one process
 
 
-def job_environment(inherited: Mapping[str, str], request: LaunchRequest, mark: str) -> dict[str, str]:
+def build_job_environment(inherited: Mapping[str, str], request: LaunchRequest, mark: str) -> dict[str, str]:
     """The inherited variables without secrets, with the threads and the GPUs that the job was granted."""
     environment = {name: value for name, value in inherited.items() if name not in SECRETS}
-    threads = request.cores if request.kind in MANY_THREADS else 1
-    own = {DEVICES: request.gpu or "", ORDER: "PCI_BUS_ID", MARK: mark}
+    threads = request.cores if request.kind in MULTITHREADED_KINDS else 1
+    own = {DEVICES_VAR: request.gpu or "", DEVICE_ORDER_VAR: "PCI_BUS_ID", JOB_MARK_VAR: mark}
     if request.gpu_leases is not None:
         own[GPU_LEASES] = str(request.gpu_leases.absolute())
     if request.is_background:
         own[BACKGROUND_JOB] = "1"
-    return environment | dict.fromkeys(THREADS, str(threads)) | own
+    return environment | dict.fromkeys(THREAD_VARS, str(threads)) | own

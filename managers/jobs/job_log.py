@@ -1,4 +1,4 @@
-"""JobLog: writes what a job prints, and its reports in words, to a log of bounded size; `read_log` reads it.
+"""RotatingJobLog: writes what a job prints, and its reports in words, to a log of bounded size; `read_log_page` reads it.
 
 A failed write never stops the job. Everything here blocks on the disk, so it runs in a writer thread.
 """
@@ -18,12 +18,12 @@ from ringrift_core.errors import StorageError
 PAGE_BYTES = 64 << 10
 LINE_CHARS_MAX = 2000  # of a line that is shown
 FIRST_LINE_BYTES = 100  # more than such a line has
-LATER_PART = re.compile(rb"\[([0-9]{1,15}) bytes came before\]\n")  # first line of a file that follows a full one
+OFFSET_HEADER = re.compile(rb"\[([0-9]{1,15}) bytes came before\]\n")  # first line of a file that follows a full one
 
 log = logging.getLogger(__name__)
 
 
-class JobLog:
+class RotatingJobLog:
     """`<name>.log` in a folder; when it is full it becomes `<name>.log.1`, in place of the one before."""
 
     def __init__(self, path: Path, bytes_max: int) -> None:
@@ -37,7 +37,7 @@ class JobLog:
         try:
             self._path.parent.mkdir(parents=True, exist_ok=True)
             with self._path.open("ab") as file:
-                if not file.tell() and (before := self._full_bytes()):
+                if not file.tell() and (before := self._rotated_bytes()):
                     file.write(b"[%d bytes came before]\n" % before)
                 size = file.tell()
                 if self._lost_bytes:
@@ -54,12 +54,12 @@ class JobLog:
         self._lost_bytes = 0
         if size + len(content) >= self._part_bytes_max:
             with suppress(OSError):
-                self._path.replace(_full_part(self._path))
+                self._path.replace(_rotated_path(self._path))
 
-    def _full_bytes(self) -> int:
+    def _rotated_bytes(self) -> int:
         """How many bytes the log has had in full files."""
         with ExitStack() as opened:
-            return max((part.end for part in _parts(self._path, opened)), default=0)
+            return max((part.end for part in _open_segments(self._path, opened)), default=0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +71,7 @@ class LogPage:
     is_end: bool  # no more lines are available yet
 
 
-def read_log(path: Path, first: int, *, is_over: bool) -> LogPage | None:
+def read_log_page(path: Path, first: int, *, is_over: bool) -> LogPage | None:
     """About PAGE_BYTES of lines from a byte offset; None without a log. StorageError if it cannot be read.
 
     The page begins at the first byte that is kept if the wanted one is no longer kept, or was never written. A last
@@ -79,7 +79,7 @@ def read_log(path: Path, first: int, *, is_over: bool) -> LogPage | None:
     """
     try:
         with ExitStack() as opened:
-            parts = list(_parts(path, opened))
+            parts = list(_open_segments(path, opened))
             if not parts:
                 return None
             latest = parts[-1]
@@ -94,15 +94,15 @@ def read_log(path: Path, first: int, *, is_over: bool) -> LogPage | None:
     whole = content if is_whole else content[: content.rfind(b"\n") + 1]
     if not whole and len(content) == PAGE_BYTES:  # a line that is longer than a page
         whole = content
-    return LogPage(_lines(whole), first + len(whole), is_last and part is latest)
+    return LogPage(_printable_lines(whole), first + len(whole), is_last and part is latest)
 
 
-def read_tail(path: Path, bytes_max: int, line_chars_max: int = LINE_CHARS_MAX) -> LogPage | None:
+def read_log_tail(path: Path, bytes_max: int, line_chars_max: int = LINE_CHARS_MAX) -> LogPage | None:
     """The lines in the last bytes of a log; None without a log. StorageError if it cannot be read."""
     content = b""
     try:
         with ExitStack() as opened:
-            parts = list(_parts(path, opened))
+            parts = list(_open_segments(path, opened))
             for part in reversed(parts):
                 size = min(part.end - part.begin, bytes_max + 1 - len(content))
                 part.file.seek(part.end - part.begin - size)
@@ -111,23 +111,23 @@ def read_tail(path: Path, bytes_max: int, line_chars_max: int = LINE_CHARS_MAX) 
         raise StorageError(f"{path}: cannot be read ({error.strerror})") from error
     if len(content) > bytes_max:  # the first line is incomplete, and half a secret would not be masked
         content = content.partition(b"\n")[2] or content[-line_chars_max:].partition(b" ")[2]
-    return LogPage(_lines(content, line_chars_max), parts[-1].end, is_end=True) if parts else None
+    return LogPage(_printable_lines(content, line_chars_max), parts[-1].end, is_end=True) if parts else None
 
 
-def prune(folder: Path, logs_max: int) -> None:
+def prune_old_logs(folder: Path, logs_max: int) -> None:
     """Remove the oldest logs until `logs_max` files are left."""
     with suppress(OSError):
-        dated = sorted(_dated(folder.glob("*.log*")), reverse=True)
+        dated = sorted(_with_mtimes(folder.glob("*.log*")), reverse=True)
         for _, path in dated[logs_max:]:
             path.unlink(missing_ok=True)
 
 
-def _full_part(path: Path) -> Path:
+def _rotated_path(path: Path) -> Path:
     return path.with_name(f"{path.name}.1")
 
 
 @dataclass(frozen=True, slots=True)
-class _Part:
+class _LogSegment:
     """An open file of a log, and its place in the whole log in bytes."""
 
     file: BinaryIO
@@ -135,34 +135,34 @@ class _Part:
     end: int
 
 
-def _parts(path: Path, opened: ExitStack) -> Iterator[_Part]:
+def _open_segments(path: Path, opened: ExitStack) -> Iterator[_LogSegment]:
     """The files of a log, the older one first. They stay open, because a full one is renamed at any time."""
     begin = 0
-    for each in (_full_part(path), path):
+    for each in (_rotated_path(path), path):
         with suppress(FileNotFoundError):
             file = opened.enter_context(each.open("rb"))
-            begin = _beginning_of(file.readline(FIRST_LINE_BYTES)) or begin
+            begin = _parse_start_offset(file.readline(FIRST_LINE_BYTES)) or begin
             end = begin + os.fstat(file.fileno()).st_size
-            yield _Part(file, begin, end)
+            yield _LogSegment(file, begin, end)
             begin = end
 
 
-def _beginning_of(first_line: bytes) -> int:
+def _parse_start_offset(first_line: bytes) -> int:
     """How many bytes of the log came before a file with this first line."""
-    found = LATER_PART.fullmatch(first_line)
+    found = OFFSET_HEADER.fullmatch(first_line)
     return 0 if found is None else int(found[1])
 
 
-def _lines(content: bytes, chars_max: int = LINE_CHARS_MAX) -> tuple[str, ...]:
+def _printable_lines(content: bytes, chars_max: int = LINE_CHARS_MAX) -> tuple[str, ...]:
     """Lines for people: without control characters, which could change a terminal."""
-    found = (line for line in content.split(b"\n") if not LATER_PART.fullmatch(line + b"\n"))
+    found = (line for line in content.split(b"\n") if not OFFSET_HEADER.fullmatch(line + b"\n"))
     lines = [line.decode(errors="replace").rstrip("\r").expandtabs(4)[:chars_max] for line in found]
     if content.endswith(b"\n") or not content:
         lines = lines[:-1]
     return tuple(map(make_printable, lines))
 
 
-def _dated(paths: Iterable[Path]) -> Iterable[tuple[float, Path]]:
+def _with_mtimes(paths: Iterable[Path]) -> Iterable[tuple[float, Path]]:
     for path in paths:
         with suppress(OSError):
             yield path.lstat().st_mtime, path

@@ -21,17 +21,25 @@ from pydantic import ValidationError
 from config.schema import Settings
 from managers.deciders.gpu_slots import uses_gpu
 from managers.deciders.selfplay_teams import is_open_ended
-from managers.jobs.gpu_grants import CPU, POLL_S, GpuGrants, describe_device_mismatch, device_in, name_of, names_of
-from managers.jobs.job_meter import JobMeter
+from managers.jobs.gpu_grants import (
+    CPU,
+    POLL_S,
+    GpuAllocator,
+    cuda_device_id,
+    cuda_visible_devices,
+    describe_device_mismatch,
+    reported_device,
+)
+from managers.jobs.job_meter import ProgressEstimator
 from managers.jobs.job_outcome import build_completion
-from managers.jobs.job_progress import JobGauge
-from managers.jobs.job_spec import group_options, shard_options, spec_of
+from managers.jobs.job_progress import ProgressMetrics
+from managers.jobs.job_spec import build_job_spec, ddp_group_options, shard_writing_options
 from managers.jobs.lost_games import GamesLostError
-from managers.jobs.memory_share import memory_share
-from managers.jobs.next_nets import GivenNet, NextNets, given_net, lead_to
+from managers.jobs.memory_share import job_memory_budget
+from managers.jobs.next_nets import NetSymlink, SelfplayNetUpdater, initial_net_link, repoint_symlink
 from managers.jobs.play_process import recorded_bytes_max
 from managers.jobs.selfplay_pool import SelfplayPool
-from managers.jobs.team import PROCESS, SEPARATOR, Team, team_of
+from managers.jobs.team import PROCESS_KEY, PROCESS_SEPARATOR, SelfplayTeam, split_into_processes
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
@@ -64,10 +72,12 @@ BACKOFF_DOUBLINGS_MAX = 10
 BACKOFF_MAX_S = 86_400.0
 END_S = 5.0  # for giving jobs back while the state cannot be written; else the lease's end or the next start does it
 PAUSED_STOP_S = 4.0  # for jobs to end in a pause: the owner of the machine waits, and selfplay is quick to store games
-PAUSE_LEAST_S = 1.0  # before a canary that the machine made fail is given back
+REQUEUE_DELAY_MIN_S = 1.0  # before a canary that the machine made fail is given back
 GPU_RETRY_S = 30.0  # for which a job waits for a GPU before it is requeued, so that no leader reassigns it in a loop
-FEEDING = 4  # processes of a training run for each of its GPUs; selfplay that waits for the same GPU leaves them cores
-OWN = "own-"  # prefix of the jobs of OwnSelfplay and OwnTraining, which are not in the state; they remove the folders
+PROCESSES_PER_GPU = (
+    4  # processes of a training run for each of its GPUs; selfplay that waits for the same GPU leaves them cores
+)
+LOCAL_JOB_PREFIX = "own-"  # prefix of the jobs of OfflineSelfplay and BackgroundTraining, which are not in the state; they remove the folders
 FOLDERS_KEPT = 50  # of ended jobs, for people who want to look into them
 OnReport = Callable[[Job, Report], None]
 
@@ -84,20 +94,20 @@ class ActiveJob:
     fetching: asyncio.Task[None] | None = None  # fetches what it needs from other nodes, then waits for its GPUs
     child: Child | None = None
     ended: bool = False  # its process has ended, and its outcome is being proposed
-    stopping: str = ""  # why it is being stopped: it is then given back, and its outcome does not count
+    stop_reason: str = ""  # why it is being stopped: it is then given back, and its outcome does not count
     progress: dict[str, object] = field(default_factory=dict)  # its latest report of each kind, merged
-    meter: JobMeter | None = None  # once its process has started
+    estimator: ProgressEstimator | None = None  # once its process has started
     gpus: tuple[int, ...] = ()  # the devices that each of its processes was granted: their numbers in NVML's order
     gpu_name: str = ""  # what CUDA calls those of its first process: their UUIDs
-    given: tuple[GivenNet, ...] = ()  # the net of each selfplay process that can change it
+    net_links: tuple[NetSymlink, ...] = ()  # the net of each selfplay process that can change it
     device: str = ""  # where its first process reports that its net has computed: "cpu" or a UUID; "" before that
     parent_size: str | None = None  # of the net from which a run continues
     trusted_network: str | None = None  # when the job began
 
     @property
-    def gauge(self) -> JobGauge | None:
+    def gauge(self) -> ProgressMetrics | None:
         """How far it is; None before anything was measured."""
-        return None if self.meter is None else self.meter.gauge
+        return None if self.estimator is None else self.estimator.gauge
 
     @property
     def gpu(self) -> int | None:
@@ -146,19 +156,23 @@ class JobHost:
         folder = self.folder
         settings = self.settings
         devices = len(gpus.split(",")) if gpus else 0
-        threads = self.threads(job, cores, devices)
-        spec = spec_of(job, folder, cores=threads, seed=settings.seed, precision=settings.training.precision)
+        threads = self.thread_count(job, cores, devices)
+        spec = build_job_spec(job, folder, cores=threads, seed=settings.seed, precision=settings.training.precision)
         if isinstance(spec, SelfplaySpec | GauntletSpec) and (bytes_max := recorded_bytes_max(settings)):
             spec = spec.model_copy(update={"record": RecordSpec(folder=folder.games, bytes_max=bytes_max)})
         memory = await asyncio.to_thread(
-            memory_share, job.process_kind, cores, settings, max(1, devices), on_gpu=devices > 0
+            job_memory_budget, job.process_kind, cores, settings, max(1, devices), on_gpu=devices > 0
         )
         if isinstance(spec, SelfplaySpec):
             own = {"memory_bytes_max": memory.planned_bytes}
-            spec = spec.model_copy(update=own | shard_options(self.live_settings, folder, job, is_guest=self.is_guest))
-        if job.process_kind == "training" and not job.id.startswith(OWN):
+            spec = spec.model_copy(
+                update=own | shard_writing_options(self.live_settings, folder, job, is_guest=self.is_guest)
+            )
+        if job.process_kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):
             is_auto = settings.training.machines == "auto"
-            options = await asyncio.to_thread(group_options, job, folder, self.trusted_network, only_if_faster=is_auto)
+            options = await asyncio.to_thread(
+                ddp_group_options, job, folder, self.trusted_network, only_if_faster=is_auto
+            )
             spec = spec.model_copy(update=options)
         folders = (
             folder.shards(job.game),
@@ -169,10 +183,10 @@ class JobHost:
         leases = folder.gpu_leases if gpus and not settings.uses_slurm else None  # Slurm allocates GPUs itself
         for path in filter(None, (*folders, leases)):
             await asyncio.to_thread(make_folder, path)
-        if isinstance(spec, SelfplaySpec) and (given := given_net(job, folder)) is not None:
+        if isinstance(spec, SelfplaySpec) and (link := initial_net_link(job, folder)) is not None:
             with suppress(StorageError):  # on a disk without links it plays with this net until it ends
-                await asyncio.to_thread(lead_to, given.link, folder.net(given.net))
-                spec = spec.model_copy(update={"model": str(given.link)})
+                await asyncio.to_thread(repoint_symlink, link.link, folder.net(link.net))
+                spec = spec.model_copy(update={"model": str(link.link)})
         return LaunchRequest(
             name=job.id,
             fence=job.fence,
@@ -185,20 +199,20 @@ class JobHost:
             gpu_leases=leases,
         )
 
-    def threads(self, job: Job, cores: int, devices: int) -> int:
+    def thread_count(self, job: Job, cores: int, devices: int) -> int:
         """How many threads or processes a job may use for computing."""
         training = self.settings.training
         if devices and job.process_kind == "training" and training.threads is None:
-            return max(cores, devices * FEEDING)
-        return max(cores, training.bootstrap_threads or 1) if is_first_run(job) else cores
+            return max(cores, devices * PROCESSES_PER_GPU)
+        return max(cores, training.bootstrap_threads or 1) if is_bootstrap_training(job) else cores
 
 
-def is_first_run(job: Job) -> bool:
+def is_bootstrap_training(job: Job) -> bool:
     """Whether a job trains the first net of a configuration; it may use more threads, because selfplay is paused."""
-    return isinstance(job.task, TrainingTask) and job.task.parent is None and not job.id.startswith(OWN)
+    return isinstance(job.task, TrainingTask) and job.task.parent is None and not job.id.startswith(LOCAL_JOB_PREFIX)
 
 
-def parent_size(job: Job, state: ClusterState) -> str | None:
+def parent_net_size(job: Job, state: ClusterState) -> str | None:
     """The size of the net from which a run continues, if the state knows it."""
     run = job.task if is_child(job.task) else process_task(job.task)
     net = state.learner(job.game).nets.get(run.parent or "") if isinstance(run, TrainingTask) else None
@@ -216,7 +230,7 @@ class JobManager:
         launcher: Launcher,
         proposer_of: Callable[[str], Proposer],
         on_report: OnReport,
-        gpus: GpuGrants,
+        gpus: GpuAllocator,
     ) -> None:
         """`proposer_of` returns the proposer of this session with a client name."""
         self._identity = identity
@@ -226,13 +240,13 @@ class JobManager:
         self._on_report = on_report
         self.host = JobHost(identity.node, identity.session, settings, folder, identity.is_guest)
         self.gpus = gpus
-        self._pool = SelfplayPool(gpus, launcher, lambda: self.stop_s)
-        self._next_nets = NextNets(folder)
-        self.pause = ""  # why this node runs no jobs now and returns those it has; "" when it may
+        self._pool = SelfplayPool(gpus, launcher, lambda: self.stop_timeout_s)
+        self._net_updater = SelfplayNetUpdater(folder)
+        self.pause_reason = ""  # why this node runs no jobs now and returns those it has; "" when it may
         self.is_owner_waiting = False  # the pause is for the owner of the machine, so jobs must stop quickly
-        self.selfplay_pause = ""  # why no selfplay runs here, set by OwnSelfplay; "" when it may run
+        self.selfplay_pause_reason = ""  # why no selfplay runs here, set by OfflineSelfplay; "" when it may run
         self._running: dict[str, ActiveJob] = {}
-        self.own_trainings: dict[str, Job] = {}  # those that are not in the state, set by OwnTraining
+        self.background_trainings: dict[str, Job] = {}  # those that are not in the state, set by BackgroundTraining
         self.failure_listeners: list[Callable[[Job, str, str], Awaitable[None]]] = []  # get job, process and reason
         self._numbers = count(1)
         self._closing = False
@@ -243,13 +257,13 @@ class JobManager:
         return self._running
 
     @property
-    def trainings(self) -> list[Job]:
+    def training_jobs(self) -> list[Job]:
         """All training on this node; it may read any shard that was here when it was queued."""
         assigned = (active.job for active in self._running.values() if active.job.process_kind == "training")
-        return [*assigned, *self.own_trainings.values()]
+        return [*assigned, *self.background_trainings.values()]
 
     @property
-    def stop_s(self) -> float:
+    def stop_timeout_s(self) -> float:
         """How long a job may take to end."""
         stop_s = self.host.settings.jobs.stop_seconds
         return min(stop_s, PAUSED_STOP_S) if self.is_owner_waiting else stop_s
@@ -278,10 +292,10 @@ class JobManager:
         """Remove the folders of ended jobs but for the latest ones; blocks on the disk, so call it in a thread."""
         if not self._folder.jobs.exists():
             return ()
-        jobs = {path: path.name.partition(SEPARATOR)[0] for path in self._folder.jobs.iterdir()}
+        jobs = {path: path.name.partition(PROCESS_SEPARATOR)[0] for path in self._folder.jobs.iterdir()}
         ended = [
             path for path, job in jobs.items()
-            if job not in state.jobs.active and job not in self._running and not job.startswith(OWN)
+            if job not in state.jobs.active and job not in self._running and not job.startswith(LOCAL_JOB_PREFIX)
         ]  # fmt: skip
         order = {name: number for number, name in enumerate(state.jobs.finished)}
         ended.sort(key=lambda path: order.get(jobs[path], -1))
@@ -300,32 +314,32 @@ class JobManager:
         mine = {job.id: job for job in state.jobs.on(self._identity.node) if job.session == self._identity.session}
         for name, running in self._running.items():
             job = mine.get(name)
-            if self.pause:
-                self._stop(running, self.pause, group)
+            if self.pause_reason:
+                self._request_stop(running, self.pause_reason, group)
             elif job is None or job.fence != running.job.fence:
-                self._stop(running, "the job is no longer assigned to this node", group)
+                self._request_stop(running, "the job is no longer assigned to this node", group)
             elif state.halt is not None:
-                self._stop(running, f"halted by {state.halt.by}", group)
+                self._request_stop(running, f"halted by {state.halt.by}", group)
             elif job.kind == "training" and running.trusted_network != self.host.trusted_network:
-                self._stop(running, "training.trusted_network has changed", group)  # its ports must follow
-            elif self.selfplay_pause and job.kind == "selfplay":
-                self._stop(running, self.selfplay_pause, group)
+                self._request_stop(running, "training.trusted_network has changed", group)  # its ports must follow
+            elif self.selfplay_pause_reason and job.kind == "selfplay":
+                self._request_stop(running, self.selfplay_pause_reason, group)
         if self._closing or state.halt is not None:
             return
         for name, job in mine.items():
-            if name not in self._running and not (self.selfplay_pause and job.kind == "selfplay"):
+            if name not in self._running and not (self.selfplay_pause_reason and job.kind == "selfplay"):
                 cores = max(1, min(job.cores, state.members[self._identity.node].cores))
                 task = group.create_task(self._run_job(name, inputs), name=name)
                 self._running[name] = ActiveJob(
                     job,
                     cores,
                     task,
-                    stopping=self.pause,
-                    parent_size=parent_size(job, state),
+                    stop_reason=self.pause_reason,
+                    parent_size=parent_net_size(job, state),
                     trusted_network=self.host.trusted_network,
                 )  # in a pause it is only given back
-        given = [net for it in self._running.values() if not it.stopping for net in it.given]
-        self._next_nets.update(state, given, group, inputs)
+        links = [net for it in self._running.values() if not it.stop_reason for net in it.net_links]
+        self._net_updater.update(state, links, group, inputs)
 
     async def close(self, state: ClusterState, trouble: Callable[[], str] = lambda: "") -> None:
         """Stop all jobs and give them back; where the state cannot be written, the node's next start does that.
@@ -333,12 +347,12 @@ class JobManager:
         `trouble` says why the state cannot be written, "" when it can.
         """
         self._closing = True
-        self._next_nets.close()
+        self._net_updater.close()
         node, session = self._identity.node, self._identity.session
         waiting = [it for it in state.jobs.on(node) if it.session == session and it.id not in self._running]
         async with asyncio.TaskGroup() as group:
             for running in self._running.values():
-                self._stop(running, "the node is shutting down", group)
+                self._request_stop(running, "the node is shutting down", group)
         if tasks := {it.task for it in self._running.values()}:
             for task in await self._wait_for_jobs(tasks, trouble):
                 task.cancel()
@@ -359,14 +373,14 @@ class JobManager:
             waited_s += 1.0
         return tasks
 
-    def _stop(self, running: ActiveJob, reason: str, group: asyncio.TaskGroup) -> None:
-        if running.stopping and (reason != self.pause or reason == running.stopping):
+    def _request_stop(self, running: ActiveJob, reason: str, group: asyncio.TaskGroup) -> None:
+        if running.stop_reason and (reason != self.pause_reason or reason == running.stop_reason):
             return  # only a pause stops it a second time, with a shorter deadline
-        running.stopping = reason
+        running.stop_reason = reason
         if running.fetching is not None:
             running.fetching.cancel()
         if running.child is not None:
-            group.create_task(running.child.stop(self.stop_s))
+            group.create_task(running.child.stop(self.stop_timeout_s))
 
     async def _run_job(self, name: str, inputs: JobInputs) -> None:
         """Run one job from start to end."""
@@ -375,12 +389,12 @@ class JobManager:
         # a new client name each time: a job that could not be given back is begun again under the same fence
         proposer = self._proposer_of(f"jobs/{name}/{next(self._numbers)}")
         try:
-            if running.stopping:
+            if running.stop_reason:
                 return
             try:
                 if not await self._fetch_inputs(running, inputs):
                     return
-                running.child = child = await self._start(running)
+                running.child = child = await self._start_job_processes(running)
             except GamesLostError as error:
                 await self._propose_failure(proposer, job, str(error), available=error.available)
                 return
@@ -391,20 +405,20 @@ class JobManager:
             except (RingriftError, ValidationError) as error:  # the job itself is invalid
                 await self._propose_failure(proposer, job, str(error), retry=False)
                 return
-            if running.stopping:  # while it was starting
-                await child.stop(self.stop_s)
+            if running.stop_reason:  # while it was starting
+                await child.stop(self.stop_timeout_s)
             elif job.status is JobStatus.LEASED and job.kind != "helper":
                 await proposer.propose(Start(job=name, fence=job.fence))
             done = await self._read_reports(running, child, proposer)
             ending = await child.wait()
             running.ended = True
-            self._free_gpus(running)
+            self._free_job_gpus(running)
             await self._propose_outcome(running, ending, done, proposer)
         finally:
-            self._free_gpus(running)
-            if running.stopping and job.id in self._running:
+            self._free_job_gpus(running)
+            if running.stop_reason and job.id in self._running:
                 with suppress(RingriftError):
-                    await self._give_back(running, proposer)
+                    await self._release_job(running, proposer)
             if is_child(job.task):  # its weights are large, and it never resumes
                 await asyncio.to_thread(shutil.rmtree, self._folder.job(name), ignore_errors=True)
             self._running.pop(name, None)
@@ -413,24 +427,24 @@ class JobManager:
         """Get the job's files and GPUs; False if it is stopped meanwhile, LaunchError if that fails."""
         if is_child(running.job.task) and self.host.settings.training.machines == 1:
             raise LaunchError("training.machines is 1 on this node")
-        running.fetching = asyncio.ensure_future(self._prepare(running, inputs))
+        running.fetching = asyncio.ensure_future(self._acquire_files_and_gpus(running, inputs))
         try:
             await asyncio.wait([running.fetching])
         finally:
             running.fetching.cancel()
             await asyncio.wait([running.fetching])
-        if running.stopping or running.fetching.cancelled():
+        if running.stop_reason or running.fetching.cancelled():
             return False
         running.fetching.result()
         return True
 
-    async def _prepare(self, running: ActiveJob, inputs: JobInputs) -> None:
+    async def _acquire_files_and_gpus(self, running: ActiveJob, inputs: JobInputs) -> None:
         job, waited_s = running.job, 0.0
         await inputs.fetch(job)
         while job.kind != "selfplay" and not await self.gpus.acquire(job.id, job.task, running.parent_size):
             if is_child(job.task) and self.gpus.devices():  # on cores it would be too slow to be of use
                 raise LaunchError("no GPU is available")
-            if self.host.settings.uses_slurm or not self.gpus.must_wait(job.task):
+            if self.host.settings.uses_slurm or not self.gpus.must_wait_for_gpu(job.task):
                 if self.gpus.devices():
                     logger.warning("job %s is starting on CPU cores because %s", job.id, self.gpus.unavailable_reason)
                 return
@@ -441,27 +455,27 @@ class JobManager:
             waited_s += POLL_S
 
     def _requeue_for_gpu(self, running: ActiveJob) -> None:
-        running.stopping = one_line(f"it needs a GPU, but on {self._identity.node} {self.gpus.unavailable_reason}")
-        logger.warning("job %s was returned to the queue: %s", running.job.id, running.stopping)
+        running.stop_reason = one_line(f"it needs a GPU, but on {self._identity.node} {self.gpus.unavailable_reason}")
+        logger.warning("job %s was returned to the queue: %s", running.job.id, running.stop_reason)
 
-    async def _start(self, running: ActiveJob) -> Child:
+    async def _start_job_processes(self, running: ActiveJob) -> Child:
         """Start the processes of a job: all of them, or none."""
         job, cores, children = running.job, running.cores, list[Child]()
         if cores < job.cores:
             logger.warning("job %s requested %d cores; limited to the %d on this node", job.id, job.cores, cores)
         try:
-            for process in team_of(job, cores):
+            for process in split_into_processes(job, cores):
                 children.append(await self._start_process(running, process))
         except BaseException:
             await asyncio.gather(*(child.stop(0.0) for child in children))
             raise
-        self._note_gpus(running)
-        return children[0] if len(children) == 1 else Team(children, self.stop_s)
+        self._record_granted_gpus(running)
+        return children[0] if len(children) == 1 else SelfplayTeam(children, self.stop_timeout_s)
 
     async def _start_process(self, running: ActiveJob, process: Job) -> Child:
-        child = await (self.start_selfplay if process.kind == "selfplay" else self._launch)(process)
-        if (given := given_net(process, self._folder)) is not None:
-            running.given += (given,)
+        child = await (self.start_selfplay if process.kind == "selfplay" else self._launch_process)(process)
+        if (link := initial_net_link(process, self._folder)) is not None:
+            running.net_links += (link,)
         return child
 
     async def start_selfplay(self, process: Job) -> Child:
@@ -469,52 +483,57 @@ class JobManager:
         if uses_gpu(process.task) and (devices := self.gpus.devices()):
             if is_open_ended(process) and not self.host.settings.uses_slurm:
                 request = await self.host.prepare_launch(
-                    process, process.cores, name_of(devices[0])
+                    process, process.cores, cuda_device_id(devices[0])
                 )  # the pool chooses the GPU
                 return await self._pool.start(request, process.game)
-            self.gpus.take(process.id, process.kind, preemptible=False)
-        return await self._launch(process)
+            self.gpus.try_allocate(process.id, process.kind, preemptible=False)
+        return await self._launch_process(process)
 
     def free_gpus(self, process: str) -> None:
         """Free the GPUs of a process that has ended, or its place in the queue for one."""
         self._pool.remove(process)
-        self.gpus.give_back(process)
+        self.gpus.release(process)
 
-    async def _launch(self, process: Job) -> Child:
-        gpus = names_of(self.gpus.granted(process.id))
+    async def _launch_process(self, process: Job) -> Child:
+        gpus = cuda_visible_devices(self.gpus.granted_gpus(process.id))
         return await self.launcher.start(await self.host.prepare_launch(process, process.cores, gpus))
 
-    def _note_gpus(self, running: ActiveJob) -> None:
+    def _record_granted_gpus(self, running: ActiveJob) -> None:
         """Record which GPUs a job has now; those of selfplay change while it runs."""
-        processes = team_of(running.job, running.cores)
-        running.gpus = tuple(gpu.index for process in processes for gpu in self.gpus.granted(process.id))
-        if (name := names_of(self.gpus.granted(running.job.id))) != running.gpu_name:
+        processes = split_into_processes(running.job, running.cores)
+        running.gpus = tuple(gpu.index for process in processes for gpu in self.gpus.granted_gpus(process.id))
+        if (name := cuda_visible_devices(self.gpus.granted_gpus(running.job.id))) != running.gpu_name:
             running.gpu_name, running.device = name, ""
 
-    def _free_gpus(self, running: ActiveJob) -> None:
-        for process in team_of(running.job, running.cores):
+    def _free_job_gpus(self, running: ActiveJob) -> None:
+        for process in split_into_processes(running.job, running.cores):
             self.free_gpus(process.id)
 
     async def _read_reports(self, running: ActiveJob, child: Child, proposer: Proposer) -> Report | None:
         """Handle the job's reports until its output ends; returns the last `done` report, if one came."""
         done: Report | None = None
         job, began = running.job, time.monotonic()
-        running.meter = meter = JobMeter(process_task(job.task))
+        running.estimator = meter = ProgressEstimator(process_task(job.task))
         is_starting = job.kind == "helper"  # its run sends rounds once it is running, so it must be ready by then
         async for report in child.reports():
             running.progress.update(report)
-            meter.record(report, time.monotonic() - began)
-            process = str(report[PROCESS]) if isinstance(child, Team) else job.id
+            meter.record_report(report, time.monotonic() - began)
+            process = str(report[PROCESS_KEY]) if isinstance(child, SelfplayTeam) else job.id
             if process == job.id:
-                self._note_gpus(running)
-                running.device = device_in(report) or running.device
-            self.gpus.check_report(process, report)
-            if device_in(report) == CPU and running.gpus and job.kind != "gauntlet" and self.gpus.must_wait(job.task):
+                self._record_granted_gpus(running)
+                running.device = reported_device(report) or running.device
+            self.gpus.handle_job_report(process, report)
+            if (
+                reported_device(report) == CPU
+                and running.gpus
+                and job.kind != "gauntlet"
+                and self.gpus.must_wait_for_gpu(job.task)
+            ):
                 self._requeue_for_gpu(running)
-                await child.stop(self.stop_s)
+                await child.stop(self.stop_timeout_s)
             if report.get("event") == "done":
                 done = report
-            elif report.get("event") == "qualified" and not running.stopping:
+            elif report.get("event") == "qualified" and not running.stop_reason:
                 await self._propose_qualification(job, report, proposer)
             elif report.get("event") == "refused":
                 refusal = one_line(f"{report.get('part')} was rejected: {report.get('reason')}")[:REFUSAL_MAX]
@@ -549,7 +568,7 @@ class JobManager:
         self, running: ActiveJob, ending: Ending, done: Report | None, proposer: Proposer
     ) -> None:
         job = running.job
-        if running.stopping:
+        if running.stop_reason:
             return
         if ending.cause is EndCause.DONE and done is not None:
             try:
@@ -562,9 +581,9 @@ class JobManager:
                 await self._propose_failure(proposer, job, f"its completion was refused: {result.reason}", retry=False)
             return
         reason = ending.error or f"the job ended ({ending.cause.value}) without a result"
-        hindered = ending.cause is EndCause.KILLED or running.progress.get("event") == "device_failed"
+        machine_fault = ending.cause is EndCause.KILLED or running.progress.get("event") == "device_failed"
         cause: ReportedCause | None = JobCause.OUT_OF_MEMORY if ending.out_of_memory else None
-        await (self._handle_machine_failure if hindered else self._propose_failure)(proposer, job, reason, cause)
+        await (self._handle_machine_failure if machine_fault else self._propose_failure)(proposer, job, reason, cause)
 
     async def _handle_machine_failure(
         self, proposer: Proposer, job: Job, reason: str, cause: ReportedCause | None
@@ -577,8 +596,8 @@ class JobManager:
             await self._propose_failure(proposer, job, reason, cause)
             return
         logger.warning("job %s could not run here and was returned to the queue: %s", job.id, reason)
-        await self._announce_failure(job, reason)
-        await asyncio.sleep(max(PAUSE_LEAST_S, self.host.settings.jobs.backoff_seconds))
+        await self._notify_failure(job, reason)
+        await asyncio.sleep(max(REQUEUE_DELAY_MIN_S, self.host.settings.jobs.backoff_seconds))
         await proposer.propose(Release(job=job.id, fence=job.fence, reason=reason, cause=cause))
 
     async def _propose_failure(
@@ -586,19 +605,19 @@ class JobManager:
         available: DataCount | None = None,
     ) -> None:  # fmt: skip
         logger.warning("job %s failed: %s", job.id, reason)
-        await self._announce_failure(job, reason)
+        await self._notify_failure(job, reason)
         doublings = min(job.attempts, BACKOFF_DOUBLINGS_MAX)
         wait_s = backoff_s(self.host.settings.jobs.backoff_seconds, doublings, BACKOFF_MAX_S) if retry else None
         await proposer.propose(
             Fail(job=job.id, fence=job.fence, reason=reason, cause=cause, retry_after_s=wait_s, available=available)
         )
 
-    async def _announce_failure(self, job: Job, reason: str) -> None:
+    async def _notify_failure(self, job: Job, reason: str) -> None:
         child = self._running[job.id].child
         for listener in self.failure_listeners:
-            await listener(job, child.first_ended.name if isinstance(child, Team) else job.id, reason)
+            await listener(job, child.first_ended.name if isinstance(child, SelfplayTeam) else job.id, reason)
 
-    async def _give_back(self, running: ActiveJob, proposer: Proposer) -> None:
+    async def _release_job(self, running: ActiveJob, proposer: Proposer) -> None:
         """Put a stopped job back into the queue; the state refuses that if the job is no longer this node's."""
         job = running.job
-        await proposer.propose_once(Release(job=job.id, fence=job.fence, reason=running.stopping))
+        await proposer.propose_once(Release(job=job.id, fence=job.fence, reason=running.stop_reason))

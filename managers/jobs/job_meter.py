@@ -1,4 +1,4 @@
-"""JobMeter: estimates a job's progress, speed and finish time from its reports; pure.
+"""ProgressEstimator: estimates a job's progress, speed and finish time from its reports; pure.
 
 Reports are not trusted: one without the expected numbers changes nothing.
 """
@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from managers.jobs.job_progress import GAUGE_MAX, JobGauge, RunTime, number
+from managers.jobs.job_progress import GAUGE_MAX, ProgressMetrics, RunTimeEstimate, get_number
 from managers.state.tasks import CanaryTask, GauntletTask, SelfplayTask, Task, TrainingTask
 from ringrift_core.evaluation.thresholds import GAMES_MIN, TABLE, OpponentRole
 
@@ -17,11 +17,11 @@ WINDOW_S = 60.0  # over which the speed of a training run or of selfplay is meas
 POINTS_MAX = 128
 FINISH_S = 5.0  # a training run validates and saves its net after the last step
 FASTER, SLOWER = 0.8, 1.5  # by which other work on the machine changes the time that is left
-NEARLY = 0.99  # the share of a gauntlet that has no verdict yet
+UNDECIDED_SHARE_MAX = 0.99  # the share of a gauntlet that has no verdict yet
 CHUNK_GAMES = 64  # that a gauntlet plays between two decisions
 USUAL_GAMES = {"random": 114, "heuristic": 114, "champion": 800, "anchor": 200}  # until a row is decided
-CAPS = {row.opponent.value: row.cap for row in TABLE}
-NETS = frozenset({OpponentRole.CHAMPION.value, OpponentRole.ANCHOR.value})  # games of two nets cost twice as much
+GAME_CAPS = {row.opponent.value: row.cap for row in TABLE}
+NET_ROLES = frozenset({OpponentRole.CHAMPION.value, OpponentRole.ANCHOR.value})  # games of two nets cost twice as much
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,22 +35,22 @@ class MatchupForecast:
     most: float
 
     @classmethod
-    def ahead(cls, role: str) -> "MatchupForecast":
+    def not_started(cls, role: str) -> "MatchupForecast":
         """A row that has not begun."""
-        return cls(role, 0, GAMES_MIN, USUAL_GAMES[role], CAPS[role])
+        return cls(role, 0, GAMES_MIN, USUAL_GAMES[role], GAME_CAPS[role])
 
     @property
-    def cost(self) -> int:
+    def cost_per_game(self) -> int:
         """Of one of its games, in games against a player without a net."""
-        return 2 if self.role in NETS else 1
+        return 2 if self.role in NET_ROLES else 1
 
 
-def roles_of(*, has_champion: bool, anchors: int) -> list[str]:
+def gauntlet_opponent_roles(*, has_champion: bool, anchors: int) -> list[str]:
     """The opponents of a gauntlet, in order."""
     return ["random", "heuristic", *["champion"] * has_champion, *["anchor"] * anchors]
 
 
-class JobMeter:
+class ProgressEstimator:
     """The gauge of one attempt of a job."""
 
     def __init__(self, task: Task) -> None:
@@ -60,83 +60,91 @@ class JobMeter:
         self._qualified = 0.0  # games
         self._resumed = 0.0  # games of an earlier attempt, which take no time
         self._began = (0.0, 0.0, 0.0)  # seconds, games and their cost when this attempt began to play
-        self.gauge: JobGauge | None = None
+        self.gauge: ProgressMetrics | None = None
 
-    def record(self, report: Report, spent_s: float) -> None:
+    def record_report(self, report: Report, spent_s: float) -> None:
         """Take a report that arrives `spent_s` after the start of the job."""
-        found = self._measured(report, spent_s)
+        found = self._estimate_from_report(report, spent_s)
         if found is None:
             return
         before = None if self.gauge is None else self.gauge.share
         self.gauge = found if before is None else found.model_copy(update={"share": max(before, found.share or 0.0)})
 
-    def _measured(self, report: Report, spent_s: float) -> JobGauge | None:
+    def _estimate_from_report(self, report: Report, spent_s: float) -> ProgressMetrics | None:
         match report.get("event"), self._task:
             case "compiling", _:
                 self._began = (spent_s, 0.0, 0.0)
-                share = _share(number(report, "compiled"), number(report, "kernels"))
-                return JobGauge(compiled=share if share is not None and share < 1 else None)
+                share = _fraction(get_number(report, "compiled"), get_number(report, "kernels"))
+                return ProgressMetrics(compiled=share if share is not None and share < 1 else None)
             case "progress", _ if "stage" in report:  # of a trial
-                return JobGauge(share=_share(number(report, "share"), 1.0))
+                return ProgressMetrics(share=_fraction(get_number(report, "share"), 1.0))
             case "progress", SelfplayTask() as task:
-                return self._selfplay(task, report, spent_s)
+                return self._estimate_selfplay(task, report, spent_s)
             case "progress", TrainingTask() as task:
-                return self._training(task, report, spent_s)
+                return self._estimate_training(task, report, spent_s)
             case "resumed", TrainingTask():
-                return JobGauge(share=_share(number(report, "step"), number(report, "steps")))
+                return ProgressMetrics(share=_fraction(get_number(report, "step"), get_number(report, "steps")))
             case "resumed", GauntletTask():
-                self._resumed = number(report, "games") or 0.0
+                self._resumed = get_number(report, "games") or 0.0
             case "progress" | "qualified", GauntletTask() as task:
-                return self._gauntlet(task, report, spent_s)
+                return self._estimate_gauntlet(task, report, spent_s)
             case "progress", CanaryTask():
-                share = _share(number(report, "met"), number(report, "opponents"))
-                return JobGauge(share=share, run=_run(spent_s, spent_s / share - spent_s)) if share else None
+                share = _fraction(get_number(report, "met"), get_number(report, "opponents"))
+                return (
+                    ProgressMetrics(share=share, run=_run_time(spent_s, spent_s / share - spent_s)) if share else None
+                )
         return None
 
-    def _selfplay(self, task: SelfplayTask, report: Report, spent_s: float) -> JobGauge | None:
-        games, written = number(report, "games"), number(report, "written_games")
+    def _estimate_selfplay(self, task: SelfplayTask, report: Report, spent_s: float) -> ProgressMetrics | None:
+        games, written = get_number(report, "games"), get_number(report, "written_games")
         if games is None:
             return None
-        per_s = self._per_s(spent_s, games)
-        run = _run(spent_s, (task.games - games) / per_s) if task.games and per_s else None
-        unsaved = 0 if written is None else int(_bounded(games - written))
-        return JobGauge(share=_share(games, task.games), per_s=per_s, run=run, unsaved_games=unsaved)
+        per_s = self._update_rate(spent_s, games)
+        run = _run_time(spent_s, (task.games - games) / per_s) if task.games and per_s else None
+        unsaved = 0 if written is None else int(_clamp(games - written))
+        return ProgressMetrics(share=_fraction(games, task.games), per_s=per_s, run=run, unsaved_games=unsaved)
 
-    def _training(self, task: TrainingTask, report: Report, spent_s: float) -> JobGauge | None:
-        step, steps, loss = (number(report, name) for name in ("step", "steps", "total"))
+    def _estimate_training(self, task: TrainingTask, report: Report, spent_s: float) -> ProgressMetrics | None:
+        step, steps, loss = (get_number(report, name) for name in ("step", "steps", "total"))
         if step is None or steps is None:
             return None
-        per_s = self._per_s(spent_s, step) or _bounded((number(report, "samples_per_s") or 0.0) / task.batch) or None
-        run = None if per_s is None else _run(spent_s, max(0.0, steps - step) / per_s + FINISH_S)
-        return JobGauge(share=_share(step, steps), per_s=per_s, run=run, loss=None if loss is None else _bounded(loss))
+        per_s = (
+            self._update_rate(spent_s, step)
+            or _clamp((get_number(report, "samples_per_s") or 0.0) / task.batch)
+            or None
+        )
+        run = None if per_s is None else _run_time(spent_s, max(0.0, steps - step) / per_s + FINISH_S)
+        return ProgressMetrics(
+            share=_fraction(step, steps), per_s=per_s, run=run, loss=None if loss is None else _clamp(loss)
+        )
 
-    def _gauntlet(self, task: GauntletTask, report: Report, spent_s: float) -> JobGauge | None:
-        role, games = report.get("opponent"), number(report, "games")
+    def _estimate_gauntlet(self, task: GauntletTask, report: Report, spent_s: float) -> ProgressMetrics | None:
+        role, games = report.get("opponent"), get_number(report, "games")
         won = None if self.gauge is None else self.gauge.heuristic_share
         if games is None or games <= 0:
             return None
         if report["event"] == "qualified":
             self._qualified = games
-        elif isinstance(role, str) and role in CAPS and len(self._matchups) < POINTS_MAX:
+        elif isinstance(role, str) and role in GAME_CAPS and len(self._matchups) < POINTS_MAX:
             self._matchups[role, str(report.get("name"))] = _forecast_matchup(role, games, report)
-            won = _share(number(report, "wins"), games) if role == OpponentRole.HEURISTIC else won
+            won = _fraction(get_number(report, "wins"), games) if role == OpponentRole.HEURISTIC else won
         else:
             return None
         matchups = list(self._all_matchups(task))
-        played, done = sum(it.played for it in matchups), sum(it.played * it.cost for it in matchups)
+        played, done = sum(it.played for it in matchups), sum(it.played * it.cost_per_game for it in matchups)
         least, likely, most = (
-            sum(getattr(it, name) * it.cost for it in matchups) for name in ("least", "likely", "most")
+            sum(getattr(it, name) * it.cost_per_game for it in matchups) for name in ("least", "likely", "most")
         )
         if played <= self._resumed:
             self._began = (spent_s, played, done)
-        share = min(NEARLY, done / (done + likely))
+        share = min(UNDECIDED_SHARE_MAX, done / (done + likely))
         began_s, played_before, done_before = self._began
         if spent_s <= began_s or done <= done_before:
-            return JobGauge(share=share, heuristic_share=won)
+            return ProgressMetrics(share=share, heuristic_share=won)
         each_s = (spent_s - began_s) / (done - done_before)
-        run = _run(spent_s, likely * each_s, least * each_s, most * each_s)
-        per_s = _bounded((played - played_before) / (spent_s - began_s))
-        return JobGauge(share=share, per_s=per_s, run=run, heuristic_share=won)
+        run = _run_time(spent_s, likely * each_s, least * each_s, most * each_s)
+        per_s = _clamp((played - played_before) / (spent_s - began_s))
+        return ProgressMetrics(share=share, per_s=per_s, run=run, heuristic_share=won)
 
     def _all_matchups(self, task: GauntletTask) -> Iterator[MatchupForecast]:
         """The qualification, the rows that have begun, of which only the last continues, and those ahead."""
@@ -144,23 +152,23 @@ class JobMeter:
         yield MatchupForecast(OpponentRole.CHAMPION.value, self._qualified, 0, 0, 0)
         yield from (MatchupForecast(it.role, it.played, 0, 0, 0) for it in begun[:-1])
         yield from begun[-1:]
-        roles = roles_of(has_champion=task.champion is not None, anchors=len(task.anchors))
-        yield from map(MatchupForecast.ahead, roles[len(begun) :])
+        roles = gauntlet_opponent_roles(has_champion=task.champion is not None, anchors=len(task.anchors))
+        yield from map(MatchupForecast.not_started, roles[len(begun) :])
 
-    def _per_s(self, spent_s: float, count: float) -> float | None:
+    def _update_rate(self, spent_s: float, count: float) -> float | None:
         """How fast a count has risen recently; None until it has."""
         points = self._points
         points.append((spent_s, count))
         while len(points) > 2 and spent_s - points[1][0] >= WINDOW_S:
             points.popleft()
         began_s, first = points[0]
-        return _bounded((count - first) / (spent_s - began_s)) if count > first and spent_s > began_s else None
+        return _clamp((count - first) / (spent_s - began_s)) if count > first and spent_s > began_s else None
 
 
 def _forecast_matchup(role: str, games: float, report: Report) -> MatchupForecast:
     """A row that continues until its log-likelihood ratio, growing as it has so far, reaches a bound."""
-    llr, cap = number(report, "llr") or 0.0, number(report, "cap") or CAPS[role]
-    bound = number(report, "high" if llr > 0 else "low") or 0.0
+    llr, cap = get_number(report, "llr") or 0.0, get_number(report, "cap") or GAME_CAPS[role]
+    bound = get_number(report, "high" if llr > 0 else "low") or 0.0
     most, reached = max(0.0, cap - games), llr / bound if bound else 0.0
     if reached >= 1:
         return MatchupForecast(role, games, 0, 0, 0)
@@ -170,16 +178,18 @@ def _forecast_matchup(role: str, games: float, report: Report) -> MatchupForecas
     )
 
 
-def _run(spent_s: float, left_s: float, least_s: float | None = None, most_s: float | None = None) -> RunTime:
+def _run_time(
+    spent_s: float, left_s: float, least_s: float | None = None, most_s: float | None = None
+) -> RunTimeEstimate:
     """The run time of a job with this many seconds left; the range allows for changes in the machine's load."""
     least_s, most_s = left_s if least_s is None else least_s, left_s if most_s is None else most_s
-    low_s, likely_s, high_s = (_bounded(spent_s + max(0.0, it)) for it in (FASTER * least_s, left_s, SLOWER * most_s))
-    return RunTime(low_s=low_s, likely_s=likely_s, high_s=high_s)
+    low_s, likely_s, high_s = (_clamp(spent_s + max(0.0, it)) for it in (FASTER * least_s, left_s, SLOWER * most_s))
+    return RunTimeEstimate(low_s=low_s, likely_s=likely_s, high_s=high_s)
 
 
-def _share(part: float | None, whole: float | None) -> float | None:
+def _fraction(part: float | None, whole: float | None) -> float | None:
     return None if part is None or not whole else min(1.0, max(0.0, part / whole))
 
 
-def _bounded(value: float) -> float:
+def _clamp(value: float) -> float:
     return min(GAUGE_MAX, max(0.0, value))

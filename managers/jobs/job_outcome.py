@@ -46,16 +46,16 @@ logger = logging.getLogger(__name__)
 
 async def build_completion(job: Job, done: Report, folder: NodeFolder) -> Complete:
     """Collect what a job has left in its folder; InvariantError for a malformed report, StorageError for a lost net."""
-    outcome, curve = outcome_of(job, done), tuple[LossSample, ...]()
+    outcome, curve = parse_outcome(job, done), tuple[LossSample, ...]()
     if job.kind == "rival":
         await asyncio.to_thread(move_whole, folder.run(job.id) / CANDIDATE, folder.rival(job.game))
     elif job.kind == "training" and "candidate" in done:
         # In a contest each net has its own folder.
-        curve = await asyncio.to_thread(_read_losses, Path(str(done["candidate"])).parent)
+        curve = await asyncio.to_thread(_read_loss_samples, Path(str(done["candidate"])).parent)
     return Complete(job=job.id, fence=job.fence, outcome=outcome, curve=curve)
 
 
-def _read_losses(run_folder: Path) -> LossCurve:
+def _read_loss_samples(run_folder: Path) -> LossCurve:
     """A net is worth more than its curve, so an unreadable journal does not fail the job."""
     try:
         return tuple(
@@ -70,15 +70,15 @@ def _read_losses(run_folder: Path) -> LossCurve:
         return ()
 
 
-def outcome_of(job: Job, done: Report) -> JobOutcome:
+def parse_outcome(job: Job, done: Report) -> JobOutcome:
     """The outcome in a `done` report; InvariantError when the report is malformed."""
     try:
-        return _outcome(job, dict(done))
+        return _build_outcome(job, dict(done))
     except (ValidationError, LookupError, TypeError, ValueError) as error:
         raise InvariantError(f"{job.id} reported an invalid result: {str(error).splitlines()[0]}") from error
 
 
-def _outcome(job: Job, done: dict[str, object]) -> JobOutcome:
+def _build_outcome(job: Job, done: dict[str, object]) -> JobOutcome:
     match job.task:
         case SelfplayTask():
             return SelfplayOutcome.model_validate({"games": done["written_games"], "rows": done["written_samples"]})
@@ -92,30 +92,37 @@ def _outcome(job: Job, done: dict[str, object]) -> JobOutcome:
             raise ValueError("a helper runs until it is stopped")
         case GauntletTask():
             fields = {name: done[name] for name in ("result", "verdict", "reason")}
-            matchups = [GauntletMatchup.model_validate(_only(row, GauntletMatchup)) for row in _list(done["rows"])]
-            return GauntletOutcome.model_validate({**fields, "rows": matchups, "ratings": _ratings(done)})
+            matchups = [
+                GauntletMatchup.model_validate(_pick_fields(row, GauntletMatchup))
+                for row in _require_dicts(done["rows"])
+            ]
+            return GauntletOutcome.model_validate(
+                {**fields, "rows": matchups, "ratings": _parse_measured_ratings(done)}
+            )
         case PartTask():
             return PartOutcome.model_validate({name: done[name] for name in ("sha256", "games")})
         case TrialTask():
             return TrialOutcome.model_validate({name: done[name] for name in ("counts", "diverged")})
         case CanaryTask():
-            blocks = [CanaryBlocks.model_validate(_only(it, CanaryBlocks)) for it in _list(done["blocks"])]
-            return CanaryOutcome.model_validate({"blocks": blocks, "ratings": _ratings(done)})
+            blocks = [
+                CanaryBlocks.model_validate(_pick_fields(it, CanaryBlocks)) for it in _require_dicts(done["blocks"])
+            ]
+            return CanaryOutcome.model_validate({"blocks": blocks, "ratings": _parse_measured_ratings(done)})
 
 
-def _ratings(done: dict[str, object]) -> list[AgentRating]:
+def _parse_measured_ratings(done: dict[str, object]) -> list[AgentRating]:
     """The ratings of agents that wins in both directions connect with the anchor; the others are mere guesses."""
-    found = [dict(it) for it in _list(done["ratings"])]
-    known = [AgentRating.model_validate(_only(it, AgentRating)) for it in found if it.get("link") == "measured"]
+    found = [dict(it) for it in _require_dicts(done["ratings"])]
+    known = [AgentRating.model_validate(_pick_fields(it, AgentRating)) for it in found if it.get("link") == "measured"]
     return known[:RATINGS_MAX]
 
 
-def _only(report: Report, record: type[GauntletMatchup | CanaryBlocks | AgentRating]) -> dict[str, object]:
+def _pick_fields(report: Report, record: type[GauntletMatchup | CanaryBlocks | AgentRating]) -> dict[str, object]:
     """The fields of a report that a record has."""
     return {name: value for name, value in report.items() if name in record.model_fields}
 
 
-def _list(value: object) -> list[Report]:
+def _require_dicts(value: object) -> list[Report]:
     if not isinstance(value, list) or not all(isinstance(it, dict) for it in value):
         raise TypeError("invalid job report: expected a list of objects")
     return value

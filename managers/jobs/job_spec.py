@@ -41,41 +41,45 @@ SPOOL_S = 15.0  # between two writes of a job to its machine's spool
 EPHEMERAL_PACK_S = 2.0  # between two shards of a guest whose games must be copied within five seconds
 
 Precision = Literal["auto", "fp32", "bf16"]
-Spec = SelfplaySpec | TrainingSpec | GauntletSpec | PartSpec | CanarySpec | TrialSpec
+ProcessSpec = SelfplaySpec | TrainingSpec | GauntletSpec | PartSpec | CanarySpec | TrialSpec
 
 
-def spec_of(job: Job, folder: NodeFolder, *, cores: int, seed: int, precision: Precision = "auto") -> Spec:
+def build_job_spec(
+    job: Job, folder: NodeFolder, *, cores: int, seed: int, precision: Precision = "auto"
+) -> ProcessSpec:
     """The spec for a job's child process; `seed` is the setting of the whole loop, `precision` that of this node."""
     task = job.task
     match task:
         case SelfplayTask():
-            return _selfplay(task, folder, seed_of(f"{seed}/{job.id}", job.fence))
+            return _build_selfplay_spec(task, folder, seed_of(f"{seed}/{job.id}", job.fence))
         case TrainingTask():
-            here = task.model_copy(update={"precision": precision_here(task, precision)})
-            return _training(here, folder, job.id, cores)
+            here = task.model_copy(update={"precision": resolve_precision(task, precision)})
+            return _build_training_spec(here, folder, job.id, cores)
         case ChildTask():
-            here = task.training.model_copy(update={"precision": precision_here(task.training, precision)})
+            here = task.training.model_copy(update={"precision": resolve_precision(task.training, precision)})
             own = {"helps": folder.job(job.id)} if isinstance(task, HelperTask) else {"parent": folder.rival(job.game)}
-            return _training(here, folder, job.id, cores).model_copy(update={"registry": None, "rounds": None, **own})
+            return _build_training_spec(here, folder, job.id, cores).model_copy(
+                update={"registry": None, "rounds": None, **own}
+            )
         case GauntletTask():
-            return _gauntlet(task, folder, job.id)
+            return _build_gauntlet_spec(task, folder, job.id)
         case PartTask():
             return PartSpec(
                 kind="part",
-                gauntlet=_gauntlet(task.of, folder, job.id),
+                gauntlet=_build_gauntlet_spec(task.of, folder, job.id),
                 row=task.row,
                 first=task.first,
                 last=task.last,
                 out=folder.parts(task.game),
             )
         case TrialTask():
-            return _trial(task, folder, job.id, cores, precision)
+            return _build_trial_spec(task, folder, job.id, cores, precision)
         case CanaryTask():
             return CanarySpec(
                 kind="canary",
                 game=task.game,
                 model=folder.net(task.model),
-                opponents=tuple(_named(name, folder) for name in task.opponents),
+                opponents=tuple(_resolve_model(name, folder) for name in task.opponents),
                 out=folder.results(task.game),
                 games=task.games,
                 number=task.number,
@@ -84,7 +88,7 @@ def spec_of(job: Job, folder: NodeFolder, *, cores: int, seed: int, precision: P
             )
 
 
-def shard_options(settings: LiveSettings, folder: NodeFolder, job: Job, *, is_guest: bool) -> dict[str, object]:
+def shard_writing_options(settings: LiveSettings, folder: NodeFolder, job: Job, *, is_guest: bool) -> dict[str, object]:
     """The fields of a selfplay spec that say how a node writes shards; rented machines are spot guests."""
     node, state, game = settings.local.node, settings.state, job.game
     is_urgent = state is not None and job.node is not None and is_ephemeral(settings.current, state, job.node)
@@ -95,7 +99,7 @@ def shard_options(settings: LiveSettings, folder: NodeFolder, job: Job, *, is_gu
     return {"spool": folder.spool(game), "shard_seconds": SPOOL_S} if node.spot else {}
 
 
-def group_options(job: Job, folder: NodeFolder, network: str | None, *, only_if_faster: bool) -> dict[str, object]:
+def ddp_group_options(job: Job, folder: NodeFolder, network: str | None, *, only_if_faster: bool) -> dict[str, object]:
     """The fields of a training spec that let it host or join a DDP group; blocks while it lists the interfaces."""
     task, home = job.task, folder.job(job.id)
     if isinstance(task, HelperTask) and task.engine == "ddp":
@@ -109,7 +113,7 @@ def group_options(job: Job, folder: NodeFolder, network: str | None, *, only_if_
     return {}
 
 
-def precision_here(task: TrainingTask, own: Precision) -> Precision:
+def resolve_precision(task: TrainingTask, own: Precision) -> Precision:
     """The precision in which this node trains; `own` is its setting.
 
     A task has fp32 only if a person has asked for it. bf16 may be just the default of a leader with an older version,
@@ -118,10 +122,10 @@ def precision_here(task: TrainingTask, own: Precision) -> Precision:
     return "fp32" if task.precision == "fp32" else own
 
 
-def _selfplay(task: SelfplayTask, folder: NodeFolder, seed: int) -> SelfplaySpec:
+def _build_selfplay_spec(task: SelfplayTask, folder: NodeFolder, seed: int) -> SelfplaySpec:
     return SelfplaySpec(
         game=task.game,
-        model=_named(task.model, folder),
+        model=_resolve_model(task.model, folder),
         out=folder.shards(task.game),
         seed=seed,
         games=task.games,
@@ -133,11 +137,11 @@ def _selfplay(task: SelfplayTask, folder: NodeFolder, seed: int) -> SelfplaySpec
         drawn_decisions=task.drawn_decisions,
         search_version=task.search_version,
         target_weight=task.target_weight,
-        opponents=tuple(OpponentSpec(model=_named(it.model, folder), share=it.share) for it in task.opponents),
+        opponents=tuple(OpponentSpec(model=_resolve_model(it.model, folder), share=it.share) for it in task.opponents),
     )
 
 
-def _training(task: TrainingTask, folder: NodeFolder, name: str, cores: int) -> TrainingSpec:
+def _build_training_spec(task: TrainingTask, folder: NodeFolder, name: str, cores: int) -> TrainingSpec:
     same = task.model_dump(exclude={"parent", "rival_size", "sized_for", "games_made", "gate", "net_version"})
     return TrainingSpec(
         **same,
@@ -153,11 +157,13 @@ def _training(task: TrainingTask, folder: NodeFolder, name: str, cores: int) -> 
     )
 
 
-def _trial(task: TrialTask, folder: NodeFolder, name: str, cores: int, precision: Precision) -> TrialSpec:
+def _build_trial_spec(task: TrialTask, folder: NodeFolder, name: str, cores: int, precision: Precision) -> TrialSpec:
     runs = []
     for arm, run in enumerate(task.runs):
-        own = {"out": folder.run(name) / f"arm-{arm}", "precision": precision_here(run, precision)}
-        runs.append(_training(run, folder, name, cores).model_copy(update={**own, "registry": None, "rounds": None}))
+        own = {"out": folder.run(name) / f"arm-{arm}", "precision": resolve_precision(run, precision)}
+        runs.append(
+            _build_training_spec(run, folder, name, cores).model_copy(update={**own, "registry": None, "rounds": None})
+        )
     nets = [str(run.out / CANDIDATE) for run in runs]
     named = nets or [str(folder.net(player.net)) if player.net else player.built_in for player in task.players]
     return TrialSpec(
@@ -167,7 +173,7 @@ def _trial(task: TrialTask, folder: NodeFolder, name: str, cores: int, precision
     )
 
 
-def _gauntlet(task: GauntletTask, folder: NodeFolder, name: str) -> GauntletSpec:
+def _build_gauntlet_spec(task: GauntletTask, folder: NodeFolder, name: str) -> GauntletSpec:
     return GauntletSpec(
         kind="gauntlet",
         game=task.game,
@@ -187,5 +193,5 @@ def _gauntlet(task: GauntletTask, folder: NodeFolder, name: str) -> GauntletSpec
     )
 
 
-def _named(model: str, folder: NodeFolder) -> str:
+def _resolve_model(model: str, folder: NodeFolder) -> str:
     return model if model in NET_FREE_EVALUATORS else str(folder.net(model))

@@ -15,14 +15,14 @@ from pathlib import Path
 import psutil
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
-from managers.jobs.process_group import await_end, marked
+from managers.jobs.process_group import iter_marked_processes, wait_for_exit
 from managers.runtime.hardware import boot_id
 from managers.state.ports import Leftover
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import read_bounded, write_whole
 
-RECORD = "job.json"
-SPEC = "spec.json"
+RECORD_FILE = "job.json"
+SPEC_FILE = "spec.json"
 RECORD_BYTES_MAX = 64 << 10
 START_S = 2.0  # by which a process's start time may differ when it is read again: it moves when the clock is set
 END_S = 10.0  # how long processes may take to vanish after SIGKILL
@@ -31,7 +31,7 @@ ROUNDS = 5  # of looking for processes that were started while others were ended
 log = logging.getLogger(__name__)
 
 
-class JobRecord(BaseModel):
+class JobPidRecord(BaseModel):
     """What `job.json` holds."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
@@ -46,18 +46,18 @@ class JobRecord(BaseModel):
     started: float | None = None  # unix seconds, as the system counts them
 
 
-def write_record(folder: Path, record: JobRecord) -> None:
+def write_pid_record(folder: Path, record: JobPidRecord) -> None:
     """Write the record into the folder of a job; StorageError when that is not possible."""
-    write_whole(folder / RECORD, record.model_dump_json().encode())
+    write_whole(folder / RECORD_FILE, record.model_dump_json().encode())
 
 
-def remove_record(folder: Path) -> None:
+def remove_pid_record(folder: Path) -> None:
     """Remove the record, once no process of the job is left; one that cannot be removed does no harm."""
     with suppress(OSError):
-        (folder / RECORD).unlink(missing_ok=True)
+        (folder / RECORD_FILE).unlink(missing_ok=True)
 
 
-def with_process(record: JobRecord, pid: int) -> JobRecord:
+def add_pid_to_record(record: JobPidRecord, pid: int) -> JobPidRecord:
     """The record with the id and start time of its process; unchanged when that has ended already."""
     try:
         return record.model_copy(update={"pid": pid, "started": psutil.Process(pid).create_time()})
@@ -65,46 +65,46 @@ def with_process(record: JobRecord, pid: int) -> JobRecord:
         return record
 
 
-def sweep_folders(folders: list[Path], grace_s: float) -> list[Leftover]:
+def kill_orphaned_jobs(folders: list[Path], grace_s: float) -> list[Leftover]:
     """End the processes of the jobs in these folders, by SIGTERM and after `grace_s` SIGKILL, and remove their records.
 
     Returns the jobs that still had processes. The record of one whose processes cannot be ended stays.
     """
-    known = {folder: record for folder in folders if (record := _read_record(folder)) is not None}
+    known = {folder: record for folder in folders if (record := _read_pid_record(folder)) is not None}
     here = boot_id()
     alive = {folder: it for folder, it in known.items() if here == it.boot_id or not (here and it.boot_id)}
-    found = _end(list(alive.values()), grace_s)
-    left = _processes(list(alive.values())) if any(found.values()) else {}
+    found = _terminate_processes(list(alive.values()), grace_s)
+    left = _find_live_processes(list(alive.values())) if any(found.values()) else {}
     leftovers = []
     for folder, record in known.items():
         pids, gone = found.get(record.mark, set()), not left.get(record.mark)
         if pids:
             leftovers.append(Leftover(record.name, record.fence, tuple(sorted(pids)), gone))
         if gone:
-            remove_record(folder)
+            remove_pid_record(folder)
         else:
             log.error("job %s: processes %s cannot be stopped", record.name, sorted(pids))
     return leftovers
 
 
-def _read_record(folder: Path) -> JobRecord | None:
-    path = folder / RECORD
+def _read_pid_record(folder: Path) -> JobPidRecord | None:
+    path = folder / RECORD_FILE
     if not path.exists():
         return None
     try:
-        record = JobRecord.model_validate_json(read_bounded(path, RECORD_BYTES_MAX))
+        record = JobPidRecord.model_validate_json(read_bounded(path, RECORD_BYTES_MAX))
     except (StorageError, ValidationError):
         log.warning(
             "%s: this job record is damaged, so the job's leftover processes cannot be found; remove the file", path
         )
         return None
-    if _is_copied(folder, record):
-        remove_record(folder)
+    if _is_copied_folder(folder, record):
+        remove_pid_record(folder)
         return None
     return record
 
 
-def _is_copied(folder: Path, record: JobRecord) -> bool:
+def _is_copied_folder(folder: Path, record: JobPidRecord) -> bool:
     """Whether the folder is a copy of the one that the record was written for, which still exists and has the process.
 
     A folder that was moved is no longer where the record says, so the processes are those of the moved folder.
@@ -115,54 +115,56 @@ def _is_copied(folder: Path, record: JobRecord) -> bool:
         return False
 
 
-def _end(records: list[JobRecord], grace_s: float) -> dict[str, set[int]]:
+def _terminate_processes(records: list[JobPidRecord], grace_s: float) -> dict[str, set[int]]:
     """Stop the processes of these records; returns the ids of all that were found, by mark."""
     found: dict[str, set[int]] = {record.mark: set() for record in records}
     numbers = [signal.SIGTERM] + [signal.SIGKILL] * (ROUNDS - 1)
     for number in numbers if records else []:
-        processes = _processes(records)
+        processes = _find_live_processes(records)
         if not processes:
             break
         for mark, its in processes.items():
             found[mark] |= {process.pid for process in its}
         everybody = [process for its in processes.values() for process in its]
-        _signal(everybody, number)
-        await_end(everybody, grace_s if number == signal.SIGTERM else END_S / ROUNDS)
+        _signal_groups(everybody, number)
+        wait_for_exit(everybody, grace_s if number == signal.SIGTERM else END_S / ROUNDS)
     return found
 
 
-def _processes(records: list[JobRecord]) -> dict[str, list[psutil.Process]]:
+def _find_live_processes(records: list[JobPidRecord]) -> dict[str, list[psutil.Process]]:
     """The living processes of these records, by mark."""
     marks = {record.mark for record in records}
     found: dict[str, list[psutil.Process]] = {}
-    for process, mark in marked():
+    for process, mark in iter_marked_processes():
         if mark in marks:
             found.setdefault(mark, []).append(process)
     for record in records:
-        recorded = _recorded(record)
+        recorded = _find_recorded_process(record)
         if recorded is not None and recorded not in found.get(record.mark, []):
             found.setdefault(record.mark, []).append(recorded)
     return found
 
 
-def _recorded(record: JobRecord) -> psutil.Process | None:
+def _find_recorded_process(record: JobPidRecord) -> psutil.Process | None:
     """The process with the recorded id, if it is still the same one."""
     if record.pid is None or record.started is None or record.pid == os.getpid():
         return None
     with suppress(psutil.Error, OSError):
         process = psutil.Process(record.pid)
-        if process.status() != psutil.STATUS_ZOMBIE and is_same(record, process.create_time(), process.cmdline()):
+        if process.status() != psutil.STATUS_ZOMBIE and is_recorded_process(
+            record, process.create_time(), process.cmdline()
+        ):
             return process
     return None
 
 
-def is_same(record: JobRecord, started: float, command_line: list[str]) -> bool:
+def is_recorded_process(record: JobPidRecord, started: float, command_line: list[str]) -> bool:
     """Whether a process with the recorded id is the recorded one, by its start time and command line."""
     same_time = record.started is not None and abs(started - record.started) <= START_S
     return same_time and record.spec in command_line
 
 
-def _signal(processes: list[psutil.Process], number: int) -> None:
+def _signal_groups(processes: list[psutil.Process], number: int) -> None:
     """Signal the process groups of these; a job leads its own groups, so no other process is in them."""
     for process in processes:
         with suppress(psutil.Error, OSError):

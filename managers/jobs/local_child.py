@@ -8,9 +8,16 @@ from contextlib import aclosing
 from datetime import UTC, datetime
 from typing import IO
 
-from managers.jobs.process_ending import ErrorTail, ending_of
-from managers.jobs.process_group import Exit, Load, ProcessGroup
-from managers.jobs.reports import REPORT_BYTES_MAX, ActivityTracker, LineCutter, ReportLines, ReportQueue, report_of
+from managers.jobs.process_ending import StderrTail, classify_exit
+from managers.jobs.process_group import ProcessExit, ProcessGroup, ProcessUsage
+from managers.jobs.reports import (
+    REPORT_BYTES_MAX,
+    ActivityTracker,
+    LineSplitter,
+    ReportLogFormatter,
+    ReportQueue,
+    parse_report,
+)
 from managers.state.ports import EndCause, Ending, LaunchRequest, Report, Usage
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
 
@@ -24,7 +31,7 @@ log = logging.getLogger(__name__)
 
 
 class LocalChild:
-    """One job's process; see `managers.state.ports.Child`. Its launcher runs `attend` and sets `exited`."""
+    """One job's process; see `managers.state.ports.Child`. Its launcher runs `monitor_until_exit` and sets `exited`."""
 
     def __init__(
         self,
@@ -36,16 +43,16 @@ class LocalChild:
         """`write` appends to the job's log."""
         self.request = request
         self.group = group
-        self.exited: asyncio.Future[Exit] = asyncio.get_running_loop().create_future()
+        self.exited: asyncio.Future[ProcessExit] = asyncio.get_running_loop().create_future()
         self._ended: asyncio.Future[Ending] = asyncio.get_running_loop().create_future()
         self._write = write
         self._monotonic = monotonic
         self._queue = ReportQueue()
-        self._tail = ErrorTail()
-        self._lines = ReportLines(request.kind)
+        self._tail = StderrTail()
+        self._formatter = ReportLogFormatter(request.kind)
         self._activity = ActivityTracker(monotonic())
         self._end_cause: tuple[EndCause, str] | None = None  # why the node ended it, if it did
-        self._load = Load(0, 0.0)
+        self._load = ProcessUsage(0, 0.0)
         self._reported_out_of_memory = False
 
     @property
@@ -59,7 +66,7 @@ class LocalChild:
         return self.group.pid
 
     @property
-    def ending(self) -> bool:
+    def is_ending(self) -> bool:
         """True once it is being ended, or has ended."""
         return self._end_cause is not None or self.exited.done()
 
@@ -74,15 +81,15 @@ class LocalChild:
 
     async def stop(self, grace_s: float) -> None:
         """SIGTERM to the group, after `grace_s` SIGKILL; returns when it has ended, or REAP_S after that."""
-        await self.end(EndCause.STOPPED, "", grace_s)
+        await self.terminate(EndCause.STOPPED, "", grace_s)
 
     def usage(self) -> Usage:
         """Memory and CPU time, as last sampled, and the time without a sign of work."""
         return Usage(self._load.rss_bytes, self._load.cpu_s, self._activity.silent_s(self._monotonic()))
 
-    async def end(self, cause: EndCause, reason: str, grace_s: float) -> None:
+    async def terminate(self, cause: EndCause, reason: str, grace_s: float) -> None:
         """Stop the job's processes; the first cause that was given is the one in the job's Ending."""
-        if not self.ending:
+        if not self.is_ending:
             self._end_cause = cause, reason
         for number, wait_s in ((signal.SIGTERM, grace_s), (signal.SIGKILL, REAP_S)):
             if wait_s > 0:
@@ -92,13 +99,13 @@ class LocalChild:
                 return
         log.error("job %s: process %d is still running after SIGKILL", self.name, self.pid)
 
-    def sampled(self, load: Load) -> None:
+    def record_usage(self, load: ProcessUsage) -> None:
         """Store a sample; CPU time never falls, although a sample lacks that of some ended processes."""
-        self._load = Load(load.rss_bytes, max(load.cpu_s, self._load.cpu_s))
+        self._load = ProcessUsage(load.rss_bytes, max(load.cpu_s, self._load.cpu_s))
 
-    async def attend(self, clear: Callable[[], Awaitable[None]]) -> None:
+    async def monitor_until_exit(self, clear: Callable[[], Awaitable[None]]) -> None:
         """Read the job's output until it has ended, remove its record by `clear`, then publish its Ending."""
-        pumps = [asyncio.create_task(self._listen()), asyncio.create_task(self._collect())]
+        pumps = [asyncio.create_task(self._read_stdout()), asyncio.create_task(self._read_stderr())]
         try:
             done = await self.exited
             self._queue.lift_limit()
@@ -110,30 +117,30 @@ class LocalChild:
             await asyncio.gather(*pumps, return_exceptions=True)
         await clear()
         cpu_s = max(done.cpu_s, self._load.cpu_s)
-        starved = done.starved or self._reported_out_of_memory
-        self._finish(ending_of(done.status, cpu_s, self._end_cause, self._tail, starved=starved))
+        starved = done.oom_killed or self._reported_out_of_memory
+        self._publish_exit(classify_exit(done.status, cpu_s, self._end_cause, self._tail, starved=starved))
 
-    def abandon(self) -> None:
-        """Publish an Ending when `attend` was cancelled or never ran, so that `wait` returns."""
+    def mark_abandoned(self) -> None:
+        """Publish an Ending when `monitor_until_exit` was cancelled or never ran, so that `wait` returns."""
         if not self._ended.done():
             cause = self._end_cause[0] if self._end_cause else EndCause.KILLED
-            self._finish(Ending(cause, None, None, "the node stopped before this job finished", self._load.cpu_s))
+            self._publish_exit(Ending(cause, None, None, "the node stopped before this job finished", self._load.cpu_s))
 
-    def _finish(self, ending: Ending) -> None:
+    def _publish_exit(self, ending: Ending) -> None:
         self.group.close()
         self._queue.close()
         self._ended.set_result(ending)
 
-    async def _listen(self) -> None:
+    async def _read_stdout(self) -> None:
         """Read standard output: reports go to their reader and in words to the log, everything else to the log."""
-        lines = LineCutter(REPORT_BYTES_MAX)
-        async with aclosing(_chunks(self.group.stdout)) as chunks:
+        lines = LineSplitter(REPORT_BYTES_MAX)
+        async with aclosing(_read_pipe_chunks(self.group.stdout)) as chunks:
             async for chunk in chunks:
                 other = bytearray()
-                for line in lines.feed(chunk) if chunk else lines.end():
-                    if (report := report_of(line)) is not None:
-                        await self._deliver(report)
-                        other += self._lines.line(report, self._monotonic(), datetime.now(UTC))
+                for line in lines.feed(chunk) if chunk else lines.flush():
+                    if (report := parse_report(line)) is not None:
+                        await self._enqueue_report(report)
+                        other += self._formatter.format_line(report, self._monotonic(), datetime.now(UTC))
                     elif line.whole:
                         other += line.text + b"\n"
                     else:
@@ -141,26 +148,26 @@ class LocalChild:
                 if other:
                     await self._write(bytes(other))
 
-    async def _deliver(self, report: Report) -> None:
+    async def _enqueue_report(self, report: Report) -> None:
         self._activity.record(report, self._monotonic())
         self._reported_out_of_memory |= report["event"] == OUT_OF_MEMORY_EVENT
-        if self._queue.full:
+        if self._queue.is_full:
             self._activity.set_waiting(waiting=True, now=self._monotonic())
             await self._queue.put(report)
             self._activity.set_waiting(waiting=False, now=self._monotonic())
         else:
             await self._queue.put(report)
 
-    async def _collect(self) -> None:
+    async def _read_stderr(self) -> None:
         """Read standard error: all of it goes to the log, and its last lines are kept for the Ending."""
-        async with aclosing(_chunks(self.group.stderr)) as chunks:
+        async with aclosing(_read_pipe_chunks(self.group.stderr)) as chunks:
             async for chunk in chunks:
                 self._tail.feed(chunk)
                 if chunk:
                     await self._write(chunk)
 
 
-async def _chunks(pipe: IO[bytes]) -> AsyncGenerator[bytes, None]:
+async def _read_pipe_chunks(pipe: IO[bytes]) -> AsyncGenerator[bytes, None]:
     """The output of a pipe in chunks, with an empty one at its end; reads little more than the caller has taken."""
     reader = asyncio.StreamReader(limit=CHUNK_BYTES)
     loop = asyncio.get_running_loop()

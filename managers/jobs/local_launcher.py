@@ -24,20 +24,20 @@ from typing import Self, TypeVar
 
 from config.environment import process_environment
 from config.schema import Settings
-from managers.jobs.job_environment import job_environment
-from managers.jobs.job_log import JobLog, prune
+from managers.jobs.job_environment import build_job_environment
+from managers.jobs.job_log import RotatingJobLog, prune_old_logs
 from managers.jobs.leftovers import (
-    SPEC,
-    JobRecord,
-    remove_record,
-    sweep_folders,
-    with_process,
-    write_record,
+    SPEC_FILE,
+    JobPidRecord,
+    add_pid_to_record,
+    kill_orphaned_jobs,
+    remove_pid_record,
+    write_pid_record,
 )
 from managers.jobs.local_child import LocalChild
-from managers.jobs.memory_kills import MemoryKills
-from managers.jobs.process_ending import too_large, too_silent
-from managers.jobs.process_group import Load, ProcessGroup, sample
+from managers.jobs.memory_kills import OomKillDetector
+from managers.jobs.process_ending import hang_message, memory_limit_message
+from managers.jobs.process_group import ProcessGroup, ProcessUsage, sample_job_usage
 from managers.runtime.hardware import boot_id
 from managers.state.ports import EndCause, LaunchError, LaunchRequest, Leftover
 from ringrift_core.errors import InvariantError, PreconditionError, StorageError
@@ -93,7 +93,7 @@ class LocalLauncher:
         self._command = tuple(command)
         self._environment = environment if environment is not None else process_environment()
         self._monotonic = monotonic
-        self._memory_kills = MemoryKills()
+        self._oom_detector = OomKillDetector()
         self._children: dict[str, LocalChild] = {}
         self._starting: set[str] = set()
         self._open = False
@@ -104,7 +104,7 @@ class LocalLauncher:
 
     async def __aenter__(self) -> Self:
         await self._tasks.__aenter__()
-        self._watching = self._tasks.create_task(self._watch(), name="launcher-watch")
+        self._watching = self._tasks.create_task(self._run_watchdog(), name="launcher-watch")
         self._open = True
         return self
 
@@ -124,7 +124,7 @@ class LocalLauncher:
                 await self._tasks.__aexit__(kind, error, trace)
             finally:
                 for child in self._children.values():  # whose tasks were cancelled before they began
-                    child.abandon()
+                    child.mark_abandoned()
                 self._writer.shutdown(wait=False)
                 self._sampler.shutdown(wait=False, cancel_futures=True)
 
@@ -138,9 +138,9 @@ class LocalLauncher:
             raise PreconditionError(f"job {order.name}: another job is running in {order.folder}")
         self._starting.add(order.name)
         try:
-            job_log = JobLog(self._log_folder / f"{order.name}.log", self._settings.log_bytes_max)
-            group = await self._spawned(partial(self._spawn, order, job_log))
-            return self._adopt(order, group, job_log)
+            job_log = RotatingJobLog(self._log_folder / f"{order.name}.log", self._settings.log_bytes_max)
+            group = await self._spawn_in_writer(partial(self._spawn, order, job_log))
+            return self._register_child(order, group, job_log)
         finally:
             self._starting.discard(order.name)
 
@@ -150,18 +150,18 @@ class LocalLauncher:
             raise PreconditionError(
                 "cannot clean up leftover processes while jobs are running: call sweep before starting the first job"
             )
-        return await self._in_writer(self._sweep_now)
+        return await self._run_in_writer(self._kill_orphans_blocking)
 
-    def _sweep_now(self) -> list[Leftover]:
+    def _kill_orphans_blocking(self) -> list[Leftover]:
         try:
             folders = sorted(folder for folder in self._jobs_folder.iterdir() if folder.is_dir())
         except FileNotFoundError:
             return []
         except OSError as error:
             raise StorageError(f"{self._jobs_folder}: cannot be read ({error.strerror})") from error
-        return sweep_folders(folders, self._settings.stop_s)
+        return kill_orphaned_jobs(folders, self._settings.stop_s)
 
-    async def _spawned(self, spawn: Callable[[], ProcessGroup]) -> ProcessGroup:
+    async def _spawn_in_writer(self, spawn: Callable[[], ProcessGroup]) -> ProcessGroup:
         """Start a process in the writer thread; it is killed again when the caller is cancelled meanwhile."""
         if not self._open:
             raise InvariantError("the launcher is not running")
@@ -170,82 +170,84 @@ class LocalLauncher:
             return await asyncio.wrap_future(spawning)
         except asyncio.CancelledError:
             if not spawning.cancel():
-                threading.Thread(target=_end_spawned, args=(spawning,), name="launcher-abandon").start()
+                threading.Thread(target=_kill_cancelled_spawn, args=(spawning,), name="launcher-abandon").start()
             raise
 
-    def _spawn(self, request: LaunchRequest, job_log: JobLog) -> ProcessGroup:
+    def _spawn(self, request: LaunchRequest, job_log: RotatingJobLog) -> ProcessGroup:
         """Start a job's process; runs in the writer thread.
 
         The record is written first, so that the next session finds the process whenever this node is killed.
         """
-        self._memory_kills.poll()
+        self._oom_detector.poll()
         mark = secrets.token_hex(16)
-        environment = job_environment(self._environment, request, mark)
+        environment = build_job_environment(self._environment, request, mark)
         make_folder(request.folder)
-        for leftover in sweep_folders([request.folder], self._settings.stop_s):
+        for leftover in kill_orphaned_jobs([request.folder], self._settings.stop_s):
             if not leftover.ended:
                 raise LaunchError(
                     f"job {request.name}: processes {leftover.pids} of an earlier attempt cannot be stopped"
                 )
-        spec = request.folder / SPEC
-        record = JobRecord(name=request.name, fence=request.fence, mark=mark, spec=str(spec), boot_id=boot_id())
+        spec = request.folder / SPEC_FILE
+        record = JobPidRecord(name=request.name, fence=request.fence, mark=mark, spec=str(spec), boot_id=boot_id())
         write_whole(spec, request.spec)
-        write_record(request.folder, record)
-        prune(self._log_folder, self._settings.logs_max)
+        write_pid_record(request.folder, record)
+        prune_old_logs(self._log_folder, self._settings.logs_max)
         job_log.write(f"[fence {request.fence}]\n".encode())
         try:
             group = ProcessGroup([*self._command, str(spec)], environment)
         except LaunchError:
-            remove_record(request.folder)
+            remove_pid_record(request.folder)
             raise
         with suppress(StorageError):  # the disk is full: the process can still be found by its mark
-            write_record(request.folder, with_process(record, group.pid))
+            write_pid_record(request.folder, add_pid_to_record(record, group.pid))
         return group
 
-    def _adopt(self, request: LaunchRequest, group: ProcessGroup, job_log: JobLog) -> LocalChild:
+    def _register_child(self, request: LaunchRequest, group: ProcessGroup, job_log: RotatingJobLog) -> LocalChild:
         async def write(content: bytes) -> None:
-            await self._in_writer(partial(job_log.write, content))
+            await self._run_in_writer(partial(job_log.write, content))
 
         child = LocalChild(request, group, write, self._monotonic)
-        reaping = (child, self._memory_kills, asyncio.get_running_loop())
-        reaper = threading.Thread(target=_reap, args=reaping, name=f"reap-{request.name}")
+        reaping = (child, self._oom_detector, asyncio.get_running_loop())
+        reaper = threading.Thread(target=_reap_child, args=reaping, name=f"reap-{request.name}")
         reaper.daemon = True
         try:
             reaper.start()
         except RuntimeError:
             group.signal(signal.SIGKILL)
             self._writer.submit(group.wait)
-            child.abandon()
+            child.mark_abandoned()
             raise LaunchError(f"job {request.name}: cannot start a thread; run fewer jobs here") from None
         if not self._open:  # the launcher was closed while this job was started
             group.signal(signal.SIGKILL)
-            child.abandon()
+            child.mark_abandoned()
             raise InvariantError("the launcher is not running")
         self._children[request.name] = child
-        self._tasks.create_task(self._attend(child), name=f"job-{request.name}")
+        self._tasks.create_task(self._monitor_child(child), name=f"job-{request.name}")
         return child
 
-    async def _attend(self, child: LocalChild) -> None:
+    async def _monitor_child(self, child: LocalChild) -> None:
         try:
-            await child.attend(partial(self._in_writer, partial(remove_record, child.request.folder)))
+            await child.monitor_until_exit(
+                partial(self._run_in_writer, partial(remove_pid_record, child.request.folder))
+            )
         finally:
-            child.abandon()
+            child.mark_abandoned()
             del self._children[child.name]  # before those that wait for its end continue
 
-    async def _watch(self) -> None:
+    async def _run_watchdog(self) -> None:
         """End jobs that take too much memory or show no sign of work."""
         while True:
             await asyncio.sleep(self._settings.sample_s)
-            watched = {child.pid: child for child in self._children.values() if not child.ending}
+            watched = {child.pid: child for child in self._children.values() if not child.is_ending}
             if not watched:
                 continue
-            for pid, load in (await self._loads(list(watched))).items():
-                watched[pid].sampled(load)
+            for pid, load in (await self._sample_usage(list(watched))).items():
+                watched[pid].record_usage(load)
             for child in watched.values():
                 self._enforce_limits(child)
 
-    async def _loads(self, pids: list[int]) -> dict[int, Load]:
-        sampling = asyncio.get_running_loop().run_in_executor(self._sampler, self._sample, pids)
+    async def _sample_usage(self, pids: list[int]) -> dict[int, ProcessUsage]:
+        sampling = asyncio.get_running_loop().run_in_executor(self._sampler, self._sample_usage_blocking, pids)
         try:
             async with asyncio.timeout(SAMPLE_S_MAX):
                 return await sampling
@@ -253,28 +255,28 @@ class LocalLauncher:
             log.error("job processes could not be checked for %.0f s", SAMPLE_S_MAX)  # noqa: TRY400
             return {}
 
-    def _sample(self, pids: list[int]) -> dict[int, Load]:
-        self._memory_kills.poll()
-        return sample(pids)
+    def _sample_usage_blocking(self, pids: list[int]) -> dict[int, ProcessUsage]:
+        self._oom_detector.poll()
+        return sample_job_usage(pids)
 
     def _enforce_limits(self, child: LocalChild) -> None:
-        if child.ending:
+        if child.is_ending:
             return
         usage, max_bytes, hang_s = child.usage(), child.request.memory_bytes_max, self._get_hang_s()
         if max_bytes is not None and usage.rss_bytes > max_bytes:
-            reason = too_large(child.request.kind, usage.rss_bytes, max_bytes)
-            self._tasks.create_task(child.end(EndCause.MEMORY, reason, 0.0))
+            reason = memory_limit_message(child.request.kind, usage.rss_bytes, max_bytes)
+            self._tasks.create_task(child.terminate(EndCause.MEMORY, reason, 0.0))
         elif usage.silent_s > hang_s:
-            self._tasks.create_task(child.end(EndCause.HANG, too_silent(hang_s), self._settings.stop_s))
+            self._tasks.create_task(child.terminate(EndCause.HANG, hang_message(hang_s), self._settings.stop_s))
 
-    async def _in_writer(self, do: Callable[[], T]) -> T:
+    async def _run_in_writer(self, do: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._writer, do)
 
 
-def _reap(child: LocalChild, memory_kills: MemoryKills, loop: asyncio.AbstractEventLoop) -> None:
+def _reap_child(child: LocalChild, oom_detector: OomKillDetector, loop: asyncio.AbstractEventLoop) -> None:
     """Wait for a job's process and pass its exit to the event loop; runs in a separate thread."""
     done = child.group.wait()
-    done = replace(done, starved=done.status == -signal.SIGKILL and memory_kills.is_recent())
+    done = replace(done, oom_killed=done.status == -signal.SIGKILL and oom_detector.has_recent_kill())
 
     def publish_exit() -> None:
         if not child.exited.done():
@@ -284,7 +286,7 @@ def _reap(child: LocalChild, memory_kills: MemoryKills, loop: asyncio.AbstractEv
         loop.call_soon_threadsafe(publish_exit)
 
 
-def _end_spawned(spawning: "Future[ProcessGroup]") -> None:
+def _kill_cancelled_spawn(spawning: "Future[ProcessGroup]") -> None:
     """Kill a process whose start was cancelled, once it has started; runs in a separate thread."""
     if spawning.exception() is None:
         group = spawning.result()

@@ -40,7 +40,7 @@ class LogTail(LogTailUpload):
     saved_at: Time
 
 
-class TailKey(NamedTuple):
+class LogTailKey(NamedTuple):
     """Names the file of a tail."""
 
     job: str
@@ -56,18 +56,18 @@ class LogTailStore:
         self._files_max = files_max
         self._lock = threading.Lock()
 
-    def contains(self, key: TailKey) -> bool:
+    def contains(self, key: LogTailKey) -> bool:
         """Whether a tail of this attempt is stored."""
         return exists(self._path(key))
 
     def save(self, job: str, tail: LogTail, jobs: Jobs) -> None:
         """Store a tail in place of an earlier one of its attempt; that of a failure is final."""
-        key = TailKey(job, tail.fence, tail.node)
+        key = LogTailKey(job, tail.fence, tail.node)
         with self._lock:
             stored = self._read(key) if self.contains(key) else None
             if stored is None:
                 make_folder(self._folder)
-                self._evict(jobs)
+                self._evict_if_full(jobs)
             elif stored.failure is not None or (
                 tail.failure is None and abs(tail.saved_at - stored.saved_at) < REWRITE_MIN_S
             ):
@@ -80,14 +80,14 @@ class LogTailStore:
             keys = sorted(key for key in self._list_keys() if key.job == job)[-ATTEMPTS_MAX:]
             return [tail for key in keys if (tail := self._read(key)) is not None]
 
-    def _evict(self, jobs: Jobs) -> None:
+    def _evict_if_full(self, jobs: Jobs) -> None:
         """Make room for one file. Healthy jobs go first; a node in a crash loop displaces only its own failures."""
         keys = self._list_keys()
         if len(keys) < self._files_max:
             return
         per_node = Counter(key.node for key in keys)
 
-        def rank(key: TailKey) -> tuple[bool, int, int]:
+        def rank(key: LogTailKey) -> tuple[bool, int, int]:
             job = jobs.get(key.job)
             is_needed = job is not None and bool(job.attempts or job.losses or job.id in jobs.active)
             return is_needed, -per_node[key.node], key.fence
@@ -98,21 +98,21 @@ class LogTailStore:
         except OSError as error:
             raise StorageError(f"{path}: cannot be deleted ({error.strerror})") from error
 
-    def _list_keys(self) -> list[TailKey]:
+    def _list_keys(self) -> list[LogTailKey]:
         try:
             names = [path.stem.split("@") for path in self._folder.iterdir() if not path.name.startswith(TEMPORARY)]
         except FileNotFoundError:
             return []
         except OSError as error:
             raise StorageError(f"{self._folder}: cannot be read ({error.strerror})") from error
-        return [TailKey(name[0], int(name[1]), name[2]) for name in names if len(name) == 3 and name[1].isdecimal()]
+        return [LogTailKey(name[0], int(name[1]), name[2]) for name in names if len(name) == 3 and name[1].isdecimal()]
 
-    def _read(self, key: TailKey) -> LogTail | None:
+    def _read(self, key: LogTailKey) -> LogTail | None:
         try:
             return LogTail.model_validate_json(read_bounded(self._path(key), 2 * UPLOAD_BYTES_MAX))
         except ValidationError:
             logger.warning("%s is damaged or has a newer format, and is ignored", self._path(key))
             return None
 
-    def _path(self, key: TailKey) -> Path:
+    def _path(self, key: LogTailKey) -> Path:
         return (self._folder / "tail").with_name(f"{key.job}@{key.fence}@{key.node}.json")  # refuses a slash

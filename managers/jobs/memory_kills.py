@@ -1,4 +1,4 @@
-"""MemoryKills: distinguishes a process killed by the kernel's OOM killer from one killed by a person.
+"""OomKillDetector: distinguishes a process killed by the kernel's OOM killer from one killed by a person.
 
 Both end with SIGKILL. The kernel counts its kills, but not per process, so timing is used to attribute them.
 """
@@ -9,10 +9,10 @@ from collections.abc import Callable
 
 from ringrift_core.capacity import memory_kills
 
-RECENT_S = 10.0  # a process with much memory takes seconds to end
+OOM_RECENT_S = 10.0  # a process with much memory takes seconds to end
 
 
-class MemoryKills:
+class OomKillDetector:
     """Watches the count; look often, so that it is known when it rose. Reads files: not for the event loop's thread."""
 
     def __init__(
@@ -30,7 +30,7 @@ class MemoryKills:
             self._rose_at = self._monotonic()
         self._known = count
 
-    def is_recent(self) -> bool:
-        """Whether the kernel has ended a process for lack of memory within RECENT_S."""
+    def has_recent_kill(self) -> bool:
+        """Whether the kernel has ended a process for lack of memory within OOM_RECENT_S."""
         self.poll()
-        return self._monotonic() - self._rose_at < RECENT_S
+        return self._monotonic() - self._rose_at < OOM_RECENT_S

@@ -1,4 +1,4 @@
-"""MoveWorkers: the child processes that answer requests for moves (ringrift_core/serving).
+"""MoveWorkerPool: the child processes that answer requests for moves (ringrift_core/serving).
 
 The requests of a game go to the same worker, whose cache has the previous search, unless another one is much less busy.
 A request is preceded by its champion's net unless the worker has that already. So a new champion needs no pause, and a
@@ -15,8 +15,8 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from managers.jobs.connected_process import ConnectedProcess, connected_process
-from managers.jobs.job_environment import DEVICES
+from managers.jobs.connected_process import SocketProcess, open_socket_process
+from managers.jobs.job_environment import DEVICES_VAR
 from managers.jobs.play_process import END_S, IDLE_S, PlayResponse
 from managers.runtime.service import Beat, Service
 from managers.state.ports import BusyError
@@ -25,7 +25,7 @@ from ringrift_core.serving.orders import CANCEL, Task
 from ringrift_core.serving.records import MS_MAX
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.serving")  # followed by device, niceness and worker index
-OPEN_MAX = 512  # requests for each worker
+PENDING_MAX = 512  # requests for each worker
 UNEVEN_MAX = 2  # a worker keeps its games while it has at most this many times the open requests of the idlest one
 WAIT_S = 30.0  # of a request for a worker that is starting
 START_S = 3600.0  # of a worker: the first one on a machine compiles the rules
@@ -46,19 +46,19 @@ class ChampionFile:
 
 
 @dataclass(frozen=True, slots=True)
-class _Request:
+class _PendingRequest:
     response: asyncio.Future[PlayResponse]
     watchdog: asyncio.TimerHandle  # outlives a caller that leaves, so that a hung worker is still replaced
 
 
 @dataclass(slots=True, eq=False)
 class _Worker:
-    process: ConnectedProcess
-    open: dict[int, _Request] = field(default_factory=dict)  # by number
+    process: SocketProcess
+    pending: dict[int, _PendingRequest] = field(default_factory=dict)  # by number
     champions: dict[str, str] = field(default_factory=dict)  # by game: the digest of the net that it was sent last
 
 
-class MoveWorkers:
+class MoveWorkerPool:
     """Passes requests to the workers; its service runs them."""
 
     def __init__(
@@ -73,7 +73,7 @@ class MoveWorkers:
         """`on_demand`: workers run only while there are requests, and yield to other programs as jobs do."""
         self.count = count
         self._command = (*command, device, str(NODE_NICE if on_demand else 0))
-        self._variables = {DEVICES: ""} if device == "cpu" else {}
+        self._variables = {DEVICES_VAR: ""} if device == "cpu" else {}
         self._log = log
         self._on_demand = on_demand
         self._ready: list[_Worker] = []
@@ -93,7 +93,7 @@ class MoveWorkers:
         """The workers that take requests now."""
         return [it.process.pid for it in self._ready]
 
-    async def started(self) -> None:
+    async def wait_until_ready(self) -> None:
         """Wait until a worker takes requests."""
         while not self._ready:
             self._wanted.set()
@@ -107,55 +107,57 @@ class MoveWorkers:
         BusyError when too many requests are open, StorageError when no worker answers. Cancelling the call stops the
         search.
         """
-        async with self._free_worker(game) as worker:
+        async with self._acquire_worker(game) as worker:
             if champion is not None and worker.champions.get(champion.game) != champion.sha256:
                 self._send_net(worker, champion)
-            number = self._send(worker, task, content)
+            number = self._send_request(worker, task, content)
             try:
                 return await self._await_response(worker, number)
             except asyncio.CancelledError:
-                if number in worker.open:
+                if number in worker.pending:
                     worker.process.writer.write(b"%d %s 0\n" % (number, CANCEL.encode()))
                 raise
 
-    async def load(self, champion: ChampionFile) -> PlayResponse:
+    async def load_champion(self, champion: ChampionFile) -> PlayResponse:
         """Have a worker load a net: the answer is a `ServedPlayer`, or why it is unusable. Errors as `request`."""
-        async with self._free_worker(0) as worker:
+        async with self._acquire_worker(0) as worker:
             return await self._await_response(worker, self._send_net(worker, champion))
 
     @asynccontextmanager
-    async def _free_worker(self, game: int) -> AsyncIterator[_Worker]:
-        unanswered = sum(len(worker.open) for worker in self._ready)  # includes unconfirmed cancellations
-        if max(self.open_requests, unanswered) >= (limit := OPEN_MAX * self.count):
+    async def _acquire_worker(self, game: int) -> AsyncIterator[_Worker]:
+        pending = sum(len(worker.pending) for worker in self._ready)  # includes unconfirmed cancellations
+        if max(self.open_requests, pending) >= (limit := PENDING_MAX * self.count):
             raise BusyError(f"the server is at its limit of {limit} concurrent requests; try again")
         self.open_requests += 1
         try:
             try:
                 async with asyncio.timeout(WAIT_S):
-                    await self.started()
+                    await self.wait_until_ready()
             except TimeoutError:
                 raise StorageError("the game engine is still starting; try again in a minute") from None
-            usual, idlest = self._ready[game % len(self._ready)], min(self._ready, key=lambda it: len(it.open))
-            yield usual if len(usual.open) <= UNEVEN_MAX * len(idlest.open) else idlest
+            usual, idlest = self._ready[game % len(self._ready)], min(self._ready, key=lambda it: len(it.pending))
+            yield usual if len(usual.pending) <= UNEVEN_MAX * len(idlest.pending) else idlest
         finally:
             self.open_requests -= 1
 
     def _send_net(self, worker: _Worker, champion: ChampionFile) -> int:
         worker.champions[champion.game] = champion.sha256
-        return self._send(worker, "net", f"{champion.game}\n".encode() + champion.content)
+        return self._send_request(worker, "net", f"{champion.game}\n".encode() + champion.content)
 
-    def _send(self, worker: _Worker, task: Task, content: bytes) -> int:
+    def _send_request(self, worker: _Worker, task: Task, content: bytes) -> int:
         number = next(self._numbers)
         worker.process.writer.write(b"%d %s %d\n%s" % (number, task.encode(), len(content), content))
         return number
 
     async def _await_response(self, worker: _Worker, number: int) -> PlayResponse:
         loop = asyncio.get_running_loop()
-        request = worker.open[number] = _Request(loop.create_future(), loop.call_later(HANG_S, self._abort, worker))
+        request = worker.pending[number] = _PendingRequest(
+            loop.create_future(), loop.call_later(HANG_S, self._abort_hung_worker, worker)
+        )
         return await request.response
 
-    def _abort(self, worker: _Worker) -> None:
-        self._retire(worker, "hung and is being restarted")
+    def _abort_hung_worker(self, worker: _Worker) -> None:
+        self._remove_worker(worker, "hung and is being restarted")
         worker.process.writer.transport.abort()
 
     # ---- the service ----
@@ -172,14 +174,14 @@ class MoveWorkers:
                 await self._wanted.wait()
                 self._wanted.clear()
             try:
-                async with connected_process(command, self._variables, self._log, END_S) as process:
-                    await self._use(_Worker(process))
+                async with open_socket_process(command, self._variables, self._log, END_S) as process:
+                    await self._dispatch_responses(_Worker(process))
             except StorageError as error:
                 self.failures += 1
                 logger.warning("MOVES: %s", error)
                 await asyncio.sleep(PAUSE_S)
 
-    async def _use(self, worker: _Worker) -> None:
+    async def _dispatch_responses(self, worker: _Worker) -> None:
         """Take the answers of a worker until it is idle; StorageError when it fails."""
         try:
             async with asyncio.timeout(START_S):
@@ -189,7 +191,7 @@ class MoveWorkers:
             self._any_ready.set()
             while (header := await self._read_response_header(worker)) is not None:
                 number, response = await _read_response(worker.process.reader, header)
-                if (request := worker.open.pop(number, None)) is not None:
+                if (request := worker.pending.pop(number, None)) is not None:
                     request.watchdog.cancel()
                     if not request.response.done():
                         request.response.set_result(response)
@@ -197,7 +199,7 @@ class MoveWorkers:
             where = "" if self._log is None else f"; see {self._log}"
             raise StorageError(f"worker {worker.process.pid} has failed{where}") from None
         finally:
-            self._retire(worker)
+            self._remove_worker(worker)
 
     async def _read_response_header(self, worker: _Worker) -> bytes | None:
         """The first line of the next answer; None when the worker is no longer needed."""
@@ -207,18 +209,18 @@ class MoveWorkers:
             with suppress(TimeoutError):
                 async with asyncio.timeout(IDLE_S):
                     return await worker.process.reader.readline()
-            if not worker.open:
+            if not worker.pending:
                 return None
 
-    def _retire(self, worker: _Worker, cause: str = "has stopped") -> None:
+    def _remove_worker(self, worker: _Worker, cause: str = "has stopped") -> None:
         self._ready = [it for it in self._ready if it is not worker]
         if not self._ready:
             self._any_ready.clear()
-        for request in worker.open.values():
+        for request in worker.pending.values():
             request.watchdog.cancel()
             if not request.response.done():
                 request.response.set_exception(StorageError(f"the worker for this request {cause}; try again"))
-        worker.open.clear()
+        worker.pending.clear()
 
 
 async def _read_response(reader: asyncio.StreamReader, header: bytes) -> tuple[int, PlayResponse]:

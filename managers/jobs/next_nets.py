@@ -1,4 +1,4 @@
-"""NextNets: gives running selfplay jobs the next net of their configuration, so that no job has to end for it.
+"""SelfplayNetUpdater: gives running selfplay jobs the next net of their configuration, so that no job has to end for it.
 
 A job finds its net through a link in its folder and follows that link (ringrift_core/jobs/next_net.py). Jobs that run
 on another machine through Slurm share this folder, too.
@@ -19,7 +19,7 @@ from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import TEMPORARY
 
-LINK = "player.pth"  # in the folder of a job
+LINK_FILE = "player.pth"  # in the folder of a job
 FETCH_S = 600.0  # for one net
 RETRY_S = 60.0  # after a net that could not be fetched
 
@@ -27,7 +27,7 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class GivenNet:
+class NetSymlink:
     """The net that a selfplay job was given."""
 
     game: str
@@ -35,26 +35,26 @@ class GivenNet:
     net: str  # its digest
 
 
-def given_net(job: Job, folder: NodeFolder) -> GivenNet | None:
+def initial_net_link(job: Job, folder: NodeFolder) -> NetSymlink | None:
     """The net that a job starts with, if it can switch nets while it runs: open-ended selfplay by a net."""
     task = job.task
     if not isinstance(task, SelfplayTask) or task.games or task.model in NET_FREE_EVALUATORS:
         return None
-    return GivenNet(job.game, folder.job(job.id) / LINK, task.model)
+    return NetSymlink(job.game, folder.job(job.id) / LINK_FILE, task.model)
 
 
-def lead_to(link: Path, net: Path) -> None:
+def repoint_symlink(link: Path, net: Path) -> None:
     """Atomically point a link at a net's file; StorageError if the file is missing or linking fails."""
-    aside = link.with_name(f"{TEMPORARY}{link.name}-{secrets.token_hex(4)}")
+    staging = link.with_name(f"{TEMPORARY}{link.name}-{secrets.token_hex(4)}")
     try:
         net.stat()
-        aside.symlink_to(net.absolute())
-        aside.replace(link)
+        staging.symlink_to(net.absolute())
+        staging.replace(link)
     except OSError as error:
         raise StorageError(f"{link}: cannot be linked to {net} ({error.strerror})") from error
 
 
-class NextNets:
+class SelfplayNetUpdater:
     """Follows the nets that selfplay should play with; call `update` with every new state and `close` at the end."""
 
     def __init__(self, folder: NodeFolder) -> None:
@@ -63,16 +63,16 @@ class NextNets:
         self._failed: dict[str, tuple[str, float]] = {}  # by configuration: the net, and when to try it again
 
     def update(
-        self, state: ClusterState, given: Collection[GivenNet], group: asyncio.TaskGroup, inputs: JobInputs
+        self, state: ClusterState, links: Collection[NetSymlink], group: asyncio.TaskGroup, inputs: JobInputs
     ) -> None:
         """Begin to give running jobs the nets that are current now; returns at once."""
         now = asyncio.get_running_loop().time()
-        for game in {it.game for it in given}:
+        for game in {it.game for it in links}:
             net = state.learner(game).player
-            behind = [it for it in given if it.game == game and it.net != net]
-            failed, again_at = self._failed.get(game, ("", 0.0))
-            if net is not None and behind and game not in self._tasks and (net != failed or now >= again_at):
-                giving = self._give(game, net, behind, inputs)
+            behind = [it for it in links if it.game == game and it.net != net]
+            failed, retry_at = self._failed.get(game, ("", 0.0))
+            if net is not None and behind and game not in self._tasks and (net != failed or now >= retry_at):
+                giving = self._fetch_and_relink(game, net, behind, inputs)
                 self._tasks[game] = group.create_task(giving, name=f"next net of {game}")
 
     def close(self) -> None:
@@ -80,13 +80,13 @@ class NextNets:
         for task in self._tasks.values():
             task.cancel()
 
-    async def _give(self, game: str, net: str, to: Collection[GivenNet], inputs: JobInputs) -> None:
+    async def _fetch_and_relink(self, game: str, net: str, to: Collection[NetSymlink], inputs: JobInputs) -> None:
         try:
             async with asyncio.timeout(FETCH_S):
                 await inputs.net(game, net)
-            for given in to:
-                await asyncio.to_thread(lead_to, given.link, self._folder.net(net))
-                given.net = net
+            for entry in to:
+                await asyncio.to_thread(repoint_symlink, entry.link, self._folder.net(net))
+                entry.net = net
             self._failed.pop(game, None)
         except (RingriftError, TimeoutError) as error:
             if self._failed.get(game, ("",))[0] != net:

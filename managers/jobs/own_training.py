@@ -1,4 +1,4 @@
-"""OwnTraining: runs training that is not in the replicated state, such as distillation."""
+"""BackgroundTraining: runs training that is not in the replicated state, such as distillation."""
 
 import asyncio
 import shutil
@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
-from managers.jobs.gpu_grants import names_of
+from managers.jobs.gpu_grants import cuda_visible_devices
 from managers.jobs.job_manager import JobManager
 from managers.runtime.local_machine import LocalMachine
 from managers.runtime.uncancelled import uncancelled
@@ -17,7 +17,7 @@ from ringrift_core.errors import StorageError
 CHECK_S = 1.0  # between two checks whether the training may continue
 
 
-class OwnTraining:
+class BackgroundTraining:
     """Starts and watches such jobs; their names begin with OWN."""
 
     def __init__(self, jobs: JobManager, inputs: JobInputs, source: StateSource, machine: LocalMachine) -> None:
@@ -32,23 +32,23 @@ class OwnTraining:
         return not self._machine.unfit and state.halt is None and member is not None and not member.draining
 
     @asynccontextmanager
-    async def folder_for(self, job: Job) -> AsyncIterator[None]:
+    async def reserve_job_folder(self, job: Job) -> AsyncIterator[None]:
         """Keep the shards and the folder of a job until the block ends."""
         folder = self.jobs.host.folder.job(job.id)
-        self.jobs.own_trainings[job.id] = job
+        self.jobs.background_trainings[job.id] = job
         try:
             await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)  # left by a node that was killed
             yield
         finally:
-            del self.jobs.own_trainings[job.id]
+            del self.jobs.background_trainings[job.id]
             await uncancelled(asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True))
 
     async def run(self, job: Job, is_wanted: Callable[[], Awaitable[bool]]) -> Report | None:
-        """Run a job inside `folder_for`; RingriftError if it fails.
+        """Run a job inside `reserve_job_folder`; RingriftError if it fails.
 
         Returns its `done` report, or None if it was stopped because it is no longer wanted or allowed.
         """
-        work = asyncio.ensure_future(self._work(job))
+        work = asyncio.ensure_future(self._fetch_and_launch(job))
         try:
             while True:
                 await asyncio.wait({work}, timeout=CHECK_S)
@@ -60,23 +60,23 @@ class OwnTraining:
             work.cancel()
             await uncancelled(asyncio.wait({work}))
 
-    async def _work(self, job: Job) -> Report | None:
+    async def _fetch_and_launch(self, job: Job) -> Report | None:
         try:
             await self._inputs.fetch(job)
             gpus = await self.jobs.gpus.acquire(job.id, job.task)
-            request = await self.jobs.host.prepare_launch(job, job.cores, names_of(gpus))
+            request = await self.jobs.host.prepare_launch(job, job.cores, cuda_visible_devices(gpus))
             child = await self.jobs.launcher.start(replace(request, is_background=True))
             try:
-                return await self._attend(child)
+                return await self._wait_for_done_report(child)
             finally:
-                await child.stop(self.jobs.stop_s)
+                await child.stop(self.jobs.stop_timeout_s)
         finally:
-            self.jobs.gpus.give_back(job.id)
+            self.jobs.gpus.release(job.id)
 
-    async def _attend(self, child: Child) -> Report | None:
+    async def _wait_for_done_report(self, child: Child) -> Report | None:
         done = None
         async for report in child.reports():
-            self.jobs.gpus.check_report(child.name, report)
+            self.jobs.gpus.handle_job_report(child.name, report)
             if report.get("event") == "done":
                 done = report
         ending = await child.wait()

@@ -1,4 +1,4 @@
-"""PlayProcess: the child process that replays recorded games and plays with people (ringrift_core/play).
+"""PlayProcessClient: the child process that replays recorded games and plays with people (ringrift_core/play).
 
 The process is started for the first request and stopped when none has arrived for a while. If it fails, the games in
 progress are lost and the next request starts another one. Nothing here blocks the event loop.
@@ -15,15 +15,15 @@ from pathlib import Path
 from typing import NamedTuple
 
 from config.schema import Settings
-from managers.jobs.connected_process import connected_process
-from managers.jobs.job_environment import DEVICES
+from managers.jobs.connected_process import open_socket_process
+from managers.jobs.job_environment import DEVICES_VAR
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
 from ringrift_core.errors import StorageError
 from ringrift_core.play.game_file import KINDS
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.play")  # followed by its settings
-LOG = "play.log"
+LOG_FILE = "play.log"
 MB = 1 << 20
 IDLE_S = 300.0  # idle time after which the process is stopped
 PLAYING_S = 3600.0  # the same after a question about a game in play: people think, or have lunch
@@ -31,16 +31,16 @@ CHECK_S = 10.0  # between two checks whether it is idle or hangs
 HANG_S = 90.0  # for one answer
 WAITING_MAX = 64  # questions
 END_S = 5.0
-RECORDED = frozenset(
+ARCHIVE_REQUESTS = frozenset(
     {"games", "live", "game", "against", "lesson", "study"}
 )  # questions that are not about a game in play
 
 logger = logging.getLogger(__name__)
 
 
-def play_process(settings: Settings, folder: NodeFolder) -> "PlayProcess":
+def create_play_client(settings: Settings, folder: NodeFolder) -> "PlayProcessClient":
     """The process for the games in a node's folder."""
-    return PlayProcess(
+    return PlayProcessClient(
         {
             "node": settings.node.node_id,
             "games": str(folder.games),
@@ -70,13 +70,13 @@ class _PendingRequest(NamedTuple):
     response: asyncio.Future[PlayResponse]
 
 
-class PlayProcess:
+class PlayProcessClient:
     """Asks the process; its service runs it while there are questions."""
 
     def __init__(self, settings: Mapping[str, object], logs: Path, command: Sequence[str] = COMMAND) -> None:
         """`settings` are those of ringrift_core/play/__main__.py; `logs`: the folder of its log."""
         self._command = (*command, json.dumps(settings))
-        self._log = logs / LOG
+        self._log = logs / LOG_FILE
         self._pending: deque[_PendingRequest] = deque()  # that have no answer yet
         self._has_requests = asyncio.Event()
         self._writer: asyncio.StreamWriter | None = None
@@ -96,7 +96,7 @@ class PlayProcess:
         now = time.monotonic()
         if not self._pending:
             self._responded_at = now
-        self._ends_at = max(self._ends_at, now + (IDLE_S if what in RECORDED else PLAYING_S))
+        self._ends_at = max(self._ends_at, now + (IDLE_S if what in ARCHIVE_REQUESTS else PLAYING_S))
         line = json.dumps({"do": what, **arguments}).encode() + b"\n"
         request = _PendingRequest(line, asyncio.get_running_loop().create_future())
         self._pending.append(request)
@@ -112,27 +112,27 @@ class PlayProcess:
                 while not self._pending:
                     self._has_requests.clear()
                     await self._has_requests.wait()
-                await self._run_once()
+                await self._run_process_until_idle()
         finally:
             if self._pending:
-                self._fail("the node is shutting down")
+                self._fail_pending_requests("the node is shutting down")
 
-    async def _run_once(self) -> None:
+    async def _run_process_until_idle(self) -> None:
         """Run one process until it is idle or fails."""
         try:
-            async with connected_process(self._command, {DEVICES: ""}, self._log, END_S) as (pid, reader, writer):
+            async with open_socket_process(self._command, {DEVICES_VAR: ""}, self._log, END_S) as (pid, reader, writer):
                 self.pid, self._writer = pid, writer
                 try:
                     writer.writelines(request.line for request in self._pending)
-                    await self._read(reader)
+                    await self._dispatch_responses(reader)
                 except StorageError as error:
-                    self._fail(str(error))  # at once: ending the process may take some seconds
+                    self._fail_pending_requests(str(error))  # at once: ending the process may take some seconds
                 finally:
                     self.pid = self._writer = None
         except StorageError as error:
-            self._fail(str(error))
+            self._fail_pending_requests(str(error))
 
-    async def _read(self, reader: asyncio.StreamReader) -> None:
+    async def _dispatch_responses(self, reader: asyncio.StreamReader) -> None:
         """Take answers until the process is idle; StorageError when it fails."""
         while True:
             try:
@@ -158,7 +158,7 @@ class PlayProcess:
             if not response.done():  # the one who asked may have gone
                 response.set_result(PlayResponse(status, content))
 
-    def _fail(self, reason: str) -> None:
+    def _fail_pending_requests(self, reason: str) -> None:
         logger.warning("PLAY: %s", reason)
         while self._pending:
             response = self._pending.popleft().response

@@ -3,41 +3,41 @@
 import signal
 from collections import deque
 
-from managers.jobs.reports import LineCutter
+from managers.jobs.reports import LineSplitter
 from managers.state.ports import EndCause, Ending
 
-ERROR = b"error: "  # prefix of the line with which a job says why it could not continue
+ERROR_PREFIX = b"error: "  # prefix of the line with which a job says why it could not continue
 LINE_BYTES_MAX = 2000
 LINES_KEPT = 20  # last lines of standard error, for jobs without such a line: the end of a traceback
-CRASHES = frozenset({"SIGSEGV", "SIGABRT", "SIGBUS", "SIGFPE", "SIGILL", "SIGSYS", "SIGTRAP"})
+CRASH_SIGNALS = frozenset({"SIGSEGV", "SIGABRT", "SIGBUS", "SIGFPE", "SIGILL", "SIGSYS", "SIGTRAP"})
 GIB = 1 << 30
 
 
-class ErrorTail:
+class StderrTail:
     """Keeps the first `error: ` line and the last lines of a job's standard error: they say why the job ended."""
 
     def __init__(self) -> None:
-        self._lines = LineCutter(LINE_BYTES_MAX)
+        self._lines = LineSplitter(LINE_BYTES_MAX)
         self._last: deque[bytes] = deque(maxlen=LINES_KEPT)
         self._error = b""
 
     def feed(self, chunk: bytes) -> None:
         """Take the next bytes; an empty chunk means the end."""
-        for line in self._lines.feed(chunk) if chunk else self._lines.end():
-            if line.text.startswith(ERROR) and not self._error:
+        for line in self._lines.feed(chunk) if chunk else self._lines.flush():
+            if line.text.startswith(ERROR_PREFIX) and not self._error:
                 self._error = line.text
             if line.text.strip():
                 self._last.append(line.text)
 
-    def text(self) -> str:
+    def error_message(self) -> str:
         """The first `error: ` line without that prefix, else the last lines; printable."""
-        content = self._error.removeprefix(ERROR) or b"\n".join(self._last)
+        content = self._error.removeprefix(ERROR_PREFIX) or b"\n".join(self._last)
         text = content.decode("utf-8", errors="replace")
         return "".join(char if char.isprintable() or char == "\n" else "?" for char in text.expandtabs(4)).strip()
 
 
-def ending_of(
-    status: int, cpu_s: float, end_cause: tuple[EndCause, str] | None, tail: ErrorTail, *, starved: bool = False
+def classify_exit(
+    status: int, cpu_s: float, end_cause: tuple[EndCause, str] | None, tail: StderrTail, *, starved: bool = False
 ) -> Ending:
     """The ending of a process; `status` is its exit code, or minus the signal that ended it.
 
@@ -52,16 +52,16 @@ def ending_of(
     elif code == 0:
         cause, error = EndCause.DONE, ""
     else:
-        cause, error = _cause_of_exit(code, number, tail.text(), starved=starved)
+        cause, error = _classify_failure(code, number, tail.error_message(), starved=starved)
     out_of_memory = cause is EndCause.MEMORY or (starved and cause in {EndCause.KILLED, EndCause.FAILED})
     return Ending(cause, code, number, error, cpu_s, out_of_memory)
 
 
-def _cause_of_exit(code: int | None, number: int | None, error: str, *, starved: bool) -> tuple[EndCause, str]:
+def _classify_failure(code: int | None, number: int | None, error: str, *, starved: bool) -> tuple[EndCause, str]:
     if number is None:
         return EndCause.FAILED, error or f"the process exited with code {code}"
     name = signal_name(number)
-    if name in CRASHES:
+    if name in CRASH_SIGNALS:
         return EndCause.FAILED, f"the process crashed ({name}){f': {error}' if error else ''}"
     if starved:
         return EndCause.KILLED, "out of memory: the system killed the process; run fewer jobs here or free some memory"
@@ -76,7 +76,7 @@ def signal_name(number: int) -> str:
         return f"signal {number}"
 
 
-def too_large(kind: str, used_bytes: int, max_bytes: int) -> str:
+def memory_limit_message(kind: str, used_bytes: int, max_bytes: int) -> str:
     """The reason given for a job that was ended because it used too much memory."""
     return (
         f"out of memory: the job used {used_bytes / GIB:.2f} GB of memory, more than the {max_bytes / GIB:.2f} GB "
@@ -84,6 +84,6 @@ def too_large(kind: str, used_bytes: int, max_bytes: int) -> str:
     )
 
 
-def too_silent(hang_s: float) -> str:
+def hang_message(hang_s: float) -> str:
     """The reason given for a job that was ended because it showed no sign of work."""
     return f"the job showed no activity for {hang_s:.0f} seconds (jobs.hang_seconds)"

@@ -19,7 +19,7 @@ import psutil
 
 from managers.state.ports import LaunchError, LaunchMemoryError
 
-MARK = "RINGRIFT_JOB_MARK"  # environment variable of a job's processes
+JOB_MARK_VAR = "RINGRIFT_JOB_MARK"  # environment variable of a job's processes
 PIPE_BUFFER_BYTES = 0  # the pipes are read by the event loop
 OOM_SCORE = "600"  # of 1000: when memory runs out, the system kills a job before the node
 POLL_S = 0.1  # between checks of a process, where the system cannot wait for it without reaping it
@@ -29,16 +29,16 @@ ROUNDS = 5  # of looking for processes that were started while others were ended
 
 
 @dataclass(frozen=True, slots=True)
-class Exit:
+class ProcessExit:
     """How a process ended: exit code or minus the signal, and the CPU time with that of the children it waited for."""
 
     status: int
     cpu_s: float
-    starved: bool = False  # the kernel has ended it for lack of memory
+    oom_killed: bool = False  # the kernel has ended it for lack of memory
 
 
 @dataclass(frozen=True, slots=True)
-class Load:
+class ProcessUsage:
     """Memory and CPU time of a job's processes."""
 
     rss_bytes: int
@@ -53,7 +53,7 @@ class ProcessGroup:
 
         The calling thread must outlive the process: the kernel may signal a child when the thread that started it ends.
         """
-        self._mark = environment[MARK]
+        self._mark = environment[JOB_MARK_VAR]
         self._lock = threading.Lock()
         self._reaped = False
         try:
@@ -84,7 +84,7 @@ class ProcessGroup:
                 with suppress(ProcessLookupError, PermissionError):  # macOS refuses where only zombies are left
                     os.killpg(self.pid, number)
 
-    def wait(self) -> Exit:
+    def wait(self) -> ProcessExit:
         """Wait until the first process has exited, stop the others, then reap it.
 
         Where the system allows, it stays a zombie until the others have ended, so that its id is not used again.
@@ -92,22 +92,22 @@ class ProcessGroup:
         waits_without_reaping = hasattr(os, "waitid")
         if waits_without_reaping:
             os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)
-            end_marked({self._mark})
+            kill_marked_processes({self._mark})
             self.signal(signal.SIGKILL)
         while (done := self._reap()) is None:
             time.sleep(POLL_S)
         if not waits_without_reaping:
-            end_marked({self._mark})
+            kill_marked_processes({self._mark})
         return done
 
-    def _reap(self) -> Exit | None:
+    def _reap(self) -> ProcessExit | None:
         with self._lock:
             pid, status, usage = os.wait4(self.pid, os.WNOHANG)
             if not pid:
                 return None
             self._reaped = True
         self._popen.returncode = os.waitstatus_to_exitcode(status)
-        return Exit(self._popen.returncode, usage.ru_utime + usage.ru_stime)
+        return ProcessExit(self._popen.returncode, usage.ru_utime + usage.ru_stime)
 
     def close(self) -> None:
         """Close this side of the pipes, once nothing reads from them."""
@@ -115,19 +115,19 @@ class ProcessGroup:
         self.stderr.close()
 
 
-def end_marked(marks: set[str]) -> None:
+def kill_marked_processes(marks: set[str]) -> None:
     """SIGKILL every process with one of these marks, such as the ranks of torchrun, which lead their own groups."""
     for _ in range(ROUNDS):
-        found = [process for process, mark in marked() if mark in marks]
+        found = [process for process, mark in iter_marked_processes() if mark in marks]
         for process in found:
             with suppress(psutil.Error):
                 process.kill()
         if not found:
             return
-        await_end(found, ROUND_S)
+        wait_for_exit(found, ROUND_S)
 
 
-def await_end(processes: Sequence[psutil.Process], timeout_s: float) -> None:
+def wait_for_exit(processes: Sequence[psutil.Process], timeout_s: float) -> None:
     """Wait up to `timeout_s` until none of these is alive. A zombie is not: its parent may never reap it."""
     until = time.monotonic() + timeout_s
     while any(_is_alive(process) for process in processes) and time.monotonic() < until:
@@ -145,17 +145,17 @@ def _is_alive(process: psutil.Process) -> bool:
     return not zombie and process.is_running()
 
 
-def marked() -> Iterator[tuple[psutil.Process, str]]:
+def iter_marked_processes() -> Iterator[tuple[psutil.Process, str]]:
     """Every other living process with a mark, and its mark."""
     for pid in psutil.pids():
         with suppress(psutil.Error, OSError):
             process = psutil.Process(pid)
-            mark = process.environ().get(MARK)
+            mark = process.environ().get(JOB_MARK_VAR)
             if mark and pid != os.getpid() and process.status() != psutil.STATUS_ZOMBIE:
                 yield process, mark
 
 
-def sample(leaders: Sequence[int]) -> dict[int, Load]:
+def sample_job_usage(leaders: Sequence[int]) -> dict[int, ProcessUsage]:
     """Memory and CPU time of the jobs with these first processes, by id.
 
     Reads no memory of the processes (command lines, environments), because a stuck process can block that.
@@ -164,10 +164,10 @@ def sample(leaders: Sequence[int]) -> dict[int, Load]:
     for pid in psutil.pids():
         with suppress(psutil.Error, OSError):
             rows.append((pid, psutil.Process(pid).ppid(), os.getpgid(pid)))
-    return {leader: _load(members(leader, rows)) for leader in leaders}
+    return {leader: _sum_usage(find_job_pids(leader, rows)) for leader in leaders}
 
 
-def members(leader: int, rows: Iterable[tuple[int, int, int]]) -> set[int]:
+def find_job_pids(leader: int, rows: Iterable[tuple[int, int, int]]) -> set[int]:
     """The processes of a job among rows of (process, parent, group): the group and all descendants of it."""
     children: dict[int, list[int]] = {}
     found = {leader}
@@ -184,7 +184,7 @@ def members(leader: int, rows: Iterable[tuple[int, int, int]]) -> set[int]:
     return found
 
 
-def _load(pids: Iterable[int]) -> Load:
+def _sum_usage(pids: Iterable[int]) -> ProcessUsage:
     rss_bytes, cpu_s = 0, 0.0
     for pid in pids:
         with suppress(psutil.Error, OSError):
@@ -192,4 +192,4 @@ def _load(pids: Iterable[int]) -> Load:
             rss_bytes += process.memory_info().rss
             times = process.cpu_times()
             cpu_s += times.user + times.system + times.children_user + times.children_system
-    return Load(rss_bytes, cpu_s)
+    return ProcessUsage(rss_bytes, cpu_s)

@@ -11,25 +11,25 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
 
-from managers.jobs.job_progress import progress_text
+from managers.jobs.job_progress import format_progress
 from managers.state.line import one_line
 from managers.state.ports import Report
 
 REPORT_BYTES_MAX = 256 << 10  # of a line; the largest report, a gauntlet's with its ratings, is a tenth of it
 UNREAD_MAX = 32  # reports that wait for their reader: 8 MiB of lines
 PROGRESS_S = 60.0  # between two lines of progress in a log
-LATEST = frozenset({"progress", "alive"})  # a newer one replaces an unread one
+COALESCED_EVENTS = frozenset({"progress", "alive"})  # a newer one replaces an unread one
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class OutputLine:
     """A line of output without its end."""
 
     text: bytes
     whole: bool = True  # False: longer than it may be, and cut
 
 
-class LineCutter:
+class LineSplitter:
     """Cuts a stream of bytes into lines of at most `bytes_max` bytes; holds no more than that."""
 
     def __init__(self, bytes_max: int) -> None:
@@ -37,32 +37,32 @@ class LineCutter:
         self._partial = bytearray()
         self._cut = False
 
-    def feed(self, chunk: bytes) -> Iterator[Line]:
+    def feed(self, chunk: bytes) -> Iterator[OutputLine]:
         """The lines that end within this chunk."""
         *ended, rest = chunk.split(b"\n")
         for part in ended:
-            self._add(part)
-            yield self._line()
-        self._add(rest)
+            self._append_bounded(part)
+            yield self._pop_line()
+        self._append_bounded(rest)
 
-    def end(self) -> Iterator[Line]:
+    def flush(self) -> Iterator[OutputLine]:
         """What is left when the stream has ended."""
         if self._partial:
-            yield self._line()
+            yield self._pop_line()
 
-    def _add(self, part: bytes) -> None:
+    def _append_bounded(self, part: bytes) -> None:
         capacity = self._bytes_max - len(self._partial)
         self._cut |= len(part) > capacity
         self._partial += part[:capacity]
 
-    def _line(self) -> Line:
-        line = Line(bytes(self._partial).rstrip(b"\r"), whole=not self._cut)
+    def _pop_line(self) -> OutputLine:
+        line = OutputLine(bytes(self._partial).rstrip(b"\r"), whole=not self._cut)
         self._partial.clear()
         self._cut = False
         return line
 
 
-def report_of(line: Line) -> Report | None:
+def parse_report(line: OutputLine) -> Report | None:
     """The report in a line; None when it is something else, such as what a library prints."""
     if not line.whole or not line.text.startswith(b"{"):
         return None
@@ -73,20 +73,20 @@ def report_of(line: Line) -> Report | None:
     return value if isinstance(value, dict) and isinstance(value.get("event"), str) else None
 
 
-class ReportLines:
+class ReportLogFormatter:
     """Words the reports of a job as lines of its log, because a job that works prints nothing else."""
 
     def __init__(self, kind: str) -> None:
         self._kind = kind
         self._progress_at = -math.inf
 
-    def line(self, report: Report, now: float, at: datetime) -> bytes:
+    def format_line(self, report: Report, now: float, at: datetime) -> bytes:
         """The line of a report; empty for a heartbeat, and for progress within PROGRESS_S of the last."""
         event = str(report["event"])
         if event == "alive" or (event == "progress" and now - self._progress_at < PROGRESS_S):
             return b""
         if event == "progress":
-            self._progress_at, text = now, progress_text(self._kind, report)
+            self._progress_at, text = now, format_progress(self._kind, report)
         else:
             plain = {name: it for name, it in report.items() if name != "event" and isinstance(it, str | int | float)}
             text = ", ".join(str(it) if name == event else f"{name} {it}" for name, it in plain.items())
@@ -123,7 +123,7 @@ class ActivityTracker:
 
 
 class ReportQueue:
-    """Queues reports for one reader: the newest of each kind in LATEST, and at most `unread_max` others."""
+    """Queues reports for one reader: the newest of each kind in COALESCED_EVENTS, and at most `unread_max` others."""
 
     def __init__(self, unread_max: int = UNREAD_MAX) -> None:
         self._unread_max = unread_max
@@ -135,20 +135,20 @@ class ReportQueue:
         self._unlimited = False
 
     @property
-    def full(self) -> bool:
+    def is_full(self) -> bool:
         """True when a report that must be kept has to wait."""
         return not self._not_full.is_set()
 
     async def put(self, report: Report) -> None:
         """Add a report, waiting for room where it must be kept."""
-        if report["event"] in LATEST:
+        if report["event"] in COALESCED_EVENTS:
             older = next((it for it in self._reports if it["event"] == report["event"]), None)
             if older is not None:
                 self._reports.remove(older)
         else:
             await self._not_full.wait()
         self._reports.append(report)
-        self._update()
+        self._wake_waiters()
 
     async def get(self) -> Report | None:
         """The next report; None when there will be no more."""
@@ -158,21 +158,21 @@ class ReportQueue:
             self._changed.clear()
             await self._changed.wait()
         report = self._reports.popleft()
-        self._update()
+        self._wake_waiters()
         return report
 
     def lift_limit(self) -> None:
         """Lift the limit, after the process has ended: little is left in its pipe."""
         self._unlimited = True
-        self._update()
+        self._wake_waiters()
 
     def close(self) -> None:
         """Close the queue: `get` returns None once all reports are read."""
         self._closed = True
         self._changed.set()
 
-    def _update(self) -> None:
-        kept = sum(report["event"] not in LATEST for report in self._reports)
+    def _wake_waiters(self) -> None:
+        kept = sum(report["event"] not in COALESCED_EVENTS for report in self._reports)
         if self._unlimited or kept < self._unread_max:
             self._not_full.set()
         else:

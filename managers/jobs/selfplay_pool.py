@@ -12,14 +12,14 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from math import inf
 
-from managers.jobs.gpu_grants import POLL_S, GpuGrants, names_of
-from managers.jobs.team import TOTALS
+from managers.jobs.gpu_grants import POLL_S, GpuAllocator, cuda_visible_devices
+from managers.jobs.team import SUMMED_EVENTS
 from managers.state.apply import seed_of
 from managers.state.ports import Child, EndCause, Ending, Launcher, LaunchError, LaunchRequest, Report, Usage
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.spec import SelfplaySpec
 
-TURN_S = 120.0  # between two processes that give up their GPU for another configuration
+ROTATION_S = 120.0  # between two processes that give up their GPU for another configuration
 REPORT_EVERY_S = 10.0  # on standby, so that the job's measured speed falls to zero
 
 logger = logging.getLogger(__name__)
@@ -28,7 +28,7 @@ logger = logging.getLogger(__name__)
 class SelfplayPool:
     """Divides the GPUs among the open-ended selfplay of one node."""
 
-    def __init__(self, grants: GpuGrants, launcher: Launcher, stop_s: Callable[[], float]) -> None:
+    def __init__(self, grants: GpuAllocator, launcher: Launcher, stop_s: Callable[[], float]) -> None:
         """`stop_s()` is how long a process may take to save its games and exit."""
         self.grants, self.launcher, self.stop_s = grants, launcher, stop_s
         self._games: dict[str, str] = {}  # by process, in the order in which they began to wait
@@ -39,7 +39,7 @@ class SelfplayPool:
     async def start(self, request: LaunchRequest, game: str) -> Child:
         """As `Launcher.start`, but the pool chooses the GPU, and the process may begin on standby.
 
-        The caller reads the child's reports to their end, and passes them to `GpuGrants.check_report`.
+        The caller reads the child's reports to their end, and passes them to `GpuAllocator.handle_job_report`.
         """
         self._games[request.name] = game
         self._scheduled_at = -inf
@@ -56,23 +56,23 @@ class SelfplayPool:
         now = asyncio.get_running_loop().time()
         if now - self._scheduled_at >= POLL_S:
             self._scheduled_at = now
-            self._schedule(now)
+            self._rebalance_gpus(now)
         if (grant := self.grants.get(process)) is None:
             return "" if self._uses_cores else None
-        return None if grant.revoked else names_of(grant.gpus)
+        return None if grant.revoked else cuda_visible_devices(grant.gpus)
 
     def requeue_if_revoked(self, process: str) -> None:
         """Free the revoked GPU of a process that is not running."""
         if (grant := self.grants.get(process)) is not None and grant.revoked:
-            self.grants.give_back(process)
+            self.grants.release(process)
             self._games[process] = self._games.pop(process)
 
     def remove(self, process: str) -> None:
         """Forget a process that has ended for good."""
         if self._games.pop(process, None) is not None:
-            self.grants.give_back(process)
+            self.grants.release(process)
 
-    def _schedule(self, now: float) -> None:
+    def _rebalance_gpus(self, now: float) -> None:
         """Grant GPUs so that all configurations have about the same share of their processes on one."""
         assigned = Counter(self._games.values())
         playing = Counter(game for name, game in self._games.items() if self.grants.get(name))
@@ -81,13 +81,13 @@ class SelfplayPool:
             return playing[self._games[process]] / assigned[self._games[process]]
 
         waiting = [name for name in self._games if not self.grants.get(name)]
-        while waiting and self.grants.take(first := min(waiting, key=share), "selfplay"):
+        while waiting and self.grants.try_allocate(first := min(waiting, key=share), "selfplay"):
             waiting.remove(first)
             playing[self._games[first]] += 1
-        self._uses_cores = self.grants.overflows_to_cores
+        self._uses_cores = self.grants.should_spill_to_cpu
         if self._uses_cores or not waiting or self._rotated_at is None:
             self._rotated_at = now
-        elif now - self._rotated_at >= TURN_S:
+        elif now - self._rotated_at >= ROTATION_S:
             self._rotated_at = now
             ahead = max((name for name in self._games if self.grants.get(name)), key=share, default="")
             if (grant := self.grants.get(ahead)) is not None and share(ahead) > min(map(share, waiting)):
@@ -140,7 +140,7 @@ class PooledProcess:
         try:
             while self._child is not None or not self._is_stopped:
                 if (child := self._child) is not None:
-                    async for report in self._relay(child):
+                    async for report in self._relay_reports(child):
                         yield report
                     ending = await self.wait()
                     if not self._is_moving:
@@ -179,11 +179,11 @@ class PooledProcess:
         usage = Usage(0, 0.0, 0.0) if self._child is None else self._child.usage()
         return replace(usage, cpu_s=usage.cpu_s + self._ending.cpu_s)
 
-    async def _relay(self, child: Child) -> AsyncIterator[Report]:
-        earlier, watching = self._totals, asyncio.ensure_future(self._stop_when_moved(child))
+    async def _relay_reports(self, child: Child) -> AsyncIterator[Report]:
+        earlier, watching = self._totals, asyncio.ensure_future(self._stop_when_reassigned(child))
         try:
             async for report in child.reports():
-                if (event := report.get("event")) in TOTALS:
+                if (event := report.get("event")) in SUMMED_EVENTS:
                     counts = {key: value + earlier.get(key, 0) for key, value in report.items() if type(value) is int}
                     self._totals = earlier | counts
                     yield {**report, **counts, "event": "progress" if self._is_moving else event, "standby": 0}
@@ -195,7 +195,7 @@ class PooledProcess:
     def _has_same_placement(self) -> bool:
         return self._pool.placement(self.name) == self._gpu
 
-    async def _stop_when_moved(self, child: Child) -> None:
+    async def _stop_when_reassigned(self, child: Child) -> None:
         while self._has_same_placement():  # noqa: ASYNC110 - placements follow probes and the clock, which have no event
             await asyncio.sleep(POLL_S)
         if not self._is_stopped:

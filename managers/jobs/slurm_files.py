@@ -16,14 +16,14 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
-from managers.jobs.reports import REPORT_BYTES_MAX, LineCutter, report_of
+from managers.jobs.reports import REPORT_BYTES_MAX, LineSplitter, parse_report
 from ringrift_core.game.config_key import ConfigKey
 
 WATCH_S = 60  # between two checks by the job of the file that the node renews
-LEFT_MINUTES = 10  # without a renewal, after which the job ends
+ORPHAN_MINUTES = 10  # without a renewal, after which the job ends
 CHUNK_BYTES = 1 << 16
 END_RECORD = re.compile(r" *(\d+) +(\d+) +(\d+)\n")  # exit code, bytes of output, bytes of errors
-BATCH = """#!/bin/sh
+SBATCH_SCRIPT = """#!/bin/sh
 [ "${{SLURM_RESTART_COUNT:-0}}" = 0 ] || exit 1
 cd {folder} || exit 1
 {exports}
@@ -41,7 +41,7 @@ exit $code
 """
 
 
-class SlurmFiles:
+class SlurmSharedFiles:
     """The files of one attempt, in the folder of the job's spec."""
 
     def __init__(self, spec: Path, environment: Mapping[str, str]) -> None:
@@ -50,7 +50,7 @@ class SlurmFiles:
         names = ("output", "errors", "end", "alive", "json", "sh")
         self._paths = {name: spec.with_name(f"slurm-{attempt}.{name}") for name in names}
         self._read = {"output": 0, "errors": 0}
-        self._lines = LineCutter(REPORT_BYTES_MAX)
+        self._lines = LineSplitter(REPORT_BYTES_MAX)
         self._spec = json.loads(spec.read_bytes())
         self._candidate: Path | None = None
         self.script, self.errors = self._paths["sh"], self._paths["errors"]
@@ -58,24 +58,24 @@ class SlurmFiles:
             path.touch()
         remote = {name: value for name, value in self._spec.items() if name != "registry"}
         self._paths["json"].write_text(json.dumps(remote), encoding="utf-8")
-        script = BATCH.format(
+        script = SBATCH_SCRIPT.format(
             folder=shlex.quote(str(spec.parent)),
             exports="\n".join(f"export {name}={shlex.quote(value)}" for name, value in environment.items()),
             watch_s=WATCH_S,
-            left_minutes=LEFT_MINUTES,
+            left_minutes=ORPHAN_MINUTES,
             command=shlex.join([sys.executable, "-P", "-m", "ringrift_core.jobs", str(self._paths["json"])]),
             **{name: shlex.quote(str(path)) for name, path in self._paths.items()},
         )
         self.script.write_text(script, encoding="utf-8")
 
-    def renew(self) -> None:
+    def touch_keepalive(self) -> None:
         """Show the job that its node is still running."""
         self._paths["alive"].touch()
 
-    def pass_on(self) -> int | None:
+    def forward_output(self) -> int | None:
         """Copy the job's new output to this process's; returns the exit code once all that the job left is visible."""
         end = END_RECORD.fullmatch(self._paths["end"].read_text(encoding="ascii", errors="replace"))
-        for name, write in (("output", self._write_lines), ("errors", partial(os.write, 2))):
+        for name, write in (("output", self._forward_whole_lines), ("errors", partial(os.write, 2))):
             with self._paths[name].open("rb") as file:
                 file.seek(self._read[name])
                 while content := file.read(CHUNK_BYTES):
@@ -85,7 +85,7 @@ class SlurmFiles:
             return None
         return int(end[1]) if self._candidate is None or self._candidate.exists() else None
 
-    def register(self) -> None:
+    def register_candidate(self) -> None:
         """Add the reported candidate, if any, to the registry in the spec; RingriftError if that fails."""
         if self._candidate is None:
             return
@@ -95,15 +95,15 @@ class SlurmFiles:
         if registry.register_read(self._candidate, now, ConfigKey.parse(key), lambda _digest: True) is None:
             registry.register(self._candidate, now)
 
-    def clear(self) -> None:
+    def remove_all(self) -> None:
         """Remove the files."""
         for path in self._paths.values():
             path.unlink(missing_ok=True)
 
-    def _write_lines(self, output: bytes) -> None:
+    def _forward_whole_lines(self, output: bytes) -> None:
         """Pass on whole lines only, because this process writes its own reports between them."""
         for line in self._lines.feed(output):
             os.write(1, line.text + b"\n")
-            report = report_of(line)
+            report = parse_report(line)
             if report is not None and report["event"] == "done" and self._spec.get("registry"):
                 self._candidate = Path(str(report["candidate"]))

@@ -1,6 +1,6 @@
-"""`python -m managers.jobs.slurm_job OPTION... SPEC`: runs a job on a machine that Slurm chooses.
+"""`python -m managers.jobs.slurm_job OPTION... SPEC_FILE`: runs a job on a machine that Slurm chooses.
 
-It stands in for `python -m ringrift_core.jobs SPEC` on the node's own machine: it submits the job with these options of
+It stands in for `python -m ringrift_core.jobs SPEC_FILE` on the node's own machine: it submits the job with these options of
 sbatch, passes on its output and its exit code, and cancels it when it is told to stop or when the node stops. When the
 machine of the node is lost, the job stops on its own. The folder of the spec must be on a filesystem that the machines
 of Slurm share (slurm_files.py). Slurm retries nothing: a job that was preempted, timed out or lost its machine has
@@ -19,7 +19,7 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from config.environment import process_environment
-from managers.jobs.slurm_files import SlurmFiles
+from managers.jobs.slurm_files import SlurmSharedFiles
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
 from ringrift_core.jobs.parent import end_with_parent
@@ -40,15 +40,20 @@ ENDED = RAN_TO_END | {
     "BOOT_FAIL", "CANCELLED", "DEADLINE", "NODE_FAIL", OUT_OF_MEMORY, "PREEMPTED", "REQUEUE_HOLD", "REQUEUED",
     "REVOKED", "SPECIAL_EXIT", "TIMEOUT", NOT_LAUNCHED,
 }  # fmt: skip
-PASSED_ON = ("RINGRIFT_", "PYTHON", "LD_LIBRARY_PATH", "CUDA_DEVICE_ORDER")  # beginnings of variables that a job gets
-THREADS = "_NUM_THREADS"  # the end of others
+FORWARDED_PREFIXES = (
+    "RINGRIFT_",
+    "PYTHON",
+    "LD_LIBRARY_PATH",
+    "CUDA_DEVICE_ORDER",
+)  # beginnings of variables that a job gets
+THREADS_SUFFIX = "_NUM_THREADS"  # the end of others
 
 
 class SlurmError(Exception):
     """A command of Slurm has failed."""
 
 
-def called(*args: str) -> str:
+def run_slurm_command(*args: str) -> str:
     """The output of a command of Slurm."""
     try:
         done = subprocess.run(args, capture_output=True, text=True, timeout=CALL_S, check=False)  # noqa: S603
@@ -64,8 +69,8 @@ def called(*args: str) -> str:
 def slurm_unavailable_reason() -> str:
     """Why no job can be submitted on this machine; "" if the commands exist and the controller responds."""
     try:
-        called("sbatch", "--version")
-        called("squeue", "-h", f"--user={os.getuid()}")
+        run_slurm_command("sbatch", "--version")
+        run_slurm_command("squeue", "-h", f"--user={os.getuid()}")
     except SlurmError as error:
         return str(error)
     return ""
@@ -80,24 +85,26 @@ class SlurmJob:
         self._options = options
         place = hashlib.sha256(str(self._folder).encode()).hexdigest()  # other clusters may have jobs of equal names
         self._name = f"ringrift-{place[:8]}-{self._folder.name}"
-        environment = {name: value for name, value in process_environment().items() if passes(name)}
-        self._cores = environment.get(f"OMP{THREADS}", "1")
-        self.files = SlurmFiles(spec, environment)
+        environment = {name: value for name, value in process_environment().items() if should_forward_env(name)}
+        self._cores = environment.get(f"OMP{THREADS_SUFFIX}", "1")
+        self.files = SlurmSharedFiles(spec, environment)
         self.id = ""
 
     def submit(self) -> None:
         """Put it into the queue, once no earlier attempt is left there."""
-        called("scancel", f"--user={os.getuid()}", f"--name={self._name}")
+        run_slurm_command("scancel", f"--user={os.getuid()}", f"--name={self._name}")
         args = [f"--job-name={self._name}", "--parsable", "--export=PATH,HOME", "--open-mode=append"]
         args += [f"--cpus-per-task={self._cores}", f"--output={self.files.errors}", f"--chdir={self._folder}"]
         args += [*self._options, "--no-requeue"]  # the last option wins
-        self.id = called("sbatch", *args, str(self.files.script)).partition(";")[0]
+        self.id = run_slurm_command("sbatch", *args, str(self.files.script)).partition(";")[0]
 
     @property
     def state(self) -> str:
         """Its state as Slurm names it; "" if the controller no longer knows it."""
         try:
-            state, _, reason = called("squeue", "-h", "-j", self.id, "-t", "all", "-o", "%T %r").partition(" ")
+            state, _, reason = run_slurm_command("squeue", "-h", "-j", self.id, "-t", "all", "-o", "%T %r").partition(
+                " "
+            )
         except SlurmError as error:
             if "Invalid job id" in str(error):
                 return ""
@@ -106,12 +113,12 @@ class SlurmJob:
 
     def cancel(self) -> None:
         """Ask it to end; Slurm kills it after a while."""
-        called("scancel", self.id)
+        run_slurm_command("scancel", self.id)
 
 
-def passes(name: str) -> bool:
+def should_forward_env(name: str) -> bool:
     """Whether a variable of the environment is passed on to the job."""
-    return name.startswith(PASSED_ON) or name.endswith(THREADS)
+    return name.startswith(FORWARDED_PREFIXES) or name.endswith(THREADS_SUFFIX)
 
 
 def main() -> int:
@@ -123,25 +130,25 @@ def main() -> int:
     job = SlurmJob(Path(sys.argv[-1]).resolve(), sys.argv[1:-1])
     try:
         job.submit()
-        code = follow(job, stops)
+        code = forward_until_done(job, stops)
         if code == 0:
-            job.files.register()
+            job.files.register_candidate()
     except (SlurmError, RingriftError) as error:
-        code = failed(str(error))
-    job.files.clear()
+        code = print_fatal_error(str(error))
+    job.files.remove_all()
     return code
 
 
-def follow(job: SlurmJob, stops: list[int]) -> int:
+def forward_until_done(job: SlurmJob, stops: list[int]) -> int:
     """Pass on the output of a job until it has ended; returns its exit code. Cancels it once `stops` is not empty."""
     queried_at, ended_at, is_cancelled, beats, state = -QUERY_S, None, False, 0, "PENDING"
-    while (code := job.files.pass_on()) is None:
+    while (code := job.files.forward_output()) is None:
         sleep(POLL_S)
         now = monotonic()
         wants_end = bool(stops) and not is_cancelled
         if wants_end or now - queried_at > (END_QUERY_S if is_cancelled else QUERY_S):
             queried_at = now
-            job.files.renew()
+            job.files.touch_keepalive()
             try:
                 if wants_end:
                     job.cancel()
@@ -157,13 +164,13 @@ def follow(job: SlurmJob, stops: list[int]) -> int:
             if now - ended_at > (END_QUERY_S if is_cancelled else LAG_S if state in RAN_TO_END else KILL_LAG_S):
                 with suppress(SlurmError):
                     job.cancel()  # one that Slurm has requeued and holds
-                return 0 if is_cancelled else report_end(state)
-    if code == KILLED and not is_cancelled and end_of(job) == OUT_OF_MEMORY:
-        return report_end(OUT_OF_MEMORY)
+                return 0 if is_cancelled else report_abnormal_end(state)
+    if code == KILLED and not is_cancelled and wait_for_final_state(job) == OUT_OF_MEMORY:
+        return report_abnormal_end(OUT_OF_MEMORY)
     return code
 
 
-def end_of(job: SlurmJob) -> str:
+def wait_for_final_state(job: SlurmJob) -> str:
     """The state in which Slurm lets a job end whose process has ended; "" if it is not known in time."""
     until = monotonic() + KILL_LAG_S
     while monotonic() < until:
@@ -174,11 +181,11 @@ def end_of(job: SlurmJob) -> str:
     return ""
 
 
-def report_end(state: str) -> int:
+def report_abnormal_end(state: str) -> int:
     """Report that Slurm ended the job in this state without a result; returns the exit code."""
     if state == OUT_OF_MEMORY:  # on a new line, because the job may have been killed in the middle of one
         print(f"\n{json.dumps({'event': OUT_OF_MEMORY_EVENT})}", flush=True)  # noqa: T201
-    return failed(describe_end_state(state))
+    return print_fatal_error(describe_end_state(state))
 
 
 def describe_end_state(state: str) -> str:
@@ -193,7 +200,7 @@ def describe_end_state(state: str) -> str:
     return f"Slurm ended the job: {state}"
 
 
-def failed(reason: str) -> int:
+def print_fatal_error(reason: str) -> int:
     """Report why no result exists; returns the exit code."""
     print(f"error: {reason}", file=sys.stderr)  # noqa: T201
     return 2

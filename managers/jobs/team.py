@@ -1,4 +1,4 @@
-"""Team: the processes of a selfplay job with several cores, which the JobManager treats as one child.
+"""SelfplayTeam: the processes of a selfplay job with several cores, which the JobManager treats as one child.
 
 They end together: when one ends, the others are stopped, and its exit reason becomes the job's.
 """
@@ -11,20 +11,20 @@ from managers.deciders.selfplay_teams import process_count
 from managers.state.jobs import Job
 from managers.state.ports import Child, Ending, Report, Usage
 
-PROCESS = "process"  # key of a report: the name of the process that made it
-SEPARATOR = "."  # between the name of a job and the number of a process
-TOTALS = frozenset({"progress", "done"})  # reports whose numbers are added up
+PROCESS_KEY = "process"  # key of a report: the name of the process that made it
+PROCESS_SEPARATOR = "."  # between the name of a job and the number of a process
+SUMMED_EVENTS = frozenset({"progress", "done"})  # reports whose numbers are added up
 
 
-def team_of(job: Job, cores: int) -> list[Job]:
+def split_into_processes(job: Job, cores: int) -> list[Job]:
     """What each process of a job runs on a node that grants it this many cores; the first has the name of the job."""
     if process_count(job) == 1:
         return [job.model_copy(update={"cores": cores})]
-    names = [job.id, *(f"{job.id}{SEPARATOR}{number}" for number in range(2, cores + 1))]
+    names = [job.id, *(f"{job.id}{PROCESS_SEPARATOR}{number}" for number in range(2, cores + 1))]
     return [job.model_copy(update={"id": name, "cores": 1}) for name in names]
 
 
-class Team:
+class SelfplayTeam:
     """Implements Child for several processes."""
 
     def __init__(self, children: Sequence[Child], grace_s: float) -> None:
@@ -61,7 +61,7 @@ class Team:
                     child, report = reading.pop(read), read.result()
                     if report is not None:
                         reading[asyncio.ensure_future(anext(streams[child], None))] = child
-                        yield self._of_team(child, report)
+                        yield self._with_team_totals(child, report)
                     elif self._first_ended is None:
                         self._first_ended = child
                         stopping.append(asyncio.ensure_future(self.stop(self._grace_s)))
@@ -87,10 +87,10 @@ class Team:
         found = [child.usage() for child in self._children]
         return Usage(sum(it.rss_bytes for it in found), sum(it.cpu_s for it in found), max(it.silent_s for it in found))
 
-    def _of_team(self, child: Child, report: Report) -> Report:
+    def _with_team_totals(self, child: Child, report: Report) -> Report:
         sums: Report = {}
-        if report.get("event") in TOTALS:
+        if report.get("event") in SUMMED_EVENTS:
             self._totals[child.name] = report
             for key in (key for key, value in report.items() if type(value) is int):
                 sums[key] = sum(value for it in self._totals.values() if type(value := it.get(key)) is int)
-        return {**report, **sums, PROCESS: child.name}
+        return {**report, **sums, PROCESS_KEY: child.name}

@@ -22,8 +22,8 @@ from managers.deciders.gauntlet_parts import find_parts, part_chunk
 from managers.deciders.promotion_controller import PromotionBlocker
 from managers.deciders.trust import is_trusted_net
 from managers.deciders.witnesses import GetWithdrawn
-from managers.jobs.job_manager import OWN
-from managers.jobs.job_spec import spec_of
+from managers.jobs.job_manager import LOCAL_JOB_PREFIX
+from managers.jobs.job_spec import build_job_spec
 from managers.promotion.unrated_matches import list_unrated
 from managers.promotion.verification_budget import new_budget, search_limit_s
 from managers.runtime.every import every
@@ -215,7 +215,7 @@ class GauntletVerifier:
 
     async def _check(self, stem: str, job: Job, blocks: Iterable[Blocks]) -> str:
         """Have a child process check a gauntlet, and who has played some blocks; returns what is wrong with it."""
-        gauntlet = spec_of(job, self._folder, cores=1, seed=0)
+        gauntlet = build_job_spec(job, self._folder, cores=1, seed=0)
         assert isinstance(gauntlet, GauntletSpec), "it is a gauntlet"
         assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
         verdict = SprtOutcome(job.outcome.verdict)
@@ -223,7 +223,7 @@ class GauntletVerifier:
         spec = VerificationSpec(
             gauntlet=gauntlet, result=stem, verdict=verdict, blocks=tuple(blocks), search_s=search_s
         )
-        name = f"{OWN}evidence-{stem}"
+        name = f"{LOCAL_JOB_PREFIX}evidence-{stem}"
         folder = self._folder.job(name)
         child = await self._launcher.start(
             LaunchRequest(name=name, fence=0, kind="evidence", spec=spec.model_dump_json().encode(), folder=folder)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from config.schema import Settings
 from managers.deciders.learning_pace import BATCH_MIN, RUN_OVERHEAD_S
-from managers.jobs.job_meter import MatchupForecast, roles_of
+from managers.jobs.job_meter import MatchupForecast, gauntlet_opponent_roles
 from managers.report.estimate import UNKNOWN, Estimate
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
@@ -51,9 +51,10 @@ class FirstGuess:
         if kind != "gauntlet":
             return UNKNOWN
         matchups = map(
-            MatchupForecast.ahead, roles_of(has_champion=self.state.learner(game).champion is not None, anchors=0)
+            MatchupForecast.not_started,
+            gauntlet_opponent_roles(has_champion=self.state.learner(game).champion is not None, anchors=0),
         )
-        return self._around(sum(it.likely * it.cost for it in matchups) * scale_to_board(game, GAUNTLET_GAME))
+        return self._around(sum(it.likely * it.cost_per_game for it in matchups) * scale_to_board(game, GAUNTLET_GAME))
 
     def compiling(self, share: float) -> Estimate:
         """Until the kernels are compiled, of which this share is ready."""

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from managers.cluster.machine_records import GpuReport, MachineReport, NodeGpus
 from managers.deciders.gpu_slots import uses_gpu
-from managers.jobs.gpu_memory import needed_bytes
+from managers.jobs.gpu_memory import required_gpu_bytes
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
@@ -79,7 +79,7 @@ def _idle(node: str, idle: list[GpuReport], beside: Job | None, queued: Job | No
     names = ", ".join(str(device.index) for device in idle)
     does = "is running on CPU cores there" if job is beside else "is waiting"
     free_bytes = max((device.memory_free_bytes or 0 for device in idle), default=0)
-    if all(it.memory_free_bytes is not None for it in idle) and free_bytes < needed_bytes(job.process_kind):
+    if all(it.memory_free_bytes is not None for it in idle) and free_bytes < required_gpu_bytes(job.process_kind):
         reason = (
             f"only {free_bytes / GB:.1f} GB of its memory is free: stop other programs that use it (nvidia-smi "
             "lists them)"

@@ -7,7 +7,7 @@ games, then a first guess from the settings and the cores.
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from managers.jobs.job_progress import JobGauge
+from managers.jobs.job_progress import ProgressMetrics
 from managers.report.estimate import FEW, NOW, UNKNOWN, Estimate
 from managers.report.first_guess import FirstGuess
 from managers.report.status_records import Milestone
@@ -22,7 +22,7 @@ VERDICTS_MAX = 20  # latest candidates from which the chance of the next one is 
 VERDICTS_LEAST = 5
 GOOD = frozenset({NetStatus.PASSED, NetStatus.PROMOTED, NetStatus.ROLLED_BACK})  # of candidates that have passed
 LATE = 0.25  # a job that takes longer than expected is given this share of its time so far
-NO_GAUGE = JobGauge()
+NO_GAUGE = ProgressMetrics()
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,11 +31,11 @@ class Outlook:
 
     state: ClusterState
     now: float
-    gauges: Mapping[str, JobGauge] = field(default_factory=dict)  # of running jobs, by id
+    gauges: Mapping[str, ProgressMetrics] = field(default_factory=dict)  # of running jobs, by id
     guess: FirstGuess | None = None
     _measured_s: dict[tuple[str, str], list[float]] = field(default_factory=dict)  # durations that were looked up
 
-    def gauge(self, job: Job) -> JobGauge:
+    def gauge(self, job: Job) -> ProgressMetrics:
         """What is measured of a job; nothing unless it is running."""
         return self.gauges.get(job.id, NO_GAUGE) if job.status is JobStatus.RUNNING else NO_GAUGE
 

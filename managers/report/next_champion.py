@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from managers.jobs.job_progress import compiling_text
+from managers.jobs.job_progress import format_compiling
 from managers.report.milestones import Outlook
 from managers.report.status_records import Step
 from managers.report.words import capital
@@ -25,7 +25,7 @@ def step_of(outlook: Outlook, game: str, new_games: int, games_wanted: int, prog
         text = _work("Training a candidate", training, progress)
         return Step(number=1, share=_done(outlook, training), text=text, job=training.id)
     if not new_games and (compiled := outlook.compiled(game)) is not None:
-        return Step(number=0, share=0.0, text=capital(compiling_text(compiled)))
+        return Step(number=0, share=0.0, text=capital(format_compiling(compiled)))
     share = min(1.0, max(0.0, new_games / games_wanted)) if games_wanted else 1.0
     return Step(number=0, share=share, text=f"{new_games:,} of {games_wanted:,} new games")
 

@@ -22,7 +22,7 @@ from managers.deciders.signal_computer import UnifiedSignalComputer
 from managers.events.event_journal import JournalEntry
 from managers.events.outcomes import ActivityLine
 from managers.files.shard_table import MissingShards
-from managers.jobs.job_progress import JobGauge, JobProgress
+from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.pipeline import PASS_S, Pipeline
 from managers.promotion.promotion_result import opponent_results
 from managers.promotion.promotion_ticket import Ticket
@@ -331,7 +331,7 @@ class _GameStatusBuilder:
             tally=dict(learner.tally),
         )
 
-    def _unsaved(self, game: str, counted: int, playing: list[JobGauge]) -> int:
+    def _unsaved(self, game: str, counted: int, playing: list[ProgressMetrics]) -> int:
         """The games that running jobs have finished and the state has not counted.
 
         A shard is counted some seconds after it was saved. Meanwhile the sum of both stays what it was.
@@ -346,7 +346,7 @@ class _GameStatusBuilder:
         return state.model_copy(update={"jobs": state.jobs.model_copy(update={"finished": self._ended[game]})})
 
 
-def _per_h(playing: list[JobGauge]) -> float | None:
+def _per_h(playing: list[ProgressMetrics]) -> float | None:
     """Games per hour as the jobs report them, long before their first shards are counted."""
     return 3600 * sum(it.per_s or 0.0 for it in playing) or None
 

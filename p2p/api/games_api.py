@@ -17,7 +17,7 @@ from urllib.parse import urlencode
 from aiohttp import web
 from pydantic import ValidationError
 
-from managers.jobs.play_process import PlayProcess, PlayResponse
+from managers.jobs.play_process import PlayProcessClient, PlayResponse
 from managers.state.tasks import GauntletTask
 from p2p.api.cluster_api import digits_of, game_of, one_of
 from p2p.api.guard import SENDER
@@ -53,7 +53,7 @@ Listed = TypeVar("Listed", GamesResponse, LiveGamesResponse)
 class Games:
     """Finds games in the cluster."""
 
-    def __init__(self, play: PlayProcess, exchange: Exchange, node: NodeFacade) -> None:
+    def __init__(self, play: PlayProcessClient, exchange: Exchange, node: NodeFacade) -> None:
         self._play = play
         self._exchange = exchange
         self._node = node

@@ -6,7 +6,7 @@ from functools import partial
 import orjson
 from aiohttp import web
 
-from managers.jobs.play_process import PlayProcess
+from managers.jobs.play_process import PlayProcessClient
 from p2p.api.forms import EmptyBody
 from p2p.api.games_api import Games, found_in
 from p2p.api.play_forms import LessonRequest
@@ -25,7 +25,7 @@ COURSE = LessonsResponse(
 class LearningApi:
     """The handlers of one node."""
 
-    def __init__(self, play: PlayProcess, games: Games) -> None:
+    def __init__(self, play: PlayProcessClient, games: Games) -> None:
         self._play = play
         self._games = games
 

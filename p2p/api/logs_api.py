@@ -9,8 +9,8 @@ from functools import partial
 from aiohttp import web
 
 from managers.events.event_journal import EVENTS_KEPT_MAX
-from managers.jobs.job_log import read_log, read_tail
-from managers.jobs.log_tail_store import ATTEMPTS_MAX, LogTail, LogTailStore, LogTailUpload, TailKey
+from managers.jobs.job_log import read_log_page, read_log_tail
+from managers.jobs.log_tail_store import ATTEMPTS_MAX, LogTail, LogTailKey, LogTailStore, LogTailUpload
 from managers.report.job_view import ENDED, find_job_node
 from managers.runtime.redaction import redact_lines
 from managers.state.jobs import ASSIGNED, Job, JobStatus
@@ -97,7 +97,7 @@ class LogsApi:
             remote = await self._elsewhere.read(node, f"/jobs/{job.id}/log?from={first}", JobLogResponse)
             return remote.model_copy(update={"node": node, "note": ""})
         is_over = job.status in ENDED and job.id not in source.local.jobs.running
-        page = await in_thread(lambda: read_log(source.folder.job_logs / f"{job.id}.log", first, is_over=is_over))
+        page = await in_thread(lambda: read_log_page(source.folder.job_logs / f"{job.id}.log", first, is_over=is_over))
         own = source.settings.node.node_id
         if page is None:
             if not is_over:  # it begins now
@@ -188,7 +188,7 @@ class LogsApi:
     async def _has_run(self, node: str, job: Job, fence: int) -> bool:
         if fence == job.fence and self._find_node(job) == node:
             return True
-        return await in_thread(lambda: self._store.contains(TailKey(job.id, fence, node)))
+        return await in_thread(lambda: self._store.contains(LogTailKey(job.id, fence, node)))
 
     def _find_node(self, job: Job) -> str | None:
         return job.node or find_job_node(job, self._source.journal.latest(EVENTS_KEPT_MAX))
@@ -201,7 +201,7 @@ class LogsApi:
             lines = (await self._elsewhere.read(node, f"/nodes/{node}/log?lines={count}", NodeLogResponse)).lines
         else:
             path = self._source.folder.node_log
-            page = await in_thread(lambda: read_tail(path, NODE_LOG_BYTES_MAX, NODE_LINE_CHARS_MAX))
+            page = await in_thread(lambda: read_log_tail(path, NODE_LOG_BYTES_MAX, NODE_LINE_CHARS_MAX))
             if page is None or node != self._source.settings.node.node_id:
                 raise RequestError(f"the log file of {node} was not found", 404)
             lines = page.lines

@@ -17,7 +17,7 @@ from aiohttp import web
 from pydantic import BaseModel
 from pydantic_core import PydanticSerializationError
 
-from managers.jobs.move_workers import ChampionFile, MoveWorkers
+from managers.jobs.move_workers import ChampionFile, MoveWorkerPool
 from managers.jobs.play_process import PlayResponse
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response, raw_json_response
@@ -61,7 +61,7 @@ class Champions(Protocol):
         """The same with its net; StorageError if that is not available."""
 
 
-def move_handlers(workers: MoveWorkers, champions: Champions) -> Handlers:
+def move_handlers(workers: MoveWorkerPool, champions: Champions) -> Handlers:
     """The handlers, by route."""
 
     async def move(task: Task, request: web.Request) -> web.Response:

@@ -4,7 +4,7 @@ import asyncio
 
 from aiohttp import web
 
-from managers.jobs.move_workers import ChampionFile, MoveWorkers
+from managers.jobs.move_workers import ChampionFile, MoveWorkerPool
 from managers.state.ratings import promotion_elo
 from p2p.api.move_api import Champion, move_handlers
 from p2p.api.node_facade import NodeFacade
@@ -24,7 +24,7 @@ class NodeChampions:
         self._read: dict[str, Champion] = {}  # by game: the latest champion whose net was read
         self._reading = asyncio.Lock()
 
-    def handlers(self, workers: MoveWorkers) -> Handlers:
+    def handlers(self, workers: MoveWorkerPool) -> Handlers:
         """The handlers, by route."""
         return {**move_handlers(workers, self), "GET /champions/{sha256}": self._download}
 

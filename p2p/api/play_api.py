@@ -10,7 +10,7 @@ import asyncio
 import orjson
 from aiohttp import web
 
-from managers.jobs.play_process import PlayProcess
+from managers.jobs.play_process import PlayProcessClient
 from managers.report.model_rows import ModelRow, model_rows
 from p2p.api.cluster_api import game_of, in_thread
 from p2p.api.forms import EmptyBody
@@ -35,7 +35,7 @@ SEARCHING = "heuristic"  # the built-in player that can search; for the others `
 class PlayApi:
     """The handlers of one node."""
 
-    def __init__(self, node: NodeFacade, play: PlayProcess, games: Games) -> None:
+    def __init__(self, node: NodeFacade, play: PlayProcessClient, games: Games) -> None:
         self._node = node
         self._play = play
         self._games = games

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping, Set
 
 from managers.cluster.net_reports import PendingNetDownload, Receipts
 from managers.deciders.net_traffic import should_install_champions
-from managers.jobs.data_counter import DataCounter
+from managers.jobs.data_counter import GameCounter
 from managers.local_node import LocalNode
 from managers.runtime.condition import Condition
 from p2p.exchange.audits.auditor import Auditor
@@ -45,7 +45,7 @@ class Exchange(NodeFiles):
         self, node: LocalNode, calls: NodeCalls, admit: Admit, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
         super().__init__(node, calls, admit, monotonic)
-        self.counter = DataCounter(node.name, node.folder, self.table, self.policy.may_count)
+        self.counter = GameCounter(node.name, node.folder, self.table, self.policy.may_count)
         self.reader = ShardReader()
         self._source = source = ShardSource(self, self.reader)
         self.guest_shards, self.replicator = GuestShards(self), GuestReplicator(self, self.counter)

@@ -11,7 +11,7 @@ from time import monotonic
 
 from pydantic import ValidationError
 
-from managers.jobs.job_progress import number
+from managers.jobs.job_progress import get_number
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.state.commands import Fail
@@ -59,12 +59,12 @@ class HelperTeam:
         elif report["event"] == "group_failed":
             logger.warning("%s is resuming from its checkpoint: %s", self.job.id, one_line(str(report.get("reason"))))
         elif report["event"] == "group":
-            machines = int(number(report, "machines") or 1)
+            machines = int(get_number(report, "machines") or 1)
             level = logging.WARNING if machines < self._machines else logging.INFO
             logger.log(level, "%s is continuing with a group size of %d", self.job.id, machines)
             self._machines, self.conditions = machines, ()
         elif report["event"] == "slow_group":
-            self._on_slow_group(number(report, "relative_speed") or 0.0)
+            self._on_slow_group(get_number(report, "relative_speed") or 0.0)
 
     def _on_slow_group(self, relative_speed: float) -> None:
         """End a slow DDP group, unless the owner has chosen its size."""

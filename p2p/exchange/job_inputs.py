@@ -16,8 +16,8 @@ from pathlib import Path
 from managers.cluster.size import is_large_cluster
 from managers.files.ref import FileRef
 from managers.files.shard_table import shard_path
-from managers.jobs.distillation import NAME as DISTILLATION
-from managers.jobs.job_manager import OWN
+from managers.jobs.distillation import JOB_PREFIX as DISTILLATION
+from managers.jobs.job_manager import LOCAL_JOB_PREFIX
 from managers.jobs.lost_games import GamesLostError, count_required_samples
 from managers.state.jobs import Job
 from managers.state.learners import DataCount
@@ -61,7 +61,7 @@ class ExchangeInputs:
                 if isinstance(job.task, HelperTask) and job.task.engine == "ddp":
                     await self._fetch_group_window(job, await fetch_invitation(self._files, job, job.task))
                 elif isinstance(task := process_task(job.task), TrainingTask):
-                    if job.kind == "training" and not job.id.startswith(OWN):  # only these runs are copied
+                    if job.kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):  # only these runs are copied
                         await self._runs.bring(job)
                     if await self._continues(job):
                         return

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
 
-from managers.jobs.job_log import read_tail
+from managers.jobs.job_log import read_log_tail
 from managers.jobs.log_tail_store import LINES_MAX, UPLOAD_BYTES_MAX, LogTail, LogTailStore, LogTailUpload
 from managers.local_node import LocalNode
 from managers.runtime.every import periodic
@@ -176,7 +176,7 @@ class LogShipper:
 
         def read() -> LogTailUpload:
             try:
-                page = read_tail(folder / f"{process}.log", RUNNING_BYTES if failure is None else FAILED_BYTES)
+                page = read_log_tail(folder / f"{process}.log", RUNNING_BYTES if failure is None else FAILED_BYTES)
                 lines, end = ((), 0) if page is None else (page.lines[-LINES_MAX:], page.next)
             except StorageError as error:
                 lines, end = (f"[{error}]",), 1

@@ -64,7 +64,7 @@ class NetRetention:
 
     def _delete_rivals(self) -> int:
         """Delete the larger nets that lost a contest here; the next contest enlarges the current net again."""
-        idle = self._node.state.learners.keys() - {job.game for job in self._node.jobs.trainings}
+        idle = self._node.state.learners.keys() - {job.game for job in self._node.jobs.training_jobs}
         paths = [path for path in map(self._node.folder.rival, idle) if path.exists()]
         for path in paths:
             logger.warning("NET_RETENTION: the disk is nearly full; deleting %s", path)

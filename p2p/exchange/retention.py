@@ -77,7 +77,7 @@ class Retention:
     async def _evict(self, lacking: int) -> None:
         table, state = self._files.table, self._node.state
         # A training may have fetched shards that its window does not name yet.
-        training = {job.game for job in self._node.jobs.trainings}
+        training = {job.game for job in self._node.jobs.training_jobs}
         mine = [ref for ref in await table.list_shards() if not ref.own or ref.stem in table.announced]
         starts = {game: replay_window_start(state, game, self._node.name) for game in {ref.game for ref in mine}}
         chosen = choose_evicted(

@@ -45,6 +45,6 @@ class RunHelper:
             return None
         for active in self._node.jobs.running.values():
             task = active.job.task
-            if isinstance(task, HelperTask) and task.run_fence == run.fence and not active.stopping:
+            if isinstance(task, HelperTask) and task.run_fence == run.fence and not active.stop_reason:
                 return active
         return None

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from managers.jobs.job_spec import spec_of
+from managers.jobs.job_spec import build_job_spec
 from managers.state.jobs import Job
 from p2p.exchange.download import FetchError
 from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
@@ -91,7 +91,7 @@ class RunMover:
 
         StorageError if that fails; a copy from which the job cannot continue is deleted.
         """
-        spec = spec_of(job, self._node.folder, cores=1, seed=0).model_dump_json()
+        spec = build_job_spec(job, self._node.folder, cores=1, seed=0).model_dump_json()
         process = await asyncio.create_subprocess_exec(
             *COMMAND, spec, str(copy),
             stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE,

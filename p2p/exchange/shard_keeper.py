@@ -123,7 +123,7 @@ class ShardReplicator:
         fetch, drop = self._affordable(mine, wanted, holders, alive)
         retried = wanted_digests & {*self._paused, *(ref.sha256 for ref in fetch)}
         self._fetch_errors = {sha256: error for sha256, error in errors.items() if sha256 in retried}
-        if drop and not self._node.jobs.trainings:
+        if drop and not self._node.jobs.training_jobs:
             await asyncio.to_thread(self._table.delete, drop)
         elif drop:
             fetch = []  # there is room again once nobody reads them

@@ -12,7 +12,7 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from config.environment import SECRETS, process_environment
-from managers.jobs.job_environment import DEVICES, ORDER, THREADS
+from managers.jobs.job_environment import DEVICE_ORDER_VAR, DEVICES_VAR, THREAD_VARS
 from managers.jobs.process_group import OOM_SCORE
 from managers.runtime.service import Beat, Service
 from ringrift_core.errors import StorageError
@@ -85,7 +85,12 @@ class ShardReader:
         inherited = {name: value for name, value in process_environment().items() if name not in SECRETS}
         process = await asyncio.create_subprocess_exec(
             *COMMAND,
-            env={**inherited, **dict.fromkeys(THREADS, "1"), DEVICES: self._gpu, ORDER: "PCI_BUS_ID"},
+            env={
+                **inherited,
+                **dict.fromkeys(THREAD_VARS, "1"),
+                DEVICES_VAR: self._gpu,
+                DEVICE_ORDER_VAR: "PCI_BUS_ID",
+            },
             limit=LINE_BYTES_MAX,
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,

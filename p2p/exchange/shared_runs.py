@@ -77,7 +77,7 @@ class SharedRuns:
         try:
             async with asyncio.TaskGroup() as group:
                 work = group.create_task(self._share(team, pace))
-                while not work.done() and self._teams.get(name) is team and team.job in self._node.jobs.trainings:
+                while not work.done() and self._teams.get(name) is team and team.job in self._node.jobs.training_jobs:
                     await asyncio.wait({work}, timeout=CHECK_S)
                 work.cancel()
         except* StorageError:

@@ -11,7 +11,7 @@ from pathlib import Path
 import psutil
 
 from config.environment import SECRETS
-from managers.jobs.job_log import JobLog
+from managers.jobs.job_log import RotatingJobLog
 from managers.state.line import one_line
 from ringrift_core.errors import RingriftError
 
@@ -41,7 +41,7 @@ class ClusterProcess:
     ) -> None:
         """`grace_s`: time between SIGTERM and SIGKILL; setting `kill_now` ends it early."""
         self._command = [sys.executable, "-P", "-m", TETHER, f"{grace_s:g}", module, *arguments]
-        self._log = JobLog(log, LOG_BYTES_MAX)
+        self._log = RotatingJobLog(log, LOG_BYTES_MAX)
         self._environment = dict(environment)
         self._grace_s = grace_s
         self._kill_now = kill_now

@@ -125,8 +125,8 @@ class MemberLifecycle:
     def _busy(self) -> tuple[str, ...]:
         """The jobs that have a process on this machine."""
         jobs = self._local.jobs.running.items()
-        running = (name for name, it in jobs if not it.ended and (it.child is not None or not it.stopping))
-        return (*running, *self._pipeline.own_selfplay.playing)
+        running = (name for name, it in jobs if not it.ended and (it.child is not None or not it.stop_reason))
+        return (*running, *self._pipeline.own_selfplay.processes)
 
     def _pause_changed(self) -> None:
         """Stop or start jobs at once, and tell the leader before it assigns any."""

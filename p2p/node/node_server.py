@@ -10,8 +10,8 @@ from config.environment import SECRETS, process_environment, read_secret
 from config.node_section import NodeSettings
 from managers.events.outcomes import ActivityLine
 from managers.jobs.log_tail_store import LogTailStore
-from managers.jobs.move_workers import MoveWorkers
-from managers.jobs.play_process import play_process
+from managers.jobs.move_workers import MoveWorkerPool
+from managers.jobs.play_process import create_play_client
 from managers.report.status_board import StatusBoard
 from managers.runtime.every import every
 from managers.runtime.redaction import find_secrets
@@ -123,8 +123,8 @@ class NodeServer:
         self._log_tails = LogTailStore(local.folder.log_tails)
         self._log_shipper = LogShipper(local, node.link.file_calls, self._log_tails, self._list_secrets)
         local.jobs.failure_listeners.append(self._log_shipper.save_failure)
-        self.play = play_process(local.settings, local.folder)
-        self.moves = MoveWorkers(1, log=local.folder.logs / "moves.log", on_demand=True)
+        self.play = create_play_client(local.settings, local.folder)
+        self.moves = MoveWorkerPool(1, log=local.folder.logs / "moves.log", on_demand=True)
         local.conditions.add_source(lambda: access.conditions(local.name, wall()))
         if not node.link.basics.is_guest:
             local.conditions.add_source(lambda: token_conditions(local.state, wall()))

@@ -17,8 +17,8 @@ from typing import Any, TypeVar
 
 from config.schema import Settings
 from managers.events.outcomes import describe_transitions
-from managers.jobs.job_outcome import outcome_of
-from managers.jobs.job_spec import spec_of
+from managers.jobs.job_outcome import parse_outcome
+from managers.jobs.job_spec import build_job_spec
 from managers.local_node import LocalNode
 from managers.pipeline import EVALUATION, REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion.manual_rollback import RollbackResult
@@ -83,7 +83,7 @@ def dry_run(settings: Settings, request: Request, show_message: ShowMessage) -> 
     if sha256 == plan.champion:
         return _refused(request, f"{sha256[:16]} is already champion")
     job, folder = plan.job(sha256, settings.seed), NodeFolder(settings.node.data_dir.absolute())
-    spec = spec_of(job, folder, cores=1, seed=settings.seed)
+    spec = build_job_spec(job, folder, cores=1, seed=settings.seed)
     assert isinstance(spec, GauntletSpec), "a gauntlet is planned"
     work = folder.dry_run(job.id)
     make_folder(work)
@@ -96,7 +96,7 @@ def dry_run(settings: Settings, request: Request, show_message: ShowMessage) -> 
         spec.model_copy(update={"candidate": Path(request.model_path).absolute(), "work": work}), emit, lambda: False
     )
     shutil.rmtree(work, ignore_errors=True)
-    outcome = outcome_of(job, done[-1])
+    outcome = parse_outcome(job, done[-1])
     assert isinstance(outcome, GauntletOutcome), "a gauntlet was played"
     assert isinstance(job.task, GauntletTask), "a gauntlet is planned"
     return dry_run_result(job.task, outcome)

@@ -14,7 +14,7 @@ from typing import Literal
 
 from pydantic import BaseModel, ValidationError
 
-from managers.jobs.move_workers import ChampionFile, MoveWorkers
+from managers.jobs.move_workers import ChampionFile, MoveWorkerPool
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from p2p.api.move_api import Champion, content_of
@@ -43,7 +43,7 @@ class ChampionFolder:
 
     is_stale = False  # a server reports that in /health
 
-    def __init__(self, path: Path, workers: MoveWorkers) -> None:
+    def __init__(self, path: Path, workers: MoveWorkerPool) -> None:
         self.path = path
         self._origin_path = path / "origin.json"
         self._workers = workers
@@ -84,7 +84,7 @@ class ChampionFolder:
 
     async def install(self, file: ChampionFile) -> None:
         """Make a net champion; RequestError if it is unusable, BusyError or StorageError if no worker responds."""
-        player = ServedPlayer.model_validate_json(content_of(await self._workers.load(file)))
+        player = ServedPlayer.model_validate_json(content_of(await self._workers.load_champion(file)))
         self._champions[file.game] = Champion(player, file)
         self._errors.pop(file.game, None)
         logger.info("the champion of %s is v%s (%s)", file.game, player.version, file.sha256[:12])

@@ -6,7 +6,7 @@ from prometheus_client import CollectorRegistry, Counter, Histogram, generate_la
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from managers.jobs.move_workers import MoveWorkers
+from managers.jobs.move_workers import MoveWorkerPool
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from p2p.api.condition_metric import condition_metric
@@ -22,7 +22,7 @@ class ServeMetrics(Collector):
 
     def __init__(
         self,
-        workers: MoveWorkers,
+        workers: MoveWorkerPool,
         champions: Champions,
         problems: Callable[[], list[str]],
         conditions: ConditionRegistry,

@@ -21,7 +21,7 @@ from pydantic import BaseModel, ValidationError
 
 from config.environment import ConfigError, read_secret
 from config.sections import NotifySettings
-from managers.jobs.move_workers import OPEN_MAX, MoveWorkers
+from managers.jobs.move_workers import PENDING_MAX, MoveWorkerPool
 from managers.runtime.condition import Condition, ConditionRegistry, Severity, Transition
 from managers.runtime.duty import DutyRegistry, DutyStatus
 from managers.runtime.every import every
@@ -94,7 +94,7 @@ class MoveServer:
 
     def __init__(self, options: ServeOptions, environment: Mapping[str, str]) -> None:
         self._options = options
-        self._workers = MoveWorkers(options.workers, device=options.device)
+        self._workers = MoveWorkerPool(options.workers, device=options.device)
         self._clock = time.time  # noqa: TID251 - the composition root
         self._conditions = ConditionRegistry(self._clock)
         self._conditions.add_listener(_log_transition)
@@ -134,7 +134,7 @@ class MoveServer:
     @asynccontextmanager
     async def _listening(self) -> AsyncIterator[str]:
         listener, refusals = await self._listener(), RefusalLog(time.monotonic)
-        most = min(2 * OPEN_MAX * self._workers.count, _most_files() - SPARE_FILES)
+        most = min(2 * PENDING_MAX * self._workers.count, _most_files() - SPARE_FILES)
         limits = ConnectionLimits(total=most, per_site=min(most, 2 * self._options.open_max))
         runner = limited_runner(self._app(), limits, refusals)
         await runner.setup()

@@ -10,7 +10,7 @@ from typing import TypeVar
 import msgspec
 from aiohttp import web
 
-from managers.jobs.move_workers import MoveWorkers
+from managers.jobs.move_workers import MoveWorkerPool
 from managers.state.ports import BusyError
 from p2p.api.move_api import Champion, Champions, cancel_on_disconnect, content_of
 from p2p.api.routes import GAME_BYTES_MAX
@@ -45,7 +45,7 @@ class WebGameApi:
     """Its handlers read their own bodies, which are much larger than those of other routes."""
 
     def __init__(
-        self, workers: MoveWorkers, champions: Champions, metrics: ServeMetrics, clock: Callable[[], float]
+        self, workers: MoveWorkerPool, champions: Champions, metrics: ServeMetrics, clock: Callable[[], float]
     ) -> None:
         """`clock` returns unix seconds."""
         self._workers = workers

@@ -1,4 +1,4 @@
-"""`python -m ringrift_core.jobs SPEC`: run one job, reporting one JSON object per line.
+"""`python -m ringrift_core.jobs SPEC_FILE`: run one job, reporting one JSON object per line.
 
 A job runs in this process, except for a training run on several GPUs (torchrun.py) or in a trusted network (ddp/).
 

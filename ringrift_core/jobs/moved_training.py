@@ -1,4 +1,4 @@
-"""`python -m ringrift_core.jobs.moved_training SPEC COPY`: continues a training run that has begun on another machine.
+"""`python -m ringrift_core.jobs.moved_training SPEC_FILE COPY`: continues a training run that has begun on another machine.
 
 It unpacks the copied run into the folder of a spec, if the job of that spec can continue from it. The copy comes from
 another node, so a separate process reads it.

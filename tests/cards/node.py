@@ -13,7 +13,7 @@ import pytest
 from config.environment import cache_dir, process_environment
 from config.loading import load_settings
 from config.yaml_file import Plain
-from managers.jobs.gpu_grants import GpuGrants
+from managers.jobs.gpu_grants import GpuAllocator
 from managers.pipeline import Pipeline
 from managers.runtime.gpu_probe import GpuProbe
 from managers.runtime.node_folder import NodeFolder
@@ -26,7 +26,7 @@ from tests.cards.simulated_gpu import SimulatedGpu
 from tests.e2e.test_loop_faults import World, node
 from tests.unit.registry.nets import saved_net
 
-GRANT_DEFAULTS = GpuGrants.__init__.__defaults__ or ()
+GRANT_DEFAULTS = GpuAllocator.__init__.__defaults__ or ()
 
 
 async def add_net(pipeline: Pipeline, folder: Path, game: str, size: str, label: int) -> str:
@@ -65,7 +65,7 @@ async def playing_node(
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CUDA_VISIBLE_DEVICES", gpu.uuid)
         patch.setitem(GpuProbe.__init__.__kwdefaults__ or {}, "nvml", SimulatedNvml(gpu))
-        patch.setattr(GpuGrants.__init__, "__defaults__", tuple(clocked))
+        patch.setattr(GpuAllocator.__init__, "__defaults__", tuple(clocked))
         async with node(
             load_settings(environment={}, overrides={**base, **overrides}).settings, world, session=2
         ) as pipeline:

@@ -1,4 +1,4 @@
-"""`python -m tests.e2e.beating_job SPEC`: a job that shows that it works, and does nothing."""
+"""`python -m tests.e2e.beating_job SPEC_FILE`: a job that shows that it works, and does nothing."""
 
 import json
 import time

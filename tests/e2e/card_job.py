@@ -1,4 +1,4 @@
-"""`python -m tests.e2e.card_job SPEC`: a job on a machine with two GPUs that do not exist.
+"""`python -m tests.e2e.card_job SPEC_FILE`: a job on a machine with two GPUs that do not exist.
 
 A tensor on such a card holds its content on the CPU and carries the card as its device: what is computed with it lies
 on the card again, and a tensor of the CPU in between is an error, as with CUDA. So where a net says that it has

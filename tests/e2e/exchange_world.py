@@ -151,7 +151,7 @@ class Local:
     @property
     def jobs(self) -> Any:
         training = SimpleNamespace(game=GAME, queued_at=0.0)
-        return SimpleNamespace(trainings=[training] if self.world.reading else [])
+        return SimpleNamespace(training_jobs=[training] if self.world.reading else [])
 
 
 def only_replay(monkeypatch) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from config.node_section import NodeSettings
 from managers.cluster.net_reports import PendingNetDownload
-from managers.jobs.job_spec import spec_of
+from managers.jobs.job_spec import build_job_spec
 from managers.state.commands import Cancel, Leave
 from managers.state.ports import LaunchError
 from managers.state.tasks import GateOptions, GauntletTask, SelfplayTask
@@ -316,7 +316,7 @@ def test_a_training_reads_the_shards_that_were_fetched_for_it(tmp_path: Path, mo
             changes = {"size": "nano", "seed": seed, "steps": 2, "batch": 16}
             job = cluster.job(cluster.queued(training(rows_made=count_samples(*paths)).model_copy(update=changes)))
             await world["n2"].exchange.inputs.fetch(job)
-            spec = spec_of(job, world["n2"].folder, cores=1, seed=0)
+            spec = build_job_spec(job, world["n2"].folder, cores=1, seed=0)
             window = commit_window(ShardStore(spec.data), ConfigKey.parse(GAME), NOON, None, ShardChoice.of(spec))
             used, fetched = {it.file[:-4] for it in window.shards}, world["n2"].shards() - own
             assert 400 <= window.sample_count < 600

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from managers.jobs.job_environment import job_environment
+from managers.jobs.job_environment import build_job_environment
 from managers.jobs.job_manager import ActiveJob
 from managers.pipeline import Pipeline
 from managers.runtime.gpu_probe import GpuProbe
@@ -98,12 +98,12 @@ def test_a_grant_that_is_dropped_on_the_way_is_found(tmp_path: Path, monkeypatch
     """One job has a PyTorch that knows no GPU, the other one's environment was made without the variable."""
 
     def dropping(inherited: Mapping[str, str], order: LaunchRequest, mark: str) -> dict[str, str]:
-        made = job_environment(inherited, order, mark)
+        made = build_job_environment(inherited, order, mark)
         if order.gpu == A:
             return made | {"RINGRIFT_PLANTED": "cpu-torch"}
         return {name: value for name, value in made.items() if name != "CUDA_VISIBLE_DEVICES"}
 
-    monkeypatch.setattr("managers.jobs.local_launcher.job_environment", dropping)
+    monkeypatch.setattr("managers.jobs.local_launcher.build_job_environment", dropping)
 
     async def run() -> None:
         async with node_with_net(tmp_path, 2) as (pipeline, _):

@@ -15,10 +15,10 @@ from typing import Any
 import psutil
 import pytest
 
-from managers.jobs.leftovers import RECORD, SPEC
+from managers.jobs.leftovers import RECORD_FILE, SPEC_FILE
 from managers.jobs.local_child import LocalChild
 from managers.jobs.local_launcher import LauncherSettings, LocalLauncher
-from managers.jobs.memory_kills import MemoryKills
+from managers.jobs.memory_kills import OomKillDetector
 from managers.state.ports import Child, EndCause, Ending, Launcher, LaunchError, LaunchRequest, Report
 from ringrift_core.errors import InvariantError, RulesError, StorageError
 from tests.killer import killed
@@ -114,7 +114,7 @@ sys.stdout.write('{"event": "cut')
     assert told == [*(f"shard: n {number}" for number in range(100)), "done: marked 32"]
     printed = [line for line in log if not line.startswith("20")]
     assert sorted(printed) == sorted(["[fence 1]", "library 2.0", "warning", '{"event": "cut'])
-    assert [path.name for path in (tmp_path / "jobs" / "job").iterdir()] == [SPEC]
+    assert [path.name for path in (tmp_path / "jobs" / "job").iterdir()] == [SPEC_FILE]
 
 
 @pytest.mark.parametrize(
@@ -140,7 +140,7 @@ def test_a_job_that_the_kernel_ended_for_lack_of_memory_is_told_from_one_that_a_
 
     async def work() -> Ending:
         node = Node(tmp_path, f"open({str(count)!r}, 'w').write('1'); os.kill(os.getpid(), 9)")
-        node.launcher._memory_kills = MemoryKills(lambda: int(count.read_text() or 0))
+        node.launcher._oom_detector = OomKillDetector(lambda: int(count.read_text() or 0))
         async with node.launcher:
             return await (await node.start()).wait()
 
@@ -235,7 +235,7 @@ def test_a_launcher_that_is_left_while_a_sample_arrives_stops_watching(tmp_path:
         async with node.launcher:
             child = await node.start()
             monkeypatch.setattr(node.launcher, "_sampler", Sampled())
-            sampling = asyncio.create_task(node.launcher._loads([child.pid]))
+            sampling = asyncio.create_task(node.launcher._sample_usage([child.pid]))
             for _ in range(steps):
                 await asyncio.sleep(0)
             if sampling.cancel():
@@ -288,7 +288,7 @@ def test_a_job_whose_reader_is_slow_waits_and_is_not_hanging(tmp_path: Path):
         async with node.launcher:
             child = await node.start()
             await asyncio.sleep(1.5)
-            assert child._queue.full
+            assert child._queue.is_full
             assert not child.exited.done()
             assert [report["n"] for report in await read(child)] == list(range(4000))
             assert (await child.wait()).cause is EndCause.DONE
@@ -340,7 +340,7 @@ def test_a_job_that_cannot_be_started_is_an_error_and_leaves_no_record(tmp_path:
         async with LocalLauncher(node.jobs, node.logs, command=["/nowhere/python"]) as launcher:
             with pytest.raises(LaunchError, match="/nowhere/python: cannot be started"):
                 await launcher.start(LaunchRequest("job", 1, "selfplay", b"", node.jobs / "job"))
-            assert not (node.jobs / "job" / RECORD).exists()
+            assert not (node.jobs / "job" / RECORD_FILE).exists()
         node.jobs.rename(tmp_path / "old")
         node.jobs.write_text("a file stands here")
         async with node.launcher:

@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from managers.jobs.local_launcher import JOB_COMMAND, SLURM_COMMAND
-from managers.jobs.next_nets import lead_to
+from managers.jobs.next_nets import repoint_symlink
 from ringrift_core.commands.net import new_net
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import SelfplaySpec
@@ -49,7 +49,7 @@ def job(
     """A running job, and a function that reads its reports up to one of a kind; the job plays with the linked net."""
     link = folder / "player.pth"
     if not link.exists():
-        lead_to(link, net(folder, 0))
+        repoint_symlink(link, net(folder, 0))
     spec = SelfplaySpec(
         game=GAME, model=str(link), out=folder / "out", seed=seed, sims=2, slots=16, unfinished=folder / "left"
     )
@@ -84,7 +84,7 @@ def test_a_job_changes_its_net_twice_and_loses_no_game(tmp_path: Path, command: 
         until("shard")
         digests = []
         for number in range(1, NETS):
-            lead_to(tmp_path / "player.pth", net(tmp_path, number))
+            repoint_symlink(tmp_path / "player.pth", net(tmp_path, number))
             digests.append(until("net")["model"])
             before = until("progress")["games"]
             while until("progress")["games"] == before:  # a net is in a shard only once it has finished a game
@@ -108,7 +108,7 @@ def test_a_job_that_is_killed_while_it_changes_its_net_leaves_whole_shards(tmp_p
         with job(tmp_path, seed=kill) as (process, until):
             while not until("progress")["games"]:
                 pass
-            lead_to(tmp_path / "player.pth", net(tmp_path, (kill + 1) % NETS))
+            repoint_symlink(tmp_path / "player.pth", net(tmp_path, (kill + 1) % NETS))
             if kill % 2:
                 acknowledged.add(until("shard")["name"])  # written for the change, which comes next
             else:

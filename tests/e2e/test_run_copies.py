@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from managers.deciders import net_traffic
-from managers.jobs.job_spec import spec_of
+from managers.jobs.job_spec import build_job_spec
 from managers.state.commands import Cancel, Release, TakeRole
 from managers.state.jobs import Job
 from p2p.api.run_copies_api import run_copies_handlers
@@ -35,7 +35,7 @@ def trained(node: Node, job: Job, steps: int) -> Path:
     """The run of a job that was stopped after some more steps; the node knows that it was saved."""
     for folder in (node.folder.shards(GAME), node.folder.fetched_shards(GAME)):
         make_folder(folder)
-    train(spec_of(job, node.folder, cores=1, seed=0).model_copy(update={"device": "cpu"}), stop_at=steps)
+    train(build_job_spec(job, node.folder, cores=1, seed=0).model_copy(update={"device": "cpu"}), stop_at=steps)
     node.exchange.runs.on_report(job, {"event": "saved"})
     return node.folder.run(job.id)
 

@@ -74,7 +74,7 @@ class Team:
         self.nodes = {name: Machine(root, mesh, name, **settings) for name in ("n1", *OTHERS)}
         mesh.cluster.do(TakeRole(role="LEADER", node="n2", session=1, lease_s=999))
         mesh.cluster.running(name := mesh.cluster.queued(training()), "n1")
-        self.job = self.nodes["n1"].jobs.own_trainings[name] = mesh.cluster.job(name)
+        self.job = self.nodes["n1"].jobs.background_trainings[name] = mesh.cluster.job(name)
         self.folder = self.nodes["n1"].folder.rounds(name) / "nano"
         self.folder.mkdir(parents=True)
         self.unfit, self.doubted = {}, {}

@@ -9,7 +9,7 @@ import pytest
 from config.schema import Settings
 from config.sections import ExchangeSettings
 from managers.deciders.sync_strategy import AUTO_MEMBERS_MAX, resolve_auto
-from managers.jobs.job_spec import shard_options
+from managers.jobs.job_spec import shard_writing_options
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import SetSyncStrategy, TakeRole
@@ -130,7 +130,9 @@ def test_an_ephemeral_node_offers_new_games_at_once(tmp_path: Path, strategy):
 @pytest.mark.parametrize("node", ["n1", GUEST])
 def test_ephemeral_jobs_write_their_games_in_time_for_a_copy(tmp_path: Path, node):
     settings, job = Settings(exchange=ExchangeSettings(strategy="ephemeral")), SimpleNamespace(node=node, game=GAME)
-    options = shard_options(LiveSettings(settings, Commanded()), NodeFolder(tmp_path), job, is_guest=node == GUEST)
+    options = shard_writing_options(
+        LiveSettings(settings, Commanded()), NodeFolder(tmp_path), job, is_guest=node == GUEST
+    )
     packing_s = options["pack_seconds"] + REPORT_EVERY_S if "spool" in options else 0
     assert options["shard_seconds"] + packing_s < 5
 

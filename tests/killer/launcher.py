@@ -84,7 +84,7 @@ async def sweep(folder: Path) -> None:
 
 def alive(folder: Path) -> list[psutil.Process]:
     """The processes of jobs in this folder, found by their command line."""
-    spec = str(folder / "jobs" / "job" / leftovers.SPEC)
+    spec = str(folder / "jobs" / "job" / leftovers.SPEC_FILE)
     return living(lambda process: spec in process.cmdline())
 
 
@@ -109,7 +109,7 @@ def options(parser: argparse.ArgumentParser) -> None:
 def run(asked: argparse.Namespace) -> Line:
     """All the lives, one after the other."""
     if asked.planted:
-        setattr(leftovers, "marked", lambda: iter(()))  # noqa: B010
+        setattr(leftovers, "iter_marked_processes", lambda: iter(()))  # noqa: B010
     faults = []
     for instant in INSTANTS:
         say(life := kill_at(asked.folder, instant))

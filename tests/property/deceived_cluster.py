@@ -143,7 +143,7 @@ class Leader:
         self.log = Log(router)
         self.work_max, self.worked = work_max, 0  # calls in one decision: allowed, and the most so far
         self._sequence = 0
-        jobs: Any = SimpleNamespace(pause="", running={}, usage=dict, device_mismatch="")
+        jobs: Any = SimpleNamespace(pause_reason="", running={}, usage=dict, device_mismatch="")
         self.membership = Membership(
             NodeIdentity("v", SESSION), LiveSettings(self.settings), jobs, SimpleNamespace(leads=True), NoGossip()
         )

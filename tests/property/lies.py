@@ -14,7 +14,7 @@ from managers.cluster.machine_records import GpuReport, MachineCondition, Machin
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
 from managers.deciders.gauntlet_parts import PendingChunk
-from managers.jobs.job_progress import JobGauge, JobProgress, RunTime
+from managers.jobs.job_progress import JobProgress, ProgressMetrics, RunTimeEstimate
 from managers.state import commands as asked
 from managers.state.bounds import BOUNDS, COUNT_MAX
 from managers.state.jobs import Job, TrainingPace
@@ -220,8 +220,8 @@ class Member:
         return canary_outcome(ratings=(rating(digest(5)),))
 
     def _report(self, mine: Sequence[Job]) -> NodeReport:
-        gauge = JobGauge(
-            share=0.3, per_s=2.0, run=RunTime(low_s=4.0, likely_s=5.0, high_s=6.0), compiled=0.5, unsaved_games=3,
+        gauge = ProgressMetrics(
+            share=0.3, per_s=2.0, run=RunTimeEstimate(low_s=4.0, likely_s=5.0, high_s=6.0), compiled=0.5, unsaved_games=3,
             loss=2.0, heuristic_share=0.7,
         )  # fmt: skip
         word = JobProgress(progress="step 3 of 9", silent_s=1.0, gauge=gauge)

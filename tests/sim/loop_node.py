@@ -14,9 +14,9 @@ from managers.deciders import trust
 from managers.deciders.gpu_slots import slots_per_device, uses_gpu
 from managers.deciders.job_memory import GB, job_memory_bytes
 from managers.deciders.room import ReportedCapacity
-from managers.jobs.data_counter import count_pause_s
-from managers.jobs.gpu_grants import GpuGrants
-from managers.jobs.job_progress import JobGauge, JobProgress
+from managers.jobs.data_counter import report_interval_s
+from managers.jobs.gpu_grants import GpuAllocator
+from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.runtime.gpu_probe import Gpu
 from managers.state.cluster_state import Result
 from managers.state.commands import Complete, CountData, Fail, Join, Qualify, ReportNetwork, Start
@@ -95,7 +95,7 @@ class FakeNode:
     owed_s: float = 0.0  # core-seconds that audits take from its selfplay
     played_s: dict[str, float] = field(default_factory=dict)  # core-seconds of selfplay, by configuration
     canary_s: dict[str, float] = field(default_factory=dict)  # seconds of shadow tournaments, by configuration
-    grants: GpuGrants = field(default_factory=lambda: GpuGrants(lambda _devices: 1))
+    grants: GpuAllocator = field(default_factory=lambda: GpuAllocator(lambda _devices: 1))
     _changed: dict[str, None] = field(default_factory=dict)  # jobs that it has yet to look up in the state
     _is_woken: bool = False
     _count_t: float = 0.0  # when it may count again
@@ -127,7 +127,7 @@ class FakeNode:
         self.is_audited = trust.is_audited(
             self.sim.state, self.name, trust.TrustPolicy.from_settings(settings).trained_by
         )
-        self.grants = GpuGrants(lambda count: slots_per_device(self.cores, count, settings), lambda: self.sim.t)
+        self.grants = GpuAllocator(lambda count: slots_per_device(self.cores, count, settings), lambda: self.sim.t)
         self.grants.devices = lambda: tuple(map(Gpu, range(self.gpus)))
         join = Join(
             node=self.name, session=self.session, cores=self.cores, gpus=self.gpus, memory_bytes=self.memory_bytes,
@@ -156,7 +156,7 @@ class FakeNode:
         if self._report is None:
             jobs, share = [], self.sharing.selfplay_share
             for name, attempt in self.running.items():
-                gauge = JobGauge(per_s=share * attempt.games_per_s * self.disk[attempt.job.game].finishing)
+                gauge = ProgressMetrics(per_s=share * attempt.games_per_s * self.disk[attempt.job.game].finishing)
                 jobs.append(RunningJob(job=name, fence=attempt.job.fence, word=JobProgress(gauge=gauge)))
             self._report = NodeReport(session=self.session, versions=OWN_VERSIONS, jobs=tuple(jobs))
         return self._report
@@ -226,7 +226,7 @@ class FakeNode:
     def _prepare(self, job: Job) -> None:
         """Fetch the inputs of a job, then start it."""
         sim, client = self.sim, self._client(f"jobs/{job.id}/{job.fence}")
-        gpus = self.grants.take(job.id, job.process_kind) if uses_gpu(job.task) else ()
+        gpus = self.grants.try_allocate(job.id, job.process_kind) if uses_gpu(job.task) else ()
         attempt = self.running[job.id] = Attempt(job, client, sim.t, gpus[0].index if gpus else None)
         self._capacity = self._report = None
         ready_t = max((sim.nets.fetch(self, job.game, net) for net in nets_of(job.task)), default=sim.t)
@@ -296,7 +296,7 @@ class FakeNode:
             return
         self.sharing.release(attempt)
         attempt.stopped = True
-        self.grants.give_back(attempt.job.id)
+        self.grants.release(attempt.job.id)
         if attempt.run:
             self.volume.remove(attempt.run.folder_bytes)
         game, lasted_s = attempt.job.game, self.sim.t - attempt.began_t - attempt.yielded_s
@@ -472,4 +472,4 @@ class FakeNode:
             if output.games > (0 if known is None else known.games):
                 count = DataCount(games=output.games, rows=output.rows, newest_at=output.newest_at)
                 counter.propose(CountData(game=game, node=self.name, count=count))
-                self._count_t += count_pause_s(sim.state, self.name)
+                self._count_t += report_interval_s(sim.state, self.name)

@@ -1,4 +1,4 @@
-"""`python -m tests.soak.cluster_job SPEC`: a job of a node of tests/soak/cluster_node.py, with its easy gate.
+"""`python -m tests.soak.cluster_job SPEC_FILE`: a job of a node of tests/soak/cluster_node.py, with its easy gate.
 
 Selfplay gives way to the other jobs: cores stay busy, and what comes after it comes soon. With the planted bug
 `crashing` every training fails.

@@ -1,4 +1,4 @@
-"""`python -m tests.soak.gpu_ledger SPEC`: a job on the simulated GPU whose selfplay records its games and memory."""
+"""`python -m tests.soak.gpu_ledger SPEC_FILE`: a job on the simulated GPU whose selfplay records its games and memory."""
 
 import json
 import os

@@ -29,8 +29,8 @@ from benchmarks.node_process import NodeProcess, running_node
 from managers.cluster.machine_records import GpuReport, MachineReport, NodeGpus, NodeResources
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import OWN_VERSIONS
-from managers.jobs.data_counter import count_pause_s
-from managers.jobs.job_progress import JobGauge, progress_of
+from managers.jobs.data_counter import report_interval_s
+from managers.jobs.job_progress import ProgressMetrics, build_job_progress
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Command, Complete, CountData, Join, Start, encode
 from managers.state.jobs import JobStatus
@@ -134,8 +134,8 @@ class Guest:
         await self.propose("MEMBERSHIP", record)
 
     def report(self, times) -> NodeReport:
-        gauge = JobGauge(per_s=40 * random.random(), unsaved_games=123)
-        progress = progress_of("selfplay", {"games": int(monotonic()), "model": A}, random.random(), 300, gauge)
+        gauge = ProgressMetrics(per_s=40 * random.random(), unsaved_games=123)
+        progress = build_job_progress("selfplay", {"games": int(monotonic()), "model": A}, random.random(), 300, gauge)
         jobs = [RunningJob(job=job.id, fence=job.fence, word=progress) for job in self.fleet.jobs.get(self.name, ())]
         gpu = GpuReport(
             index=0, name="NVIDIA GeForce RTX 4090", uuid="u" * 40, memory_bytes=24 * GB, memory_free_bytes=9 * GB,
@@ -153,7 +153,7 @@ class Guest:
             await asyncio.gather(heartbeat.send(), asyncio.sleep(LEASE_S / BEATS_PER_LEASE))
 
     async def work(self) -> None:
-        pause_s = partial(count_pause_s, node=self.name)
+        pause_s = partial(report_interval_s, node=self.name)
         games, count_at = 0, monotonic() + min(pause_s(self.fleet.state), pause_s(self.fleet.state, node=self.key.text))
         async with NonVoterConsensus(self.fleet, self, ["owner"], self.name, random.random, FollowTiming(begin_s=300)):
             while True:

@@ -7,15 +7,15 @@ import sys
 
 import pytest
 
-from managers.jobs.connected_process import connected_process
-from managers.jobs.process_group import MARK, ProcessGroup
+from managers.jobs.connected_process import open_socket_process
+from managers.jobs.process_group import JOB_MARK_VAR, ProcessGroup
 from ringrift_core.priority import AUTOGROUP
 
 LOWER = "from ringrift_core.priority import *; lower_priority(19); print(os.nice(0), AUTOGROUP.read_text().split()[-1])"
 
 
 def test_a_job_leads_a_process_group_in_the_session_of_its_node():
-    group = ProcessGroup(["sleep", "60"], {**os.environ, MARK: "priority-test"})
+    group = ProcessGroup(["sleep", "60"], {**os.environ, JOB_MARK_VAR: "priority-test"})
     ids = os.getpgid(group.pid), os.getsid(group.pid)
     group.signal(9)
     group.wait()
@@ -25,7 +25,7 @@ def test_a_job_leads_a_process_group_in_the_session_of_its_node():
 
 def test_so_does_a_process_that_computes_moves():
     async def run() -> None:
-        async with connected_process(["cat"], {}, None, 5) as child:
+        async with open_socket_process(["cat"], {}, None, 5) as child:
             assert (os.getpgid(child.pid), os.getsid(child.pid)) == (child.pid, os.getsid(0))
 
     asyncio.run(run())

@@ -1,4 +1,4 @@
-"""`python -m p2p.doctor.gpu.bare_net SPEC`: computes a net alone on the GPU that this process sees.
+"""`python -m p2p.doctor.gpu.bare_net SPEC_FILE`: computes a net alone on the GPU that this process sees.
 
 It runs as a job of a node would, and writes one report. The positions and samples are ready before the clock starts, so
 the speeds are what selfplay and training could reach at best. With `only_make` it writes a net with random weights.

@@ -4,7 +4,7 @@ import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from managers.jobs.gpu_grants import GpuGrants
+from managers.jobs.gpu_grants import GpuAllocator
 from managers.state.ports import Child, Ending, Report
 
 COUNTS: Mapping[str, tuple[str, ...]] = {"selfplay": ("judged", "decisions"), "training": ("step",)}
@@ -16,7 +16,7 @@ class JobWatch:
 
     kind: str
     child: Child
-    grants: GpuGrants | None = None  # which get its reports
+    grants: GpuAllocator | None = None  # which get its reports
     device: str = ""  # where its net computed
     ending: Ending | None = None
     reports: list[tuple[float, Report]] = field(default_factory=list)  # monotonic seconds and progress
@@ -30,7 +30,7 @@ class JobWatch:
         async for report in self.child.reports():
             self.last = report
             if self.grants is not None:
-                self.grants.check_report(self.child.name, report)
+                self.grants.handle_job_report(self.child.name, report)
             match report:
                 case {"standby": 1}:
                     self.device, self.reports, self._last_uuid = "", [], ""
@@ -46,7 +46,7 @@ class JobWatch:
     @property
     def uuid(self) -> str:
         """The GPU that it was granted; "" on standby."""
-        if self.grants is not None and (granted := self.grants.granted(self.child.name)):
+        if self.grants is not None and (granted := self.grants.granted_gpus(self.child.name)):
             self._last_uuid = granted[0].uuid
         return self._last_uuid
 

@@ -7,11 +7,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from managers.deciders.gpu_slots import slots_per_device
-from managers.jobs.gpu_grants import POLL_S, GpuGrants, name_of
+from managers.jobs.gpu_grants import POLL_S, GpuAllocator, cuda_device_id
 from managers.jobs.gpu_memory import PROCESS_BYTES, TRAINING_BYTES_MIN
 from managers.jobs.job_manager import JobHost
-from managers.jobs.memory_share import gpu_selfplay_max
-from managers.jobs.next_nets import LINK, lead_to
+from managers.jobs.memory_share import selfplay_processes_max
+from managers.jobs.next_nets import LINK_FILE, repoint_symlink
 from managers.jobs.selfplay_pool import SelfplayPool
 from managers.runtime.gpu_probe import Gpu
 from managers.state.jobs import Job
@@ -31,7 +31,7 @@ class NodeJobs:
         self.gpus = gpus
         self._host, self._launcher = host, launcher
         self._host_bytes = usable_memory().total_bytes
-        self._grants = GpuGrants.of(host.live_settings, gpus, lambda: self._host_bytes)
+        self._grants = GpuAllocator.of(host.live_settings, gpus, lambda: self._host_bytes)
         self._pool = SelfplayPool(self._grants, launcher, lambda: 0.0)
         self._watches: list[JobWatch] = []
         self._readers: list[asyncio.Task[None]] = []
@@ -40,7 +40,9 @@ class NodeJobs:
         """Offer the pool a process for each core with a GPU slot; it launches as many as it has use for."""
         gpus = len(self.gpus())
         for number in range(min(cores, gpus * slots_per_device(cores, gpus, self._host.settings))):
-            launch = await self._host.prepare_launch(trial_job(f"selfplay-{number}", task), 1, name_of(self.gpus()[0]))
+            launch = await self._host.prepare_launch(
+                trial_job(f"selfplay-{number}", task), 1, cuda_device_id(self.gpus()[0])
+            )
             # compiling would stall the job and change its memory in the middle of a measurement
             spec = SelfplaySpec.model_validate_json(launch.spec).model_copy(update={"may_compile": False})
             child = await self._pool.start(replace(launch, spec=spec.model_dump_json().encode()), task.game)
@@ -51,7 +53,7 @@ class NodeJobs:
 
         async def start(name: str) -> None:
             if granted := await self._grants.acquire(name, task, size, devices=1):
-                launch = await self._host.prepare_launch(trial_job(name, task), cores, name_of(granted[0]))
+                launch = await self._host.prepare_launch(trial_job(name, task), cores, cuda_device_id(granted[0]))
                 self._watch(task.kind, await self._launcher.start(launch))
 
         await asyncio.gather(*(start(f"training-{gpu.index}") for gpu in self.gpus()))
@@ -86,14 +88,14 @@ class NodeJobs:
             return "exclusive"
         if gpu.memory_free_bytes is not None and gpu.memory_free_bytes < PROCESS_BYTES + TRAINING_BYTES_MIN:
             return "gpu_memory"
-        is_host_full = len(self.on_gpu("selfplay")) >= gpu_selfplay_max(self._host_bytes, len(self.gpus()))
+        is_host_full = len(self.on_gpu("selfplay")) >= selfplay_processes_max(self._host_bytes, len(self.gpus()))
         return "host_memory" if is_host_full else "load"
 
     async def change_net(self, nets: Sequence[Path], deadline: float) -> bool:
         """Give each selfplay job the next of `nets`; False if one has not reported progress with it in time."""
         changes = {watch.child.name: watch.net_changes + 1 for watch in self.on_gpu("selfplay")}
         for name, number in changes.items():
-            await asyncio.to_thread(lead_to, self._host.folder.job(name) / LINK, nets[number % len(nets)])
+            await asyncio.to_thread(repoint_symlink, self._host.folder.job(name) / LINK_FILE, nets[number % len(nets)])
         return await self.wait_until(
             "selfplay", lambda watch: watch.net_changes >= changes.get(watch.child.name, 0), deadline
         )

@@ -18,7 +18,7 @@ import psutil
 from config.environment import cache_dir
 from config.schema import Settings
 from managers.deciders.learning_pace import SIMS_MIN
-from managers.jobs.gpu_grants import name_of
+from managers.jobs.gpu_grants import cuda_device_id
 from managers.jobs.job_manager import JobHost
 from managers.jobs.local_launcher import JOB_COMMAND, LocalLauncher
 from managers.runtime.gpu_probe import Gpu, GpuProbe, Gpus
@@ -145,7 +145,7 @@ class Trial:
             cores=self._cores,
             slots=None if slots == "auto" else slots,
             batch=self._batch,
-            threads=self._host.threads(trial_job("training", self._training("0" * 64)), self._training_cores, 1),
+            threads=self._host.thread_count(trial_job("training", self._training("0" * 64)), self._training_cores, 1),
             precision=self._settings.training.precision,
             choices=str(cache_dir() / "tuning"),
             gpus=gpus,
@@ -186,7 +186,7 @@ class Trial:
             only_make=only_make,
         )
         content, folder = spec.model_dump_json().encode(), self._folder.job(name)
-        return LaunchRequest(name, 1, "net", content, folder, gpu=None if gpu is None else name_of(gpu))
+        return LaunchRequest(name, 1, "net", content, folder, gpu=None if gpu is None else cuda_device_id(gpu))
 
     async def _bare(self, nets: LocalLauncher, gpu: Gpu, sha256: str, limit_s: float) -> BareNet:
         try:

@@ -8,7 +8,7 @@ from itertools import accumulate, pairwise
 from pathlib import Path
 from statistics import median_low
 
-from managers.jobs.gpu_grants import describe_device_mismatch, name_of
+from managers.jobs.gpu_grants import cuda_device_id, describe_device_mismatch
 from managers.runtime.gpu_probe import Gpu
 from p2p.doctor.gpu.job_watch import JobWatch
 from p2p.doctor.gpu.load_watch import LoadWatch
@@ -93,6 +93,6 @@ def describe_job_failure(gpu: Gpu, watches: Iterable[JobWatch], start_s: float) 
             return f"a job ended: {watch.ending.error or watch.ending.cause.value}"
         if not watch.works:
             return f"a job did not start computing within {start_s:.0f} s"
-        if problem := describe_device_mismatch(name_of(gpu), watch.device):
+        if problem := describe_device_mismatch(cuda_device_id(gpu), watch.device):
             return f"a job ran on the wrong device: {problem}"
     return ""

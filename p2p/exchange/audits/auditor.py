@@ -15,7 +15,7 @@ from managers.deciders.audit_schedule import AuditRequest, AuditResult
 from managers.files.guest_shard_rules import JOB_LAG_S, SHARD_BYTES_MAX
 from managers.files.ref import FileRef
 from managers.files.shard_table import remove_shard
-from managers.jobs.gpu_grants import names_of
+from managers.jobs.gpu_grants import cuda_visible_devices
 from p2p.exchange.audits.guest_shards import GuestShards
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import check_manifest
@@ -47,7 +47,7 @@ class Auditor:
             return AuditResult(error=f"{self._node.name} is busy with another audit")
         shared = (gpu for gpu in self._node.machine.gpus() if not (gpu.trouble or gpu.exclusive))
         gpus = sorted(shared, key=lambda gpu: gpu.memory_free_bytes or 0)
-        reader = ShardReader(names_of(gpus[-1:]))  # it ends with the audit, and so frees the GPU's memory
+        reader = ShardReader(cuda_visible_devices(gpus[-1:]))  # it ends with the audit, and so frees the GPU's memory
         async with self._lock:
             try:
                 async with asyncio.timeout(AUDIT_S):

@@ -11,7 +11,7 @@ from math import inf
 
 from managers.files.guest_shard_rules import is_auditable, replay_window_start
 from managers.files.ref import FileRef
-from managers.jobs.data_counter import DataCounter
+from managers.jobs.data_counter import GameCounter
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic
@@ -40,7 +40,7 @@ logger = logging.getLogger(__name__)
 class GuestReplicator:
     """Knows where the second copies of this node's shards are."""
 
-    def __init__(self, files: NodeFiles, counter: DataCounter) -> None:
+    def __init__(self, files: NodeFiles, counter: GameCounter) -> None:
         self._counter = counter
         self._files, self._node = files, files.node
         self._copied_to: dict[str, str] = {}  # a guest, by digest
@@ -65,7 +65,7 @@ class GuestReplicator:
         self._is_handing_over = True
         self.wake.set()
         self._files.table.announce(ref.stem for ref in refs)
-        self._counter.end_pause()
+        self._counter.report_next_at_once()
         if (peer := _find_peer(alive)) is not None:
             waiting = self._find_uncopied(refs, peer, alive)
         else:

@@ -8,7 +8,7 @@ from managers.cluster.leader_summary import LeaderSummary, build_summary, trim_s
 from managers.cluster.observation import GossipObservation, champions_digest
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import OWN_VERSIONS
-from managers.jobs.job_progress import JobProgress, progress_of
+from managers.jobs.job_progress import JobProgress, build_job_progress
 from managers.state.commands import Expire, Join, TakeRole
 from managers.state.members import LEADER
 from p2p.membership.heartbeat import RESPONSE_BYTES_MAX, HeartbeatResponse
@@ -108,10 +108,10 @@ def test_the_longest_word_fits_an_answer():
 
 
 def test_people_are_told_of_a_silence_before_the_job_is_ended():
-    assert progress_of("selfplay", {"games": 3}, 10.0, 60.0) == JobProgress(progress="3 games", silent_s=10.0)
-    told = progress_of("selfplay", {"games": 3}, 31.0, 60.0)
+    assert build_job_progress("selfplay", {"games": 3}, 10.0, 60.0) == JobProgress(progress="3 games", silent_s=10.0)
+    told = build_job_progress("selfplay", {"games": 3}, 31.0, 60.0)
     assert told.progress == "3 games; no activity for 31 s; the job will be stopped after 60 s"
-    assert progress_of("training", {}, None, 60.0) == JobProgress()
+    assert build_job_progress("training", {}, None, 60.0) == JobProgress()
 
 
 def test_the_leader_requeues_unnamed_jobs_but_does_not_count_the_time_in_which_it_was_paused(tmp_path: Path):

@@ -5,7 +5,7 @@ import pytest
 from config.schema import Settings
 from managers.cluster.sightings import JOBS_MAX
 from managers.cluster.stalled import StalledJobReaper
-from managers.jobs.job_progress import JobGauge, JobProgress
+from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import HaltAll
 from managers.state.jobs import JobStatus
@@ -59,7 +59,7 @@ def test_games_get_hours():
 @pytest.mark.parametrize(("share", "minutes"), [(None, 361), (0.5, 21), (1.0, 361)])
 def test_so_do_the_matches_before_and_after_the_steps_of_a_contest(share, minutes):
     leader = Leader(task=training(parent=A).model_copy(update={"size": "nano", "rival_size": "micro"}))
-    assert leader.minutes_until_requeued(lambda _: JobProgress(gauge=JobGauge(share=share))) == minutes
+    assert leader.minutes_until_requeued(lambda _: JobProgress(gauge=ProgressMetrics(share=share))) == minutes
 
 
 def test_missing_heartbeats_do_not_prove_that_a_job_is_gone():

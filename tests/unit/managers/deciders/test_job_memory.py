@@ -14,7 +14,7 @@ from managers.deciders.job_memory import (
     NET_BYTES,
     process_memory_bytes,
 )
-from managers.jobs.process_ending import ErrorTail, ending_of, too_large
+from managers.jobs.process_ending import StderrTail, classify_exit, memory_limit_message
 from managers.state.ports import EndCause
 from ringrift_core.jobs.__main__ import NO_MEMORY
 from tests.commanded import A, Commanded, selfplay, training
@@ -61,9 +61,9 @@ def test_the_state_knows_where_a_job_ran_out_of_memory(tmp_path: Path, schema):
     ("reason", "is_for_memory"),
     [
         (NO_MEMORY, True),
-        (too_large("selfplay", 5 << 30, 4 << 30), True),
-        (ending_of(-signal.SIGKILL, 0.0, None, ErrorTail(), starved=True).error, True),
-        (ending_of(-signal.SIGKILL, 0.0, None, ErrorTail()).error, False),  # by a person
+        (memory_limit_message("selfplay", 5 << 30, 4 << 30), True),
+        (classify_exit(-signal.SIGKILL, 0.0, None, StderrTail(), starved=True).error, True),
+        (classify_exit(-signal.SIGKILL, 0.0, None, StderrTail()).error, False),  # by a person
         ("its games are kept in memory no longer than a minute", False),
         # as nodes of version 0.1.0 word it
         ("not enough memory; choose fewer slots or a smaller batch", True),

@@ -5,7 +5,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from managers.files.guest_shard_rules import COUNT_LAG_S, JOB_LAG_S, RequestedSelfplay, replay_window_start
-from managers.jobs.job_spec import spec_of
+from managers.jobs.job_spec import build_job_spec
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Cancel
 from ringrift_core.jobs.selfplay import settings_of
@@ -50,7 +50,7 @@ def test_a_shard_must_have_the_search_that_the_settings_give_its_job():
     unfinalized = cluster.state.model_copy(update={"form": "ringrift.state/1"})
     assert "search_version" not in scheduler.build_task(unfinalized, GAME).model_dump_json()
     job = cluster.queued(scheduler.build_task(cluster.state, GAME))
-    spec = spec_of(cluster.state.jobs.active[job], NodeFolder(Path("data")), cores=1, seed=1)
+    spec = build_job_spec(cluster.state.jobs.active[job], NodeFolder(Path("data")), cores=1, seed=1)
     record = settings_of(spec, by_net=True).to_record()
 
     def mismatch(**changes):

@@ -10,7 +10,7 @@ from config.schema import Settings
 from managers.files.guest_games import GuestShardLog
 from managers.files.shard_table import ShardTable
 from managers.jobs import data_counter
-from managers.jobs.data_counter import INCOMING_AGE_S, DataCounter
+from managers.jobs.data_counter import INCOMING_AGE_S, GameCounter
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import CountData
 from managers.state.learners import DataCount
@@ -28,11 +28,11 @@ def folder(tmp_path: Path) -> NodeFolder:
     return made
 
 
-def counter_of(settings: Settings, folder: NodeFolder) -> DataCounter:
+def counter_of(settings: Settings, folder: NodeFolder) -> GameCounter:
     """A counter of a node that has started without shards."""
     table = ShardTable(folder, fresh())
     table.list_shards_blocking()
-    return DataCounter(settings.node.node_id, folder, table)
+    return GameCounter(settings.node.node_id, folder, table)
 
 
 def test_an_index_that_knows_fewer_games_than_were_counted_is_told(folder: NodeFolder):
@@ -57,7 +57,7 @@ def test_files_of_killed_writers_are_removed_an_hour_after_their_last_change(fol
     for path, at in (*((path, old) for path in (*dead, alone, finished)), (kept, new)):
         path.touch()
         os.utime(path, (at, at))
-    assert counter_of(settings_of(GAME), folder).discard_leftovers(START) == 4
+    assert counter_of(settings_of(GAME), folder).delete_abandoned_files(START) == 4
     assert [path for path in (*dead, alone, kept, finished) if path.exists()] == [kept, finished]
 
 
@@ -98,7 +98,7 @@ def test_what_was_begun_to_be_fetched_goes_after_a_day(folder: NodeFolder):
         for name, age_s in (("old.part", INCOMING_AGE_S), ("new.part", INCOMING_AGE_S - 1)):
             (room / name).touch()
             os.utime(room / name, (START - age_s, START - age_s))
-    assert counter.discard_leftovers(START) == 2
+    assert counter.delete_abandoned_files(START) == 2
     assert [path.name for path in folder.incoming.iterdir()] == ["new.part"]
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.jobs import own_training
-from managers.jobs.distillation import DAY_S, FAILED_S, Distillation
+from managers.jobs.distillation import DAY_S, RETRY_S, DistillationService
 from managers.state.cluster_role import ClusterRole
 from managers.state.commands import HaltAll, ResumeAll, TakeRole
 from managers.state.members import DISTILLATION_LEADER
@@ -36,8 +36,8 @@ class Trainer(Node):
         self.arch = "micro"
         write = Proposer(self.consensus, "a/1/DISTILLATION", lambda: cluster.now).propose_once
         role = ClusterRole(DISTILLATION_LEADER, "a", 1, cluster, write, lambda: cluster.now)
-        training = own_training.OwnTraining(self.manager, self.inputs, cluster, self.machine)
-        self.made = Distillation(training, role, lambda: cluster.now)
+        training = own_training.BackgroundTraining(self.manager, self.inputs, cluster, self.machine)
+        self.made = DistillationService(training, role, lambda: cluster.now)
         self.made._registry = SimpleNamespace(production=lambda _: SimpleNamespace(arch=self.arch))
         net = self.manager.host.folder.net(SMALL)
         net.parent.mkdir(parents=True)
@@ -47,7 +47,7 @@ class Trainer(Node):
     async def look(self, end: Callable[[FakeChild], None]) -> None:
         """Look once; `end` is given the training, if one begins."""
         before = len(self.launcher.children)
-        looking = asyncio.ensure_future(self.made.train_due(lambda: None))
+        looking = asyncio.ensure_future(self.made.train_due_nets(lambda: None))
         await until(lambda: looking.done() or len(self.launcher.children) > before)
         if len(self.launcher.children) > before:
             end(self.child)
@@ -142,7 +142,7 @@ def test_one_that_fails_is_tried_again_after_an_hour(tmp_path: Path, cluster: Co
         await node.look(lambda child: child.end(EndCause.FAILED, "no memory"))
         await node.look(succeed)
         assert len(node.launcher.children) == 1
-        cluster.later(FAILED_S + 1)
+        cluster.later(RETRY_S + 1)
         await node.look(succeed)
         assert node.result.exists()
 

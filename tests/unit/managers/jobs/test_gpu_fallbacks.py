@@ -4,21 +4,21 @@ import logging
 
 import pytest
 
-from managers.jobs.gpu_fallbacks import LINGER_S, GpuFallbacks
+from managers.jobs.gpu_fallbacks import LINGER_S, GpuFallbackTracker
 from ringrift_core.fallback import Fallback, reporting_fallbacks
 
 
 @pytest.mark.parametrize("kind", Fallback)
 def test_a_fallback_is_a_condition_while_its_job_reports(kind, capsys):
     now, logger = 0.0, logging.getLogger("ringrift_core.nn")
-    fallbacks = GpuFallbacks("a", lambda: now)
-    with reporting_fallbacks(lambda report: fallbacks.record("job-1", report)):
+    fallbacks = GpuFallbackTracker("a", lambda: now)
+    with reporting_fallbacks(lambda report: fallbacks.record_report("job-1", report)):
         logger.warning("slower", extra=kind.extra)
         logger.warning("unrelated")
     assert capsys.readouterr().err == "slower\nunrelated\n"
     for job in ("job-1", "job-1", "job-2"):
         now += LINGER_S - 1
-        fallbacks.record(job, {"event": "alive"})
+        fallbacks.record_report(job, {"event": "alive"})
         assert [(condition.reason, condition.detail) for condition in fallbacks.conditions()] == [(kind, "slower")]
     now += 1
     assert fallbacks.conditions() == []

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from managers.deciders.gpu_slots import usable_devices
-from managers.jobs.gpu_grants import GIB, REST_S, GpuGrants, describe_device_mismatch
+from managers.jobs.gpu_grants import COOLDOWN_S, GIB, GpuAllocator, describe_device_mismatch
 from managers.runtime.gpu_probe import Gpu
 from tests.commanded import A, selfplay, training
 
@@ -22,15 +22,15 @@ def gpu(index: int, free_gib: float | None = 80, trouble: str = "") -> Gpu:
     return Gpu(index, "H100", f"GPU-{index}", free, free, trouble=trouble)
 
 
-def grants_of(*devices: Gpu, slots: int = 1, clock: Clock | None = None) -> GpuGrants:
-    grants = GpuGrants(lambda _devices: slots, clock or Clock())
+def grants_of(*devices: Gpu, slots: int = 1, clock: Clock | None = None) -> GpuAllocator:
+    grants = GpuAllocator(lambda _devices: slots, clock or Clock())
     grants.devices = lambda: devices
     return grants
 
 
-def taken(grants: GpuGrants, *jobs: str) -> list[int | None]:
+def taken(grants: GpuAllocator, *jobs: str) -> list[int | None]:
     """The devices of jobs that are called by their kind and a number."""
-    found = [grants.take(job, job.rstrip("0123456789")) for job in jobs]
+    found = [grants.try_allocate(job, job.rstrip("0123456789")) for job in jobs]
     return [it[0].index if it else None for it in found]
 
 
@@ -42,9 +42,9 @@ def test_selfplay_spreads_over_the_devices_and_then_computes_on_cores():
 def test_a_training_shares_the_device_with_the_most_free_memory_and_two_trainings_do_not():
     grants = grants_of(gpu(0, 20), gpu(1, 40))
     assert taken(grants, "selfplay1", "selfplay2", "training1", "gauntlet1", "training2") == [1, 0, 1, 0, None]
-    grants.give_back("selfplay1")
+    grants.release("selfplay1")
     assert taken(grants, "selfplay3") == [None]
-    grants.give_back("training1")
+    grants.release("training1")
     assert taken(grants, "selfplay3") == [1]
 
 
@@ -56,7 +56,7 @@ def test_a_device_that_fails_or_is_full_is_given_to_nobody():
 def test_memory_is_promised_until_the_driver_sees_it():
     grants = grants_of(gpu(0, 7), slots=8)  # 3 GiB are reserved for training
     assert taken(grants, *(f"selfplay{it}" for it in range(1, 6))) == [0, 0, 0, 0, None]
-    grants.check_report("selfplay1", {"event": "device", "device": "GPU-0"})
+    grants.handle_job_report("selfplay1", {"event": "device", "device": "GPU-0"})
     assert taken(grants, "selfplay5") == [0]
 
 
@@ -65,23 +65,23 @@ def test_a_training_with_large_batches_gets_several_cards_and_no_slices():
     assert {batch: usable_devices(training().model_copy(update={"batch": batch})) for batch in batches} == batches
     assert usable_devices(selfplay(model=A)) == 1
     grants = grants_of(gpu(0), gpu(1), gpu(2))
-    assert [it.index for it in grants.take("training1", "training", 2)] == [0, 1]
+    assert [it.index for it in grants.try_allocate("training1", "training", 2)] == [0, 1]
     assert taken(grants, "gauntlet1", "gauntlet2") == [2, None]
-    grants.check_report("training1", {"event": "device_failed"})
-    grants.give_back("training1")
+    grants.handle_job_report("training1", {"event": "device_failed"})
+    grants.release("training1")
     assert taken(grants, "training2") == [None], "both rest"
     slices = (replace(gpu(it), uuid=f"MIG-{it}") for it in range(2))
-    assert len(grants_of(*slices).take("training1", "training", 2)) == 1
+    assert len(grants_of(*slices).try_allocate("training1", "training", 2)) == 1
 
 
 def test_a_device_on_which_a_job_failed_rests_for_a_while():
     clock = Clock()
     grants = grants_of(gpu(0), clock=clock)
     assert taken(grants, "training1") == [0]
-    grants.check_report("training1", {"event": "device_failed"})
-    grants.give_back("training1")
+    grants.handle_job_report("training1", {"event": "device_failed"})
+    grants.release("training1")
     assert taken(grants, "training1") == [None]
-    clock.now = REST_S
+    clock.now = COOLDOWN_S
     assert taken(grants, "training1") == [0]
 
 

@@ -9,15 +9,15 @@ from pathlib import Path
 import psutil
 import pytest
 
-from managers.jobs.job_log import LINE_CHARS_MAX, PAGE_BYTES, JobLog, LogPage, prune, read_log
-from managers.jobs.leftovers import RECORD, JobRecord, is_same, sweep_folders, write_record
+from managers.jobs.job_log import LINE_CHARS_MAX, PAGE_BYTES, LogPage, RotatingJobLog, prune_old_logs, read_log_page
+from managers.jobs.leftovers import RECORD_FILE, JobPidRecord, is_recorded_process, kill_orphaned_jobs, write_pid_record
 from managers.runtime.hardware import boot_id
 
 
 def followed(path: Path, at: int = 0, *, is_over: bool = False) -> tuple[list[str], int]:
     """All lines from a byte on, page by page, and where they end."""
     lines = list[str]()
-    while (page := read_log(path, at, is_over=is_over)) is not None:
+    while (page := read_log_page(path, at, is_over=is_over)) is not None:
         assert page.next > at or page.is_end
         lines += page.lines
         at = page.next
@@ -28,7 +28,7 @@ def followed(path: Path, at: int = 0, *, is_over: bool = False) -> tuple[list[st
 
 def test_a_log_keeps_its_newest_part_and_stays_within_its_bound(tmp_path: Path):
     path = tmp_path / "logs" / "j.log"
-    job_log = JobLog(path, 2000)
+    job_log = RotatingJobLog(path, 2000)
     for number in range(1000):
         job_log.write(b"%06d\n" % number)
     size = sum(part.stat().st_size for part in path.parent.iterdir())
@@ -39,7 +39,7 @@ def test_a_log_keeps_its_newest_part_and_stays_within_its_bound(tmp_path: Path):
 
 def test_whoever_follows_a_log_gets_every_line_once_although_full_files_are_replaced(tmp_path: Path):
     path, at, found = tmp_path / "j.log", 0, list[str]()
-    job_log = JobLog(path, 700)
+    job_log = RotatingJobLog(path, 700)
     for number in range(200):
         job_log.write(b"%06d\n" % number)
         if number % 40 == 0:
@@ -57,11 +57,11 @@ def test_a_log_of_an_older_version_does_not_say_what_came_before(tmp_path: Path)
 
 def test_what_a_log_cannot_give_begins_with_what_it_has(tmp_path: Path):
     path = tmp_path / "j.log"
-    assert read_log(path, 0, is_over=False) is None
+    assert read_log_page(path, 0, is_over=False) is None
     path.write_bytes(b"a\x1b[2Jb\tc\r\nhalf")
-    assert read_log(path, 10**9, is_over=False) == LogPage(("a?[2Jb  c",), 10, is_end=True)
-    assert read_log(path, 10, is_over=False) == LogPage((), 10, is_end=True)
-    assert read_log(path, 10, is_over=True) == LogPage(("half",), 14, is_end=True)
+    assert read_log_page(path, 10**9, is_over=False) == LogPage(("a?[2Jb  c",), 10, is_end=True)
+    assert read_log_page(path, 10, is_over=False) == LogPage((), 10, is_end=True)
+    assert read_log_page(path, 10, is_over=True) == LogPage(("half",), 14, is_end=True)
 
 
 def test_a_line_without_end_is_cut_and_does_not_stop_the_reader(tmp_path: Path):
@@ -73,7 +73,7 @@ def test_a_line_without_end_is_cut_and_does_not_stop_the_reader(tmp_path: Path):
 def test_a_log_that_cannot_be_written_is_said_once_and_its_gap_when_it_can_again(tmp_path: Path, caplog):
     path = tmp_path / "logs" / "j.log"
     path.parent.write_text("a file stands here")
-    job_log = JobLog(path, 2000)
+    job_log = RotatingJobLog(path, 2000)
     with caplog.at_level(logging.WARNING):
         for _ in range(3):
             job_log.write(b"12345")
@@ -89,28 +89,28 @@ def test_the_oldest_logs_are_removed(tmp_path: Path):
         path.touch()
         os.utime(path, (number, number))
     (tmp_path / "other.txt").touch()
-    prune(tmp_path, 2)
+    prune_old_logs(tmp_path, 2)
     assert sorted(path.name for path in tmp_path.iterdir()) == ["4.log", "5.log", "other.txt"]
-    prune(tmp_path / "nowhere", 2)
+    prune_old_logs(tmp_path / "nowhere", 2)
 
 
-def record(**changes: object) -> JobRecord:
+def record(**changes: object) -> JobPidRecord:
     fields = {"name": "j1", "fence": 3, "mark": "m" * 32, "spec": "/x/spec.json", "boot_id": boot_id()}
-    return JobRecord.model_validate(fields | changes)
+    return JobPidRecord.model_validate(fields | changes)
 
 
 def test_a_process_is_the_recorded_one_by_its_start_and_its_command_line():
     written = record(pid=100, started=1000.0)
-    assert is_same(written, 1000.5, ["python", "/x/spec.json"])
-    assert not is_same(written, 1010.0, ["python", "/x/spec.json"])
-    assert not is_same(written, 1000.5, ["python", "/y/spec.json"])
-    assert not is_same(record(pid=100), 1000.5, ["python", "/x/spec.json"])
+    assert is_recorded_process(written, 1000.5, ["python", "/x/spec.json"])
+    assert not is_recorded_process(written, 1010.0, ["python", "/x/spec.json"])
+    assert not is_recorded_process(written, 1000.5, ["python", "/y/spec.json"])
+    assert not is_recorded_process(record(pid=100), 1000.5, ["python", "/x/spec.json"])
 
 
 @pytest.mark.parametrize("content", [b"", b"{}", b"[1", b"\xff" * 100, b"x" * 100_000])
 def test_a_damaged_record_is_passed_over(tmp_path: Path, content: bytes, caplog):
-    (tmp_path / RECORD).write_bytes(content)
-    assert sweep_folders([tmp_path], 0.0) == []
+    (tmp_path / RECORD_FILE).write_bytes(content)
+    assert kill_orphaned_jobs([tmp_path], 0.0) == []
     assert "damaged" in caplog.text
 
 
@@ -131,18 +131,18 @@ def bystander(spec: Path = Path("/x/spec.json")) -> subprocess.Popen[bytes]:
 def test_a_process_that_is_not_ours_is_never_touched(tmp_path: Path, changes):
     with bystander() as process:
         started = psutil.Process(process.pid).create_time()
-        write_record(tmp_path, record(**({"pid": process.pid, "started": started} | changes)))
-        assert sweep_folders([tmp_path], 0.0) == []
+        write_pid_record(tmp_path, record(**({"pid": process.pid, "started": started} | changes)))
+        assert kill_orphaned_jobs([tmp_path], 0.0) == []
         assert process.poll() is None
         process.kill()
-    assert not (tmp_path / RECORD).exists()
+    assert not (tmp_path / RECORD_FILE).exists()
 
 
 def test_a_recorded_process_is_found_even_without_its_mark(tmp_path: Path):
     with bystander() as process:
         started = psutil.Process(process.pid).create_time()
-        write_record(tmp_path, record(pid=process.pid, started=started))
-        (leftover,) = sweep_folders([tmp_path], 5.0)
+        write_pid_record(tmp_path, record(pid=process.pid, started=started))
+        (leftover,) = kill_orphaned_jobs([tmp_path], 5.0)
     assert (leftover.name, leftover.fence, leftover.pids, leftover.ended) == ("j1", 3, (process.pid,), True)
 
 
@@ -153,9 +153,9 @@ def test_the_record_in_a_copy_of_a_folder_leads_to_nobody(tmp_path: Path):
     spec = original / "spec.json"
     with bystander(spec) as process:
         started = psutil.Process(process.pid).create_time()
-        write_record(copied, record(pid=process.pid, started=started, spec=str(spec)))
-        assert sweep_folders([copied], 0.0) == []
+        write_pid_record(copied, record(pid=process.pid, started=started, spec=str(spec)))
+        assert kill_orphaned_jobs([copied], 0.0) == []
         assert process.poll() is None
-        assert not (copied / RECORD).exists()
-        write_record(original, record(pid=process.pid, started=started, spec=str(spec)))
-        assert [leftover.pids for leftover in sweep_folders([original], 5.0)] == [(process.pid,)]
+        assert not (copied / RECORD_FILE).exists()
+        write_pid_record(original, record(pid=process.pid, started=started, spec=str(spec)))
+        assert [leftover.pids for leftover in kill_orphaned_jobs([original], 5.0)] == [(process.pid,)]

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from managers.jobs.gpu_grants import GpuGrants
-from managers.jobs.job_manager import END_S, FEEDING, PAUSED_STOP_S, JobManager, NodeIdentity
+from managers.jobs.gpu_grants import GpuAllocator
+from managers.jobs.job_manager import END_S, PAUSED_STOP_S, PROCESSES_PER_GPU, JobManager, NodeIdentity
 from managers.runtime.gpu_probe import Gpu
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
@@ -150,7 +150,7 @@ class Node:
             self.launcher,
             lambda client: Proposer(self.consensus, f"{name}/1/{client}", lambda: cluster.now),
             lambda _, report: self.reports.append(report),
-            grants or GpuGrants(lambda _devices: 1),
+            grants or GpuAllocator(lambda _devices: 1),
         )
         self.inputs = inputs or NoJobInputs()
         self.machine = SimpleNamespace(unfit="")
@@ -242,11 +242,11 @@ def test_in_a_pause_jobs_are_given_back_at_once_and_new_ones_do_not_begin(tmp_pa
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
         other = assigned(cluster, cluster.queued(selfplay()))
-        node.manager.pause, node.manager.is_owner_waiting = "paused for its owner", True
+        node.manager.pause_reason, node.manager.is_owner_waiting = "paused for its owner", True
         node.manager.reconcile(cluster.state, group, node.inputs)
         await until(lambda: not node.manager.running)
         assert [(node.job(it).status, node.job(it).reason) for it in (name, other)] == [
-            ("queued", node.manager.pause)
+            ("queued", node.manager.pause_reason)
         ] * 2
         assert child.stops == len(node.launcher.children) == 1
 
@@ -262,12 +262,12 @@ def test_a_pause_leaves_jobs_that_are_ending_already_less_time(tmp_path: Path, c
         cluster.do(Cancel(job=name, reason="selfplay has switched to another net"))
         node.manager.reconcile(cluster.state, group, node.inputs)
         await until(lambda: child.stops == 1)
-        assert node.manager.stop_s == 15
-        node.manager.pause, node.manager.is_owner_waiting = "paused for its owner", True
+        assert node.manager.stop_timeout_s == 15
+        node.manager.pause_reason, node.manager.is_owner_waiting = "paused for its owner", True
         for _ in range(3):
             node.manager.reconcile(cluster.state, group, node.inputs)
         await until(lambda: child.stops == 2)
-        assert node.manager.stop_s == PAUSED_STOP_S
+        assert node.manager.stop_timeout_s == PAUSED_STOP_S
         child.end(EndCause.STOPPED)
 
     run(main)
@@ -451,7 +451,9 @@ def test_a_node_ends_although_a_process_does_not(tmp_path: Path, cluster: Comman
     run(main)
 
 
-@pytest.mark.parametrize(("parent", "gpus", "threads"), [(None, 0, 9), (A, 0, 2), (A, 1, FEEDING), (A, 2, 2 * FEEDING)])
+@pytest.mark.parametrize(
+    ("parent", "gpus", "threads"), [(None, 0, 9), (A, 0, 2), (A, 1, PROCESSES_PER_GPU), (A, 2, 2 * PROCESSES_PER_GPU)]
+)
 def test_a_first_run_and_one_on_gpus_may_have_more_threads_than_cores(
     tmp_path: Path, cluster: Commanded, parent, gpus, threads
 ):

@@ -5,8 +5,8 @@ import math
 import pytest
 from pydantic import ValidationError
 
-from managers.jobs.job_meter import FINISH_S, JobMeter
-from managers.jobs.job_progress import JobGauge, progress_of
+from managers.jobs.job_meter import FINISH_S, ProgressEstimator
+from managers.jobs.job_progress import ProgressMetrics, build_job_progress
 from managers.state.tasks import CanaryTask, GateOptions, GauntletTask, SelfplayTask, Task, TrainingTask
 from tests.commanded import GAME, digest
 
@@ -16,10 +16,10 @@ SELFPLAY = SelfplayTask(game=GAME, model="heuristic", sims=16)
 CANARY = CanaryTask(game=GAME, model=digest(1), opponents=("heuristic",), number=0, games=2, seed=1)
 
 
-def gauges(task: Task, *reports: tuple[float, dict[str, object]]) -> list[JobGauge]:
-    meter, found = JobMeter(task), []
+def gauges(task: Task, *reports: tuple[float, dict[str, object]]) -> list[ProgressMetrics]:
+    meter, found = ProgressEstimator(task), []
     for spent_s, report in reports:
-        meter.record({"event": "progress", **report}, spent_s)
+        meter.record_report({"event": "progress", **report}, spent_s)
         found.append(meter.gauge)
     return found
 
@@ -59,13 +59,13 @@ def test_games_of_an_earlier_attempt_do_not_count_as_speed():
 
 def test_selfplay_has_a_speed_and_unsaved_games_but_no_end():
     _, found = gauges(SELFPLAY, (1.0, {"games": 3, "written_games": 1}), (11.0, {"games": 333, "written_games": 1}))
-    assert found == JobGauge(per_s=33.0, unsaved_games=332)
+    assert found == ProgressMetrics(per_s=33.0, unsaved_games=332)
 
 
 def test_a_job_says_that_it_is_waiting_for_the_compiler_until_it_has_the_kernels():
     waiting, ready = gauges(SELFPLAY, *((1.0, {"event": "compiling", "compiled": it, "kernels": 4}) for it in (1, 4)))
-    assert progress_of("selfplay", {}, None, 60.0, waiting).progress.endswith("25% done")
-    assert progress_of("selfplay", {}, None, 60.0, ready).progress == ""
+    assert build_job_progress("selfplay", {}, None, 60.0, waiting).progress.endswith("25% done")
+    assert build_job_progress("selfplay", {}, None, 60.0, ready).progress == ""
 
 
 @pytest.mark.parametrize("task", [TRAINING, GAUNTLET, SELFPLAY, CANARY], ids=lambda it: it.kind)
@@ -75,10 +75,10 @@ def test_no_strange_number_in_a_report_breaks_the_meter(task: Task):
     for name in sound:
         for value in ("1", True, None, [], 0, -1, -1e15, 1e15, 5e-324, 10**400, math.inf, math.nan):
             last = gauges(task, (0.0, {**sound, name: value}), (1.0, sound), (2.0, {**sound, name: value}))[-1]
-            assert JobGauge.model_validate_json(last.model_dump_json()) == last, (name, value)
+            assert ProgressMetrics.model_validate_json(last.model_dump_json()) == last, (name, value)
 
 
 @pytest.mark.parametrize("fields", ['"share":1.5', '"per_s":-1', '"per_s":1e300', '"unsaved_games":1000000000'])
 def test_a_gauge_beyond_its_bounds_is_refused(fields: str):
     with pytest.raises(ValidationError):
-        JobGauge.model_validate_json(f"{{{fields}}}")
+        ProgressMetrics.model_validate_json(f"{{{fields}}}")

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from managers.jobs.job_outcome import RATINGS_MAX, outcome_of
+from managers.jobs.job_outcome import RATINGS_MAX, parse_outcome
 from managers.state.jobs import Job
 from managers.state.tasks import (
     CanaryOutcome,
@@ -47,7 +47,7 @@ def job_of(kind: str) -> Job:
 
 
 def outcome(kind: str, **changes: Any):
-    return outcome_of(job_of(kind), {"event": "done", **DONE[kind], **changes})
+    return parse_outcome(job_of(kind), {"event": "done", **DONE[kind], **changes})
 
 
 def test_selfplay_counts_what_was_written():
@@ -113,11 +113,11 @@ def test_a_report_that_is_not_what_it_should_be_is_a_failed_job(kind, changes):
 @pytest.mark.parametrize("kind", TASKS)
 def test_a_report_without_a_word_is_a_failed_job(kind):
     with pytest.raises(InvariantError):
-        outcome_of(job_of(kind), {"event": "done"})
+        parse_outcome(job_of(kind), {"event": "done"})
 
 
 @pytest.mark.parametrize("kind", TASKS)
 def test_the_report_of_another_kind_of_job_is_none_of_this_one(kind):
     for other in set(DONE) - {kind}:
         with pytest.raises(InvariantError):
-            outcome_of(job_of(kind), DONE[other])
+            parse_outcome(job_of(kind), DONE[other])

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.jobs.job_spec import spec_of
+from managers.jobs.job_spec import build_job_spec
 from managers.runtime.node_folder import NodeFolder
 from managers.state.jobs import Job
 from managers.state.tasks import (
@@ -38,7 +38,7 @@ def job_of(task: Task, fence: int = 7) -> Job:
 
 
 def spec(task: Task, fence: int = 7, cores: int = 1, seed: int = 1):
-    return spec_of(job_of(task, fence), FOLDER, cores=cores, seed=seed)
+    return build_job_spec(job_of(task, fence), FOLDER, cores=cores, seed=seed)
 
 
 TASKS: tuple[Task, ...] = (
@@ -123,7 +123,7 @@ def test_a_first_training_has_a_size_and_no_parent():
 )
 def test_a_training_is_not_bound_to_the_processor_of_who_queued_it(task, own, here):
     job = job_of(TASKS[2].model_copy(update={"precision": task}))
-    made = spec_of(job, FOLDER, cores=1, seed=1, precision=own)
+    made = build_job_spec(job, FOLDER, cores=1, seed=1, precision=own)
     assert isinstance(made, TrainingSpec)
     assert made.precision == here
 

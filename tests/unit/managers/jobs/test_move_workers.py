@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from managers.jobs import move_workers
-from managers.jobs.move_workers import ChampionFile, MoveWorkers
+from managers.jobs.move_workers import ChampionFile, MoveWorkerPool
 from managers.state.ports import BusyError
 from ringrift_core.errors import StorageError
 
@@ -33,9 +33,9 @@ for line in read:
 OLD, NEW = (ChampionFile("hex8_2p", name, name.encode()) for name in ("old", "new"))
 
 
-def with_worker(use: Callable[[MoveWorkers], Awaitable[None]], count: int = 1, *, on_demand: bool = False) -> None:
+def with_worker(use: Callable[[MoveWorkerPool], Awaitable[None]], count: int = 1, *, on_demand: bool = False) -> None:
     async def run() -> None:
-        workers = MoveWorkers(count, on_demand=on_demand, command=(sys.executable, "-S", "-c", ECHO))
+        workers = MoveWorkerPool(count, on_demand=on_demand, command=(sys.executable, "-S", "-c", ECHO))
         running = asyncio.ensure_future(workers.service.run(lambda: None))
         try:
             await use(workers)
@@ -52,7 +52,7 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_restarted_worker_keeps_the_index_that_selects_its_gpu():
-    async def use(workers: MoveWorkers) -> None:
+    async def use(workers: MoveWorkerPool) -> None:
         for _ in range(3):
             async with asyncio.timeout(60):
                 while len(workers.pids) < 2:  # noqa: ASYNC110 - no event says that all have started
@@ -65,7 +65,7 @@ def test_a_restarted_worker_keeps_the_index_that_selects_its_gpu():
 
 
 def test_a_worker_is_sent_each_champion_once_and_again_after_it_has_failed():
-    async def use(workers: MoveWorkers) -> None:
+    async def use(workers: MoveWorkerPool) -> None:
         told = [(await workers.request("move", b"", it)).content for it in (OLD, OLD, NEW, NEW)]
         assert told == [b"old", b"old", b"old new", b"old new"]
         with pytest.raises(StorageError, match="has stopped"):
@@ -76,9 +76,9 @@ def test_a_worker_is_sent_each_champion_once_and_again_after_it_has_failed():
 
 
 def test_requests_beyond_the_limit_are_refused_and_a_worker_that_hangs_is_replaced(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(move_workers, "OPEN_MAX", 1)
+    monkeypatch.setattr(move_workers, "PENDING_MAX", 1)
 
-    async def use(workers: MoveWorkers) -> None:
+    async def use(workers: MoveWorkerPool) -> None:
         with monkeypatch.context() as impatient:
             impatient.setattr(move_workers, "HANG_S", 0.1)
             hung, refused = await asyncio.gather(
@@ -91,7 +91,7 @@ def test_requests_beyond_the_limit_are_refused_and_a_worker_that_hangs_is_replac
 
 
 def test_a_game_keeps_its_worker_unless_that_is_much_busier():
-    async def use(workers: MoveWorkers) -> None:
+    async def use(workers: MoveWorkerPool) -> None:
         while len(workers.pids) < 2:  # noqa: ASYNC110 - the pool has no event for it
             await asyncio.sleep(0.01)
         await workers.request("move", b"", OLD, game=1)
@@ -105,7 +105,7 @@ def test_a_game_keeps_its_worker_unless_that_is_much_busier():
 def test_the_worker_of_a_node_runs_only_while_it_is_needed(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(move_workers, "IDLE_S", 0.05)
 
-    async def use(workers: MoveWorkers) -> None:
+    async def use(workers: MoveWorkerPool) -> None:
         for champion in (OLD, NEW):
             assert (await workers.request("move", b"", champion)).content == champion.content
             while workers.pids:  # noqa: ASYNC110 - the pool has no event for it
@@ -116,8 +116,8 @@ def test_the_worker_of_a_node_runs_only_while_it_is_needed(monkeypatch: pytest.M
 
 
 def test_a_cancelled_request_is_cancelled_in_its_worker():
-    async def use(workers: MoveWorkers) -> None:
-        await workers.started()
+    async def use(workers: MoveWorkerPool) -> None:
+        await workers.wait_until_ready()
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(workers.request("move", b"hang"), 0.01)
         assert (workers.open_requests, (await workers.request("move", b"")).content) == (0, b"cancelled 1")
@@ -128,8 +128,8 @@ def test_a_cancelled_request_is_cancelled_in_its_worker():
 def test_a_hung_worker_is_replaced_even_if_every_caller_leaves(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(move_workers, "HANG_S", 0.1)
 
-    async def use(workers: MoveWorkers) -> None:
-        await workers.started()
+    async def use(workers: MoveWorkerPool) -> None:
+        await workers.wait_until_ready()
         request = asyncio.create_task(workers.request("move", b"freeze"))
         await asyncio.sleep(0)
         request.cancel()

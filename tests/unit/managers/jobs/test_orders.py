@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from managers.jobs.job_environment import job_environment
-from managers.jobs.process_group import MARK, members
+from managers.jobs.job_environment import build_job_environment
+from managers.jobs.process_group import JOB_MARK_VAR, find_job_pids
 from managers.state.ports import LaunchRequest
 from ringrift_core.errors import RulesError
 
@@ -33,8 +33,8 @@ def test_an_order_names_gpus_as_cuda_does(gpu):
 
 def test_a_job_has_one_thread_and_training_as_many_as_it_was_granted():
     for name in ("OMP_NUM_THREADS", "MKL_NUM_THREADS", "NUMBA_NUM_THREADS"):
-        assert job_environment({name: "8"}, order(cores=4), "m")[name] == "1"
-        assert job_environment({}, order(kind="training", cores=4), "m")[name] == "4"
+        assert build_job_environment({name: "8"}, order(cores=4), "m")[name] == "1"
+        assert build_job_environment({}, order(kind="training", cores=4), "m")[name] == "4"
 
 
 @pytest.mark.parametrize(
@@ -42,15 +42,20 @@ def test_a_job_has_one_thread_and_training_as_many_as_it_was_granted():
 )
 def test_a_job_sees_the_gpus_that_it_was_granted_whatever_the_node_sees(gpu, device):
     inherited = {"CUDA_VISIBLE_DEVICES": "0,1", "CUDA_DEVICE_ORDER": "FASTEST_FIRST"}
-    environment = job_environment(inherited, order(gpu=gpu), "m")
+    environment = build_job_environment(inherited, order(gpu=gpu), "m")
     assert (environment["CUDA_VISIBLE_DEVICES"], environment["CUDA_DEVICE_ORDER"]) == (device, "PCI_BUS_ID")
 
 
 def test_a_job_gets_the_mark_and_what_the_node_has_but_no_tokens():
-    inherited = {"PATH": "/bin", "RINGRIFT_ADMIN_TOKEN": "a", "RINGRIFT_CLUSTER_AUTH_TOKEN": "b", MARK: "of another"}
-    environment = job_environment(inherited, order(), "mine")
+    inherited = {
+        "PATH": "/bin",
+        "RINGRIFT_ADMIN_TOKEN": "a",
+        "RINGRIFT_CLUSTER_AUTH_TOKEN": "b",
+        JOB_MARK_VAR: "of another",
+    }
+    environment = build_job_environment(inherited, order(), "mine")
     assert environment["PATH"] == "/bin"
-    assert environment[MARK] == "mine"
+    assert environment[JOB_MARK_VAR] == "mine"
     assert not {name for name in environment if name.endswith("_TOKEN")}
 
 
@@ -65,5 +70,5 @@ def test_the_group_and_all_its_descendants_belong_to_a_job():
         (20, 1, 20),  # somebody else
         (21, 20, 20),
     ]
-    assert members(10, rows) == {10, 11, 12, 13, 14, 15}
-    assert members(99, rows) == {99}
+    assert find_job_pids(10, rows) == {10, 11, 12, 13, 14, 15}
+    assert find_job_pids(99, rows) == {99}

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.jobs.own_selfplay import LONGEST_S, NAME, PATIENCE_S, OwnSelfplay
+from managers.jobs.own_selfplay import JOB_PREFIX, OFFLINE_MAX_S, START_DELAY_S, OfflineSelfplay
 from managers.runtime.gpu_probe import Gpu
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Cancel, Drain, HaltAll
@@ -23,7 +23,7 @@ class Alone(Node):
     def __init__(self, root: Path, cluster: Commanded) -> None:
         super().__init__(root, cluster)
         self.now = 0.0
-        self.own = OwnSelfplay(self.manager, self.machine, lambda: self.now)
+        self.own = OfflineSelfplay(self.manager, self.machine, lambda: self.now)
 
     async def look(self, group: asyncio.TaskGroup, trouble: str = TROUBLE, after_s: float = 0.0) -> None:
         self.now += after_s
@@ -32,7 +32,7 @@ class Alone(Node):
     @property
     def played(self) -> list[FakeChild]:
         """Its own processes, ended ones too."""
-        return [it for it in self.launcher.children if it.name.startswith(NAME)]
+        return [it for it in self.launcher.children if it.name.startswith(JOB_PREFIX)]
 
 
 @pytest.fixture
@@ -49,7 +49,7 @@ async def begun(node: Alone, group: asyncio.TaskGroup) -> FakeChild:
     child.end(EndCause.FAILED, "killed")
     await until(lambda: all(it.ended for it in node.manager.running.values()))
     await node.look(group)
-    await node.look(group, after_s=PATIENCE_S)
+    await node.look(group, after_s=START_DELAY_S)
     (own,) = node.played
     return own
 
@@ -63,7 +63,7 @@ async def over(node: Alone) -> None:
     """What is told to the state can be written again."""
     node.consensus.refuses = lambda _: False
     await asyncio.wait([it.task for it in node.manager.running.values()])
-    await node.own.end()
+    await node.own.close()
 
 
 def test_a_core_whose_job_has_ended_goes_on_with_the_same_net_and_ends_when_there_is_a_majority(
@@ -83,7 +83,7 @@ def test_a_core_whose_job_has_ended_goes_on_with_the_same_net_and_ends_when_ther
         assert len(node.played) == 1, "a node with one core has one"
         await node.look(group, trouble="")
         assert own.stops == 1
-        await until(lambda: not node.own.playing and not own.order.folder.exists())
+        await until(lambda: not node.own.processes and not own.order.folder.exists())
         await over(node)
         assert node.job(name).attempts == 1
 
@@ -99,9 +99,9 @@ def test_its_net_computes_on_the_gpu_of_the_job_before_it(tmp_path: Path, cluste
     async def main(group: asyncio.TaskGroup) -> None:
         own = await begun(node, group)
         assert own.order.gpu == "GPU-a"
-        assert node.manager.gpus.take("another", "selfplay") == ()
+        assert node.manager.gpus.try_allocate("another", "selfplay") == ()
         await over(node)
-        assert node.manager.gpus.take("another", "selfplay")
+        assert node.manager.gpus.try_allocate("another", "selfplay")
 
     run(main)
 
@@ -128,13 +128,13 @@ def test_what_runs_is_left_alone_and_short_troubles_begin_nothing(tmp_path: Path
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
         await node.look(group)
-        await node.look(group, after_s=LONGEST_S / 2)
+        await node.look(group, after_s=OFFLINE_MAX_S / 2)
         assert not node.played
         child.end(EndCause.FAILED, "killed")
         await until(lambda: not node.manager.running)
         await node.look(group, trouble="")
         await node.look(group)
-        await node.look(group, after_s=PATIENCE_S / 2)
+        await node.look(group, after_s=START_DELAY_S / 2)
         assert not node.played
 
     run(main)
@@ -150,7 +150,7 @@ def test_after_six_hours_nothing_is_played_and_given_selfplay_rests_until_there_
         child = await node.started(group)
         node.consensus.refuses = lambda _: True
         await node.look(group)
-        await node.look(group, after_s=LONGEST_S)
+        await node.look(group, after_s=OFFLINE_MAX_S)
         node.manager.reconcile(cluster.state, group)
         await until(lambda: child.stops == 1 and not node.manager.running)
         node.manager.reconcile(cluster.state, group)
@@ -171,9 +171,9 @@ def test_own_games_end_after_six_hours(tmp_path: Path, cluster: Commanded):
 
     async def main(group: asyncio.TaskGroup) -> None:
         own = await begun(node, group)
-        await node.look(group, after_s=LONGEST_S)
+        await node.look(group, after_s=OFFLINE_MAX_S)
         assert own.stops == 1
-        await until(lambda: not node.own.playing)
+        await until(lambda: not node.own.processes)
         await over(node)
 
     run(main)
@@ -192,7 +192,7 @@ def test_where_nothing_should_be_played_nothing_is(tmp_path: Path, cluster: Comm
 
     async def main(group: asyncio.TaskGroup) -> None:
         await node.look(group)
-        await node.look(group, after_s=PATIENCE_S)
+        await node.look(group, after_s=START_DELAY_S)
         assert not node.played
 
     run(main)
@@ -205,7 +205,7 @@ def test_one_that_fails_is_begun_again_after_a_while(tmp_path: Path, cluster: Co
     async def main(group: asyncio.TaskGroup) -> None:
         own = await begun(node, group)
         own.end(EndCause.FAILED, "no memory")
-        await until(lambda: not node.own.playing)
+        await until(lambda: not node.own.processes)
         await node.look(group, after_s=1.0)
         assert len(node.played) == 1
         await node.look(group, after_s=60.0)
@@ -216,7 +216,7 @@ def test_one_that_fails_is_begun_again_after_a_while(tmp_path: Path, cluster: Co
 
 
 def test_folders_of_an_earlier_life_are_removed(tmp_path: Path, cluster: Commanded):
-    node, left = Alone(tmp_path, cluster), NodeFolder(tmp_path).job(f"{NAME}-a-0-1")
+    node, left = Alone(tmp_path, cluster), NodeFolder(tmp_path).job(f"{JOB_PREFIX}-a-0-1")
     left.mkdir(parents=True)
 
     async def main(group: asyncio.TaskGroup) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from managers.jobs import play_process
-from managers.jobs.play_process import PlayProcess
+from managers.jobs.play_process import PlayProcessClient
 from ringrift_core.errors import StorageError
 
 ECHO = """
@@ -33,8 +33,8 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @asynccontextmanager
-async def running(logs: Path) -> AsyncIterator[PlayProcess]:
-    play = PlayProcess({"node": "n1"}, logs, (sys.executable, "-c", ECHO))
+async def running(logs: Path) -> AsyncIterator[PlayProcessClient]:
+    play = PlayProcessClient({"node": "n1"}, logs, (sys.executable, "-c", ECHO))
     task = asyncio.ensure_future(play.service.run(lambda: None))
     try:
         yield play
@@ -43,7 +43,7 @@ async def running(logs: Path) -> AsyncIterator[PlayProcess]:
         await asyncio.gather(task, return_exceptions=True)
 
 
-async def until_ended(play: PlayProcess) -> None:
+async def until_ended(play: PlayProcessClient) -> None:
     async with asyncio.timeout(20):
         while play.pid is not None:  # noqa: ASYNC110 - nothing tells
             await asyncio.sleep(0.02)

@@ -4,12 +4,12 @@ import signal
 
 import pytest
 
-from managers.jobs.process_ending import LINE_BYTES_MAX, LINES_KEPT, ErrorTail, ending_of, too_large
+from managers.jobs.process_ending import LINE_BYTES_MAX, LINES_KEPT, StderrTail, classify_exit, memory_limit_message
 from managers.state.ports import EndCause
 
 
-def tail_of(*chunks: bytes) -> ErrorTail:
-    tail = ErrorTail()
+def tail_of(*chunks: bytes) -> StderrTail:
+    tail = StderrTail()
     for chunk in (*chunks, b""):
         tail.feed(chunk)
     return tail
@@ -30,7 +30,7 @@ def tail_of(*chunks: bytes) -> ErrorTail:
     ],
 )
 def test_an_end_that_nobody_asked_for(status, said, cause, error):
-    ending = ending_of(status, 1.5, None, tail_of(said))
+    ending = classify_exit(status, 1.5, None, tail_of(said))
     assert (ending.cause, ending.error, ending.cpu_s) == (cause, error, 1.5)
     assert (ending.code, ending.signal) == ((status, None) if status >= 0 else (None, -status))
 
@@ -46,27 +46,27 @@ def test_an_end_that_nobody_asked_for(status, said, cause, error):
     ],
 )
 def test_a_job_that_was_stopped_has_failed_only_by_an_error_of_its_own(status, cause):
-    assert ending_of(status, 0.0, (EndCause.STOPPED, ""), tail_of(b"error: disk full")).cause is cause
+    assert classify_exit(status, 0.0, (EndCause.STOPPED, ""), tail_of(b"error: disk full")).cause is cause
 
 
 @pytest.mark.parametrize("status", [0, 2, -signal.SIGKILL])
 def test_why_we_ended_a_job_counts_more_than_what_it_said(status):
-    ending = ending_of(status, 0.0, (EndCause.MEMORY, "too large"), tail_of(b"error: x"))
+    ending = classify_exit(status, 0.0, (EndCause.MEMORY, "too large"), tail_of(b"error: x"))
     assert (ending.cause, ending.error) == (EndCause.MEMORY, "too large")
 
 
 def test_the_first_error_line_counts_however_it_arrives():
-    assert tail_of(b"err", b"or: fi", b"rst\nerror: second\n").text() == "first"
+    assert tail_of(b"err", b"or: fi", b"rst\nerror: second\n").error_message() == "first"
 
 
 def test_the_words_are_bounded_and_printable():
-    text = tail_of(*[b"\x1b[31m%d \xff\t" % number + b"x" * 5000 + b"\n" for number in range(500)]).text()
+    text = tail_of(*[b"\x1b[31m%d \xff\t" % number + b"x" * 5000 + b"\n" for number in range(500)]).error_message()
     assert len(text) <= LINES_KEPT * (LINE_BYTES_MAX + 8)
     assert "\x1b" not in text
     assert text.startswith("?[31m480 ")
 
 
 def test_too_much_memory_is_said_with_both_numbers_and_the_setting():
-    assert too_large("selfplay", 5 << 30, 4 << 30).startswith(
+    assert memory_limit_message("selfplay", 5 << 30, 4 << 30).startswith(
         "out of memory: the job used 5.00 GB of memory, more than the 4.00 GB that jobs.memory_gb_max.selfplay allows: "
     )

@@ -8,12 +8,20 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from managers.jobs.reports import PROGRESS_S, ActivityTracker, Line, LineCutter, ReportLines, ReportQueue, report_of
+from managers.jobs.reports import (
+    PROGRESS_S,
+    ActivityTracker,
+    LineSplitter,
+    OutputLine,
+    ReportLogFormatter,
+    ReportQueue,
+    parse_report,
+)
 
 
-def lines_of(chunks: list[bytes], bytes_max: int = 1000) -> list[Line]:
-    lines = LineCutter(bytes_max)
-    return [line for chunk in chunks for line in lines.feed(chunk)] + list(lines.end())
+def lines_of(chunks: list[bytes], bytes_max: int = 1000) -> list[OutputLine]:
+    lines = LineSplitter(bytes_max)
+    return [line for chunk in chunks for line in lines.feed(chunk)] + list(lines.flush())
 
 
 @given(st.lists(st.binary(max_size=30).filter(lambda it: b"\n" not in it and b"\r" not in it)), st.data())
@@ -21,20 +29,20 @@ def test_lines_do_not_depend_on_how_the_bytes_arrive(texts: list[bytes], data: s
     stream = b"".join(text + b"\n" for text in texts)
     cuts = sorted(data.draw(st.lists(st.integers(0, len(stream)), max_size=10)))
     chunks = [stream[start:end] for start, end in zip([0, *cuts], [*cuts, len(stream)], strict=True)]
-    assert lines_of(chunks) == [Line(text) for text in texts]
+    assert lines_of(chunks) == [OutputLine(text) for text in texts]
 
 
 def test_a_line_is_cut_where_it_is_too_long_and_the_next_one_is_whole():
     assert lines_of([b"12345\n1234", b"56", b"7\nab\n", b"rest"], 5) == [
-        Line(b"12345"),
-        Line(b"12345", whole=False),
-        Line(b"ab"),
-        Line(b"rest"),
+        OutputLine(b"12345"),
+        OutputLine(b"12345", whole=False),
+        OutputLine(b"ab"),
+        OutputLine(b"rest"),
     ]
 
 
 def test_a_line_without_an_end_holds_no_more_than_it_may():
-    lines = LineCutter(10)
+    lines = LineSplitter(10)
     for _ in range(1000):
         assert list(lines.feed(b"x" * 1000)) == []
     assert len(lines._partial) == 10
@@ -56,12 +64,12 @@ def test_a_line_without_an_end_holds_no_more_than_it_may():
     ],
 )
 def test_what_is_no_report_is_none(text):
-    assert report_of(Line(text)) is None
+    assert parse_report(OutputLine(text)) is None
 
 
 def test_a_report_is_a_json_object_with_an_event():
-    assert report_of(Line(b'{"event": "shard", "games": 2}')) == {"event": "shard", "games": 2}
-    assert report_of(Line(b'{"event": "shard", "games": 2}', whole=False)) is None
+    assert parse_report(OutputLine(b'{"event": "shard", "games": 2}')) == {"event": "shard", "games": 2}
+    assert parse_report(OutputLine(b'{"event": "shard", "games": 2}', whole=False)) is None
 
 
 async def drained(queue: ReportQueue) -> list[Any]:
@@ -117,7 +125,7 @@ def test_what_is_left_in_a_dead_jobs_pipe_comes_without_a_reader():
     async def run() -> list[Any]:
         queue = ReportQueue(1)
         await queue.put({"event": "shard", "n": 0})
-        assert queue.full
+        assert queue.is_full
         waiting = asyncio.create_task(queue.put({"event": "done", "n": 1}))
         await asyncio.sleep(0)
         assert not waiting.done()
@@ -149,11 +157,11 @@ def test_a_job_that_waits_for_its_reader_is_not_silent():
 
 
 def test_a_log_has_the_reports_in_words_and_progress_once_a_minute():
-    lines, at = ReportLines("training"), datetime(2026, 1, 31, 12, 0, 5, tzinfo=UTC)
+    lines, at = ReportLogFormatter("training"), datetime(2026, 1, 31, 12, 0, 5, tzinfo=UTC)
     progress = {"event": "progress", "step": 50, "steps": 1500, "total": 2.5}
 
     def line(report: dict[str, object], now: float) -> str:
-        return lines.line(report, now, at).decode()
+        return lines.format_line(report, now, at).decode()
 
     assert line(progress, 100.0) == "2026-01-31 12:00:05 progress: step 50 of 1500, loss 2.500\n"
     assert [line(progress, now) for now in (100.0 + PROGRESS_S - 1, 100.0 + PROGRESS_S)] == ["", line(progress, 999.0)]

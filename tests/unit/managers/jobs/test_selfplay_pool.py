@@ -7,12 +7,12 @@ from dataclasses import dataclass
 import pytest
 
 from managers.deciders.gpu_slots import GPU_WAIT_S
-from managers.jobs.gpu_grants import GpuGrants
-from managers.jobs.gpu_ledger import REST_S
-from managers.jobs.gpu_memory import GIB, training_bytes
-from managers.jobs.job_progress import progress_text
-from managers.jobs.memory_share import gpu_selfplay_max
-from managers.jobs.selfplay_pool import TURN_S
+from managers.jobs.gpu_grants import GpuAllocator
+from managers.jobs.gpu_ledger import COOLDOWN_S
+from managers.jobs.gpu_memory import GIB, estimate_training_bytes
+from managers.jobs.job_progress import format_progress
+from managers.jobs.memory_share import selfplay_processes_max
+from managers.jobs.selfplay_pool import ROTATION_S
 from managers.runtime.gpu_probe import Gpu
 from managers.state.commands import Assign, Enqueue
 from managers.state.jobs import JobStatus
@@ -37,8 +37,8 @@ class Machine:
     def begin(self, root, group):
         self.cluster, self.group, self.started, self.seconds = Commanded("a"), group, [], 0
         self.cluster.join(cores=16)
-        limit = gpu_selfplay_max(self.host_gib * GIB, 1)
-        self.grants = GpuGrants(lambda _: 16, asyncio.get_running_loop().time, lambda: (self.gpu,), lambda: limit)
+        limit = selfplay_processes_max(self.host_gib * GIB, 1)
+        self.grants = GpuAllocator(lambda _: 16, asyncio.get_running_loop().time, lambda: (self.gpu,), lambda: limit)
         self.node = Node(root, self.cluster, grants=self.grants)
 
     def processes(self, kind="selfplay"):
@@ -116,7 +116,7 @@ def test_only_the_processes_that_fill_the_gpu_and_fit_in_memory_run(simulate, ha
         name = await machine.play()
         assert [child.order.gpu for child in machine.processes()] == ["GPU-a"] * expected
         assert machine.node.job(name).status is JobStatus.RUNNING
-        text = progress_text("selfplay", machine.node.manager.running[name].progress)
+        text = format_progress("selfplay", machine.node.manager.running[name].progress)
         assert (f"{12 - expected} processes on standby" in text) == (expected < 12)
 
     simulate(scenario, **hardware)
@@ -168,7 +168,7 @@ def test_configurations_take_turns_on_a_full_gpu(simulate):
     async def scenario(machine):
         await machine.play(cores=2)
         await machine.play(cores=2, game="square8_4p")
-        await machine.wait(TURN_S)
+        await machine.wait(ROTATION_S)
         assert len({json.loads(child.order.spec)["game"] for child in machine.processes()}) == 2
 
     simulate(scenario, host_gib=8)
@@ -184,7 +184,7 @@ def test_a_run_without_a_gpu_is_requeued_with_advice(simulate, caplog, hardware,
         assert (job.status, job.attempts, machine.processes("training")) == (JobStatus.QUEUED, 0, [])
         assert advice in job.reason
         assert job.reason in caplog.text
-        assert machine.grants.usable == 0
+        assert machine.grants.usable_gpu_count == 0
         assert bool(machine.processes()) == playing
 
     simulate(scenario, **hardware)
@@ -208,7 +208,7 @@ def test_after_a_selfplay_failure_training_gets_the_gpu_and_selfplay_returns_lat
         fail(machine.processes()[0])
         await machine.wait(4)
         await machine.play(cores=1)
-        await machine.train(wait_s=REST_S)
+        await machine.train(wait_s=COOLDOWN_S)
         placed = [(child.order.kind, child.order.gpu) for child in machine.started[1:]]
         assert placed == [("selfplay", None), ("training", "GPU-a"), ("selfplay", "GPU-a")]
 
@@ -234,4 +234,4 @@ def test_a_run_that_ran_out_of_memory_beside_selfplay_gets_the_gpu_to_itself(sim
 def test_the_reserve_covers_the_counted_memory_of_a_run(board, size):
     task = training().model_copy(update={"game": f"{board}_2p", "size": None, "batch": 4096})
     counted = process_bytes(board, size, 4096, training=True)
-    assert counted <= training_bytes(task, size, 1) <= max(3 * GIB, 2 * counted)
+    assert counted <= estimate_training_bytes(task, size, 1) <= max(3 * GIB, 2 * counted)

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from managers.jobs import slurm_job
-from managers.jobs.slurm_files import SlurmFiles
+from managers.jobs.slurm_files import SlurmSharedFiles
 from ringrift_core.registry import ModelRegistry
 from tests.unit.registry.nets import saved_net
 
@@ -41,30 +41,30 @@ class Job:
     ],
 )
 def test_a_job_that_slurm_ended_for_lack_of_memory_says_so(monkeypatch, capsys, state, exit_code, code, is_for_memory):
-    assert slurm_job.follow(Job(monkeypatch, state, exit_code), []) == code
+    assert slurm_job.forward_until_done(Job(monkeypatch, state, exit_code), []) == code
     assert ('{"event": "out_of_memory"}' in capsys.readouterr().out.splitlines()) is is_for_memory
 
 
 @pytest.mark.parametrize("state", ["COMPLETED", ""])
 def test_a_job_counts_whose_end_appears_two_minutes_late(monkeypatch, state):
-    assert slurm_job.follow(Job(monkeypatch, state, 0, visible_at=120), []) == 0
+    assert slurm_job.forward_until_done(Job(monkeypatch, state, 0, visible_at=120), []) == 0
 
 
 @pytest.mark.parametrize(("state", "beats"), [("SUSPENDED", True), ("STOPPED", True), ("RUNNING", False)])
 def test_a_suspended_job_does_not_count_as_hung(monkeypatch, capsys, state, beats):
-    assert slurm_job.follow(Job(monkeypatch, state, 0, visible_at=1000), []) == 0
+    assert slurm_job.forward_until_done(Job(monkeypatch, state, 0, visible_at=1000), []) == 0
     assert (len(set(capsys.readouterr().out.splitlines())) > 30) is beats
 
 
 @pytest.mark.parametrize("state", ["REQUEUE_HOLD", slurm_job.NOT_LAUNCHED])
 def test_a_job_that_slurm_has_requeued_fails_and_leaves_the_queue(monkeypatch, state):
     job = Job(monkeypatch, state, None)
-    assert (slurm_job.follow(job, []), job.is_cancelled) == (2, True)
+    assert (slurm_job.forward_until_done(job, []), job.is_cancelled) == (2, True)
 
 
 def test_options_are_those_of_old_versions_and_never_allow_a_requeue(monkeypatch, tmp_path: Path):
     calls = []
-    monkeypatch.setattr(slurm_job, "called", lambda *words: calls.append(words) or "7")
+    monkeypatch.setattr(slurm_job, "run_slurm_command", lambda *words: calls.append(words) or "7")
     (tmp_path / "spec.json").write_text("{}")
     slurm_job.SlurmJob(tmp_path / "spec.json", ["--requeue"]).submit()
     assert "--me" not in calls[0]
@@ -78,7 +78,11 @@ def test_a_machine_without_slurm_says_so(monkeypatch, tmp_path: Path):
 
 def test_a_job_has_ended_when_all_it_left_is_visible_and_its_net_is_registered_here(tmp_path: Path, capfd):
     (tmp_path / "spec.json").write_text(json.dumps({"game": "hex8_2p", "registry": str(tmp_path / "models")}))
-    files, net, candidate = SlurmFiles(tmp_path / "spec.json", {}), saved_net(tmp_path, 1), tmp_path / "candidate.pth"
+    files, net, candidate = (
+        SlurmSharedFiles(tmp_path / "spec.json", {}),
+        saved_net(tmp_path, 1),
+        tmp_path / "candidate.pth",
+    )
     output, end, spec = (next(tmp_path.glob(f"slurm-*.{it}")) for it in ("output", "end", "json"))
     assert "registry" not in spec.read_text()
     done = json.dumps({"event": "done", "candidate": str(candidate)}) + "\n"
@@ -87,8 +91,8 @@ def test_a_job_has_ended_when_all_it_left_is_visible_and_its_net_is_registered_h
         lambda: output.write_text(done),
         lambda: net.path.rename(candidate),
     ):
-        assert files.pass_on() is None
+        assert files.forward_output() is None
         step()
-    assert (files.pass_on(), capfd.readouterr().out) == (0, done)
-    files.register()
+    assert (files.forward_output(), capfd.readouterr().out) == (0, done)
+    files.register_candidate()
     assert ModelRegistry(tmp_path / "models").find(net.sha256).version == 1

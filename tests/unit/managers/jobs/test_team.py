@@ -34,7 +34,7 @@ def test_each_process_has_its_own_seed_folder_and_gpu_and_their_games_add_up(
         orders = [child.order for child in node.launcher.children]
         assert [(it.cores, it.gpu) for it in orders] == [(1, "0"), (1, "1"), (1, None)]
         assert len({json.loads(it.spec)["seed"] for it in orders}) == len({it.folder for it in orders}) == 3
-        assert len({it.link for it in node.manager.running[name].given}) == 3
+        assert len({it.link for it in node.manager.running[name].net_links}) == 3
         for number, games in ((0, 1), (1, 10), (2, 100), (0, 2)):
             node.launcher.children[number].say({"event": "progress", "games": games})
         await until(lambda: len(node.reports) == 4)
@@ -45,7 +45,13 @@ def test_each_process_has_its_own_seed_folder_and_gpu_and_their_games_add_up(
         node.manager.reconcile(node.consensus.state, group)
         await until(lambda: not node.manager.running)
         assert all(child.stops for child in node.launcher.children)
-        assert len(node.manager.gpus.take("next", "selfplay", 1) + node.manager.gpus.take("other", "selfplay", 1)) == 2
+        assert (
+            len(
+                node.manager.gpus.try_allocate("next", "selfplay", 1)
+                + node.manager.gpus.try_allocate("other", "selfplay", 1)
+            )
+            == 2
+        )
         assert len(node.manager.cleanup_completed_jobs(node.consensus.state)) == 3
 
     run(main)

@@ -4,7 +4,7 @@ import pytest
 
 from config.schema import Settings
 from managers.cluster.game_rate import IDLE_S, PARTS, SHARD_S, WINDOW_S, GameRate
-from managers.jobs.job_progress import JobGauge, RunTime, progress_text
+from managers.jobs.job_progress import ProgressMetrics, RunTimeEstimate, format_progress
 from managers.report.estimate import UNKNOWN, Estimate
 from managers.report.first_guess import FirstGuess
 from managers.report.milestones import VERDICTS_LEAST, GamesRate, Outlook, milestones_of, pass_probability, span
@@ -12,7 +12,9 @@ from managers.state.commands import HaltAll, Join
 from tests.commanded import GAME, Commanded, alone, digest
 
 
-def expected(loop: Commanded, missing: int, per_h: float | None, **gauges: JobGauge) -> list[tuple[str, float | None]]:
+def expected(
+    loop: Commanded, missing: int, per_h: float | None, **gauges: ProgressMetrics
+) -> list[tuple[str, float | None]]:
     outlook = Outlook(loop.state, loop.now, gauges)
     return [(it.what, it.in_s) for it in milestones_of(outlook, GAME, missing, GamesRate(per_h))]
 
@@ -133,7 +135,7 @@ def test_a_training_that_runs_says_itself_when_it_is_done():
     job = loop.queued_training()
     loop.running(job)
     assert expected(loop, 100, 1.0) == [("candidate", None), ("verdict", None)]
-    gauge = JobGauge(run=RunTime(low_s=50.0, likely_s=60.0, high_s=90.0))
+    gauge = ProgressMetrics(run=RunTimeEstimate(low_s=50.0, likely_s=60.0, high_s=90.0))
     assert expected(loop, 100, 1.0, **{job: gauge}) == [("candidate", 60.0), ("verdict", None)]
     loop.now += 15
     assert expected(loop, 100, 1.0, **{job: gauge})[0] == ("candidate", 45.0), "an old gauge is as good as a new one"
@@ -156,13 +158,13 @@ def test_a_halted_loop_expects_nothing():
 
 
 def test_progress_in_words():
-    assert progress_text("selfplay", {"games": 12}) == "12 games"
-    assert progress_text("training", {"step": 3, "steps": 9, "total": 2.0}) == "step 3 of 9, loss 2.000"
-    assert progress_text("canary", {"met": 1, "opponents": 2}) == "1 of 2 opponents played"
+    assert format_progress("selfplay", {"games": 12}) == "12 games"
+    assert format_progress("training", {"step": 3, "steps": 9, "total": 2.0}) == "step 3 of 9, loss 2.000"
+    assert format_progress("canary", {"met": 1, "opponents": 2}) == "1 of 2 opponents played"
     report = {"opponent": "random", "games": 20, "wins": 18, "cap": 300}
-    assert progress_text("gauntlet", report) == "won 18 of 20 games against random (up to 300 are played)"
-    assert progress_text("canary", {"device": "cpu"}) == "playing"
-    assert all(progress_text(kind, {}) == "" for kind in ("selfplay", "training", "gauntlet", "canary"))
+    assert format_progress("gauntlet", report) == "won 18 of 20 games against random (up to 300 are played)"
+    assert format_progress("canary", {"device": "cpu"}) == "playing"
+    assert all(format_progress(kind, {}) == "" for kind in ("selfplay", "training", "gauntlet", "canary"))
 
 
 @pytest.mark.parametrize(("seconds", "text"), [(12.4, "12 s"), (89.0, "89 s"), (120.0, "2 min"), (7200.0, "2.0 h")])

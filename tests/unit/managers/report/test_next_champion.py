@@ -1,13 +1,13 @@
 """Where the next champion is: one step after the other."""
 
-from managers.jobs.job_progress import JobGauge
+from managers.jobs.job_progress import ProgressMetrics
 from managers.report.milestones import NO_GAUGE, Outlook
 from managers.report.next_champion import step_of
 from managers.report.status_records import Step
 from tests.commanded import GAME, Commanded, alone, digest
 
 
-def step(loop: Commanded, new_games: int = 30, progress: str = "", gauge: JobGauge = NO_GAUGE) -> Step:
+def step(loop: Commanded, new_games: int = 30, progress: str = "", gauge: ProgressMetrics = NO_GAUGE) -> Step:
     jobs = dict.fromkeys(loop.state.jobs.active, progress)
     return step_of(Outlook(loop.state, loop.now, dict.fromkeys(jobs, gauge)), GAME, new_games, 120, jobs)
 
@@ -21,14 +21,14 @@ def test_a_champion_comes_by_games_training_gauntlet_and_promotion():
     assert step(loop) == Step(number=1, share=0.0, text="Training a candidate: waiting for a free machine", job=job)
     loop.running(job)
     loop.now += 25
-    found = step(loop, progress="step 4 of 10", gauge=JobGauge(share=0.4))
+    found = step(loop, progress="step 4 of 10", gauge=ProgressMetrics(share=0.4))
     assert found == Step(number=1, share=0.4, text="Training a candidate: step 4 of 10", job=job), "steps, not time"
 
 
 def test_the_first_games_wait_for_the_compiler_and_say_so():
     loop = alone()
     loop.running_selfplay()
-    assert step(loop, 0, gauge=JobGauge(compiled=0.5)).text.endswith("(once per machine), 50% done")
+    assert step(loop, 0, gauge=ProgressMetrics(compiled=0.5)).text.endswith("(once per machine), 50% done")
     assert step(loop, 0).text == "0 of 120 new games"
 
 

@@ -11,7 +11,7 @@ from managers.cluster.leader_summary import JOBS_MAX
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import OWN_VERSIONS
 from managers.events.outcomes import describe_transitions
-from managers.jobs.job_progress import JobGauge, JobProgress, RunTime
+from managers.jobs.job_progress import JobProgress, ProgressMetrics, RunTimeEstimate
 from managers.report.curves import EVERY_S, POINTS_MAX, Sampler, curves_of
 from managers.report.job_view import JobFilter, job_rows
 from managers.report.milestones import Outlook
@@ -22,10 +22,10 @@ from tests.commanded import GAME, NODE, Commanded, alone, digest, selfplay, trai
 from tests.unit.managers.cluster.test_membership import led_by
 from tests.unit.managers.test_pipeline import pipeline_of
 
-HALF = JobGauge(share=0.5, per_s=2.0, run=RunTime(low_s=90.0, likely_s=100.0, high_s=150.0), loss=2.5)
+HALF = ProgressMetrics(share=0.5, per_s=2.0, run=RunTimeEstimate(low_s=90.0, likely_s=100.0, high_s=150.0), loss=2.5)
 
 
-def sight(loop: Commanded, **gauges: JobGauge) -> StatusInputs:
+def sight(loop: Commanded, **gauges: ProgressMetrics) -> StatusInputs:
     """As on a node that has none of the jobs."""
     work = {job: JobActivity(job_progress=JobProgress(gauge=it)) for job, it in gauges.items()}
     return StatusInputs(loop.state, Settings(games=(GAME,)), loop.now, (GAME,), running=True, work=work)
@@ -60,9 +60,9 @@ def test_games_count_before_their_shard_does_and_the_count_never_falls():
     loop = alone()
     job = loop.running_selfplay()
     loop.counted(1, 100)
-    (early,) = status_of(sight(loop, **{job: JobGauge(per_s=10.0, unsaved_games=332)})).games
+    (early,) = status_of(sight(loop, **{job: ProgressMetrics(per_s=10.0, unsaved_games=332)})).games
     assert (early.step.text, early.games_per_h) == ("333 of 8,000 new games", 36_000.0)
-    saved = {job: JobGauge(per_s=10.0, unsaved_games=5)}
+    saved = {job: ProgressMetrics(per_s=10.0, unsaved_games=5)}
     (between,) = status_of(replace(sight(loop, **saved), before=(early,))).games
     assert between.step == early.step, "its shard is saved, but not counted yet"
     loop.counted(340, 34_000)
@@ -140,7 +140,7 @@ def test_the_wait_for_the_compiler_shortens_no_forecast_and_lowers_no_speed():
     loop = alone()
     playing, training = loop.running_selfplay(), loop.queued_training()
     loop.running(training)
-    gauges = {playing: JobGauge(per_s=10.0), training: JobGauge(compiled=0.5)}
+    gauges = {playing: ProgressMetrics(per_s=10.0), training: ProgressMetrics(compiled=0.5)}
     (early,) = status_of(replace(sight(loop, **gauges), games_per_h={GAME: 40.0})).games
     loop.now += 100
     (late,) = status_of(sight(loop, **gauges)).games

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from managers.jobs.connected_process import connected_process
+from managers.jobs.connected_process import open_socket_process
 from p2p.consensus import raft_child
 from p2p.consensus.raft_child import RaftChild
 
@@ -17,7 +17,7 @@ READER = (sys.executable, "-S", "-c", "import os, sys; os.read(int(sys.argv[1]),
 
 
 async def use_connected_process() -> None:
-    async with connected_process((*READER, "0"), {}, None, 60.0):
+    async with open_socket_process((*READER, "0"), {}, None, 60.0):
         pass
 
 

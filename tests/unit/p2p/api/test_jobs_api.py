@@ -7,7 +7,7 @@ import pytest
 
 from managers.events.event_journal import EventJournal
 from managers.events.event_source import derive_events
-from managers.jobs.job_log import JobLog
+from managers.jobs.job_log import RotatingJobLog
 from managers.report.status import JobActivity
 from managers.state.commands import Assign, Complete, Fail, Join, Start
 from managers.state.tasks import TrainingOutcome
@@ -28,8 +28,8 @@ def run_on(loop: Commanded, node: str, job: str) -> int:
     return fence
 
 
-def log_of(door: FakeFacade, job: str) -> JobLog:
-    return JobLog(door.folder.job_logs / f"{job}.log", 1 << 20)
+def log_of(door: FakeFacade, job: str) -> RotatingJobLog:
+    return RotatingJobLog(door.folder.job_logs / f"{job}.log", 1 << 20)
 
 
 async def message(client: Client, path: str, status: int) -> str:

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import aiohttp
 import pytest
 
-from managers.jobs.job_log import JobLog, read_tail
+from managers.jobs.job_log import RotatingJobLog, read_log_tail
 from managers.jobs.log_tail_store import LogTail, LogTailStore
 from managers.runtime.redaction import redact_lines
 from managers.state.commands import Fail
@@ -35,7 +35,7 @@ class Scene:
         self.owner, self.guest = (FakeFacade(self.loop, folder=folder / node) for node in (NODE, GUEST))
         self.guest.name = GUEST
         self.guest.jobs.running = {name: SimpleNamespace(job=self.job, child=True, ended=False)}
-        self.log = JobLog(self.guest.folder.job_logs / f"{name}.log", 1 << 20)
+        self.log = RotatingJobLog(self.guest.folder.job_logs / f"{name}.log", 1 << 20)
 
     def create_shipper(self, calls):
         store = LogTailStore(self.guest.folder.log_tails)
@@ -183,11 +183,11 @@ def test_a_full_store_drops_healthy_jobs_first_and_then_those_of_the_noisiest_no
 
 def test_a_tail_has_whole_lines_from_both_files_of_a_log(tmp_path):
     path = tmp_path / "job.log"
-    assert read_tail(path, 100) is None
-    log = JobLog(path, 1000)
+    assert read_log_tail(path, 100) is None
+    log = RotatingJobLog(path, 1000)
     for number in range(200):
         log.write(b"line %d\n" % number)
-        lines = read_tail(path, 100).lines
+        lines = read_log_tail(path, 100).lines
         assert len(lines) >= min(number + 1, 7)
         assert list(lines) == [f"line {earlier}" for earlier in range(number + 1 - len(lines), number + 1)]
 

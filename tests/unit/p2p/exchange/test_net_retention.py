@@ -114,6 +114,6 @@ def test_a_full_rented_disk_loses_ended_runs_and_idle_rivals_but_nothing_of_a_ru
         path.write_bytes(b"weights")
     monkeypatch.setattr("p2p.exchange.net_retention.ENDED_RUNS_BYTES", 5)
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=0))
-    jobs = SimpleNamespace(trainings=[cluster.job(running)])
+    jobs = SimpleNamespace(training_jobs=[cluster.job(running)])
     NetRetention(StandIn(cluster, RENTED[0], settings=Settings(), folder=folder, jobs=jobs)).delete_unneeded()
     assert [path for path in kept + deleted if path.exists()] == kept

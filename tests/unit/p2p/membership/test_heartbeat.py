@@ -11,7 +11,7 @@ from managers.cluster.leader_summary import LeaderSummary
 from managers.cluster.machine_records import GpuReport, MachineReport, NodeGpus
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import OWN_VERSIONS
-from managers.jobs.job_progress import JobGauge, JobProgress
+from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.log.local_consensus import LocalConsensus
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
@@ -44,7 +44,7 @@ GPUS = NodeGpus(devices=(GPU,))
 ODD_GPU = GPU.model_copy(update={"memory_bytes": 1 << 63}).model_dump_json().encode()
 MACHINE = MachineReport(cores=4, unreached={"c": "it is down"})
 
-MEASURED = JobProgress(progress="step 3 of 9", gauge=JobGauge(share=0.3))
+MEASURED = JobProgress(progress="step 3 of 9", gauge=ProgressMetrics(share=0.3))
 
 
 class Cluster:

@@ -8,7 +8,7 @@ import pytest
 from config.environment import SECRETS, ConfigError, iter_env_overrides, read_secret
 from config.loading import load_settings
 from config.node_section import NodeSettings
-from managers.jobs.job_environment import job_environment
+from managers.jobs.job_environment import build_job_environment
 from managers.state.ports import LaunchRequest
 from p2p.net.credentials import Credentials, Token, bearer_of, load_credentials
 from p2p.net.principals import Principal
@@ -141,7 +141,7 @@ def test_a_job_gets_no_secret():
     tokens, keys = {"RINGRIFT_ADMIN_TOKEN", "RINGRIFT_CLUSTER_AUTH_TOKEN"}, {"VAST_API_KEY", "RUNPOD_API_KEY"}
     assert set(SECRETS) == tokens | keys | {"RINGRIFT_SERVE_NOTIFY_URL"}
     order = LaunchRequest(name="j", fence=1, kind="selfplay", spec=b"{}", folder=Path("j"))
-    environment = job_environment(dict.fromkeys(SECRETS, ADMIN) | {"PATH": "/bin"}, order, "mark")
+    environment = build_job_environment(dict.fromkeys(SECRETS, ADMIN) | {"PATH": "/bin"}, order, "mark")
     assert ADMIN not in environment.values()
     assert environment["PATH"] == "/bin"
 

@@ -108,7 +108,7 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
             monkeypatch.setattr(
                 LocalConsensus, "state", property(lambda _: cluster.state.model_copy(update={"cluster_id": "c1"}))
             )
-            await node.server.moves.started()
+            await node.server.moves.wait_until_ready()
             champions = ChampionFolder(tmp_path / "copies", node.server.moves)
             urls = [URL(f"http://127.0.0.1:{free_ports(1)[0]}"), URL(node.url)]
             follower = ChampionUpdater(
