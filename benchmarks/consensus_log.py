@@ -21,7 +21,7 @@ from time import perf_counter
 
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus, LogSettings
-from managers.log.log_files import DiskFiles
+from managers.log.log_files import DiskFolder
 from ringrift_core.capacity import usable_cores
 from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.storage import sync_file
@@ -100,7 +100,7 @@ def against_bound(folder: Path, proposers: int) -> dict[str, float]:
     """Medians over RUNS runs, each between two measurements of the bound."""
     rates, bounds, shared = [], [], []
     for run in range(RUNS):
-        log = CountingLog(DiskFiles(folder / f"log-{proposers}-{run}"))
+        log = CountingLog(DiskFolder(folder / f"log-{proposers}-{run}"))
         before = bare_per_s(folder)
         count = len(asyncio.run(waits_s(log, proposers, NEVER)))
         bounds.append((before + bare_per_s(folder)) / 2)
@@ -119,7 +119,7 @@ def with_snapshots(folder: Path) -> dict[str, float]:
     """How long proposals take while snapshots are written."""
     worst, usual = [], []
     for run in range(RUNS):
-        waits = asyncio.run(waits_s(DurableLog(DiskFiles(folder / f"snapshots-{run}")), 1, OFTEN))
+        waits = asyncio.run(waits_s(DurableLog(DiskFolder(folder / f"snapshots-{run}")), 1, OFTEN))
         worst.append(max(waits))
         usual.append(median(waits))
     milliseconds = {"median_ms": round(1000 * median(usual), 2), "worst_ms": round(1000 * median(worst), 1)}

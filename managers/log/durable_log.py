@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import pairwise
 
-from managers.log.log_files import LogFile, LogFiles
+from managers.log.log_files import LogFile, LogFolder
 from managers.log.log_format import (
     HEADER_BYTES,
     LOG_BYTES_MAX,
@@ -22,7 +22,15 @@ from managers.log.log_format import (
     encode_header,
     encode_snapshot,
 )
-from managers.log.log_recovery import LOG, SNAPSHOT, LogFolderContent, file_name, numbers, read_back, read_snapshot
+from managers.log.log_recovery import (
+    LOG,
+    SNAPSHOT,
+    LogFolderContent,
+    file_name,
+    parse_file_numbers,
+    read_log_folder,
+    read_snapshot,
+)
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import ADVICE, TEMPORARY
 
@@ -53,11 +61,11 @@ class LogSegment:
 class DurableLog:
     """A log in its own folder. The constructor does no I/O; `recover` opens the log, `close` closes it."""
 
-    def __init__(self, files: LogFiles, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> None:
+    def __init__(self, files: LogFolder, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> None:
         self._files = files
         self._new_salt = partial(random_bytes, SALT_BYTES)
         self._segment: LogSegment | None = None
-        self._refusal = "is not open"
+        self._unusable_reason = "is not open"
         self._last = 0
         self._snapshot = 0  # number of the newest snapshot that is known to be readable
         self._firsts: list[int] = []  # number of the first record of each log file
@@ -87,7 +95,7 @@ class DurableLog:
             with self._as_storage_errors():
                 return self._recover()
         except BaseException:
-            self._release()
+            self._close_and_unlock()
             raise
 
     def append(self, bodies: Sequence[bytes]) -> int:
@@ -97,7 +105,7 @@ class DurableLog:
         be. StorageError when the fsync failed: they may be in the log or not, and the log accepts nothing more until it
         is opened again.
         """
-        segment = self._open_segment()
+        segment = self._current_segment()
         frame = encode_frame(segment.salt, segment.end, self._last + 1, bodies)
         if segment.end + len(frame) > LOG_BYTES_MAX:
             raise StorageError(
@@ -107,7 +115,7 @@ class DurableLog:
             try:
                 segment.file.write(segment.end, frame)
             except OSError:
-                self._cut_back(segment)
+                self._undo_failed_write(segment)
                 raise
             self._sync(segment.file.sync)
         segment.end += len(frame)
@@ -115,7 +123,7 @@ class DurableLog:
         self._last += len(bodies)
         return self._last
 
-    def raise_schema(self, schema: int) -> None:
+    def require_schema(self, schema: int) -> None:
         """Durably lock out programs that do not support a schema; call it before writing anything that needs it.
 
         Every release reads the newest log file, and refuses one of an unknown version before it changes anything.
@@ -123,7 +131,7 @@ class DurableLog:
         if schema > self._schema:
             self._check_usable()
             with self._as_storage_errors():
-                self._begin_segment(schema)
+                self._start_segment(schema)
 
     def wants_compaction(self, records: int, size_bytes: int) -> bool:
         """Whether a snapshot is due: enough records, bytes or log files since the last one, or a damaged newer one."""
@@ -142,52 +150,52 @@ class DurableLog:
         The previous snapshot and the records after it are kept. StorageError when the disk fails, RulesError when the
         state is too large; the log stays usable after either, unless an fsync failed.
         """
-        segment = self._open_segment()
+        segment = self._current_segment()
         assert self._snapshot < number <= self._last
         before = self._bytes
         with self._as_storage_errors():
             if segment.end > HEADER_BYTES:
-                self._begin_segment()
+                self._start_segment()
                 yield
             content = encode_snapshot(self._new_salt(), number, dump())
             yield
-            file = self._create_aside(file_name(SNAPSHOT, number))
-            yield from self._write(file, file_name(SNAPSHOT, number), content)
+            file = self._create_temp_file(file_name(SNAPSHOT, number))
+            yield from self._write_atomically(file, file_name(SNAPSHOT, number), content)
             self._close_file(file)
         read_snapshot(self._files, number)
         previous, self._snapshot = self._snapshot, number
         self._bytes -= before
         self._damaged = False
-        self._forget(previous)
+        self._delete_old_files(previous)
 
     def close(self) -> None:
         """Close the log. Idempotent.
 
         Begins a new log file first, whose name shows where the last one must end, so that later damage there is found.
         """
-        if self._segment is not None and not self._refusal and self._segment.end > HEADER_BYTES:
+        if self._segment is not None and not self._unusable_reason and self._segment.end > HEADER_BYTES:
             with suppress(OSError):  # all records are durable even without the new file
-                self._begin_segment()
-        self._release()
+                self._start_segment()
+        self._close_and_unlock()
 
     def _recover(self) -> RecoveredLog:
-        found = read_back(self._files)
+        found = read_log_folder(self._files)
         for name in self._files.names():
             if name.startswith(TEMPORARY):
                 self._files.remove(name)
         if found is None:
             self._last, self._snapshot, self._firsts, self._bytes, self._damaged = 0, 0, [], 0, False
-            self._refusal = ""
-            self._begin_segment()
+            self._unusable_reason = ""
+            self._start_segment()
             return RecoveredLog(0, None, (), ())
-        self._last, self._snapshot, self._firsts = found.tail.content.last, found.number, list(found.firsts)
+        self._last, self._snapshot, self._firsts = found.tail.content.last_number, found.number, list(found.firsts)
         self._bytes = sum(map(len, found.records))
         self._damaged = bool(found.damaged)
         self._schema = found.tail.content.version
-        self._reopen(found)
+        self._reopen_last_segment(found)
         return RecoveredLog(found.number, found.snapshot, found.records, found.damaged)
 
-    def _reopen(self, found: LogFolderContent) -> None:
+    def _reopen_last_segment(self, found: LogFolderContent) -> None:
         """Make the records that were read durable: without a successful fsync they may only be in the kernel's memory.
 
         This can only concern the last frame. It is written again in place, because the kernel marks pages as clean even
@@ -195,22 +203,22 @@ class DurableLog:
         """
         content = found.tail.content
         name = file_name(LOG, content.first)
-        self._segment = segment = LogSegment(name, self._files.open(name), content.salt, content.end)
-        self._refusal = ""
-        if found.tail.size > content.end:
-            segment.file.truncate(content.end)
-        segment.file.write(content.end - len(found.tail.last_frame), found.tail.last_frame)
+        self._segment = segment = LogSegment(name, self._files.open(name), content.salt, content.valid_bytes)
+        self._unusable_reason = ""
+        if found.tail.size > content.valid_bytes:
+            segment.file.truncate(content.valid_bytes)
+        segment.file.write(content.valid_bytes - len(found.tail.last_frame), found.tail.last_frame)
         self._sync(segment.file.sync)
         self._sync(self._files.sync_folder)
         if content.frames:
-            self._begin_segment()
+            self._start_segment()
 
-    def _begin_segment(self, schema: int = VERSION) -> None:
+    def _start_segment(self, schema: int = VERSION) -> None:
         """Continue in a new log file, which replaces an empty one. Its name implies that all records are durable."""
         first, schema = self._last + 1, max(schema, self._schema)
         name, salt = file_name(LOG, first), self._new_salt()
-        file = self._create_aside(name)
-        for _ in self._write(file, name, encode_header(LOG_MAGIC, salt, first, schema)):
+        file = self._create_temp_file(name)
+        for _ in self._write_atomically(file, name, encode_header(LOG_MAGIC, salt, first, schema)):
             pass
         if self._segment is not None:
             self._close_file(self._segment.file)
@@ -219,12 +227,12 @@ class DurableLog:
         if first not in self._firsts:
             self._firsts.append(first)
 
-    def _create_aside(self, name: str) -> LogFile:
+    def _create_temp_file(self, name: str) -> LogFile:
         with suppress(FileNotFoundError):
             self._files.remove(TEMPORARY + name)
         return self._files.create(TEMPORARY + name)
 
-    def _write(self, file: LogFile, name: str, content: bytes) -> Iterator[None]:
+    def _write_atomically(self, file: LogFile, name: str, content: bytes) -> Iterator[None]:
         """Fill a temporary file slice by slice and rename it, so that it durably exists completely or not at all.
 
         The file stays open: once a new log file has its name, records may only be appended there, and opening it again
@@ -244,53 +252,53 @@ class DurableLog:
                 self._files.remove(TEMPORARY + name)
             raise
 
-    def _forget(self, previous: int) -> None:
+    def _delete_old_files(self, previous: int) -> None:
         """Delete files that neither the newest snapshot nor the previous one needs."""
         logs = self._firsts
         gone = {first for first, following in pairwise(logs) if following <= previous + 1}
         self._firsts = [first for first in logs if first not in gone]
         with suppress(OSError):  # leftover files do no harm; the next compaction tries again
             names = self._files.names()
-            for number in numbers(names, SNAPSHOT):
+            for number in parse_file_numbers(names, SNAPSHOT):
                 if number not in {previous, self._snapshot}:
                     self._files.remove(file_name(SNAPSHOT, number))
-            for first in numbers(names, LOG):
+            for first in parse_file_numbers(names, LOG):
                 if first < self._firsts[0]:
                     self._files.remove(file_name(LOG, first))
 
-    def _cut_back(self, segment: LogSegment) -> None:
+    def _undo_failed_write(self, segment: LogSegment) -> None:
         """Cut off a failed write, so that it is never read back; if that fails, accept nothing more."""
         try:
             segment.file.truncate(segment.end)
             segment.file.sync()
         except OSError:
-            self._refusal = "a failed write to the log could not be undone; close and reopen the log"
+            self._unusable_reason = "a failed write to the log could not be undone; close and reopen the log"
 
     def _sync(self, sync: Callable[[], None]) -> None:
         """Run an fsync. After a failure accept nothing more: no later fsync can tell what is on the disk."""
         try:
             sync()
         except OSError:
-            self._refusal = (
+            self._unusable_reason = (
                 "the log had a failed fsync, so recent writes may not be saved; check the disk, then close and "
                 "reopen the log"
             )
             raise
 
-    def _open_segment(self) -> LogSegment:
+    def _current_segment(self) -> LogSegment:
         self._check_usable()
         assert self._segment is not None
         return self._segment
 
     def _check_usable(self) -> None:
-        if self._refusal:
-            raise StorageError(f"{self._files.where}: {self._refusal}")
+        if self._unusable_reason:
+            raise StorageError(f"{self._files.where}: {self._unusable_reason}")
 
-    def _release(self) -> None:
+    def _close_and_unlock(self) -> None:
         if self._segment is not None:
             self._close_file(self._segment.file)
         self._segment = None
-        self._refusal = "is not open"
+        self._unusable_reason = "is not open"
         self._files.unlock()
 
     def _close_file(self, file: LogFile) -> None:

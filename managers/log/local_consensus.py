@@ -17,7 +17,7 @@ from typing import Generic, Self, TypeVar
 
 from managers.log.durable_log import DurableLog
 from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
-from managers.log.replica import Listener, Machine, Replica
+from managers.log.replica import Listener, Replica, ReplicatedMachine
 from managers.state.ports import BusyError, Consensus
 from managers.state.schema_marks import read_finalized_schema
 from ringrift_core.errors import InvalidArgumentError, RulesError, StorageError
@@ -58,7 +58,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
 
     def __init__(
         self,
-        machine: Machine[S, R],
+        machine: ReplicatedMachine[S, R],
         log: DurableLog | None,
         settings: LogSettings | None = None,
         *,
@@ -71,7 +71,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
         self._settings = settings or LogSettings()
         self._waiting: deque[PendingCommand[R]] = deque()
         self._work = asyncio.Event()
-        self._refusal = ""  # why the latest write failed
+        self._write_error = ""  # why the latest write failed
         self._writing_since: float | None = None  # on the loop's clock
         self._serving = False
         self._writer = ThreadPoolExecutor(1, "log-writer")
@@ -90,7 +90,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
         now, since = asyncio.get_running_loop().time(), self._writing_since
         if since is not None and now - since > SLOW_S:
             return f"the disk has not responded for {now - since:.0f} s"
-        return self._refusal
+        return self._write_error
 
     async def propose(self, body: bytes, timeout_s: float) -> R:
         """Append a command and return its result, once it is durable and applied (errors: managers/state/ports.py)."""
@@ -113,13 +113,13 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
     async def __aenter__(self) -> Self:
         if self._log is not None:
             try:
-                self._install(*await self._on_disk(partial(self._restore, self._log)))
+                self._set_initial_state(*await self._run_in_writer(partial(self._restore, self._log)))
             except BaseException:
                 await self._close()
                 raise
         await self._tasks.__aenter__()
         self._serving = True
-        self._tasks.create_task(self._serve(), name="log")
+        self._tasks.create_task(self._run_write_loop(), name="log")
         return self
 
     async def __aexit__(
@@ -134,22 +134,22 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
                 async with asyncio.timeout(self._settings.close_timeout_s):
                     await self._tasks.__aexit__(*((kind, error, trace) if cancelled else (None, None, None)))
         finally:
-            _refuse(self._waiting, "the log was closed before the change could be written")
+            _fail_proposals(self._waiting, "the log was closed before the change could be written")
             self._waiting.clear()
             await self._close()
 
-    async def _serve(self) -> None:
+    async def _run_write_loop(self) -> None:
         """Write and apply commands, with snapshots in between, until closed and no command waits."""
         while self._serving or self._waiting:
             if not self._waiting and self._compaction is None:
                 self._work.clear()
                 await self._work.wait()
-            if batch := self._take():
+            if batch := self._next_batch():
                 await self._commit(batch)
             if self._compaction is not None or self._wants_compaction():
-                await self._compact()
+                await self._compact_step()
 
-    def _take(self) -> list[PendingCommand[R]]:
+    def _next_batch(self) -> list[PendingCommand[R]]:
         """Take the next proposals that fit into one write; those whose proposer has given up are dropped."""
         batch: list[PendingCommand[R]] = []
         free_bytes = FRAME_BYTES_MAX
@@ -168,14 +168,16 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
         try:
             if self._log is not None:
                 self._writing_since = asyncio.get_running_loop().time()
-                await self._on_disk(partial(_append, self._log, [proposal.command for proposal in batch]))
-            self._refusal = ""
+                await self._run_in_writer(
+                    partial(_append_commands, self._log, [proposal.command for proposal in batch])
+                )
+            self._write_error = ""
         except StorageError as error:
-            self._refusal = str(error)
-            _refuse(batch, self._refusal)
+            self._write_error = str(error)
+            _fail_proposals(batch, self._write_error)
             return
         except BaseException:
-            _refuse(batch, "the log was closed; the change may or may not have been saved")
+            _fail_proposals(batch, "the log was closed; the change may or may not have been saved")
             raise
         finally:
             self._writing_since = None
@@ -185,8 +187,8 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
                 if not proposal.result.done():
                     proposal.result.set_result(result)
         finally:
-            _refuse(batch, "the change was saved, but a listener failed to process it")
-            self._wake()
+            _fail_proposals(batch, "the change was saved, but a listener failed to process it")
+            self._wake_waiters()
 
     def _wants_compaction(self) -> bool:
         settings = self._settings
@@ -196,13 +198,13 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
             and self._log.wants_compaction(settings.compact_records, settings.compact_bytes)
         )
 
-    async def _compact(self) -> None:
+    async def _compact_step(self) -> None:
         """Do one step of a snapshot; waiting proposals are written between steps."""
         assert self._log is not None
         if self._compaction is None:
             self._compaction = self._log.compaction(self._version, partial(self._machine.dump, self._state))
         try:
-            if not await self._on_disk(partial(_advance, self._compaction)):
+            if not await self._run_in_writer(partial(_run_next_step, self._compaction)):
                 self._compaction = None
         except (StorageError, RulesError):
             LOGGER.exception("the snapshot could not be written; the log will keep growing until the next attempt")
@@ -239,21 +241,21 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
         assert self._log is not None
         self._log.close()
 
-    async def _on_disk(self, call: Callable[[], T]) -> T:
+    async def _run_in_writer(self, call: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._writer, call)
 
 
-def _append(log: DurableLog, commands: list[bytes]) -> None:
-    log.raise_schema(max(map(read_finalized_schema, commands)))
+def _append_commands(log: DurableLog, commands: list[bytes]) -> None:
+    log.require_schema(max(map(read_finalized_schema, commands)))
     log.append(commands)
 
 
-def _advance(steps: Generator[None, None, None]) -> bool:
+def _run_next_step(steps: Generator[None, None, None]) -> bool:
     """Run the next step; False when there is none left."""
     return any(True for _ in steps)
 
 
-def _refuse(proposals: Iterable[PendingCommand[R]], reason: str) -> None:
+def _fail_proposals(proposals: Iterable[PendingCommand[R]], reason: str) -> None:
     for proposal in proposals:
         if not proposal.result.done():
             proposal.result.set_exception(StorageError(reason))

@@ -17,7 +17,7 @@ from ringrift_core.storage import sync_file
 LOCK = "lock"
 
 
-class InUseError(StorageError):
+class FolderInUseError(StorageError):
     """Another process uses the folder; nothing was changed."""
 
 
@@ -37,7 +37,7 @@ class LogFile(Protocol):
         """Close the file."""
 
 
-class LogFiles(Protocol):
+class LogFolder(Protocol):
     """The files of one folder, by name."""
 
     @property
@@ -45,7 +45,7 @@ class LogFiles(Protocol):
         """The folder's name for messages."""
 
     def lock(self) -> None:
-        """Make the folder if it is missing and lock it; InUseError when another process has the lock."""
+        """Make the folder if it is missing and lock it; FolderInUseError when another process has the lock."""
 
     def unlock(self) -> None:
         """Release the lock."""
@@ -98,7 +98,7 @@ class DiskFile:
         os.close(self._handle)
 
 
-class DiskFiles:
+class DiskFolder:
     """A folder on the disk."""
 
     def __init__(self, folder: Path) -> None:
@@ -113,7 +113,7 @@ class DiskFiles:
     def lock(self) -> None:
         """Make the folder durably and lock it; the kernel releases the lock when the process ends."""
         try:
-            self._make()
+            self._create_folder()
             lock = os.open(self._folder / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         except OSError as error:
             raise StorageError(
@@ -122,13 +122,13 @@ class DiskFiles:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:
-            holder = _holder(lock) if isinstance(error, BlockingIOError) else ""
+            holder = _describe_lock_holder(lock) if isinstance(error, BlockingIOError) else ""
             os.close(lock)
             if not holder:
                 raise StorageError(
                     f"{self._folder}: cannot be locked ({error.strerror}); choose a folder on a local disk"
                 ) from error
-            raise InUseError(
+            raise FolderInUseError(
                 f"{self._folder}: {holder} is using the log in this folder: stop it, or choose another folder"
             ) from None
         with suppress(OSError):  # it is for messages only; a full disk must not keep the node from starting
@@ -169,18 +169,18 @@ class DiskFiles:
 
     def sync_folder(self) -> None:
         """Wait until all names are on the disk."""
-        _sync(self._folder)
+        _fsync_folder(self._folder)
 
-    def _make(self) -> None:
+    def _create_folder(self) -> None:
         """Make missing folders from the top and sync each name: a folder whose name is lost takes the log with it."""
         folder = self._folder.absolute()
         for made in reversed([folder, *folder.parents]):
             if not made.is_dir():
                 made.mkdir(exist_ok=True)
-                _sync(made.parent)
+                _fsync_folder(made.parent)
 
 
-def _holder(lock: int) -> str:
+def _describe_lock_holder(lock: int) -> str:
     """Describe the process that holds the lock, for messages."""
     try:
         pid, _, host = os.pread(lock, 300, 0).decode("ascii").strip().partition(" ")
@@ -191,7 +191,7 @@ def _holder(lock: int) -> str:
     return f"process {pid}" if host == platform.node() else f"process {pid} of {host}"
 
 
-def _sync(folder: Path) -> None:
+def _fsync_folder(folder: Path) -> None:
     handle = os.open(folder, os.O_RDONLY | os.O_CLOEXEC)
     try:
         sync_file(handle)

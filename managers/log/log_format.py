@@ -22,29 +22,29 @@ LENGTH = struct.Struct("<I")  # before each record of a payload
 SIZE = struct.Struct("<Q8s")  # payload bytes of a snapshot, their checksum
 OFFSET = struct.Struct("<Q")  # of a frame in its file; part of the checksum, not stored
 SALT_BYTES = 16
-CHECK_BYTES = 8  # damage goes unnoticed once in 2^64 cases
+CHECKSUM_BYTES = 8  # damage goes unnoticed once in 2^64 cases
 RECORD_BYTES_MAX = 1 << 20  # a record is a command; bulk data is sent as blobs
 FRAME_BYTES_MAX = 4 << 20  # of payload; bounds how much one fsync has to write
 LOG_BYTES_MAX = 1 << 28  # of one log file; it is read into memory as a whole
 SNAPSHOT_BYTES_MAX = 1 << 28
-HEADER_BYTES = HEADER.size + CHECK_BYTES
-FRAME_HEADER_BYTES = FRAME.size + CHECK_BYTES
+HEADER_BYTES = HEADER.size + CHECKSUM_BYTES
+FRAME_HEADER_BYTES = FRAME.size + CHECKSUM_BYTES
 REPAIR_HINT = "restore the folder from a backup, or move it aside to start without its contents"
 
 
 @dataclass(frozen=True, slots=True)
-class Frame:
+class LogFrame:
     """Records that were appended together, and their offsets in the file."""
 
     first: int
-    bodies: tuple[bytes, ...]
+    records: tuple[bytes, ...]
     start: int
     end: int
 
     @property
-    def last(self) -> int:
+    def last_number(self) -> int:
         """Number of the last record."""
-        return self.first + len(self.bodies) - 1
+        return self.first + len(self.records) - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,17 +53,17 @@ class LogContent:
 
     first: int
     salt: bytes
-    frames: tuple[Frame, ...]
-    later: int | None  # offset of a valid frame head after a damaged spot, if any
+    frames: tuple[LogFrame, ...]
+    frame_after_damage: int | None  # offset of a valid frame head after a damaged spot, if any
     version: int = VERSION
 
     @property
-    def last(self) -> int:
+    def last_number(self) -> int:
         """Number of the last valid record; `first - 1` when there is none."""
-        return self.frames[-1].last if self.frames else self.first - 1
+        return self.frames[-1].last_number if self.frames else self.first - 1
 
     @property
-    def end(self) -> int:
+    def valid_bytes(self) -> int:
         """Size of the valid part, in bytes."""
         return self.frames[-1].end if self.frames else HEADER_BYTES
 
@@ -71,23 +71,23 @@ class LogContent:
 def encode_header(magic: bytes, salt: bytes, number: int, version: int = VERSION) -> bytes:
     """Encode the head of a log file or snapshot."""
     fields = HEADER.pack(magic, version, salt, number)
-    return fields + _check(b"", fields)
+    return fields + _checksum(b"", fields)
 
 
-def encode_frame(salt: bytes, at: int, first: int, bodies: Sequence[bytes]) -> bytes:
+def encode_frame(salt: bytes, at: int, first: int, records: Sequence[bytes]) -> bytes:
     """Encode records as one frame for offset `at`; RulesError when one of them, or all together, are too large."""
-    assert bodies
-    if (longest := max(map(len, bodies))) > RECORD_BYTES_MAX:
+    assert records
+    if (longest := max(map(len, records))) > RECORD_BYTES_MAX:
         raise InvalidArgumentError(
             f"a record of {longest} bytes is too large; the log accepts at most {RECORD_BYTES_MAX}"
         )
-    payload = b"".join(part for record in bodies for part in (LENGTH.pack(len(record)), record))
+    payload = b"".join(part for record in records for part in (LENGTH.pack(len(record)), record))
     if len(payload) > FRAME_BYTES_MAX:
         raise InvalidArgumentError(
-            f"{len(bodies)} log records totaling {len(payload)} bytes are too large; at most {FRAME_BYTES_MAX} "
+            f"{len(records)} log records totaling {len(payload)} bytes are too large; at most {FRAME_BYTES_MAX} "
             "bytes can be appended at once"
         )
-    fields = FRAME.pack(FRAME_MAGIC, len(bodies), len(payload), first, _check(salt, payload))
+    fields = FRAME.pack(FRAME_MAGIC, len(records), len(payload), first, _checksum(salt, payload))
     return fields + _header_checksum(salt, fields, at) + payload
 
 
@@ -98,7 +98,7 @@ def encode_snapshot(salt: bytes, number: int, state: bytes) -> bytes:
             f"the state is too large to save ({len(state)} bytes); a snapshot can hold at most "
             f"{SNAPSHOT_BYTES_MAX} bytes"
         )
-    return encode_header(SNAPSHOT_MAGIC, salt, number) + SIZE.pack(len(state), _check(salt, state)) + state
+    return encode_header(SNAPSHOT_MAGIC, salt, number) + SIZE.pack(len(state), _checksum(salt, state)) + state
 
 
 def decode_snapshot(content: bytes, number: int, name: str) -> bytes:
@@ -106,7 +106,7 @@ def decode_snapshot(content: bytes, number: int, name: str) -> bytes:
     salt, _ = _decode_header(content, SNAPSHOT_MAGIC, number, name)
     start = HEADER_BYTES + SIZE.size
     state = content[start:]
-    if len(content) < start or SIZE.unpack_from(content, HEADER_BYTES) != (len(state), _check(salt, state)):
+    if len(content) < start or SIZE.unpack_from(content, HEADER_BYTES) != (len(state), _checksum(salt, state)):
         raise StorageError(f"{name}: damaged; {REPAIR_HINT}")
     return state
 
@@ -114,20 +114,20 @@ def decode_snapshot(content: bytes, number: int, name: str) -> bytes:
 def decode_log(content: bytes, first: int, name: str) -> LogContent:
     """Decode a log file up to its first invalid frame; StorageError when the head is damaged or a record is missing."""
     salt, version = _decode_header(content, LOG_MAGIC, first, name)
-    frames: list[Frame] = []
+    frames: list[LogFrame] = []
     number, at = first, HEADER_BYTES
-    while frame := _frame(content, salt, at):
+    while frame := _decode_frame(content, salt, at):
         if frame.first != number:
             raise StorageError(f"{name}: record {number} is missing, found record {frame.first} instead; {REPAIR_HINT}")
         frames.append(frame)
-        number, at = frame.last + 1, frame.end
+        number, at = frame.last_number + 1, frame.end
     return LogContent(first, salt, tuple(frames), next(_find_frame_headers(content, salt, at + 1), None), version)
 
 
 def _decode_header(content: bytes, magic: bytes, number: int, name: str) -> tuple[bytes, int]:
     """Check a file's head, which must contain `number`, and return its salt and version."""
     fields, check = content[: HEADER.size], content[HEADER.size : HEADER_BYTES]
-    if len(content) < HEADER_BYTES or not content.startswith(magic) or check != _check(b"", fields):
+    if len(content) < HEADER_BYTES or not content.startswith(magic) or check != _checksum(b"", fields):
         raise StorageError(f"{name}: damaged, or not a file of this log; {REPAIR_HINT}")
     _, version, salt, found = HEADER.unpack(fields)
     newest = SCHEMA_NEWEST if magic == LOG_MAGIC else VERSION
@@ -143,22 +143,22 @@ def _decode_header(content: bytes, magic: bytes, number: int, name: str) -> tupl
     return bytes(salt), version
 
 
-def _frame(content: bytes, salt: bytes, at: int) -> Frame | None:
+def _decode_frame(content: bytes, salt: bytes, at: int) -> LogFrame | None:
     """Decode the frame at an offset; None when it is invalid."""
     if not _is_valid_header(content, salt, at):
         return None
     _, count, size, first, check = FRAME.unpack_from(content, at)
     start = at + FRAME_HEADER_BYTES
     payload = content[start : start + size]
-    if len(payload) != size or _check(salt, payload) != check:
+    if len(payload) != size or _checksum(salt, payload) != check:
         return None
-    bodies = []
+    records = []
     cursor = 0
     for _ in range(count):
         (length,) = LENGTH.unpack_from(payload, cursor)
         cursor += LENGTH.size + length
-        bodies.append(payload[cursor - length : cursor])
-    return Frame(first, tuple(bodies), at, start + size)
+        records.append(payload[cursor - length : cursor])
+    return LogFrame(first, tuple(records), at, start + size)
 
 
 def _find_frame_headers(content: bytes, salt: bytes, start: int) -> Iterator[int]:
@@ -173,12 +173,14 @@ def _find_frame_headers(content: bytes, salt: bytes, start: int) -> Iterator[int
 def _is_valid_header(content: bytes, salt: bytes, at: int) -> bool:
     fields = content[at : at + FRAME.size]
     check = content[at + FRAME.size : at + FRAME_HEADER_BYTES]
-    return len(check) == CHECK_BYTES and fields.startswith(FRAME_MAGIC) and check == _header_checksum(salt, fields, at)
+    return (
+        len(check) == CHECKSUM_BYTES and fields.startswith(FRAME_MAGIC) and check == _header_checksum(salt, fields, at)
+    )
 
 
 def _header_checksum(salt: bytes, fields: bytes, at: int) -> bytes:
-    return _check(salt, fields + OFFSET.pack(at))
+    return _checksum(salt, fields + OFFSET.pack(at))
 
 
-def _check(salt: bytes, content: bytes) -> bytes:
-    return blake2b(content, digest_size=CHECK_BYTES, key=salt).digest()
+def _checksum(salt: bytes, content: bytes) -> bytes:
+    return blake2b(content, digest_size=CHECKSUM_BYTES, key=salt).digest()

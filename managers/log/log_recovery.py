@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 
-from managers.log.log_files import LogFiles
+from managers.log.log_files import LogFolder
 from managers.log.log_format import (
     LOG_BYTES_MAX,
     REPAIR_HINT,
@@ -25,7 +25,7 @@ NAME = re.compile(r"(log|snapshot)-([0-9]{20})")
 
 
 @dataclass(frozen=True, slots=True)
-class Tail:
+class LastSegment:
     """The newest log file, which records are appended to."""
 
     content: LogContent
@@ -42,7 +42,7 @@ class LogFolderContent:
     records: tuple[bytes, ...]  # those after it
     damaged: tuple[str, ...]  # newer snapshots that cannot be read; no record is lost by that
     firsts: tuple[int, ...]  # number of the first record of each log file
-    tail: Tail
+    tail: LastSegment
 
 
 def file_name(kind: str, number: int) -> str:
@@ -50,21 +50,21 @@ def file_name(kind: str, number: int) -> str:
     return f"{kind}-{number:020d}"
 
 
-def numbers(names: Iterable[str], kind: str) -> list[int]:
+def parse_file_numbers(names: Iterable[str], kind: str) -> list[int]:
     """The numbers in the names of a kind of files, ascending; other files are ignored."""
     return sorted(int(found[2]) for name in names if (found := NAME.fullmatch(name)) and found[1] == kind)
 
 
-def read_snapshot(files: LogFiles, number: int) -> bytes:
+def read_snapshot(files: LogFolder, number: int) -> bytes:
     """Read the state in a snapshot; StorageError when anything in it is damaged."""
     name = file_name(SNAPSHOT, number)
-    return decode_snapshot(_read(files, name, SNAPSHOT_BYTES_MAX + (1 << 10)), number, f"{files.where}/{name}")
+    return decode_snapshot(_read_file(files, name, SNAPSHOT_BYTES_MAX + (1 << 10)), number, f"{files.where}/{name}")
 
 
-def read_back(files: LogFiles) -> LogFolderContent | None:
+def read_log_folder(files: LogFolder) -> LogFolderContent | None:
     """Read all acknowledged records; None in a folder without a log, StorageError when some of them are damaged."""
     names = files.names()
-    firsts, snapshots = numbers(names, LOG), numbers(names, SNAPSHOT)
+    firsts, snapshots = parse_file_numbers(names, LOG), parse_file_numbers(names, SNAPSHOT)
     if not firsts and not snapshots:
         return None
     number, snapshot, damaged = _newest_snapshot(files, snapshots)
@@ -75,17 +75,17 @@ def read_back(files: LogFiles) -> LogFolderContent | None:
     records: list[bytes] = []
     chain = [first for first in firsts if first >= start]
     for first, following in pairwise(chain):
-        records += _after(number, _read_log(files, first, following))
-    tail = _read_log(files, chain[-1], None)
-    records += _after(number, tail)
-    if tail.content.last < number:
+        records += _records_after(number, _read_segment(files, first, following))
+    tail = _read_segment(files, chain[-1], None)
+    records += _records_after(number, tail)
+    if tail.content.last_number < number:
         raise StorageError(
-            f"{files.where}: the log ends at record {tail.content.last}, before the snapshot at record {number}; {REPAIR_HINT}"
+            f"{files.where}: the log ends at record {tail.content.last_number}, before the snapshot at record {number}; {REPAIR_HINT}"
         )
     return LogFolderContent(number, snapshot, tuple(records), tuple(damaged), tuple(firsts), tail)
 
 
-def _newest_snapshot(files: LogFiles, snapshots: list[int]) -> tuple[int, bytes | None, list[str]]:
+def _newest_snapshot(files: LogFolder, snapshots: list[int]) -> tuple[int, bytes | None, list[str]]:
     """Number and state of the newest readable snapshot, and the errors of newer ones."""
     damaged: list[str] = []
     for number in reversed(snapshots):
@@ -96,23 +96,23 @@ def _newest_snapshot(files: LogFiles, snapshots: list[int]) -> tuple[int, bytes 
     return 0, None, damaged
 
 
-def _read_log(files: LogFiles, first: int, following: int | None) -> Tail:
+def _read_segment(files: LogFolder, first: int, following: int | None) -> LastSegment:
     """Read a log file; StorageError unless its records reach up to those of the `following` file."""
     name = file_name(LOG, first)
-    content = _read(files, name, LOG_BYTES_MAX)
+    content = _read_file(files, name, LOG_BYTES_MAX)
     log = decode_log(content, first, f"{files.where}/{name}")
-    if log.later is not None or (following is not None and log.last != following - 1):
-        raise StorageError(f"{files.where}/{name}: damaged after record {log.last}; {REPAIR_HINT}")
+    if log.frame_after_damage is not None or (following is not None and log.last_number != following - 1):
+        raise StorageError(f"{files.where}/{name}: damaged after record {log.last_number}; {REPAIR_HINT}")
     last_frame = content[log.frames[-1].start : log.frames[-1].end] if log.frames else b""
-    return Tail(log, last_frame, len(content))
+    return LastSegment(log, last_frame, len(content))
 
 
-def _after(number: int, log: Tail) -> list[bytes]:
+def _records_after(number: int, log: LastSegment) -> list[bytes]:
     """The records of a log file whose numbers are higher than `number`."""
-    return [record for frame in log.content.frames for record in frame.bodies[max(0, number + 1 - frame.first) :]]
+    return [record for frame in log.content.frames for record in frame.records[max(0, number + 1 - frame.first) :]]
 
 
-def _read(files: LogFiles, name: str, size_max: int) -> bytes:
+def _read_file(files: LogFolder, name: str, size_max: int) -> bytes:
     try:
         content = files.read(name, size_max)
     except OSError as error:

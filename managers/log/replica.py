@@ -20,7 +20,7 @@ SnapshotListener = Callable[[int, S, S], None]
 LISTENERS_MAX = 16  # of each kind; they run on the event loop's thread after every record
 
 
-class Machine(Protocol[S, R_co]):
+class ReplicatedMachine(Protocol[S, R_co]):
     """The state machine that gives records their meaning. States are immutable, so any thread may read them."""
 
     def initial(self) -> S:
@@ -39,7 +39,7 @@ class Machine(Protocol[S, R_co]):
 class Replica(Generic[S, R]):
     """The latest state of a state machine, its version and its listeners."""
 
-    def __init__(self, machine: Machine[S, R]) -> None:
+    def __init__(self, machine: ReplicatedMachine[S, R]) -> None:
         self._machine = machine
         self._state = machine.initial()
         self._version = 0
@@ -94,14 +94,14 @@ class Replica(Generic[S, R]):
                     await self._step.wait()
         return self._version
 
-    def _install(self, state: S, version: int) -> None:
+    def _set_initial_state(self, state: S, version: int) -> None:
         """Set the state at the start, without calling listeners."""
         self._state, self._version = state, version
 
     def _replace_state(self, state: S, version: int) -> None:
         """Replace the state by a snapshot and call the jump listeners."""
         version_before, before = self._version, self._state
-        self._install(state, version)
+        self._set_initial_state(state, version)
         for listener in self._snapshot_listeners:
             listener(version_before, before, state)
 
@@ -116,7 +116,7 @@ class Replica(Generic[S, R]):
             listener(before, self._state, result)
         return result
 
-    def _wake(self) -> None:
+    def _wake_waiters(self) -> None:
         """Wake the waiters in `changed`, which then check the version again."""
         self._step.set()
         self._step = asyncio.Event()

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from managers.log.durable_log import DurableLog
-from managers.log.log_files import DiskFiles
+from managers.log.log_files import DiskFolder
 from managers.rental.spending import copy_spending
 from managers.runtime.node_folder import NodeFolder
 from managers.state.apply import apply
@@ -121,10 +121,10 @@ def _write_log(folder: NodeFolder, snapshot: bytes) -> None:
     aside = folder.log.with_name(f"{folder.log.name}.new")
     shutil.rmtree(aside, ignore_errors=True)  # of a restore that was interrupted
     make_folder(aside)
-    log = DurableLog(DiskFiles(aside))
+    log = DurableLog(DiskFolder(aside))
     log.recover()
     try:
-        log.raise_schema(read_snapshot_schema(snapshot))
+        log.require_schema(read_snapshot_schema(snapshot))
         while log.last < SNAPSHOTS:
             log.append([EMPTY_RECORD])
             log.compact(snapshot)

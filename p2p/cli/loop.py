@@ -130,7 +130,7 @@ def run(
     settings = loaded.settings
     refuse_second(settings)
     from config.environment import process_environment
-    from managers.log.log_files import InUseError
+    from managers.log.log_files import FolderInUseError
     from managers.runtime.node_folder import NodeFolder
     from managers.runtime.resource_watch import memory_refusal
     from managers.runtime.supervisor import ServiceFailedError
@@ -153,7 +153,7 @@ def run(
             display = choose_display(stack, LOOP, JsonLinesDisplay if as_json else None, plain=plain)
             gc.freeze()  # a full collection would stop the node for 0.1 s to look at modules, which stay anyway
             return run_coroutine(run_node(settings, limits, display, loaded.provenance))
-    except InUseError:
+    except FolderInUseError:
         refuse_second(settings)
         raise
     except ServiceFailedError as error:

@@ -98,13 +98,13 @@ def refuse_tls(node: "NodeSettings") -> None:
 @contextmanager
 def locked_for_cluster(folder: Path) -> Iterator[None]:
     """Lock the folder against other clusters until the block ends; RingriftError if one uses it."""
-    from managers.log.log_files import DiskFiles, InUseError
+    from managers.log.log_files import DiskFolder, FolderInUseError
     from ringrift_core.errors import RingriftError
 
-    lock = DiskFiles(folder)
+    lock = DiskFolder(folder)
     try:
         lock.lock()
-    except InUseError:
+    except FolderInUseError:
         raise RingriftError(
             f"{folder}: a local cluster is already running there; stop it with Ctrl-C in its terminal, or use "
             "another --data-dir and --port for a second one"

@@ -21,7 +21,7 @@ from typing import Protocol, Self
 from pydantic import ValidationError
 
 from managers.cluster.size import is_large_cluster
-from managers.log.replica import Machine, Replica
+from managers.log.replica import Replica, ReplicatedMachine
 from managers.runtime.task_group import leave_group
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.codec import decode_result
@@ -111,7 +111,7 @@ class NonVoterConsensus(Replica[ClusterState, Result], LedConsensus[ClusterState
 
     def __init__(
         self,
-        machine: Machine[ClusterState, Result],
+        machine: ReplicatedMachine[ClusterState, Result],
         calls: Calls,
         contacts: Iterable[str],
         node: str,
@@ -374,10 +374,10 @@ class NonVoterConsensus(Replica[ClusterState, Result], LedConsensus[ClusterState
         for number, body in enumerate(news.bodies, 1):
             self._apply(body)
             if number % APPLY_AT_ONCE == 0:
-                self._wake()
+                self._wake_waiters()
                 await asyncio.sleep(0)
         if news.bodies:
-            self._wake()
+            self._wake_waiters()
 
     async def _replace(self, voter: str, piece: WatchSnapshotChunk) -> None:
         """Fetch the remaining parts of a snapshot and load it; ValueError when it is older than the state here.
@@ -416,8 +416,8 @@ class NonVoterConsensus(Replica[ClusterState, Result], LedConsensus[ClusterState
         if self._loaded.is_set():
             self._replace_state(state, version)
         else:
-            self._install(state, version)
-        self._wake()
+            self._set_initial_state(state, version)
+        self._wake_waiters()
 
     async def _save_copy_loop(self, path: Path) -> None:
         """Copy the state to the disk whenever it has changed and a copy is due; runs until cancelled."""

@@ -15,7 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import assert_never
 
-from managers.log.log_files import DiskFiles, InUseError
+from managers.log.log_files import DiskFolder, FolderInUseError
 from p2p.consensus.channel import LocalIdentity
 from p2p.consensus.effects import (
     Applied,
@@ -304,7 +304,7 @@ async def run(control: socket.socket, dialled: socket.socket) -> int:
         pass  # the control process has ended
     except* RingriftError as group:
         error = first_of(group)
-        failed = Failed(str(error), isinstance(error, InUseError))
+        failed = Failed(str(error), isinstance(error, FolderInUseError))
     except* Exception as group:
         logger.exception("the raft process is exiting")
         failed = Failed(f"{type(first_of(group)).__name__}: {first_of(group)}"[:1000], passing=False)
@@ -330,7 +330,7 @@ async def _serve(pipe: ControlPipe, messages: AsyncGenerator[ToRaft, None], dial
     begin, base = begun
     install(time.monotonic, secrets.SystemRandom())
     me = LocalIdentity(begin.cluster_id, begin.node, _key(begin))
-    store = RaftStore(DiskFiles(Path(begin.store)))
+    store = RaftStore(DiskFolder(Path(begin.store)))
     store.open()
     try:
         if base is not None and store.blank:

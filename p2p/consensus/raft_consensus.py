@@ -15,7 +15,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar, assert_never
 
-from managers.log.replica import Listener, Machine, Replica
+from managers.log.replica import Listener, Replica, ReplicatedMachine
 from managers.runtime.task_group import leave_group
 from managers.state.ports import Consensus
 from p2p.consensus.base import STATE_BYTES_MAX
@@ -105,7 +105,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
 
     def __init__(
         self,
-        machine: Machine[S, R],
+        machine: ReplicatedMachine[S, R],
         voter: Voter,
         *,
         base: tuple[int, Callable[[], bytes]] | None = None,
@@ -357,9 +357,9 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
                 raise PipeError(f"version {version} after {self._version}")
             self._requests.applied(body, self._apply(body[TAG_BYTES:], read_back))
             if version % APPLY_AT_ONCE == 0:
-                self._wake()
+                self._wake_waiters()
                 await asyncio.sleep(0)
-        self._wake()
+        self._wake_waiters()
 
     async def _replace(self, version: int, snapshot: bytes) -> None:
         """Load a snapshot as the new state.
@@ -368,11 +368,11 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         """
         state = await asyncio.to_thread(self._machine.load, snapshot)
         if self._reading_back:
-            self._install(state, version)
+            self._set_initial_state(state, version)
         else:
             self._replace_state(state, version)
         self._requests.fail_all("this node's copy of the cluster state was replaced by a newer snapshot")
-        self._wake()
+        self._wake_waiters()
 
     def _take_status(self, status: VoterStatus, reports: _RaftReports) -> None:
         if status.leader is None and (reports.status is None or reports.status.leader is not None):

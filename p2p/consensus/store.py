@@ -14,9 +14,9 @@ from dataclasses import astuple, dataclass, replace
 from typing import overload
 
 from managers.log.durable_log import DurableLog
-from managers.log.log_files import LogFiles
+from managers.log.log_files import LogFolder
 from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
-from managers.log.log_recovery import read_back
+from managers.log.log_recovery import read_log_folder
 from managers.state.schema_marks import FINALIZE_KIND, read_finalized_schema, read_snapshot_schema
 from p2p.consensus.base import Base, base_of
 from p2p.consensus.codec import (
@@ -54,7 +54,7 @@ class Meta:
 class RaftStore:
     """The durable store of one voter; `open` reads it, `close` closes it, the constructor touches no file."""
 
-    def __init__(self, files: LogFiles, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> None:
+    def __init__(self, files: LogFolder, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> None:
         self._where = files.where
         self._files = files
         self._log = DurableLog(files, random_bytes)
@@ -71,7 +71,7 @@ class RaftStore:
         self.is_new = False  # a group was founded here since the store was opened, so nothing can be forgotten
 
     def open(self) -> None:
-        """Lock the folder and read it; StorageError when it is damaged, InUseError when another process has it."""
+        """Lock the folder and read it; StorageError when it is damaged, FolderInUseError when another process has it."""
         found = self._log.recover()
         try:
             self._read_back(found.snapshot, found.records, lost=bool(found.damaged))
@@ -81,7 +81,7 @@ class RaftStore:
 
     def read(self) -> None:
         """Read the folder for inspection, without locking or writing anything; `sync` must not be called."""
-        found = read_back(self._files)
+        found = read_log_folder(self._files)
         if found is not None:
             self._read_back(found.snapshot, found.records, lost=bool(found.damaged))
 
@@ -180,7 +180,7 @@ class RaftStore:
 
         A change of the commit index alone is written once a second at most, since the leader sends it again.
         """
-        self._log.raise_schema(self._added_schema)
+        self._log.require_schema(self._added_schema)
         if self._whole:
             self._write_all()
         elif self._removed or self._durable_entries < len(self._entries) or self._meta_due():

@@ -104,19 +104,19 @@ def state_found(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[str, ...
     It comes from the log of a cluster of one, from that of a voter, or from the copy of a node that does not vote.
     StorageError if it is unreadable.
     """
-    from managers.log.log_files import DiskFiles  # noqa: PLC0415
-    from managers.log.log_recovery import read_back  # noqa: PLC0415
+    from managers.log.log_files import DiskFolder  # noqa: PLC0415
+    from managers.log.log_recovery import read_log_folder  # noqa: PLC0415
     from managers.state.machine import StateMachine  # noqa: PLC0415
     from p2p.consensus.state_copy import read_copy  # noqa: PLC0415
     from p2p.consensus.store import RaftStore  # noqa: PLC0415
     from p2p.membership.recovery import state_of  # noqa: PLC0415
 
-    machine, store = StateMachine(), RaftStore(DiskFiles(paths.group))
+    machine, store = StateMachine(), RaftStore(DiskFolder(paths.group))
     if paths.group.exists():
         store.read()
     if not store.blank:
         return *state_of(store)[:2], ()
-    found = read_back(DiskFiles(paths.log))
+    found = read_log_folder(DiskFolder(paths.log))
     if found is None:
         copy = read_copy(paths.state_copy)
         return (machine.initial(), 0, ()) if copy is None else (machine.load(copy.content), copy.version, ())

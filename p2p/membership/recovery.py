@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from managers.log.log_files import DiskFiles
+from managers.log.log_files import DiskFolder
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
@@ -113,7 +113,7 @@ def recoverable(root: Path) -> Iterator[Recoverable]:
         fresh, node = folder.log / RECOVERED, str(facts_of(folder).get(NAME_FACT) or "")
         interrupted = fresh.exists() and not folder.group.exists()
         path = fresh if interrupted else folder.group
-        store = RaftStore(DiskFiles(path))
+        store = RaftStore(DiskFolder(path))
         if path.exists():
             store.read()
         if store.base is not None:
@@ -173,7 +173,7 @@ def _found(path: Path, found: Recoverable, cluster_id: str) -> None:
         "admin_token": None,
         "seq": found.state.seq + SEQ_LEAP,
     }
-    store = RaftStore(DiskFiles(path))
+    store = RaftStore(DiskFolder(path))
     store.open()
     try:
         store.found(found.version, StateMachine().dump(found.state.model_copy(update=new)), (found.node,))

@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager
 from datetime import datetime
 from pathlib import Path
 
-from managers.log.log_files import DiskFiles
+from managers.log.log_files import DiskFolder
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.node_store import Json
 from managers.runtime.state_manager import StateManager
@@ -25,7 +25,7 @@ REMOVED_FACT = "removed"  # that a person has removed the node from its cluster:
 def resting(root: Path) -> Iterator[NodeFolder]:
     """Lock a stopped node's folder until the block ends.
 
-    InUseError while one of its processes runs, RingriftError if no node ever ran in this folder.
+    FolderInUseError while one of its processes runs, RingriftError if no node ever ran in this folder.
     """
     folder = NodeFolder(root)
     if not folder.node_state.exists():
@@ -33,7 +33,7 @@ def resting(root: Path) -> Iterator[NodeFolder]:
     with ExitStack() as stack:
         for place in (folder.lock_folder, folder.group):  # a raft process may outlive its node for a moment
             if place.exists():
-                files = DiskFiles(place)
+                files = DiskFolder(place)
                 files.lock()
                 stack.callback(files.unlock)
         yield folder

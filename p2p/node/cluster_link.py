@@ -12,7 +12,7 @@ from managers.events.event_journal import EventJournal
 from managers.jobs.job_manager import NodeIdentity
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus
-from managers.log.log_files import DiskFiles
+from managers.log.log_files import DiskFolder
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.machine import StateMachine
@@ -177,7 +177,7 @@ class ClusterLink:
 
     def alone(self) -> ClusterEngine:
         """Create the consensus of a single-node cluster, over its own log."""
-        log = DurableLog(DiskFiles(self.basics.folder.log))
+        log = DurableLog(DiskFolder(self.basics.folder.log))
         return LocalConsensus(StateMachine(), log, log_settings(self.basics.settings), read_back=self.journal.read_back)
 
     def voter(self) -> ClusterEngine:

@@ -11,7 +11,7 @@ from config.environment import ConfigError
 from config.schema import Settings
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus, LogSettings
-from managers.log.log_files import DiskFiles, InUseError
+from managers.log.log_files import DiskFolder, FolderInUseError
 from managers.runtime.every import wait_for_beat
 from managers.runtime.folder_formats import check_formats
 from managers.runtime.node_folder import NodeFolder
@@ -68,18 +68,18 @@ async def opened_state(settings: Settings) -> AsyncIterator[LocalConsensus[Clust
             known = await state_manager.load_state()
         if await asyncio.to_thread(kind_of, folder, known) is not ConsensusMode.ALONE:
             raise StorageError(f"{folder.root}: {NOT_ALONE}")
-        log = DurableLog(DiskFiles(folder.log))
+        log = DurableLog(DiskFolder(folder.log))
         async with LocalConsensus(StateMachine(), log, log_settings(settings)) as consensus:
             yield consensus
 
 
 @asynccontextmanager
 async def owned(folder: NodeFolder) -> AsyncIterator[None]:
-    """Lock a data folder against other processes until the block ends; InUseError if another one holds the lock.
+    """Lock a data folder against other processes until the block ends; FolderInUseError if another one holds the lock.
 
     StorageError if the folder has files of a newer format.
     """
-    files = DiskFiles(folder.lock_folder)
+    files = DiskFolder(folder.lock_folder)
     await asyncio.to_thread(files.lock)
     try:
         await asyncio.to_thread(check_formats, folder)
@@ -123,10 +123,10 @@ def has_group(folder: NodeFolder) -> bool:
     """
     if not exists(folder.group):
         return False
-    store = RaftStore(DiskFiles(folder.group))
+    store = RaftStore(DiskFolder(folder.group))
     try:
         store.open()
-    except InUseError:
+    except FolderInUseError:
         return True
     try:
         return not store.blank

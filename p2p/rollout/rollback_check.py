@@ -11,8 +11,8 @@ from contextlib import closing, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from managers.log.log_files import DiskFiles
-from managers.log.log_recovery import read_back
+from managers.log.log_files import DiskFolder
+from managers.log.log_recovery import read_log_folder
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.node_store import NodeStore
 from p2p.membership.resting import SCHEMA_FACT
@@ -30,7 +30,7 @@ def read_needed_schema(root: Path) -> int:
     with suppress(RingriftError):
         return int(json.loads(fetch(root, "GET", "/status")).get("schema_version", 1))
     folder = NodeFolder(root)
-    logs = (read_back(DiskFiles(path)) for path in (folder.log, folder.group) if exists(path))
+    logs = (read_log_folder(DiskFolder(path)) for path in (folder.log, folder.group) if exists(path))
     return max([_read_last_schema(folder), *(log.tail.content.version for log in logs if log is not None)])
 
 

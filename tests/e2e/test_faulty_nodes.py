@@ -18,7 +18,7 @@ from typing import Any
 import psutil
 import pytest
 
-from managers.log.log_files import DiskFiles
+from managers.log.log_files import DiskFolder
 from managers.runtime.node_folder import NodeFolder
 from p2p.consensus.store import RaftStore
 from tests.e2e.full_raft import FULL_DISK, HUNG_DISK
@@ -238,7 +238,7 @@ def test_a_leader_whose_disk_is_full_says_so_gives_way_and_comes_back_by_itself(
     back = cluster.until(lambda found: agreed(found) and all(it["health"] == {**WELL, "status": "ok"} for it in found))
     assert int(str(back[0]["seq"])) >= max(int(str(it)) for it in written)
     cluster.stop(victim)
-    store = RaftStore(DiskFiles(NodeFolder(cluster.folder / victim).group))
+    store = RaftStore(DiskFolder(NodeFolder(cluster.folder / victim).group))
     store.read()
     assert store.voters == ("a", "b", "c")
 

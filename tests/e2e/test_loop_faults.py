@@ -22,7 +22,7 @@ from managers.jobs.local_launcher import JOB_COMMAND, LauncherSettings, LocalLau
 from managers.local_node import NodeSession
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus
-from managers.log.log_files import DiskFile, DiskFiles
+from managers.log.log_files import DiskFile, DiskFolder
 from managers.pipeline import Pipeline
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.steady_clock import SteadyClock
@@ -83,7 +83,7 @@ class FullFile(DiskFile):
         super().write(offset, content)
 
 
-class FullFiles(DiskFiles):
+class FullFiles(DiskFolder):
     """A folder on such a disk."""
 
     def __init__(self, folder: Path, world: World) -> None:

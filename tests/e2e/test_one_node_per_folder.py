@@ -13,7 +13,7 @@ import pytest
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.log.log_files import InUseError
+from managers.log.log_files import FolderInUseError
 from p2p.node.data_folder import opened_state
 from tests.tidy import ROOT
 
@@ -59,7 +59,7 @@ def opened(folder: Path) -> None:
 def test_a_second_node_is_told_which_process_is_the_first_and_a_killed_one_leaves_no_lock(tmp_path: Path):
     with holder(tmp_path) as (pid, child):
         with pytest.raises(
-            InUseError, match=f"process {pid} is using the log in this folder: stop it, or choose another folder"
+            FolderInUseError, match=f"process {pid} is using the log in this folder: stop it, or choose another folder"
         ):
             opened(tmp_path)
         os.kill(pid, signal.SIGKILL)

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from managers.log.durable_log import DurableLog
-from managers.log.log_files import DiskFiles
+from managers.log.log_files import DiskFolder
 from managers.runtime.node_folder import NodeFolder
 from managers.state.bounds import COUNT_MAX
 from managers.state.commands import Assign, Command, CommandPayload, Complete, CountData, Enqueue, Join, encode
@@ -46,7 +46,7 @@ def claims() -> Iterator[CommandPayload]:
 
 
 def test_a_node_works_with_a_log_that_holds_what_no_machine_has(tmp_path: Path):
-    log = DurableLog(DiskFiles(NodeFolder(tmp_path).log))
+    log = DurableLog(DiskFolder(NodeFolder(tmp_path).log))
     NodeFolder(tmp_path).log.mkdir()
     log.recover()
     for number, body in enumerate(claims()):

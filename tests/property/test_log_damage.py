@@ -64,7 +64,7 @@ def test_a_killed_log_loses_nothing_but_what_the_damage_reaches(groups, compacte
     content = disk.cached[newest].cached
     frames = decode_log(bytes(content), int(newest[4:]), "").frames
     at = damage(content, *change)
-    before = [frame.last for frame in frames if frame.end <= at]
+    before = [frame.last_number for frame in frames if frame.end <= at]
     found = recovered(disk)
     safe = before[-1] if before else int(newest[4:]) - 1
     assert found is None or (found == tuple(history[: len(found)]) and len(found) >= safe)
@@ -101,8 +101,8 @@ def recovered(disk: Disk) -> tuple[bytes, ...] | None:
 def test_any_bytes_behind_a_head_are_frames_or_refused_quietly(junk):
     sound = encode_header(LOG_MAGIC, SALT, 1) + encode_frame(SALT, HEADER_BYTES, 1, [b"a", b""])
     log = decode_log(sound + junk, 1, "log")
-    assert [frame.bodies for frame in log.frames] == [(b"a", b"")]
-    assert log.end == len(sound)
+    assert [frame.records for frame in log.frames] == [(b"a", b"")]
+    assert log.valid_bytes == len(sound)
 
 
 @settings(max_examples=200 * SCALE, deadline=None)
@@ -118,5 +118,5 @@ def test_frames_and_snapshots_come_back_as_they_went(bodies, number):
     (frame,) = decode_log(
         encode_header(LOG_MAGIC, SALT, number) + encode_frame(SALT, HEADER_BYTES, number, bodies), number, "log"
     ).frames
-    assert (frame.first, list(frame.bodies)) == (number, bodies)
+    assert (frame.first, list(frame.records)) == (number, bodies)
     assert decode_snapshot(encode_snapshot(SALT, number, bodies[0]), number, "snapshot") == bodies[0]

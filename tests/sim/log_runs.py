@@ -76,7 +76,7 @@ def live(disk: Disk, ledger: Ledger, rng: random.Random, turns: int) -> None:
 
 def append(log: DurableLog, ledger: Ledger, rng: random.Random) -> bool:
     """Append new records and write down what came of it; False when the log takes nothing more."""
-    if log._refusal:
+    if log._unusable_reason:
         try:
             log.append([b"more"])
         except StorageError:
@@ -87,7 +87,7 @@ def append(log: DurableLog, ledger: Ledger, rng: random.Random) -> bool:
     try:
         log.append(bodies)
     except StorageError:
-        if log._refusal:
+        if log._unusable_reason:
             return False
         ledger.refused.update(bodies)
     else:

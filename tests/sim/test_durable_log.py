@@ -64,7 +64,7 @@ def found_in_many_lives() -> None:
 
 
 def test_a_write_that_is_not_taken_back_is_found(monkeypatch):
-    monkeypatch.setattr(DurableLog, "_cut_back", lambda log, segment: None)
+    monkeypatch.setattr(DurableLog, "_undo_failed_write", lambda log, segment: None)
     found_in_many_lives()
 
 
@@ -83,7 +83,7 @@ def test_going_on_after_a_failed_fsync_is_found(monkeypatch):
 
 def test_trusting_what_memory_kept_of_a_failed_fsync_is_found(monkeypatch):
     """Without writing the last frame once more, a later fsync seems to save it and does not."""
-    reopen = DurableLog._reopen
+    reopen = DurableLog._reopen_last_segment
 
     def trusting(log: DurableLog, found) -> None:
         opened = log._files.open
@@ -102,7 +102,7 @@ def test_trusting_what_memory_kept_of_a_failed_fsync_is_found(monkeypatch):
         if log._segment is not None and isinstance(log._segment.file, Kept):
             log._segment.file = log._segment.file.real
 
-    monkeypatch.setattr(DurableLog, "_reopen", trusting)
+    monkeypatch.setattr(DurableLog, "_reopen_last_segment", trusting)
     found_in_many_lives()
 
 

@@ -7,7 +7,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from managers.log.durable_log import DurableLog
-from managers.log.log_files import DiskFiles
+from managers.log.log_files import DiskFolder
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import JobStatus
@@ -105,7 +105,7 @@ def state_on_disk(folder: NodeFolder, aside: Path) -> ClusterState:
     """The state that the log leads to; a copy is read, so that recovery is left to the next life."""
     shutil.rmtree(aside, ignore_errors=True)
     shutil.copytree(folder.log, aside)
-    machine, log = StateMachine(), DurableLog(DiskFiles(aside))
+    machine, log = StateMachine(), DurableLog(DiskFolder(aside))
     try:
         found = log.recover()
         state = machine.initial() if found.snapshot is None else machine.load(found.snapshot)

@@ -18,7 +18,7 @@ from time import monotonic, sleep, time
 from benchmarks.node_process import NodeProcess, load_of_machine, running_node
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LogSettings
-from managers.log.log_files import DiskFiles
+from managers.log.log_files import DiskFolder
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Command, CountData, encode
 from managers.state.learners import DataCount
@@ -35,7 +35,7 @@ WATCHED_S = 15.0
 
 def write_state(folder: Path, machines: int) -> list[str]:
     """Write a snapshot, and counts of games after it; return the running jobs."""
-    state, log = month_state(machines, time()), DurableLog(DiskFiles(folder))
+    state, log = month_state(machines, time()), DurableLog(DiskFolder(folder))
     nodes, last = list(state.members), DataCount(games=10**7, rows=6 * 10**8)
 
     def count(number: int) -> bytes:

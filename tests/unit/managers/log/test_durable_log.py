@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from managers.log.durable_log import FILES_MAX, DurableLog
-from managers.log.log_files import DiskFiles, InUseError
+from managers.log.log_files import DiskFolder, FolderInUseError
 from managers.log.log_format import FRAME_BYTES_MAX, FRAME_MAGIC, RECORD_BYTES_MAX
 from ringrift_core.errors import RulesError, StorageError
 
 
 def opened(folder: Path) -> DurableLog:
-    log = DurableLog(DiskFiles(folder))
+    log = DurableLog(DiskFolder(folder))
     log.recover()
     return log
 
@@ -35,7 +35,7 @@ def only(folder: Path, pattern: str) -> Path:
 
 
 def test_a_new_folder_holds_nothing(tmp_path):
-    log = DurableLog(DiskFiles(tmp_path / "a" / "b"))
+    log = DurableLog(DiskFolder(tmp_path / "a" / "b"))
     found = log.recover()
     assert (found.snapshot, found.records, log.last) == (None, (), 0)
     log.close()
@@ -47,7 +47,7 @@ def test_records_come_back_in_order(tmp_path):
     assert log.append([b"one"]) == 1
     assert log.append([b"two", b"", b"four"]) == 4
     log.close()
-    log = DurableLog(DiskFiles(tmp_path))
+    log = DurableLog(DiskFolder(tmp_path))
     assert log.recover().records == (b"one", b"two", b"", b"four")
     assert log.append([b"five"]) == 5
     log.close()
@@ -55,7 +55,7 @@ def test_records_come_back_in_order(tmp_path):
 
 def test_a_snapshot_replaces_the_records_that_it_contains(tmp_path):
     filled(tmp_path)
-    found = DurableLog(DiskFiles(tmp_path)).recover()
+    found = DurableLog(DiskFolder(tmp_path)).recover()
     assert (found.number, found.snapshot, found.records, found.damaged) == (4, b"state 4", (b"5", b"6"), ())
 
 
@@ -69,7 +69,7 @@ def test_a_damaged_snapshot_is_replaced_by_the_one_before_and_said(tmp_path):
     filled(tmp_path)
     newest = max(tmp_path.glob("snapshot-*"))
     newest.write_bytes(newest.read_bytes()[:-1] + b"?")
-    log = DurableLog(DiskFiles(tmp_path))
+    log = DurableLog(DiskFolder(tmp_path))
     found = log.recover()
     assert (found.snapshot, found.records) == (b"state 2", (b"3", b"4", b"5", b"6"))
     assert found.damaged == (f"{newest}: damaged",)
@@ -77,7 +77,7 @@ def test_a_damaged_snapshot_is_replaced_by_the_one_before_and_said(tmp_path):
     log.compact(b"state 6")
     assert not log.wants_compaction(1000, 1 << 30)
     log.close()
-    assert DurableLog(DiskFiles(tmp_path)).recover().snapshot == b"state 6"
+    assert DurableLog(DiskFolder(tmp_path)).recover().snapshot == b"state 6"
 
 
 def test_two_damaged_snapshots_are_an_error_that_names_both(tmp_path):
@@ -94,24 +94,24 @@ def test_a_torn_end_is_cut_off(tmp_path):
     log = opened(tmp_path)
     log.append([b"one"])
     log.append([b"two"])
-    log._release()
+    log._close_and_unlock()
     path = only(tmp_path, "log-*")
     path.write_bytes(path.read_bytes()[:-1])
-    log = DurableLog(DiskFiles(tmp_path))
+    log = DurableLog(DiskFolder(tmp_path))
     assert log.recover().records == (b"one",)
     assert path.read_bytes().endswith(b"one")
     assert log.append([b"another two"]) == 2
     log.close()
-    assert DurableLog(DiskFiles(tmp_path)).recover().records == (b"one", b"another two")
+    assert DurableLog(DiskFolder(tmp_path)).recover().records == (b"one", b"another two")
 
 
 def test_an_end_that_is_torn_after_the_log_was_opened_again_is_an_error(tmp_path):
     """What an opening has given back is promised, though nothing was appended since."""
     log = opened(tmp_path)
     log.append([b"one"])
-    log._release()
+    log._close_and_unlock()
     path = only(tmp_path, "log-*")
-    opened(tmp_path)._release()
+    opened(tmp_path)._close_and_unlock()
     path.write_bytes(path.read_bytes()[:-1])
     with pytest.raises(StorageError, match="damaged after record 0"):
         opened(tmp_path)
@@ -121,7 +121,7 @@ def test_damage_before_a_sound_record_is_an_error_and_changes_nothing(tmp_path):
     log = opened(tmp_path)
     log.append([b"one"])
     log.append([b"two"])
-    log._release()
+    log._close_and_unlock()
     path = only(tmp_path, "log-*")
     content = path.read_bytes().replace(b"one", b"ONE")
     path.write_bytes(content)
@@ -134,10 +134,10 @@ def test_records_that_look_like_frames_are_records(tmp_path):
     log = opened(tmp_path)
     log.append([b"one"])
     log.append([FRAME_MAGIC * 9 + only(tmp_path, "log-*").read_bytes()])
-    log._release()
+    log._close_and_unlock()
     path = only(tmp_path, "log-*")
     path.write_bytes(path.read_bytes()[:-1])  # a torn end that holds a whole copy of a frame of another place
-    assert DurableLog(DiskFiles(tmp_path)).recover().records == (b"one",)
+    assert DurableLog(DiskFolder(tmp_path)).recover().records == (b"one",)
 
 
 @pytest.mark.parametrize("pattern", ["log-*3", "log-*5"])
@@ -145,7 +145,7 @@ def test_a_missing_file_is_an_error_unless_nothing_needs_it(tmp_path, pattern):
     filled(tmp_path)
     only(tmp_path, pattern).unlink()
     if pattern == "log-*3":
-        assert DurableLog(DiskFiles(tmp_path)).recover().records == (b"5", b"6")
+        assert DurableLog(DiskFolder(tmp_path)).recover().records == (b"5", b"6")
     else:
         with pytest.raises(StorageError, match="damaged after record 4"):
             opened(tmp_path)
@@ -193,7 +193,7 @@ def test_what_is_too_large_is_refused_and_the_log_goes_on(tmp_path):
 def test_one_process_has_the_log(tmp_path):
     log = opened(tmp_path)
     with pytest.raises(
-        InUseError, match=f"process {os.getpid()} is using the log in this folder: stop it, or choose another"
+        FolderInUseError, match=f"process {os.getpid()} is using the log in this folder: stop it, or choose another"
     ):
         opened(tmp_path)
     log.close()
@@ -213,7 +213,7 @@ def test_one_process_has_the_log(tmp_path):
 def test_who_has_the_log_is_named_as_far_as_the_lock_says_it(tmp_path, content, holder):
     log = opened(tmp_path)
     (tmp_path / "lock").write_bytes(content)
-    with pytest.raises(InUseError, match=f": {holder} is using the log in this folder"):
+    with pytest.raises(FolderInUseError, match=f": {holder} is using the log in this folder"):
         opened(tmp_path)
     log.close()
 
@@ -225,7 +225,7 @@ def test_a_disk_without_locks_is_said_as_such(tmp_path, monkeypatch):
     monkeypatch.setattr(fcntl, "flock", refuse)
     with pytest.raises(StorageError, match=r"cannot be locked .*; choose a folder on a local disk") as raised:
         opened(tmp_path)
-    assert not isinstance(raised.value, InUseError)
+    assert not isinstance(raised.value, FolderInUseError)
 
 
 def test_a_log_that_is_refused_is_not_locked(tmp_path):
@@ -264,7 +264,7 @@ def test_a_full_disk_refuses_a_record_and_the_next_one_fits_again(tmp_path, monk
     monkeypatch.setattr(os, "pwrite", write)
     assert log.append([b"two"]) == 2
     log.close()
-    assert DurableLog(DiskFiles(tmp_path)).recover().records == (b"one", b"two")
+    assert DurableLog(DiskFolder(tmp_path)).recover().records == (b"one", b"two")
 
 
 def test_after_a_failed_fsync_nothing_is_taken_until_the_log_is_opened_again(tmp_path, monkeypatch):
@@ -283,7 +283,7 @@ def test_after_a_failed_fsync_nothing_is_taken_until_the_log_is_opened_again(tmp
     with pytest.raises(StorageError, match="had a failed fsync"):
         log.compact(b"state")
     log.close()
-    log = DurableLog(DiskFiles(tmp_path))
+    log = DurableLog(DiskFolder(tmp_path))
     assert log.recover().records in {(b"one",), (b"one", b"two")}
     log.close()
 
@@ -303,7 +303,7 @@ def test_a_disk_that_is_full_for_a_snapshot_does_not_stop_the_log(tmp_path, monk
     log.append([b"two"])
     log.compact(b"state 2")
     log.close()
-    assert DurableLog(DiskFiles(tmp_path)).recover().snapshot == b"state 2"
+    assert DurableLog(DiskFolder(tmp_path)).recover().snapshot == b"state 2"
 
 
 def test_a_snapshot_that_does_not_read_back_replaces_nothing(tmp_path, monkeypatch):
@@ -313,16 +313,16 @@ def test_a_snapshot_that_does_not_read_back_replaces_nothing(tmp_path, monkeypat
         if i < 3:
             log.compact(b"state %d" % i)
     before = {path.name for path in tmp_path.iterdir()}
-    read = DiskFiles.read
+    read = DiskFolder.read
     with monkeypatch.context() as patch:
-        patch.setattr(DiskFiles, "read", lambda files, name, size_max: read(files, name, size_max)[:-1] + b"?")
+        patch.setattr(DiskFolder, "read", lambda files, name, size_max: read(files, name, size_max)[:-1] + b"?")
         with pytest.raises(StorageError, match=r"snapshot-0*3: damaged"):
             log.compact(b"state 3")
     assert before < {path.name for path in tmp_path.iterdir()}
     log.append([b"4"])
     log.compact(b"state 4")
     log.close()
-    assert DurableLog(DiskFiles(tmp_path)).recover().snapshot == b"state 4"
+    assert DurableLog(DiskFolder(tmp_path)).recover().snapshot == b"state 4"
 
 
 def test_a_snapshot_is_given_up_when_the_log_breaks_between_its_steps(tmp_path, monkeypatch):
@@ -351,7 +351,7 @@ def test_a_snapshot_may_be_of_a_record_before_the_last(tmp_path):
     for _ in log.compaction(2, lambda: b"state 2"):
         pass
     log.close()
-    found = DurableLog(DiskFiles(tmp_path)).recover()
+    found = DurableLog(DiskFolder(tmp_path)).recover()
     assert (found.number, found.snapshot, found.records) == (2, b"state 2", (b"three", b"four"))
 
 
@@ -385,6 +385,6 @@ def test_records_may_be_appended_between_the_steps_of_a_compaction(tmp_path):
     for step, _ in enumerate(log.compaction(1, lambda: b"state 1")):
         log.append([b"%d" % step])
     log.close()
-    found = DurableLog(DiskFiles(tmp_path)).recover()
+    found = DurableLog(DiskFolder(tmp_path)).recover()
     assert (found.snapshot, found.records) == (b"state 1", tuple(b"%d" % i for i in range(step + 1)))
     assert step >= 1

@@ -11,7 +11,7 @@ import pytest
 from managers.log import local_consensus
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus, LogSettings
-from managers.log.log_files import DiskFiles
+from managers.log.log_files import DiskFolder
 from managers.log.log_format import RECORD_BYTES_MAX
 from managers.state.ports import BusyError, Consensus
 from ringrift_core.errors import RulesError, StorageError
@@ -37,7 +37,7 @@ class History:
         return tuple(content.split(b"\n"))
 
 
-def consensus(files: FaultyFiles | DiskFiles, **given: int) -> LocalConsensus[State, int]:
+def consensus(files: FaultyFiles | DiskFolder, **given: int) -> LocalConsensus[State, int]:
     return LocalConsensus(History(), DurableLog(files), LogSettings(**given))
 
 
@@ -121,7 +121,7 @@ def test_a_body_that_is_too_large_is_refused_alone():
 
 def test_a_restart_goes_on_where_the_log_ends(tmp_path):
     async def run(start: int) -> None:
-        async with consensus(DiskFiles(tmp_path), compact_records=7) as served:
+        async with consensus(DiskFolder(tmp_path), compact_records=7) as served:
             assert (served.state, served.version) == (tuple(bodies(start)), start)
             for body in bodies(10, start):
                 await served.propose(body, WAIT_S)
@@ -350,9 +350,9 @@ def test_a_hung_disk_delays_closing_only_as_agreed_and_its_proposals_are_refused
 
 def test_another_log_in_the_same_folder_is_refused_and_the_first_goes_on(tmp_path):
     async def run() -> None:
-        async with consensus(DiskFiles(tmp_path)) as served:
+        async with consensus(DiskFolder(tmp_path)) as served:
             with pytest.raises(StorageError, match="is using the log in this folder"):
-                async with consensus(DiskFiles(tmp_path)):
+                async with consensus(DiskFolder(tmp_path)):
                     pass
             assert await served.propose(b"a", WAIT_S) == 0
 
@@ -377,7 +377,7 @@ def test_the_loop_thread_never_touches_the_disk(tmp_path, monkeypatch):
     watch(Path, "open")
 
     async def run() -> None:
-        async with consensus(DiskFiles(tmp_path / "log"), compact_records=5) as served:
+        async with consensus(DiskFolder(tmp_path / "log"), compact_records=5) as served:
             await propose_all(served, bodies(20))
             await served.propose(b"x", WAIT_S)
 

@@ -7,8 +7,8 @@ import pytest
 from managers.log import log_format
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus
-from managers.log.log_files import DiskFiles
-from managers.log.log_recovery import read_back
+from managers.log.log_files import DiskFolder
+from managers.log.log_recovery import read_log_folder
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, state_format
 from managers.state.codec import encode_command, encode_state
@@ -35,7 +35,7 @@ def old_release_opens(folder):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(log_format, "SCHEMA_NEWEST", 1)
         try:
-            read_back(DiskFiles(folder))
+            read_log_folder(DiskFolder(folder))
         except StorageError as error:
             if "use the program that wrote it" not in str(error):
                 raise
@@ -50,7 +50,7 @@ def test_only_a_finalize_command_names_a_schema():
 @pytest.mark.parametrize("earlier", [[], [HALT]], ids=["new cluster", "upgraded"])
 def test_a_single_node_locks_its_log_before_it_acknowledges_a_finalization(tmp_path, earlier):
     async def run():
-        async with LocalConsensus(StateMachine(), DurableLog(DiskFiles(tmp_path))) as consensus:
+        async with LocalConsensus(StateMachine(), DurableLog(DiskFolder(tmp_path))) as consensus:
             for command in earlier:
                 await consensus.propose(command, 30.0)
             assert old_release_opens(tmp_path)
@@ -58,7 +58,7 @@ def test_a_single_node_locks_its_log_before_it_acknowledges_a_finalization(tmp_p
             assert not old_release_opens(tmp_path)
 
     asyncio.run(run())
-    log = DurableLog(DiskFiles(tmp_path))
+    log = DurableLog(DiskFolder(tmp_path))
     assert log.recover().records == (*earlier, FINALIZE)
     for _ in range(3):
         log.append([HALT])
@@ -69,14 +69,14 @@ def test_a_single_node_locks_its_log_before_it_acknowledges_a_finalization(tmp_p
 
 @pytest.mark.parametrize(("base", "command", "schema"), [(1, HALT, 1), (1, FINALIZE, 2), (2, HALT, 2)])
 def test_a_voter_locks_its_log_for_a_snapshot_or_an_uncommitted_finalization(tmp_path, base, command, schema):
-    store = RaftStore(DiskFiles(tmp_path))
+    store = RaftStore(DiskFolder(tmp_path))
     store.open()
     store.found(1, encode_state(ClusterState(form=state_format(base))), ["a"])
     store.add(bodies_command([bytes(TAG_BYTES) + command]), 4, 1)
     store.sync()
     assert (store.schema, old_release_opens(tmp_path)) == (schema, schema == 1)
     store.close()
-    restarted = RaftStore(DiskFiles(tmp_path))
+    restarted = RaftStore(DiskFolder(tmp_path))
     restarted.open()
     restarted.close()
     assert restarted.schema == schema
@@ -88,7 +88,7 @@ def test_a_restored_cluster_has_the_schema_of_its_backup(tmp_path, schema):
     (tmp_path / "old").mkdir()
     write_backup(NodeFolder(tmp_path / "old"), state, tmp_path / "backup", 1.0)
     restore(tmp_path / "backup", restored)
-    assert StateMachine().load(read_back(DiskFiles(restored.log)).snapshot).schema_version == schema
+    assert StateMachine().load(read_log_folder(DiskFolder(restored.log)).snapshot).schema_version == schema
     assert old_release_opens(restored.log) == (schema == 1)
 
 

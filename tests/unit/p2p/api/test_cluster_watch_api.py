@@ -33,7 +33,7 @@ async def voter(
     mesh, machine = Mesh(), StateMachine()
     mesh.join("v", "w")
     async with LocalConsensus(machine, None) as consensus:
-        consensus._install(mesh.state, 3)
+        consensus._set_initial_state(mesh.state, 3)
         feed = WatchFeed(consensus, machine.dump)
         walls = iter([WALL - slept_s])
         clock = SteadyClock(wall=lambda: next(walls, WALL), monotonic=lambda: 0.0)

@@ -35,7 +35,7 @@ class Fake(Replica[tuple[bytes, ...], int]):
 
     def __init__(self, version: int = 0, state: tuple[bytes, ...] = (), refusal: Exception | None = None) -> None:
         super().__init__(History())
-        self._install(state, version)
+        self._set_initial_state(state, version)
         self.refusal = refusal
         self.open = False
         self.leader_term: int | None = 0
@@ -49,7 +49,7 @@ class Fake(Replica[tuple[bytes, ...], int]):
     def take(self, body: bytes) -> int:
         """A body comes from elsewhere."""
         result = self._apply(body)
-        self._wake()
+        self._wake_waiters()
         return result
 
     async def __aenter__(self) -> Self:

@@ -303,7 +303,7 @@ def test_a_state_that_was_installed_ends_what_was_kept():
     async def run() -> None:
         async with voters("v1") as found:
             feed, version = found.feeds["v1"], found.consensus.version
-            found.consensus._install(found.consensus.state, version + 100)
+            found.consensus._set_initial_state(found.consensus.state, version + 100)
             assert isinstance(decode(await feed.answer(WatchRequest(version))), WatchSnapshotChunk)
             assert isinstance(decode(await feed.answer(WatchRequest(version + 50))), WatchSnapshotChunk)
             await found.do(joining(1))

@@ -15,7 +15,7 @@ import pytest
 from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.log.durable_log import DurableLog
-from managers.log.log_files import LOCK, DiskFiles
+from managers.log.log_files import LOCK, DiskFolder
 from managers.report.status import status_of
 from managers.runtime.condition import Severity
 from managers.runtime.gpu_probe import Gpu, GpuProbe, Gpus
@@ -181,12 +181,12 @@ def test_a_member_that_has_written_what_is_not_true_is_named(tmp_path: Path, kin
     if kind == "copy":
         write_copy(paths.state_copy, 7, dump, ("v",))
     elif kind == "voter":
-        store = RaftStore(DiskFiles(paths.group))
+        store = RaftStore(DiskFolder(paths.group))
         store.open()
         store.found(7, dump, ("v",))
         store.close()
     else:
-        log = DurableLog(DiskFiles(paths.log))
+        log = DurableLog(DiskFolder(paths.log))
         log.recover()
         log.append([encode(Command(client="w/1/X", sequence=1, at=1.0, body=join))])
         log.close()

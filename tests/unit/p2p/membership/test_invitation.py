@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.log.log_files import InUseError
+from managers.log.log_files import FolderInUseError
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Found
 from p2p.membership.bootstrap import Contact
@@ -64,7 +64,7 @@ def test_only_the_folder_of_a_stopped_guest_takes_a_new_token(tmp_path: Path):
     write_node_facts(folder, {REMOVED_FACT: True})
     save_pins(tmp_path, {})
     folder.shard_index.write_text("games of the old name")
-    with resting(tmp_path), pytest.raises(InUseError):
+    with resting(tmp_path), pytest.raises(FolderInUseError):
         accept(tmp_path, new_token)
 
     assert accept(tmp_path, new_token) == new.node

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from managers.log.log_files import DiskFiles, InUseError
+from managers.log.log_files import DiskFolder, FolderInUseError
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from managers.state.commands import Command, CommandPayload, Found, HaltAll, ResumeAll, SetVoters, TakeRole, encode
@@ -56,7 +56,7 @@ def voter(root: Path, *wishes: CommandPayload, agreed: int = 0) -> NodeFolder:
     folder, cluster = NodeFolder(root), led()
     folder.node_state.parent.mkdir()
     folder.lock_folder.mkdir(exist_ok=True)
-    store = RaftStore(DiskFiles(folder.group))
+    store = RaftStore(DiskFolder(folder.group))
     store.open()
     store.found(40, cluster.machine.dump(cluster.state), "abc")
     store.add(NO_OP, 4, 9)
@@ -76,7 +76,7 @@ def names(folder: NodeFolder) -> Sequence[str]:
 
 def check_alone(folder: NodeFolder, cluster_id: str) -> None:
     """The folder is that of a new cluster of b alone, with everything that there was."""
-    store = RaftStore(DiskFiles(folder.group))
+    store = RaftStore(DiskFolder(folder.group))
     store.read()
     assert store.voters == ("b",)
     state, version, uncertain = state_of(store)
@@ -142,9 +142,9 @@ def test_a_recovery_that_was_cut_off_is_finished_by_the_next_one(
 def test_the_node_and_its_raft_process_must_have_ended(tmp_path: Path):
     folder = voter(tmp_path)
     for place in (folder.lock_folder, folder.group):
-        files = DiskFiles(place)
+        files = DiskFolder(place)
         files.lock()
-        with pytest.raises(InUseError), recoverable(tmp_path):
+        with pytest.raises(FolderInUseError), recoverable(tmp_path):
             pass
         files.unlock()
     with recoverable(tmp_path):
@@ -159,7 +159,7 @@ def test_who_has_no_state_of_its_own_recovers_nothing(tmp_path: Path):
     write_node_facts(folder, {FOLLOWS_FACT: True})
     with pytest.raises(RingriftError, match="has no state to recover from"), recoverable(tmp_path):
         pass
-    store = RaftStore(DiskFiles(folder.group))
+    store = RaftStore(DiskFolder(folder.group))
     store.open()
     store.close()
     with pytest.raises(RingriftError, match="has no state to recover from"), recoverable(tmp_path):
@@ -174,7 +174,7 @@ def test_a_node_that_did_not_vote_goes_on_from_its_copy(tmp_path: Path, joining:
     write_copy(folder.state_copy, 42, cluster.machine.dump(cluster.state), ("a",))
     assert kind_of(folder, facts_of(folder)) is ConsensusMode.FOLLOWER, "the copy is no log of its own"
     if joining:  # it was to vote, and had not got the state
-        store = RaftStore(DiskFiles(folder.group))
+        store = RaftStore(DiskFolder(folder.group))
         store.open()
         store.close()
     with recoverable(tmp_path) as found:
@@ -183,7 +183,7 @@ def test_a_node_that_did_not_vote_goes_on_from_its_copy(tmp_path: Path, joining:
         done = recover(found, AT)
     assert done.archived.name == "copy.lost-20260131T120005Z"
     assert kind_of(folder, facts_of(folder)) is ConsensusMode.VOTER
-    store = RaftStore(DiskFiles(folder.group))
+    store = RaftStore(DiskFolder(folder.group))
     store.read()
     state, version, _ = state_of(store)
     assert (version, store.voters, state.voters, state.cluster_id) == (42, ("b",), ("b",), done.cluster_id)
@@ -244,7 +244,7 @@ def test_the_last_command_decides_of_a_client_as_it_did_before(tmp_path: Path):
     folder = voter(tmp_path, *LATE)
     with recoverable(tmp_path) as found:
         recover(found, AT)
-    store = RaftStore(DiskFiles(folder.group))
+    store = RaftStore(DiskFolder(folder.group))
     store.read()
     state, _, _ = state_of(store)
     again, result = StateMachine().apply(
