@@ -43,10 +43,10 @@ from managers.jobs.own_selfplay import OfflineSelfplay
 from managers.jobs.own_training import BackgroundTraining
 from managers.local_node import LocalNode
 from managers.promotion.evidence import GauntletVerifier
-from managers.promotion.first_nets import FirstNets
+from managers.promotion.first_nets import WarmStarter
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.manual_rollback import ManualRollback
-from managers.promotion.net_intake import NetIntake
+from managers.promotion.net_intake import NetImporter
 from managers.runtime.condition import Condition
 from managers.runtime.every import every
 from managers.runtime.gpu_probe import own_probe
@@ -154,10 +154,10 @@ class Pipeline:
         # deciders
         doubts = node.membership.reliability.quarantine
         self.evidence = GauntletVerifier(node.folder, node.launcher, node, doubts, withdrawn=files.withdrawn_since)
-        self.promotions = PromotionController(settings, self.evidence.result, self.evidence.objection)
+        self.promotions = PromotionController(settings, self.evidence.read_result, self.evidence.find_blocker)
 
         # nets that people promote or roll back
-        self.intake = NetIntake(node.folder, clock, inputs=files.inputs)
+        self.intake = NetImporter(node.folder, clock, inputs=files.inputs)
         desk = node.leader_proposer("PROMOTION_DESK")
         self.promotion = ManualPromotion(consensus, desk, self.intake, node.installer, self.promotions, clock)
         self.rollback = ManualRollback(settings, consensus, node.proposer("requests"), node.installer, clock)
@@ -181,7 +181,7 @@ class Pipeline:
             logger.warning(
                 "stopped leftover processes of an earlier run: job %s, processes %s", leftover.name, leftover.pids
             )
-        for condition in await asyncio.to_thread(self.node.installer.repair, self.node.clock()):
+        for condition in await asyncio.to_thread(self.node.installer.repair_registry, self.node.clock()):
             logger.warning("%s: %s: %s", condition.game, condition.reason.lower(), condition.message)
         await self.promotion.log.open(self.node.folder.promotion_requests)
         self.consensus.on_applied(self._on_applied)
@@ -296,7 +296,7 @@ class Pipeline:
             Service(name="PROMOTION_DESK", run=self.promotion.run),
             self.evidence.service,
             *self._distillation_services(),
-            FirstNets(node.live_settings, self.intake, self.promotion, node, node.leadership).service,
+            WarmStarter(node.live_settings, self.intake, self.promotion, node, node.leadership).service,
         ]
         return [service for service in services if service.name not in EVERYTHING - self.duty]
 
@@ -514,9 +514,9 @@ class Pipeline:
         champions = [(it.game, it.reign, it.blocked, it.rollbacks) for it in state.learners.values()]
         if champions == self._installed_champions and not self._is_due("champions", IDLE_S - PASS_S / 2):
             return
-        found = await asyncio.to_thread(self.node.installer.install, state, now)
+        found = await asyncio.to_thread(self.node.installer.install_champions, state, now)
         if self._is_due("canonical files", CHECK_S):
-            self._damaged = await asyncio.to_thread(self.node.installer.check, state, now)
+            self._damaged = await asyncio.to_thread(self.node.installer.verify_installed, state, now)
         for condition in (*found, *self._damaged):
             self._report_file_condition(condition)
         self.node.status.champion_files = (*(it for it in found if it.reason != "Installed"), *self._damaged)

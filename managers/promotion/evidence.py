@@ -24,8 +24,8 @@ from managers.deciders.trust import is_trusted_net
 from managers.deciders.witnesses import GetWithdrawn
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX
 from managers.jobs.job_spec import build_job_spec
-from managers.promotion.unrated_matches import list_unrated
-from managers.promotion.verification_budget import new_budget, search_limit_s
+from managers.promotion.unrated_matches import update_unrated_matches
+from managers.promotion.verification_budget import new_verification_budget, search_limit_s
 from managers.runtime.every import every
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
@@ -43,12 +43,12 @@ POLL_S = 1.0
 MISSING_S = 600.0  # for the files to come from other nodes; then the gauntlet counts as refuted
 CHECK_S = 1800.0  # for a check; most take seconds
 POLL_TIMEOUT_S = 4 * CHECK_S  # for all that wait
-AGAIN_S = 60.0  # before a check that could not be made is tried again
+RETRY_S = 60.0  # before a check that could not be made is tried again
 KNOWN_MAX = 1000  # gauntlets whose findings are remembered
 BLOCKS_MAX = 1 << 30  # beyond the last block of any row
 VERIFYING = PromotionBlocker("verifying the gauntlet games that other machines played")
 
-Blocks = tuple[int, int, int]  # index of a row, its first block, and the one after the last
+BlockRange = tuple[int, int, int]  # index of a row, its first block, and the one after the last
 logger = logging.getLogger(__name__)
 
 
@@ -71,27 +71,27 @@ class GauntletVerifier:
         self._clock = clock
         self._withdrawn = withdrawn
         self._listed: tuple[object, ...] = ()  # what the lists of unrated matches were last made from
-        self._budget = new_budget()
+        self._budget = new_verification_budget()
         self._wanted: dict[tuple[str, str], tuple[str, Job]] = {}  # result stems and jobs, by game and verdict
-        self._found: dict[str, str] = {}  # by the stem of the result: what is wrong, "" if it passes
+        self._faults: dict[str, str] = {}  # by the stem of the result: what is wrong, "" if it passes
         self._requested_at: dict[str, float] = {}
 
     @property
     def service(self) -> Service:
-        """The service that makes the checks that `objection` needs."""
+        """The service that makes the checks that `find_blocker` needs."""
         return Service(name="EVIDENCE", run=self._run)
 
     def is_refuted(self, learner: Learner, net: NetRecord) -> bool:
         """Whether the verdict on a net has failed verification, as far as this node knows so far."""
         state = self._source.state
         job = state.jobs.find_gauntlet(net.sha256, net.gauntlet) if state.guest_origins(learner.game) else None
-        return job is not None and bool(self._fault_of(job))
+        return job is not None and bool(self._lookup_fault(job))
 
-    def result(self, game: str, stem: str) -> GauntletResult:
+    def read_result(self, game: str, stem: str) -> GauntletResult:
         """Read a stored gauntlet; StorageError if it is not here or damaged."""
         return read_gauntlet(self._folder.gauntlet(game, stem))
 
-    def objection(self, learner: Learner, net: NetRecord) -> PromotionBlocker | None:
+    def find_blocker(self, learner: Learner, net: NetRecord) -> PromotionBlocker | None:
         """Why a net cannot become champion, or not yet; None if it can."""
         state = self._source.state
         if not is_trusted_net(state, net.sha256) and not self._folder.net(net.sha256).exists():
@@ -105,115 +105,117 @@ class GauntletVerifier:
             return PromotionBlocker(
                 "the machine that played its gauntlet is no longer known: request another gauntlet", is_final=True
             )
-        if not (fault := self._fault_of(job)):
+        if not (fault := self._lookup_fault(job)):
             return VERIFYING if fault is None else None
         return PromotionBlocker(f"the gauntlet from {job.node} failed verification: {fault}", is_final=True)
 
-    def _fault_of(self, job: Job) -> str | None:
+    def _lookup_fault(self, job: Job) -> str | None:
         """What is wrong with a gauntlet; "" if nothing, None while that is being found out."""
         assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
-        if not any(blocks_of_others(self._source.state, job)):
+        if not any(guest_blocks(self._source.state, job)):
             return ""
-        if (stem := job.outcome.result) not in self._found:
+        if (stem := job.outcome.result) not in self._faults:
             key = job.game, job.outcome.verdict
             _, waiting = self._wanted.setdefault(key, (stem, job))
             if (waiting.ended_at or 0.0) < (job.ended_at or 0.0):
                 self._wanted[key] = stem, job
-        return self._found.get(stem)
+        return self._faults.get(stem)
 
     async def _run(self, beat: Beat) -> None:
         async def poll() -> None:
             for key in tuple(self._wanted):
-                (stem, job), began = self._wanted[key], self._clock()
-                if not self._is_settled(stem, job) and self._budget.fill_level(began) > 0:
-                    await self._examine(stem, job)
-                    self._budget.spend(self._clock() - began, began)
+                (stem, job), started = self._wanted[key], self._clock()
+                if not self._is_settled(stem, job) and self._budget.fill_level(started) > 0:
+                    await self._verify_if_ready(stem, job)
+                    self._budget.spend(self._clock() - started, started)
                 if self._is_settled(stem, job):
                     del self._wanted[key]  # a newer gauntlet is requested again, and then waits at the end
             waiting = {stem for stem, _ in tuple(self._wanted.values())}
             self._requested_at = {stem: at for stem, at in self._requested_at.items() if stem in waiting}
-            await self._list_unrated()
+            await self._update_unrated()
 
         await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
     def _is_settled(self, stem: str, job: Job) -> bool:
         """Whether a gauntlet has been checked, or was played against a former champion and so decides nothing."""
         assert isinstance(job.task, GauntletTask), "it is a gauntlet"
-        return stem in self._found or job.task.champion != self._source.state.learner(job.game).champion
+        return stem in self._faults or job.task.champion != self._source.state.learner(job.game).champion
 
-    async def _list_unrated(self) -> None:
+    async def _update_unrated(self) -> None:
         state, guests = self._source.state, frozenset(self._withdrawn())
-        refuted = frozenset(stem for stem, fault in self._found.items() if fault)
+        refuted = frozenset(stem for stem, fault in self._faults.items() if fault)
         busy = frozenset(job.id for guest in guests for job in state.jobs.on(guest))  # these may still hand in matches
         if (guests, refuted, busy) == self._listed:
             return
         self._listed = (guests, refuted, busy)
         try:
-            await asyncio.to_thread(list_unrated, self._folder, state, guests, refuted)
+            await asyncio.to_thread(update_unrated_matches, self._folder, state, guests, refuted)
         except StorageError as error:
             logger.warning(
                 "could not exclude withdrawn matches, so they may still count toward the ratings on this node: %s",
                 error,
             )
 
-    async def _examine(self, stem: str, job: Job) -> None:
+    async def _verify_if_ready(self, stem: str, job: Job) -> None:
         """Check a gauntlet if its files are here; the next look tries again if that was not possible."""
         now = self._clock()
         requested_at = self._requested_at.setdefault(stem, now)
         if now < requested_at:  # after a check that could not be made
             return
-        if not await asyncio.to_thread(self._is_complete, stem, job):
+        if not await asyncio.to_thread(self._has_all_files, stem, job):
             if now - requested_at > MISSING_S:
-                self._conclude(stem, job, "its games are only on nodes that are not responding", {job.node})
+                self._record_verdict(stem, job, "its games are only on nodes that are not responding", {job.node})
             return
         assert isinstance(job.task, GauntletTask), "it is a gauntlet"
         if not await asyncio.to_thread(self._folder.net(job.task.candidate).exists):
             return  # a slow download is not the fault of the machine that played
         try:
             async with asyncio.timeout(CHECK_S):
-                fault = await self._check(stem, job, blocks_of_others(self._source.state, job))
-                self._conclude(stem, job, fault, await self._guilty(stem, job) if fault else ())
+                fault = await self._run_check_process(stem, job, guest_blocks(self._source.state, job))
+                self._record_verdict(stem, job, fault, await self._find_faulty_nodes(stem, job) if fault else ())
         except (RingriftError, TimeoutError) as error:
-            self._requested_at[stem] = now + AGAIN_S
+            self._requested_at[stem] = now + RETRY_S
             logger.warning("the gauntlet %s cannot be checked yet: %s", stem, str(error) or f"it took {CHECK_S:g} s")
 
-    async def _guilty(self, stem: str, job: Job) -> Collection[str | None]:
+    async def _find_faulty_nodes(self, stem: str, job: Job) -> Collection[str | None]:
         """Find out who submitted the invalid results: the node that ran the gauntlet, or some of its helpers."""
-        if is_foreign(self._source.state, job) and await self._check(stem, job, ()):
+        if is_guest_job(self._source.state, job) and await self._run_check_process(stem, job, ()):
             return {job.node}  # not only the decisions are wrong
         parts = [
             it
             for it in find_parts(self._source.state, job)
-            if it.status is JobStatus.SUCCEEDED and is_foreign(self._source.state, it)
+            if it.status is JobStatus.SUCCEEDED and is_guest_job(self._source.state, it)
         ]
         helpers = {it.node for it in parts}
         found = {
-            it for it in helpers if await self._check(stem, job, [_blocks(part) for part in parts if part.node == it])
+            it
+            for it in helpers
+            if await self._run_check_process(stem, job, [_part_blocks(part) for part in parts if part.node == it])
         }
-        return found or ({job.node} if is_foreign(self._source.state, job) else helpers)
+        return found or ({job.node} if is_guest_job(self._source.state, job) else helpers)
 
-    def _conclude(self, stem: str, job: Job, fault: str, guilty: Collection[str | None]) -> None:
-        self._found[stem] = fault
-        for old in list(self._found)[:-KNOWN_MAX]:
-            del self._found[old]
+    def _record_verdict(self, stem: str, job: Job, fault: str, faulty: Collection[str | None]) -> None:
+        self._faults[stem] = fault
+        for old in list(self._faults)[:-KNOWN_MAX]:
+            del self._faults[old]
         if not fault:
             logger.info("the gauntlet %s of %s was verified", stem, job.game)
             return
-        for node in guilty:
+        for node in faulty:
             if node is not None:
                 self._quarantine.record_fault(
                     node, f"the gauntlet {job.id} failed verification: {fault}", self._clock()
                 )
 
-    def _is_complete(self, stem: str, job: Job) -> bool:
+    def _has_all_files(self, stem: str, job: Job) -> bool:
         """Whether a result and its matches are here; works on the disk."""
         with suppress(StorageError):
-            matchups = self.result(job.game, stem).rows
+            matchups = self.read_result(job.game, stem).rows
             matches = (self._folder.results(job.game) / f"{matchup.match}.json" for matchup in matchups)
             return all(path.exists() for path in matches)
         return False
 
-    async def _check(self, stem: str, job: Job, blocks: Iterable[Blocks]) -> str:
+    async def _run_check_process(self, stem: str, job: Job, blocks: Iterable[BlockRange]) -> str:
         """Have a child process check a gauntlet, and who has played some blocks; returns what is wrong with it."""
         gauntlet = build_job_spec(job, self._folder, cores=1, seed=0)
         assert isinstance(gauntlet, GauntletSpec), "it is a gauntlet"
@@ -229,7 +231,7 @@ class GauntletVerifier:
             LaunchRequest(name=name, fence=0, kind="evidence", spec=spec.model_dump_json().encode(), folder=folder)
         )
         try:
-            fault = await _fault_in(child)
+            fault = await _read_fault(child)
         finally:
             await child.stop(0)
             await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
@@ -238,27 +240,27 @@ class GauntletVerifier:
         return fault
 
 
-def is_foreign(state: ClusterState, job: Job) -> bool:
+def is_guest_job(state: ClusterState, job: Job) -> bool:
     """Whether a machine that is not the cluster's own has done a job."""
     return job.node is not None and state.is_guest(job.node)
 
 
-def blocks_of_others(state: ClusterState, gauntlet: Job) -> Iterator[Blocks]:
+def guest_blocks(state: ClusterState, gauntlet: Job) -> Iterator[BlockRange]:
     """The blocks of a gauntlet that machines of others have played."""
-    if is_foreign(state, gauntlet) and isinstance(gauntlet.task, GauntletTask):
+    if is_guest_job(state, gauntlet) and isinstance(gauntlet.task, GauntletTask):
         yield from ((matchup, 0, BLOCKS_MAX) for matchup in range(3 + len(gauntlet.task.anchors)))
         return
     for part in find_parts(state, gauntlet):
-        if part.status is JobStatus.SUCCEEDED and is_foreign(state, part):
-            yield _blocks(part)
+        if part.status is JobStatus.SUCCEEDED and is_guest_job(state, part):
+            yield _part_blocks(part)
 
 
-def _blocks(part: Job) -> Blocks:
+def _part_blocks(part: Job) -> BlockRange:
     chunk = part_chunk(part)
     return chunk.row, chunk.first, chunk.last
 
 
-async def _fault_in(child: Child) -> str | None:
+async def _read_fault(child: Child) -> str | None:
     """What a check has found; None if it ended before."""
     fault = None
     async for report in child.reports():

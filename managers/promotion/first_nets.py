@@ -9,8 +9,8 @@ from contextlib import suppress
 
 from managers.deciders.related_nets import find_related_champion
 from managers.promotion.manual_promotion import ManualPromotion
-from managers.promotion.net_intake import READ_S, NetIntake, version_path
-from managers.promotion.promotion_ticket import Request
+from managers.promotion.net_intake import READ_S, NetImporter, version_path
+from managers.promotion.promotion_ticket import PromotionRequest
 from managers.runtime.every import every
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.service import Beat, Service
@@ -24,24 +24,24 @@ POLL_S = 10.0
 logger = logging.getLogger(__name__)
 
 
-class FirstNets:
+class WarmStarter:
     """Submits the first nets of configurations while this node leads."""
 
     def __init__(
         self,
         settings: LiveSettings,
-        intake: NetIntake,
+        importer: NetImporter,
         promotion: ManualPromotion,
         source: StateSource,
         leadership: Leadership,
     ) -> None:
         self._settings = settings
-        self._intake = intake
+        self._intake = importer
         self._promotion = promotion
         self._source = source
         self._leadership = leadership
         self._tried = set[str]()  # configurations, so that a failure is not repeated for ever
-        self._ready: dict[str, Request] = {}  # by configuration, until there is room for them
+        self._ready: dict[str, PromotionRequest] = {}  # by configuration, until there is room for them
 
     @property
     def service(self) -> Service:
@@ -63,18 +63,18 @@ class FirstNets:
             found = None if game in self._tried else find_related_champion(state, game)
             if found is not None:
                 self._tried.add(game)
-                await self._adapt(game, *found)
+                await self._adapt_champion(game, *found)
         with suppress(BusyError):  # the next look tries again
             for game, request in tuple(self._ready.items()):
                 await self._promotion.submit(request)
                 del self._ready[game]
 
-    async def _adapt(self, game: str, other: str, champion: str) -> None:
+    async def _adapt_champion(self, game: str, other: str, champion: str) -> None:
         key = ConfigKey.parse(game)
         try:
-            net = await self._intake.adapt(champion, ConfigKey.parse(other), key)
+            net = await self._intake.adapt_to_game(champion, ConfigKey.parse(other), key)
         except RingriftError as error:
             logger.warning("%s cannot start from the champion of %s: %s", game, other, error)
             return
-        self._ready[game] = Request.of(key, version_path(net.sha256))
+        self._ready[game] = PromotionRequest.from_key(key, version_path(net.sha256))
         logger.info("%s will start from the champion of %s, provided that net passes its gauntlet", game, other)

@@ -12,9 +12,16 @@ from itertools import islice
 
 from managers.deciders.promotion_controller import PromotionController, build_policy_input, passed_nets
 from managers.promotion.model_installer import ModelInstaller
-from managers.promotion.net_intake import NetIntake
+from managers.promotion.net_intake import NetImporter
 from managers.promotion.promotion_result import PromotionResult, last_evaluation, manual_gate_options
-from managers.promotion.promotion_ticket import Progress, Request, Ticket, net_of, number_of, ticket_of
+from managers.promotion.promotion_ticket import (
+    PromotionRequest,
+    PromotionTicket,
+    TicketStatus,
+    build_ticket,
+    find_ticket_net,
+    ticket_number,
+)
 from managers.promotion.request_log import RequestLog
 from managers.runtime.service import Beat
 from managers.state.apply import seed_of
@@ -45,7 +52,7 @@ class ManualPromotion:
         self,
         consensus: Consensus[ClusterState, Result],
         proposer: Proposer,
-        intake: NetIntake,
+        importer: NetImporter,
         installer: ModelInstaller,
         controller: PromotionController,
         clock: Callable[[], float],
@@ -53,13 +60,13 @@ class ManualPromotion:
         """`proposer` writes as the leader, `controller` promotes what has passed, `clock` gives unix seconds."""
         self._consensus = consensus
         self._proposer = proposer
-        self._intake = intake
+        self._intake = importer
         self._installer = installer
         self._controller = controller
         self._clock = clock
-        self._queue: asyncio.Queue[tuple[Ticket, asyncio.Future[None]]] = asyncio.Queue()  # `submit` bounds it
-        self._turn = asyncio.Lock()
-        self._tickets: dict[int, Ticket] = {}
+        self._queue: asyncio.Queue[tuple[PromotionTicket, asyncio.Future[None]]] = asyncio.Queue()  # `submit` bounds it
+        self._lock = asyncio.Lock()
+        self._tickets: dict[int, PromotionTicket] = {}
         self._epoch: int | None = None  # in which the tickets were taken
         self.log = RequestLog()
         self._epoch_start = 0  # the last position in the log before this epoch
@@ -79,46 +86,48 @@ class ManualPromotion:
         if gauntlet_games is not None and gauntlet_games < 1:
             raise InvalidArgumentError("a gauntlet must play at least one game against each opponent")
         key = ConfigKey(board_type, num_players)
-        return await self.promote(Request.of(key, model_path, gauntlet_games=gauntlet_games))
+        return await self.promote(PromotionRequest.from_key(key, model_path, gauntlet_games=gauntlet_games))
 
     async def force(self, model_path: str, board_type: str, num_players: int, reason: str) -> PromotionResult:
         """Promote a net without a gauntlet, even a blocked one; RulesError without a reason."""
-        return await self.promote(Request.of(ConfigKey(board_type, num_players), model_path, force=True, reason=reason))
+        return await self.promote(
+            PromotionRequest.from_key(ConfigKey(board_type, num_players), model_path, force=True, reason=reason)
+        )
 
-    async def promote(self, request: Request) -> PromotionResult:
+    async def promote(self, request: PromotionRequest) -> PromotionResult:
         """Submit a request and wait for its result; RingriftError if there is none."""
         ticket = await self.submit(request)
-        while ticket.progress is not Progress.DONE:
+        while ticket.progress is not TicketStatus.DONE:
             await self._consensus.changed(self._consensus.version, POLL_S)
-            ticket = self.ticket(ticket.number) or await self.submit(request)
+            ticket = self.find_ticket(ticket.number) or await self.submit(request)
         if ticket.result is None:
             raise RingriftError(ticket.error)
         return ticket.result
 
-    async def submit(self, request: Request) -> Ticket:
+    async def submit(self, request: PromotionRequest) -> PromotionTicket:
         """Submit a request to promote a net; one that is open already is only joined.
 
         RulesError for an invalid request, StorageError if the file is missing, BusyError when REQUESTS_MAX are open.
         """
         if request.force and not request.reason.strip():
             raise InvalidArgumentError("a forced promotion needs a reason")
-        _, sha256 = await self._intake.find(request.model_path, request.key)
-        ticket = Ticket(number=number_of(sha256), request=request)
+        _, sha256 = await self._intake.locate_and_convert(request.model_path, request.config_key)
+        ticket = PromotionTicket(number=ticket_number(sha256), request=request)
         self._controller.requested.add(sha256)
-        known = self.ticket(ticket.number)
-        if known is not None and known.progress is not Progress.DONE and not request.force:
+        known = self.find_ticket(ticket.number)
+        if known is not None and known.progress is not TicketStatus.DONE and not request.force:
             return self._with_public_number(known, await self.log.add(known, None))
-        if self._count_open() >= REQUESTS_MAX:
+        if self._count_open_requests() >= REQUESTS_MAX:
             raise BusyError(f"{REQUESTS_MAX} promotion requests are already waiting; try again when one has finished")
-        self._here[ticket.number] = ticket
+        self._local_tickets[ticket.number] = ticket
         entered = asyncio.get_running_loop().create_future()
         self._queue.put_nowait((ticket, entered))
         position = await self.log.add(ticket, known)
         await asyncio.wait({entered}, timeout=ACCEPT_S)
-        return self._with_public_number(self.ticket(ticket.number) or ticket, position)
+        return self._with_public_number(self.find_ticket(ticket.number) or ticket, position)
 
     @property
-    def _here(self) -> dict[int, Ticket]:
+    def _local_tickets(self) -> dict[int, PromotionTicket]:
         """The requests that the state does not have, by number."""
         self._forget_earlier_epoch()
         return self._tickets
@@ -127,9 +136,9 @@ class ManualPromotion:
         """Drop the requests from before an election: another leader may have taken newer ones for their nets."""
         if self._epoch != self._proposer.epoch:
             self._tickets, self._epoch = {}, self._proposer.epoch
-            self._epoch_start = 0 if self._is_alone else self.log.last_position
+            self._epoch_start = 0 if self._is_single_node else self.log.last_position
 
-    def ticket(self, number: int) -> Ticket | None:
+    def find_ticket(self, number: int) -> PromotionTicket | None:
         """The request with this number, or at this position among those that this node has accepted.
 
         None if this leader knows none: then it can be submitted again.
@@ -139,40 +148,40 @@ class ManualPromotion:
         if logged is None:
             current = self._current_ticket(number)
             return None if current is None else self.log.restore_path(current, number)
-        current = logged if logged.progress is Progress.DONE else self._current_ticket(logged.number)
+        current = logged if logged.progress is TicketStatus.DONE else self._current_ticket(logged.number)
         return None if current is None else current.model_copy(update={"number": number, "request": logged.request})
 
-    def accepted_tickets(self, most: int) -> dict[int, Ticket]:
-        """This leader's latest request for each net, by `number_of` and newest first; also waiting or refused ones."""
+    def accepted_tickets(self, most: int) -> dict[int, PromotionTicket]:
+        """This leader's latest request for each net, by `ticket_number` and newest first; also waiting or refused ones."""
         self._forget_earlier_epoch()
         return {
             number: self._with_public_number(ticket, position)
             for number, position in islice(self.log.latest_positions(self._epoch_start).items(), most)
-            if (ticket := self.ticket(number)) is not None
+            if (ticket := self.find_ticket(number)) is not None
         }
 
-    def _with_public_number(self, ticket: Ticket, position: int) -> Ticket:
+    def _with_public_number(self, ticket: PromotionTicket, position: int) -> PromotionTicket:
         """A ticket under its position, as programs of 0.1 expect, unless an election or a restart could reuse that."""
-        is_stable = self._is_alone and position <= self.log.saved_position
+        is_stable = self._is_single_node and position <= self.log.saved_position
         return ticket.model_copy(update={"number": position}) if is_stable else ticket
 
     @property
-    def _is_alone(self) -> bool:
+    def _is_single_node(self) -> bool:
         return len(self._consensus.state.members) <= 1
 
-    def _current_ticket(self, number: int) -> Ticket | None:
-        state, here = self._consensus.state, self._here.get(number)
-        found = net_of(state, number) if here is None else None
+    def _current_ticket(self, number: int) -> PromotionTicket | None:
+        state, here = self._consensus.state, self._local_tickets.get(number)
+        found = find_ticket_net(state, number) if here is None else None
         if found is None:
             return here
         learner, net = found
-        ticket = ticket_of(state, learner, net)
+        ticket = build_ticket(state, learner, net)
         if net.status is NetStatus.UNJUDGED and net.aborted is None:
             return None  # the leader before this one was lost when it had only added the net
         if ticket.result is not None:
-            return self._once_installed(ticket, ticket.result, learner)
+            return self._with_install_status(ticket, ticket.result, learner)
         if net.status is NetStatus.PASSED and (reason := self._controller.refused.get(net.gauntlet or "")) is not None:
-            return _refused(ticket, net.sha256, reason)
+            return _refused_ticket(ticket, net.sha256, reason)
         return ticket if net.status is NetStatus.CANDIDATE or self._controller.is_requested(state, net) else None
 
     async def run(self, beat: Beat) -> None:
@@ -180,43 +189,43 @@ class ManualPromotion:
         beat()
         async with asyncio.TaskGroup() as work:
             while True:
-                work.create_task(self._enter(*await self._queue.get()))
+                work.create_task(self._process_request(*await self._queue.get()))
 
     # ---- the way into the state ----
 
-    async def _enter(self, ticket: Ticket, entered: asyncio.Future[None]) -> None:
+    async def _process_request(self, ticket: PromotionTicket, entered: asyncio.Future[None]) -> None:
         """Record a request in the state, where its ticket is found from then on; one that is refused is kept here."""
         refused = None
         try:
-            net = await self._intake.admit(ticket.request.model_path, ticket.request.key)
+            net = await self._intake.register(ticket.request.model_path, ticket.request.config_key)
             if self._needs_recheck(ticket.request, net.sha256):
-                await self._intake.recheck(net.sha256, ticket.request.key)
-            async with self._turn:  # so that two requests for a net have one gauntlet
+                await self._intake.revalidate(net.sha256, ticket.request.config_key)
+            async with self._lock:  # so that two requests for a net have one gauntlet
                 is_wanted = (
-                    self._here.get(ticket.number) is ticket
+                    self._local_tickets.get(ticket.number) is ticket
                 )  # not after an election, or a forced one for the net
-                reason = await self._propose(ticket.request, net) if is_wanted else ""
+                reason = await self._propose_request(ticket.request, net) if is_wanted else ""
             if reason:
-                refused = _refused(ticket, net.sha256, reason)
+                refused = _refused_ticket(ticket, net.sha256, reason)
         except RingriftError as error:
-            refused = ticket.model_copy(update={"progress": Progress.DONE, "error": shortened(str(error))})
+            refused = ticket.model_copy(update={"progress": TicketStatus.DONE, "error": shortened(str(error))})
         finally:
-            if self._here.get(ticket.number) is ticket:
-                del self._here[ticket.number]
-                self._here.update({} if refused is None else {ticket.number: refused})
-            for number in tuple(self._here)[:-REFUSED_MAX]:
-                del self._here[number]
+            if self._local_tickets.get(ticket.number) is ticket:
+                del self._local_tickets[ticket.number]
+                self._local_tickets.update({} if refused is None else {ticket.number: refused})
+            for number in tuple(self._local_tickets)[:-REFUSED_MAX]:
+                del self._local_tickets[number]
             if not entered.done():
                 entered.set_result(None)
 
-    def _needs_recheck(self, request: Request, sha256: str) -> bool:
+    def _needs_recheck(self, request: PromotionRequest, sha256: str) -> bool:
         """Whether a net skips its gauntlet that has never played, and that 0.3.0 may have admitted unchecked."""
-        learner = self._consensus.state.learner(str(request.key))
+        learner = self._consensus.state.learner(str(request.config_key))
         skips_gauntlet = request.force or self._controller.settings.promotion.skip_gauntlet
         is_untried = sha256 in learner.nets and sha256 != learner.champion and learner.rating(sha256) is None
         return skips_gauntlet and is_untried
 
-    async def _propose(self, request: Request, net: AdmittedNet) -> str:
+    async def _propose_request(self, request: PromotionRequest, net: AdmittedNet) -> str:
         """Propose the command for a request; returns why it is refused, or ""."""
         command = self._build_command(request, net)
         if isinstance(command, str):
@@ -227,10 +236,10 @@ class ManualPromotion:
         response = await self._proposer.propose(command)
         return "" if response.accepted else response.reason
 
-    def _build_command(self, request: Request, net: AdmittedNet) -> QueueGauntlet | Promote | str:
+    def _build_command(self, request: PromotionRequest, net: AdmittedNet) -> QueueGauntlet | Promote | str:
         """The command for a request; otherwise why it is refused, or "" if the state has all that it needs."""
         state, settings = self._consensus.state, self._controller.settings
-        game, short = str(request.key), net.sha256[:16]
+        game, short = str(request.config_key), net.sha256[:16]
         learner = state.learner(game)
         if not request.force and net.sha256 == learner.champion:
             return f"{short} is already champion"
@@ -238,7 +247,7 @@ class ManualPromotion:
             return f"{short} is blocked ({learner.blocked[net.sha256]}); only a forced promotion can make it champion"
         if request.force or settings.promotion.skip_gauntlet:
             reason, present = request.reason if request.force else SKIPPED, build_policy_input(learner)
-            forced = PromotionPolicy().force(request.key, net.sha256, net.rules_digest, present, reason)
+            forced = PromotionPolicy().force(request.config_key, net.sha256, net.rules_digest, present, reason)
             if not forced.promoted:
                 return forced.reason
             return Promote(
@@ -260,25 +269,27 @@ class ManualPromotion:
 
     # ---- tickets ----
 
-    def _count_open(self) -> int:
+    def _count_open_requests(self) -> int:
         """How many requests are not done."""
         tasks = (job.task for job in self._consensus.state.jobs.active.values())
         playing = sum(isinstance(task, GauntletTask) and task.form.asked for task in tasks)
-        return playing + sum(it.progress is not Progress.DONE for it in self._here.values())
+        return playing + sum(it.progress is not TicketStatus.DONE for it in self._local_tickets.values())
 
-    def _once_installed(self, ticket: Ticket, result: PromotionResult, learner: Learner) -> Ticket:
+    def _with_install_status(
+        self, ticket: PromotionTicket, result: PromotionResult, learner: Learner
+    ) -> PromotionTicket:
         """A ticket that is done; a promotion is when its file is installed here, or does not come in time."""
         reign = learner.reign
         if not result.promoted or reign is None or reign.sha256 != result.sha256:
             return ticket
-        path = self._installer.path_of(learner.game, reign.sha256)
+        path = self._installer.path_if_installed(learner.game, reign.sha256)
         timeout_s = self._controller.settings.promotion.distribution_timeout_seconds
         if path is None and self._clock() - reign.at < timeout_s:
-            return ticket.model_copy(update={"progress": Progress.WORKING, "result": None})
+            return ticket.model_copy(update={"progress": TicketStatus.WORKING, "result": None})
         where = {"canonical_path": path, "remark": NOT_INSTALLED if path is None else ""}
         return ticket.model_copy(update={"result": result.model_copy(update=where)})
 
 
-def _refused(ticket: Ticket, sha256: str, reason: str) -> Ticket:
-    result = PromotionResult(game=str(ticket.request.key), promoted=False, sha256=sha256, failure_reason=reason)
-    return ticket.model_copy(update={"progress": Progress.DONE, "result": result})
+def _refused_ticket(ticket: PromotionTicket, sha256: str, reason: str) -> PromotionTicket:
+    result = PromotionResult(game=str(ticket.request.config_key), promoted=False, sha256=sha256, failure_reason=reason)
+    return ticket.model_copy(update={"progress": TicketStatus.DONE, "result": result})

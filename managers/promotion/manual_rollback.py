@@ -13,7 +13,7 @@ from functools import partial
 
 from managers.deciders.rollback_manager import RollbackManager
 from managers.promotion.model_installer import ModelInstaller
-from managers.promotion.version_numbers import SHORT, VersionNumbers
+from managers.promotion.version_numbers import DIGEST_DIGITS, VersionNumbers
 from managers.runtime.limited_wait import wait_while_possible
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, Result
@@ -117,12 +117,12 @@ class ManualRollback:
             raise InvalidArgumentError("a manual rollback needs a reason")
         learner = self._learner(model_id)
         numbers = await asyncio.to_thread(VersionNumbers, learner, self._installer.registry)
-        to = numbers.select(to_version, to_sha256)
-        if refusal := _refusal(learner, to):
+        to = numbers.resolve_digest(to_version, to_sha256)
+        if refusal := _refusal_reason(learner, to):
             return RollbackResult(model_id=model_id, success=False, reason=reason, failure_reason=refusal)
         payload = self._manager.rollback(learner, Trigger.MANUAL, reason, to)
         assert payload is not None, "the game has a champion and a target"
-        response = await self._written(payload)
+        response = await self._propose_with_timeout(payload)
         return RollbackResult(
             model_id=model_id,
             success=response.accepted,
@@ -132,7 +132,7 @@ class ManualRollback:
             to_sha256=payload.to,
             reason=reason,
             failure_reason=None if response.accepted else response.reason,
-            canonical_path=await self._installer.installed_path(learner.game, payload.to)
+            canonical_path=await self._installer.wait_installed(learner.game, payload.to)
             if response.accepted
             else None,
         )
@@ -152,7 +152,7 @@ class ManualRollback:
         """
         key = ConfigKey.parse(model_id)
         if (champion := self._learner(model_id).champion) is not None:  # it may have been promoted a moment ago
-            await self._installer.installed_path(str(key), champion, INSTALL_S)
+            await self._installer.wait_installed(str(key), champion, INSTALL_S)
         registry = self._installer.registry
         present = await asyncio.to_thread(registry.production, key)
         if present is None:
@@ -167,11 +167,11 @@ class ManualRollback:
         learner = self._learner(model_id)
         search = learner.rated_search if learner.ratings else self._consensus.state.search_version
         baseline = UserBaseline(elo=_read_elo(metrics), search=search)
-        result = await self._written(SetBaseline(game=str(key), sha256=present.sha256, baseline=baseline))
+        result = await self._propose_with_timeout(SetBaseline(game=str(key), sha256=present.sha256, baseline=baseline))
         if not result.accepted:
             raise PreconditionError(f"the baseline of {key} was stored only on this node: {result.reason}")
 
-    async def _written(self, payload: RollBack | SetBaseline) -> Result:
+    async def _propose_with_timeout(self, payload: RollBack | SetBaseline) -> Result:
         try:
             return await wait_while_possible(
                 self._proposer.propose(payload), lambda: self._consensus.write_problem, WRITE_S
@@ -192,14 +192,14 @@ def _read_elo(metrics: Mapping[str, object]) -> float | None:
     return float(max(-ELO_MAX, min(ELO_MAX, elo))) if isinstance(elo, int | float) else None
 
 
-def _refusal(learner: Learner, target: str | None) -> str:
+def _refusal_reason(learner: Learner, target: str | None) -> str:
     """Why a rollback to a net, or to the previous champion, is impossible; "" if it is possible."""
     if learner.champion is None:
         return f"{learner.game} has no champion"
     if target is None:
         return "" if learner.rollback_target else f"{learner.game} has no unblocked former champion"
     if target == learner.champion:
-        return f"{target[:SHORT]} is already champion of {learner.game}"
+        return f"{target[:DIGEST_DIGITS]} is already champion of {learner.game}"
     if all(reign.sha256 != target for reign in learner.reigns):
-        return f"{learner.game} has no former champion with the digest {target[:SHORT]}"
+        return f"{learner.game} has no former champion with the digest {target[:DIGEST_DIGITS]}"
     return ""

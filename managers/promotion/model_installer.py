@@ -1,7 +1,7 @@
 """ModelInstaller: installs the champions of the state as the canonical files of this node.
 
 A champion is installed as soon as its net is on this node; the service MODEL_SYNC fetches it from others. A canonical
-file whose digest is not that of the installed net is reported at once, but kept for PATIENCE_S, because a person may
+file whose digest is not that of the installed net is reported at once, but kept for REINSTALL_AFTER_S, because a person may
 have put it there. Then the champion is installed again, and the unexpected file becomes the backup.
 """
 
@@ -25,7 +25,7 @@ from ringrift_core.storage import UnreadableError
 
 INSTALL_S = 10.0  # for a champion's net that this node has
 INSTALL_CHECK_S = 0.1
-PATIENCE_S = 900.0  # before an unexpected canonical file is replaced
+REINSTALL_AFTER_S = 900.0  # before an unexpected canonical file is replaced
 REMEDIES = {  # by reason; the others (Awaited, Installed, Repaired) are informational
     "Missing": "start a node that has the net, or restore it from a backup",
     "Damaged": "to keep this file, promote it with `ringrift promote`",
@@ -60,35 +60,37 @@ class ModelInstaller:
         self._staged: dict[str, str] = {}  # digest of the net in the staging folder, by configuration
         self.installed: Mapping[str, str] = {}  # digest of the canonical file as last seen, by configuration
 
-    def repair(self, now: float) -> tuple[Condition, ...]:
+    def repair_registry(self, now: float) -> tuple[Condition, ...]:
         """Repair the registry after an interrupted write and record its numbering; call it before jobs begin."""
         try:
             repairs = self.registry.repair(utc_datetime(now)) if self._folder.models.exists() else ()
-            record_numbering(self._folder, self.registry, self._stored_history())
+            record_numbering(self._folder, self.registry, self._read_rollback_history())
             return tuple(file_condition("Repaired", text, "registry") for text in repairs)
         except RingriftError as error:
             return (file_condition("Failed", str(error), "registry"),)
 
-    def install(self, state: ClusterState, now: float) -> tuple[Condition, ...]:
+    def install_champions(self, state: ClusterState, now: float) -> tuple[Condition, ...]:
         """Install the champions that are not installed yet, and enter the state's blocked nets into the registry."""
         found: list[Condition] = []
         is_installing = should_install_champions(state, self._settings.current.node.node_id)
         for learner in state.learners.values() if is_installing else ():
             try:
-                found += self._install(learner, now, is_alone=len(state.members) < 2)
+                found += self._install_champion(learner, now, is_alone=len(state.members) < 2)
             except RingriftError as error:
                 found.append(file_condition("Failed", str(error), learner.game, learner.champion))
         try:
-            self._write_history(state)
+            self._write_rollback_history(state)
         except StorageError as error:
             found += [file_condition("Failed", str(error), it.game) for it in state.learners.values() if it.rollbacks]
         return tuple(found)
 
-    def check(self, state: ClusterState, now: float) -> tuple[Condition, ...]:
+    def verify_installed(self, state: ClusterState, now: float) -> tuple[Condition, ...]:
         """Compare the digests of the canonical files with the champions."""
-        return tuple(condition for learner in state.learners.values() for condition in self._check(learner, now))
+        return tuple(
+            condition for learner in state.learners.values() for condition in self._verify_champion_file(learner, now)
+        )
 
-    def _install(self, learner: Learner, now: float, *, is_alone: bool) -> Iterator[Condition]:
+    def _install_champion(self, learner: Learner, now: float, *, is_alone: bool) -> Iterator[Condition]:
         key, at = ConfigKey.parse(learner.game), utc_datetime(now)
         blocked = self.registry.blocked() if learner.blocked else {}
         for sha256, reason in learner.blocked.items():
@@ -101,16 +103,16 @@ class ModelInstaller:
             try:
                 version = self.registry.find(reign.sha256)
             except RulesError:
-                yield self._missing(learner.game, reign.sha256, now, is_alone=is_alone)
+                yield self._missing_net_condition(learner.game, reign.sha256, now, is_alone=is_alone)
                 return
             self.registry.install(key, version.version, at, reign.reason or reign.kind, force=True)
-            self._note_digest(learner.game, reign.sha256)
+            self._record_digest(learner.game, reign.sha256)
             yield file_condition("Installed", f"{reign.kind}: {reign.reason}", learner.game, reign.sha256)
         self._missing_since.pop(learner.game, None)
         if self._settings.current.promotion.sync_staging:
             self._sync_staging(key, reign.sha256)
 
-    def _missing(self, game: str, sha256: str, now: float, *, is_alone: bool) -> Condition:
+    def _missing_net_condition(self, game: str, sha256: str, now: float, *, is_alone: bool) -> Condition:
         """A champion's net that is not here is Awaited from other nodes at first, then Missing."""
         text = "this node does not have the champion's net yet"
         if is_alone:
@@ -122,7 +124,7 @@ class ModelInstaller:
             "Missing", f"{text}, and no node is sending it: see MODEL_SYNC in logs/coordination.log", game, sha256
         )
 
-    def _check(self, learner: Learner, now: float) -> Iterator[Condition]:
+    def _verify_champion_file(self, learner: Learner, now: float) -> Iterator[Condition]:
         key = ConfigKey.parse(learner.game)
         path = self.registry.files.canonical(key)
         try:
@@ -130,12 +132,12 @@ class ModelInstaller:
         except StorageError as error:
             yield file_condition("Failed", str(error), learner.game)
             return
-        self._note_digest(learner.game, found)
+        self._record_digest(learner.game, found)
         if present is None or found == present.sha256 or present.sha256 != learner.champion:
             self._unexpected_since.pop(learner.game, None)
             return
         since = self._unexpected_since.setdefault(learner.game, now)
-        left_s = since + PATIENCE_S - now
+        left_s = since + REINSTALL_AFTER_S - now
         is_what = "is missing" if found is None else f"has the digest {found[:16]}"
         text = f"{path.name} {is_what}, the champion is {present.sha256[:16]}"
         if left_s > 0:
@@ -149,23 +151,23 @@ class ModelInstaller:
             yield file_condition("Failed", f"{text}; {error}", learner.game, found)
             return
         del self._unexpected_since[learner.game]
-        self._note_digest(learner.game, present.sha256)
+        self._record_digest(learner.game, present.sha256)
         yield file_condition("Installed", f"{text}; reinstalled", learner.game, present.sha256)
 
-    def _note_digest(self, game: str, sha256: str | None) -> None:
+    def _record_digest(self, game: str, sha256: str | None) -> None:
         """Note the digest of a canonical file; replaces the mapping, because another thread may be reading it."""
         others = {name: digest for name, digest in self.installed.items() if name != game}
         self.installed = others if sha256 is None else {**others, game: sha256}
 
-    def path_of(self, game: str, sha256: str) -> str | None:
+    def path_if_installed(self, game: str, sha256: str) -> str | None:
         """The canonical file of a configuration, if it holds this net."""
         return str(self.registry.files.canonical(ConfigKey.parse(game))) if self.installed.get(game) == sha256 else None
 
-    async def installed_path(self, game: str, sha256: str, timeout_s: float = INSTALL_S) -> str | None:
+    async def wait_installed(self, game: str, sha256: str, timeout_s: float = INSTALL_S) -> str | None:
         """Wait until a net is installed as the canonical one, and return its path; None if it is not in time."""
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
-            path = self.path_of(game, sha256)
+            path = self.path_if_installed(game, sha256)
             if path is not None or asyncio.get_running_loop().time() >= deadline:
                 return path
             await asyncio.sleep(INSTALL_CHECK_S)
@@ -180,25 +182,25 @@ class ModelInstaller:
             write_verified(target, self.registry.content(sha256))
         self._staged[str(key)] = sha256
 
-    def _write_history(self, state: ClusterState) -> None:
+    def _write_rollback_history(self, state: ClusterState) -> None:
         """Write the state's rollbacks to the history file, if they are not what it holds."""
         learners = state.learners.values()
         if not any(learner.rollbacks for learner in learners):
             return
         events = self.rollback_history(learners)
-        if events != self._stored_history():
+        if events != self._read_rollback_history():
             write_history(self._folder.rollback_history, events)
 
     def rollback_history(self, learners: Collection[Learner]) -> tuple[RollbackEvent, ...]:
         """The rollbacks in the state, newest first; those in the history file stay as they were written."""
-        stored = {_identity(event): event for event in self._stored_history()}
+        stored = {_event_key(event): event for event in self._read_rollback_history()}
         versions: dict[str, int] = {}
         for learner in learners:
-            if any(_identity(event) not in stored for event in get_rollback_history([learner])):
+            if any(_event_key(event) not in stored for event in get_rollback_history([learner])):
                 versions |= VersionNumbers(learner, self.registry).listed
-        return tuple(stored.get(_identity(event), event) for event in get_rollback_history(learners, versions))
+        return tuple(stored.get(_event_key(event), event) for event in get_rollback_history(learners, versions))
 
-    def _stored_history(self) -> tuple[RollbackEvent, ...]:
+    def _read_rollback_history(self) -> tuple[RollbackEvent, ...]:
         try:
             return read_history(self._folder.rollback_history)
         except UnreadableError:
@@ -207,5 +209,5 @@ class ModelInstaller:
             return ()  # a damaged file is rebuilt from the state
 
 
-def _identity(event: RollbackEvent) -> tuple[object, ...]:
+def _event_key(event: RollbackEvent) -> tuple[object, ...]:
     return event.timestamp, event.from_sha256, event.to_sha256

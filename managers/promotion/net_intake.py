@@ -1,4 +1,4 @@
-"""NetIntake: registers nets that people submit or other nodes send; a child process reads those not yet verified.
+"""NetImporter: registers nets that people submit or other nodes send; a child process reads those not yet verified.
 
 A request can name only files under the node's `models/`, and the expert.
 """
@@ -36,7 +36,7 @@ TEXT_CHARS_MAX = 500
 T = TypeVar("T")
 
 
-class NetIntake:
+class NetImporter:
     """Admits nets to the registry of a node."""
 
     def __init__(
@@ -55,7 +55,7 @@ class NetIntake:
         self._clock = clock
         self._command = tuple(command)
         self._is_read = is_read
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self.inputs = inputs
         self._holders: dict[str, str] = {}
         self._conversions: dict[str, str] = {}  # digests of standard checkpoints, by that of the original file
@@ -69,7 +69,7 @@ class NetIntake:
         while len(self._holders) > HOLDERS_MAX:
             del self._holders[next(iter(self._holders))]
 
-    async def find(self, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
+    async def locate_and_convert(self, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
         """The file that a request means, and its digest; a net that is named by its digest need not be here yet.
 
         A net in another form is converted first, because tickets and other nodes know it by its final digest.
@@ -78,7 +78,7 @@ class NetIntake:
         path, sha256 = await self.locate(model_path, key)
         if await asyncio.to_thread(lambda: path.exists() and needs_conversion(path)):
             try:
-                sha256 = await self._in_turn(self._convert, path, key)
+                sha256 = await self._run_serialized(self._convert_checkpoint, path, key)
             except StorageError as error:
                 raise InvalidArgumentError(str(error)) from error
             path = self._folder.net(sha256)
@@ -86,9 +86,9 @@ class NetIntake:
 
     async def locate(self, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
         """Like `find`, but without converting or registering anything."""
-        return await asyncio.to_thread(self._find, model_path, key)
+        return await asyncio.to_thread(self._locate_file, model_path, key)
 
-    async def admit(self, model_path: str, key: ConfigKey) -> AdmittedNet:
+    async def register(self, model_path: str, key: ConfigKey) -> AdmittedNet:
         """Register the net in a file below `models/`; RulesError or StorageError if it is none of the configuration.
 
         A net that is named by its digest is fetched from other nodes if it is not here. Nets are read one at a time,
@@ -96,11 +96,11 @@ class NetIntake:
         reader continues when its caller is cancelled, and the next one waits: it may find that the net is registered.
         """
         await self._fetch_missing(model_path, key)
-        return await self._in_turn(self._admit, model_path, key)
+        return await self._run_serialized(self._register_file, model_path, key)
 
-    async def admit_upload(self, path: Path, key: ConfigKey | None) -> AdmittedNet:
+    async def register_upload(self, path: Path, key: ConfigKey | None) -> AdmittedNet:
         """Register an uploaded file, of any game if `key` is None; StorageError if it is not a usable net."""
-        return await self._in_turn(self._read, path, key)
+        return await self._run_serialized(self._read_in_subprocess, path, key)
 
     async def require_readable(self, net: AdmittedNet, state: ClusterState) -> None:
         """NotFinalizedError if members may still run a release that cannot read this registered net."""
@@ -109,63 +109,65 @@ class NetIntake:
             version = await asyncio.to_thread(read_net_version, self._folder.net(net.sha256))
             require_schema(state.schema_version, 1 if version == 1 else 2, f"a net of version {version}")
 
-    async def recheck(self, sha256: str, key: ConfigKey) -> None:
+    async def revalidate(self, sha256: str, key: ConfigKey) -> None:
         """Read a registered net again; StorageError if it is unusable."""
-        await self._in_turn(self._read, self._folder.net(sha256), key, RECHECK)
+        await self._run_serialized(self._read_in_subprocess, self._folder.net(sha256), key, RECHECK)
 
-    async def adapt(self, sha256: str, made_for: ConfigKey, key: ConfigKey) -> AdmittedNet:
+    async def adapt_to_game(self, sha256: str, made_for: ConfigKey, key: ConfigKey) -> AdmittedNet:
         """Register a net for a configuration that is made from the one with this digest, of a related one."""
         model_path = version_path(sha256)
         await self._fetch_missing(model_path, made_for)
-        return await self._in_turn(self._read, resolved(self._folder, model_path), key, ADAPT)
+        return await self._run_serialized(
+            self._read_in_subprocess, resolve_model_path(self._folder, model_path), key, ADAPT
+        )
 
     async def _fetch_missing(self, model_path: str, key: ConfigKey) -> None:
-        missing = await asyncio.to_thread(missing_version, self._folder, model_path)
+        missing = await asyncio.to_thread(missing_net_digest, self._folder, model_path)
         if missing is not None:
             await self.inputs.net(str(key), missing, self._holders.get(missing))
 
-    async def _in_turn(self, read: Callable[..., T], *arguments: object) -> T:
-        await self._turn.acquire()
+    async def _run_serialized(self, read: Callable[..., T], *arguments: object) -> T:
+        await self._lock.acquire()
         reading = asyncio.get_running_loop().run_in_executor(None, read, *arguments)
-        reading.add_done_callback(self._end_turn)
+        reading.add_done_callback(self._release_lock)
         return await asyncio.shield(reading)
 
-    def _end_turn(self, reading: asyncio.Future[T]) -> None:
-        self._turn.release()
+    def _release_lock(self, reading: asyncio.Future[T]) -> None:
+        self._lock.release()
         if not reading.cancelled():
             reading.exception()  # counts as seen, if the caller is gone
 
-    def _find(self, model_path: str, key: ConfigKey | None) -> tuple[Path, str]:
-        if (missing := missing_version(self._folder, model_path)) is not None:
+    def _locate_file(self, model_path: str, key: ConfigKey | None) -> tuple[Path, str]:
+        if (missing := missing_net_digest(self._folder, model_path)) is not None:
             return self._folder.net(missing), missing
-        path = resolved(self._folder, model_path, key)
+        path = resolve_model_path(self._folder, model_path, key)
         if (sha256 := digest_of(path)) is None:
             raise StorageError(f"{path}: this file does not exist")
         return path, sha256
 
-    def _admit(self, model_path: str, key: ConfigKey) -> AdmittedNet:
-        path = resolved(self._folder, model_path, key)
+    def _register_file(self, model_path: str, key: ConfigKey) -> AdmittedNet:
+        path = resolve_model_path(self._folder, model_path, key)
         now = datetime.fromtimestamp(self._clock(), UTC)
         is_download = path.parent == self._folder.incoming_nets.resolve()
         if needs_conversion(path):
             if is_download:
                 raise StorageError(f"{path}: nodes exchange only standard checkpoints")
-            path = self._folder.net(self._convert(path, key))
+            path = self._folder.net(self._convert_checkpoint(path, key))
         if known := admit_read(self._folder.models, path, key, now, self._is_read, moves=is_download):
             return known
-        return self._read(path, key)
+        return self._read_in_subprocess(path, key)
 
-    def _convert(self, path: Path, key: ConfigKey | None) -> str:
+    def _convert_checkpoint(self, path: Path, key: ConfigKey | None) -> str:
         """Register a net as a standard checkpoint, unless that was done already, and return its digest."""
         original = digest_of(path) or ""
         sha256 = self._conversions.get(original)
         if sha256 is None or not self._folder.net(sha256).exists():
-            sha256 = self._conversions[original] = self._read(path, key).sha256
+            sha256 = self._conversions[original] = self._read_in_subprocess(path, key).sha256
             if len(self._conversions) > CONVERSIONS_MAX:
                 del self._conversions[next(iter(self._conversions))]
         return sha256
 
-    def _read(self, path: Path, key: ConfigKey | None, *how: str) -> AdmittedNet:
+    def _read_in_subprocess(self, path: Path, key: ConfigKey | None, *how: str) -> AdmittedNet:
         """Have a child process read a net whole and register it."""
         now = datetime.fromtimestamp(self._clock(), UTC)
         arguments = (str(self._folder.models), str(path), str(key or ""), now.isoformat(), *how)
@@ -191,14 +193,14 @@ def version_path(sha256: str) -> str:
     return f"versions/{sha256}.pth"
 
 
-def missing_version(folder: NodeFolder, model_path: str) -> str | None:
+def missing_net_digest(folder: NodeFolder, model_path: str) -> str | None:
     """The digest in a path such as `versions/DIGEST.pth`, if that net is not on this node; None otherwise."""
     below = model_path.removeprefix(f"{folder.models}/").removeprefix(f"{folder.models.name}/")
     named = VERSION.fullmatch(below)
     return None if named is None or folder.net(named[1]).exists() else named[1]
 
 
-def resolved(folder: NodeFolder, model_path: str, key: ConfigKey | None = None) -> Path:
+def resolve_model_path(folder: NodeFolder, model_path: str, key: ConfigKey | None = None) -> Path:
     """The file that a request means: `models/x.pth`, `x.pth` or a whole path; RulesError when not below `models/`.
 
     For a known configuration also `expert`.

@@ -80,7 +80,7 @@ def win_rates(matchups: Iterable[GauntletMatchup]) -> dict[str, float]:
     }
 
 
-def result_of(state: ClusterState, learner: Learner, net: NetRecord) -> PromotionResult:
+def build_result(state: ClusterState, learner: Learner, net: NetRecord) -> PromotionResult:
     """The result of the latest gauntlet or promotion of a net; the state does not know whether it is installed."""
     reign = next((it for it in reversed(learner.reigns) if it.sha256 == net.sha256), None)
     if net.status is not NetStatus.PROMOTED or reign is None:
@@ -107,11 +107,11 @@ def last_evaluation(state: ClusterState) -> PromotionResult | None:
         if isinstance(job.task, GauntletTask) and job.status is JobStatus.SUCCEEDED and not job.task.form.dry_run:
             learner = state.learner(job.game)
             net = learner.nets.get(job.task.candidate)
-            return None if net is None else result_of(state, learner, net)
+            return None if net is None else build_result(state, learner, net)
     return None
 
 
-class GatePlan(StateRecord):
+class GauntletPlan(StateRecord):
     """The gauntlet that a net which is not in the state yet would get now; used for dry runs."""
 
     game: Game
@@ -121,7 +121,7 @@ class GatePlan(StateRecord):
     form: GateOptions
     search: SearchVersion = since(2, 1)
 
-    def job(self, candidate: str, seed: int) -> Job:
+    def to_job(self, candidate: str, seed: int) -> Job:
         """A job that plays this gauntlet without being in the state."""
         task = GauntletTask(candidate=candidate, seed=seed_of(f"{seed}/dry run/{candidate}", 0), **dict(self))
         return Job(
@@ -129,10 +129,10 @@ class GatePlan(StateRecord):
         )
 
 
-def gate_plan(learner: Learner, settings: Settings, games: int | None, search: int) -> GatePlan:
+def plan_gauntlet(learner: Learner, settings: Settings, games: int | None, search: int) -> GauntletPlan:
     """The gauntlet that the command `QueueGauntlet` would queue now."""
     options = manual_gate_options(settings, games)
-    return GatePlan(
+    return GauntletPlan(
         game=learner.game,
         champion=learner.champion,
         anchors=learner.anchors(options.anchors_max),

@@ -1,4 +1,4 @@
-"""Ticket: a request to promote a net, as every node finds it in the replicated state.
+"""PromotionTicket: a request to promote a net, as every node finds it in the replicated state.
 
 The number of a ticket is derived from the digest of its net, so it outlives a leader, and no two nets share one.
 """
@@ -11,7 +11,7 @@ from typing import Annotated
 from pydantic import Field
 
 from managers.promotion.net_intake import version_path
-from managers.promotion.promotion_result import PromotionResult, result_of
+from managers.promotion.promotion_result import PromotionResult, build_result
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.record import Count, StateRecord, Text
@@ -26,7 +26,7 @@ NUMBER_MIN = 16**DIGITS
 ModelPath = Annotated[str, Field(max_length=PATH_CHARS_MAX)]
 
 
-class Request(StateRecord):
+class PromotionRequest(StateRecord):
     """A request to promote a net."""
 
     model_path: ModelPath
@@ -37,18 +37,18 @@ class Request(StateRecord):
     reason: Text = ""  # for a forced promotion
 
     @staticmethod
-    def of(key: ConfigKey, model_path: str | Path, **more: object) -> "Request":
+    def from_key(key: ConfigKey, model_path: str | Path, **more: object) -> "PromotionRequest":
         """The request for a net of this configuration."""
         where = {"model_path": str(model_path), "board_type": key.board_type, "num_players": key.players}
-        return Request.model_validate({**where, **more})
+        return PromotionRequest.model_validate({**where, **more})
 
     @property
-    def key(self) -> ConfigKey:
+    def config_key(self) -> ConfigKey:
         """The configuration that the net is for; RulesError if it is unknown."""
         return ConfigKey(self.board_type, self.num_players)
 
 
-class Progress(StrEnum):
+class TicketStatus(StrEnum):
     """How far the work on a promotion request is."""
 
     WAITING = "waiting"
@@ -56,17 +56,17 @@ class Progress(StrEnum):
     DONE = "done"
 
 
-class Ticket(StateRecord):
+class PromotionTicket(StateRecord):
     """A numbered promotion request with its progress and result."""
 
     number: Count
-    request: Request
-    progress: Progress = Progress.WAITING
+    request: PromotionRequest
+    progress: TicketStatus = TicketStatus.WAITING
     result: PromotionResult | None = None
     error: Text = ""  # why no result exists
 
 
-def number_of(sha256: str) -> int:
+def ticket_number(sha256: str) -> int:
     """The number of a net's ticket: 1 and the first digits of its digest, read as a hexadecimal number.
 
     It has 15 decimal digits, so earlier leaders, which count their requests, never mistake it for one of theirs.
@@ -74,34 +74,38 @@ def number_of(sha256: str) -> int:
     return int(f"1{sha256[:DIGITS]}", 16)
 
 
-def net_of(state: ClusterState, number: int) -> tuple[Learner, NetRecord] | None:
+def find_ticket_net(state: ClusterState, number: int) -> tuple[Learner, NetRecord] | None:
     """The net whose ticket has this number, with its configuration; None if the state has none."""
     nets = ((learner, net) for learner in state.learners.values() for net in learner.nets.values())
-    return next((it for it in nets if number_of(it[1].sha256) == number), None)
+    return next((it for it in nets if ticket_number(it[1].sha256) == number), None)
 
 
-def ticket_of(state: ClusterState, learner: Learner, net: NetRecord) -> Ticket:
+def build_ticket(state: ClusterState, learner: Learner, net: NetRecord) -> PromotionTicket:
     """The ticket of a net: done once its latest gauntlet or promotion has an outcome that counts."""
     request = _rebuild_request(state, learner, net)
-    ticket = Ticket(number=number_of(net.sha256), request=request, progress=Progress.WORKING)
+    ticket = PromotionTicket(number=ticket_number(net.sha256), request=request, progress=TicketStatus.WORKING)
     if net.status is NetStatus.CANDIDATE or (net.status is NetStatus.PASSED and net.against == learner.champion):
         return ticket
-    return ticket.model_copy(update={"progress": Progress.DONE, "result": result_of(state, learner, net)})
+    return ticket.model_copy(update={"progress": TicketStatus.DONE, "result": build_result(state, learner, net)})
 
 
-def _rebuild_request(state: ClusterState, learner: Learner, net: NetRecord) -> Request:
+def _rebuild_request(state: ClusterState, learner: Learner, net: NetRecord) -> PromotionRequest:
     """The latest request for a net, as far as the state shows it."""
     key, path = ConfigKey.parse(learner.game), version_path(net.sha256)
     promotions = [reign for reign in learner.reigns if reign.sha256 == net.sha256 and reign.kind != "rollback"]
     if net.status is NetStatus.PROMOTED and promotions and promotions[-1].kind == "manual":
-        return Request.of(key, path, force=True, reason=promotions[-1].reason.removeprefix(FORCED_PREFIX))
+        return PromotionRequest.from_key(
+            key, path, force=True, reason=promotions[-1].reason.removeprefix(FORCED_PREFIX)
+        )
     for job in (*state.jobs.of_game(learner.game, "gauntlet"), state.jobs.find_gauntlet(net.sha256, net.gauntlet)):
         if job is not None and isinstance(job.task, GauntletTask) and job.task.candidate == net.sha256:
-            return Request.of(key, path).model_copy(update={"gauntlet_games": job.task.form.games})
-    return Request.of(key, path)
+            return PromotionRequest.from_key(key, path).model_copy(update={"gauntlet_games": job.task.form.games})
+    return PromotionRequest.from_key(key, path)
 
 
-def tickets_in(state: ClusterState, most: int, accepted: Mapping[int, Ticket]) -> tuple[Ticket, ...]:
+def list_tickets(
+    state: ClusterState, most: int, accepted: Mapping[int, PromotionTicket]
+) -> tuple[PromotionTicket, ...]:
     """The latest tickets, newest first: those that this leader has `accepted`, then the others in the state."""
     requested = [
         (job.queued_at, job.game, job.task.candidate)
@@ -114,5 +118,5 @@ def tickets_in(state: ClusterState, most: int, accepted: Mapping[int, Ticket]) -
     ]  # fmt: skip
     latest = dict.fromkeys((game, sha256) for _, game, sha256 in sorted(requested + forced, reverse=True))
     nets = [(state.learner(game), state.learner(game).nets.get(sha256)) for game, sha256 in tuple(latest)[:most]]
-    recorded = (ticket_of(state, learner, net) for learner, net in nets if net is not None)
+    recorded = (build_ticket(state, learner, net) for learner, net in nets if net is not None)
     return (*accepted.values(), *(ticket for ticket in recorded if ticket.number not in accepted))[:most]

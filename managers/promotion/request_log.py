@@ -11,7 +11,7 @@ from typing import Literal
 
 from pydantic import ValidationError
 
-from managers.promotion.promotion_ticket import Progress, Ticket
+from managers.promotion.promotion_ticket import PromotionTicket, TicketStatus
 from managers.state.record import StateRecord
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, make_folder, read_bounded, sync_folder, write_whole
@@ -24,14 +24,14 @@ logger = logging.getLogger(__name__)
 
 class _StoredLog(StateRecord):
     format: Literal["ringrift.promotion-requests/1"] = "ringrift.promotion-requests/1"
-    requests: dict[int, Ticket]
+    requests: dict[int, PromotionTicket]
 
 
 class RequestLog:
     """Remembers the latest requests; only in memory until `open` succeeds."""
 
     def __init__(self) -> None:
-        self.accepted: dict[int, Ticket] = {}  # as the leader, by position from 1
+        self.accepted: dict[int, PromotionTicket] = {}  # as the leader, by position from 1
         self.saved_position = 0  # the highest one on disk
         self._paths: dict[int, str] = {}  # by ticket number, also of forwarded requests
         self._file: Path | None = None
@@ -45,18 +45,18 @@ class RequestLog:
     async def open(self, file: Path) -> None:
         """Load the stored log. An unreadable one is left alone, so that its positions are not given out again."""
         try:
-            self.accepted = await asyncio.to_thread(_read, file)
+            self.accepted = await asyncio.to_thread(_read_log, file)
         except (StorageError, ValidationError):
             logger.warning("%s cannot be read, so promotion requests get long numbers; delete it to start again", file)
             return
         self._file, self.saved_position = file, self.last_position
         self._paths = {ticket.number: ticket.request.model_path for ticket in self.accepted.values()}
 
-    async def add(self, ticket: Ticket, previous: Ticket | None) -> int:
+    async def add(self, ticket: PromotionTicket, previous: PromotionTicket | None) -> int:
         """Log a request and return its position; if the net's `previous` ticket is done, earlier requests keep it."""
-        if previous is not None and previous.progress is Progress.DONE:
+        if previous is not None and previous.progress is TicketStatus.DONE:
             for position, earlier in self.accepted.items():
-                if earlier.number == ticket.number and earlier.progress is not Progress.DONE:
+                if earlier.number == ticket.number and earlier.progress is not TicketStatus.DONE:
                     self.accepted[position] = previous.model_copy(update={"request": earlier.request})
         position = self.last_position + 1
         self.accepted[position] = ticket
@@ -65,7 +65,7 @@ class RequestLog:
         if self._file is not None:
             try:
                 async with self._saving:
-                    await asyncio.to_thread(_write, self._file, dict(self.accepted))
+                    await asyncio.to_thread(_write_log, self._file, dict(self.accepted))
                     self.saved_position = position
             except StorageError as error:
                 logger.warning("a promotion request gets a long number, because it could not be logged: %s", error)
@@ -86,17 +86,17 @@ class RequestLog:
         if len(self._paths) > ENTRIES_MAX:
             del self._paths[next(iter(self._paths))]
 
-    def restore_path(self, ticket: Ticket, number: int) -> Ticket:
+    def restore_path(self, ticket: PromotionTicket, number: int) -> PromotionTicket:
         """The ticket with the path by which this node was last asked to promote the net with this ticket number."""
         path = self._paths.get(number, ticket.request.model_path)
         return ticket.model_copy(update={"request": ticket.request.model_copy(update={"model_path": path})})
 
 
-def _read(file: Path) -> dict[int, Ticket]:
+def _read_log(file: Path) -> dict[int, PromotionTicket]:
     return _StoredLog.model_validate_json(read_bounded(file, BYTES_MAX)).requests if exists(file) else {}
 
 
-def _write(file: Path, requests: dict[int, Ticket]) -> None:
+def _write_log(file: Path, requests: dict[int, PromotionTicket]) -> None:
     make_folder(file.parent)
     write_whole(file, _StoredLog(requests=requests).model_dump_json().encode())
     sync_folder(file.parent)

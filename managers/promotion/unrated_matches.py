@@ -18,14 +18,16 @@ from ringrift_core.evaluation.unrated import read_unrated, write_unrated
 REFUTED = "refuted"  # in place of a guest's name
 
 
-def list_unrated(folder: NodeFolder, state: ClusterState, guests: Collection[str], refuted: Collection[str]) -> None:
+def update_unrated_matches(
+    folder: NodeFolder, state: ClusterState, guests: Collection[str], refuted: Collection[str]
+) -> None:
     """Update the list of each configuration; `refuted` are stems of gauntlets. StorageError if it cannot be stored."""
     found: dict[str, dict[str, str]] = defaultdict(dict)
     for job in state.jobs.finished.values() if guests or refuted else ():
         if isinstance(job.outcome, GauntletOutcome) and job.outcome.result in refuted:
-            found[job.game] |= dict.fromkeys(_matches_of(job, folder), REFUTED)
+            found[job.game] |= dict.fromkeys(_match_stems(job, folder), REFUTED)
         elif job.node is not None and job.node in guests:
-            found[job.game] |= dict.fromkeys(_matches_of(job, folder), job.node)
+            found[job.game] |= dict.fromkeys(_match_stems(job, folder), job.node)
     for game in state.learners:
         listed = read_unrated(folder.results(game))
         kept = {stem: reason for stem, reason in listed.items() if reason == REFUTED or reason in guests}
@@ -33,7 +35,7 @@ def list_unrated(folder: NodeFolder, state: ClusterState, guests: Collection[str
             write_unrated(folder.results(game), unrated)
 
 
-def _matches_of(job: Job, folder: NodeFolder) -> list[str]:
+def _match_stems(job: Job, folder: NodeFolder) -> list[str]:
     """The stems of a job's matches; those of a gauntlet are known only if its result is on this node."""
     if isinstance(job.outcome, CanaryOutcome):
         return [it.match for it in job.outcome.blocks]

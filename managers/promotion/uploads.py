@@ -1,4 +1,4 @@
-"""UploadStore: collects the chunks of nets that users upload, and hands complete files to NetIntake."""
+"""UploadStore: collects the chunks of nets that users upload, and hands complete files to NetImporter."""
 
 import asyncio
 import secrets
@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from managers.promotion.net_intake import NetIntake
+from managers.promotion.net_intake import NetImporter
 from managers.runtime.node_folder import NodeFolder
 from managers.state.ports import BusyError
 from ringrift_core.errors import InvalidArgumentError, StorageError
@@ -43,13 +43,13 @@ class Upload:
 class UploadStore:
     """The uploads of one node. They do not survive a restart."""
 
-    def __init__(self, folder: NodeFolder, intake: NetIntake, monotonic: Callable[[], float]) -> None:
+    def __init__(self, folder: NodeFolder, importer: NetImporter, monotonic: Callable[[], float]) -> None:
         self._folder = folder.incoming_nets
-        self._intake = intake
+        self._intake = importer
         self._monotonic = monotonic
         self._uploads: dict[str, Upload] = {}
 
-    async def begin(self, filename: str, size_bytes: int, floor_bytes: int) -> Upload:
+    async def start_upload(self, filename: str, size_bytes: int, floor_bytes: int) -> Upload:
         """Start an upload; BusyError if too many are open, StorageError if less than `floor_bytes` would stay free."""
         await asyncio.to_thread(make_folder, self._folder)
         free_bytes = (await asyncio.to_thread(shutil.disk_usage, self._folder)).free
@@ -69,7 +69,7 @@ class UploadStore:
             upload.touched_at = self._monotonic()
         return upload
 
-    async def write(self, upload: Upload, offset: int, chunk: bytes) -> None:
+    async def write_chunk(self, upload: Upload, offset: int, chunk: bytes) -> None:
         """Append a chunk. Bytes that have arrived before are skipped, so a client may repeat a request."""
         async with upload.lock:
             if offset > upload.received_bytes:
@@ -87,7 +87,7 @@ class UploadStore:
                 raise InvalidArgumentError(
                     f"{upload.filename} changed or was damaged during the upload; upload it again"
                 )
-            upload.net = (await self._intake.admit_upload(upload.path, upload.key)).sha256
+            upload.net = (await self._intake.register_upload(upload.path, upload.key)).sha256
         except StorageError as error:
             raise InvalidArgumentError(str(error).replace(str(upload.path), upload.filename)) from error
         finally:

@@ -12,6 +12,6 @@ def search_limit_s(games: int) -> float:
     return max(SEARCH_S_MIN, SEARCH_S_MAX / max(1, games))
 
 
-def new_budget() -> TokenBucket:
+def new_verification_budget() -> TokenBucket:
     """Seconds of verification: one may start while the level is above zero, and is charged when it ends."""
     return TokenBucket(DUTY, BURST_S)

@@ -11,7 +11,7 @@ from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.registry import ModelRegistry, RollbackEvent, Stage
 from ringrift_core.registry.numbering import Numbering, read_numbering, write_numbering
 
-SHORT = 16  # digits of a digest in messages
+DIGEST_DIGITS = 16  # digits of a digest in messages
 
 
 class VersionNumbers:
@@ -29,7 +29,7 @@ class VersionNumbers:
         self.generations |= {net.sha256: net.version for net in learner.nets.values()}
         self.listed = self.registered if self._numbering is Numbering.REGISTRY else self.generations
 
-    def select(self, version: int | None, prefix: str | None) -> str | None:
+    def resolve_digest(self, version: int | None, prefix: str | None) -> str | None:
         """The digest of the net with a version number, these first digits, or both.
 
         None if neither is given. An unknown prefix is returned as it is, because the leader may know more nets.
@@ -39,13 +39,13 @@ class VersionNumbers:
             return None
         game, former = self._learner.game, self._former_champions()
         if version is not None and prefix is None:
-            matches = self._meanings(version)
+            matches = self._matching_nets(version)
         else:
             matches = {
                 net for net, generation in self.generations.items()
                 if net.startswith(prefix or "") and version in {None, generation, self.registered.get(net)}
             }  # fmt: skip
-        target = f"version {version}" if prefix is None else f"the digest {prefix[:SHORT]}"
+        target = f"version {version}" if prefix is None else f"the digest {prefix[:DIGEST_DIGITS]}"
         if not matches:
             if version is None:
                 return prefix
@@ -53,10 +53,10 @@ class VersionNumbers:
                 f"{game} has no former champion with {target}; `ringrift-p2p models` lists the nets"
             )
         if len(matches) > 1 and matches & former:
-            raise self._ambiguous(f"{len(matches)} nets of {game} have {target}", matches)
+            raise self._ambiguity_error(f"{len(matches)} nets of {game} have {target}", matches)
         return min(matches)
 
-    def _meanings(self, version: int) -> set[str]:
+    def _matching_nets(self, version: int) -> set[str]:
         """The nets that a user may mean by a number."""
         registered = {net for net, number in self.registered.items() if number == version}
         generation = {net for net, number in self.generations.items() if number == version}
@@ -67,7 +67,7 @@ class VersionNumbers:
             text = (
                 f"version {version} of {self._learner.game} may also mean a net that this node has deleted or never had"
             )
-            raise self._ambiguous(text, restorable)
+            raise self._ambiguity_error(text, restorable)
         generation = restorable or generation
         if self._numbering is None:
             return registered | generation
@@ -81,9 +81,9 @@ class VersionNumbers:
         was_installed = sha256 in self.stored and self.stored[sha256].stage is Stage.ARCHIVED
         return was_installed or any(reign.sha256 == sha256 for reign in self._learner.reigns)
 
-    def _ambiguous(self, problem: str, digests: set[str]) -> RulesError:
+    def _ambiguity_error(self, problem: str, digests: set[str]) -> RulesError:
         choices = ", ".join(
-            f"{net[:SHORT]} (generation {self.generations[net]}, registry number {self.registered.get(net, 'none')})"
+            f"{net[:DIGEST_DIGITS]} (generation {self.generations[net]}, registry number {self.registered.get(net, 'none')})"
             for net in sorted(digests)
         )
         return InvalidArgumentError(

@@ -13,7 +13,7 @@ from managers.deciders.node_selector import NodeSelector
 from managers.deciders.sync_strategy import get_selected_strategy
 from managers.deciders.training_coordinator import gate_options
 from managers.promotion.promotion_result import last_evaluation
-from managers.promotion.promotion_ticket import Ticket, tickets_in
+from managers.promotion.promotion_ticket import PromotionTicket, list_tickets
 from managers.report.status_records import (
     REQUESTS_MAX,
     ChampionRow,
@@ -123,12 +123,12 @@ def distribution(
 
 
 def promotion_status(
-    state: ClusterState, settings: Settings, games: Iterable[str], accepted: Mapping[int, Ticket]
+    state: ClusterState, settings: Settings, games: Iterable[str], accepted: Mapping[int, PromotionTicket]
 ) -> PromotionStatus:
     """The latest gauntlet, the requests to promote, and the net that may be promoted next in each configuration."""
     return PromotionStatus(
         last_evaluation=last_evaluation(state),
-        requests=tickets_in(state, REQUESTS_MAX, accepted),
+        requests=list_tickets(state, REQUESTS_MAX, accepted),
         games={
             game: PromotionGame(waiting=waiting_net(state.learner(game)), thresholds=thresholds(settings, game))
             for game in games

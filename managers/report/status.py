@@ -25,7 +25,7 @@ from managers.files.shard_table import MissingShards
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.pipeline import PASS_S, Pipeline
 from managers.promotion.promotion_result import opponent_results
-from managers.promotion.promotion_ticket import Ticket
+from managers.promotion.promotion_ticket import PromotionTicket
 from managers.report.cluster_rows import champion_rows, distributions, elo_of, node_rows, promotion_status
 from managers.report.condition_rows import NOTE_TYPES, render_findings, render_wait
 from managers.report.diagnosis import diagnose, escalate
@@ -127,7 +127,7 @@ class StatusInputs:
     games_spread: Mapping[str, tuple[float, float] | None] = field(default_factory=dict)  # lowest and highest rates
     recent: tuple[ActivityLine, ...] = ()
     events: tuple[JournalEntry, ...] = ()
-    promotions: Mapping[int, Ticket] = field(default_factory=dict)  # requests that this node has accepted
+    promotions: Mapping[int, PromotionTicket] = field(default_factory=dict)  # requests that this node has accepted
     nets: NetReports = NO_REPORTS
     silent: Mapping[str, str] = field(default_factory=dict)  # other nodes without heartbeats, and for how long
     known_nodes: NodesSnapshot = (

@@ -14,7 +14,7 @@ from managers.events.event_journal import EventRow
 from managers.events.outcomes import ActivityLine
 from managers.files.shard_table import MissingShards
 from managers.promotion.promotion_result import PromotionResult
-from managers.promotion.promotion_ticket import Ticket
+from managers.promotion.promotion_ticket import PromotionTicket
 from managers.report.condition_rows import FindingRow, SlowdownCause, WaitRow
 from managers.runtime.condition import Condition
 from managers.runtime.duty import DutyStatus
@@ -190,7 +190,7 @@ class PromotionStatus(StateRecord):
     """The latest gauntlet, the requests to promote, and the state of each configuration."""
 
     last_evaluation: PromotionResult | None
-    requests: tuple[Ticket, ...]  # the latest first
+    requests: tuple[PromotionTicket, ...]  # the latest first
     games: dict[str, PromotionGame]
 
 

@@ -5,8 +5,8 @@ from pydantic import BaseModel, ConfigDict, Field
 from managers.cluster.usage_history import MachineUsage, UsageSeries
 from managers.events.event_journal import EventRow
 from managers.jobs.log_tail_store import LogTail
-from managers.promotion.promotion_result import GatePlan, PromotionResult
-from managers.promotion.promotion_ticket import Ticket
+from managers.promotion.promotion_result import GauntletPlan, PromotionResult
+from managers.promotion.promotion_ticket import PromotionTicket
 from managers.report.job_view import JobDetail
 from managers.report.model_history import Ancestor, GateReport
 from managers.report.model_rows import EloRow, ModelRow
@@ -207,13 +207,13 @@ class GatePlanResponse(StateRecord):
     """The gauntlet that a net would play."""
 
     dry_run: bool
-    plan: GatePlan
+    plan: GauntletPlan
 
 
 class PromotionsResponse(StateRecord):
     """Requests to promote, the latest first."""
 
-    requests: tuple[Ticket, ...]
+    requests: tuple[PromotionTicket, ...]
     last_evaluation: PromotionResult | None
 
 

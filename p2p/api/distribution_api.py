@@ -14,7 +14,7 @@ from pathlib import Path
 
 from aiohttp import web
 
-from managers.promotion.promotion_ticket import Request
+from managers.promotion.promotion_ticket import PromotionRequest
 from managers.report.cluster_rows import distribution
 from managers.state.commands import SetSyncStrategy
 from managers.state.learners import Learner, SyncOverride
@@ -49,12 +49,14 @@ def distribution_handlers(node: NodeFacade) -> Handlers:
         key = ConfigKey.parse(learner.game)
         if any(reign.sha256 == sha256 for reign in learner.reigns):
             node.intake.remember_holder(body.model_path, request.headers.get(FORWARDED_BY))
-            await node.intake.admit(body.model_path, key)  # its file may have been deleted here
+            await node.intake.register(body.model_path, key)  # its file may have been deleted here
             result = await node.rollback.rollback_model(learner.game, None, reason, sha256)
             if not result.success:
                 raise RequestError(result.failure_reason or "it was refused", 409)
             return json_response(result)
-        return await submitted(node, Request.of(key, body.model_path, force=True, reason=reason), request)
+        return await submitted(
+            node, PromotionRequest.from_key(key, body.model_path, force=True, reason=reason), request
+        )
 
     return {"POST /admin/distribute-model": distribute}
 
@@ -76,9 +78,9 @@ async def _select_strategy(node: NodeFacade, body: DistributeRequest, learner: L
 
 
 async def file_of(node: NodeFacade, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
-    """The path of the file and its digest, as NetIntake finds it; RequestError if it is missing."""
+    """The path of the file and its digest, as NetImporter finds it; RequestError if it is missing."""
     try:
-        return await node.intake.find(model_path, key)
+        return await node.intake.locate_and_convert(model_path, key)
     except StorageError as error:
         raise RequestError(str(error), 404) from error
 

@@ -16,7 +16,7 @@ from pydantic import BaseModel, ValidationError
 
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_intake import VERSION, version_path
-from managers.promotion.promotion_ticket import Ticket, number_of
+from managers.promotion.promotion_ticket import PromotionTicket, ticket_number
 from managers.promotion.version_numbers import VersionNumbers
 from p2p.api.answers import PromotionsResponse
 from p2p.api.distribution_api import file_of, learner_of, require_strategy_support
@@ -67,8 +67,8 @@ class NetPathTranslator:
         if body.dry_run:
             await require_model(self._node, body)
             return content
-        path, sha256 = await file_of(self._node, body.model_path, body.key)
-        self._node.promotion.log.remember_path(number_of(sha256), body.model_path)
+        path, sha256 = await file_of(self._node, body.model_path, body.config_key)
+        self._node.promotion.log.remember_path(ticket_number(sha256), body.model_path)
         return changed(content, {"model_path": self._offered(path, sha256)})
 
     async def _addition(self, content: bytes) -> bytes:
@@ -82,7 +82,7 @@ class NetPathTranslator:
         path, sha256 = await file_of(self._node, body.model_path)
         key = ConfigKey.parse(learner_of(self._node, body, path, sha256).game)
         if body.force:
-            self._node.promotion.log.remember_path(number_of(sha256), body.model_path)
+            self._node.promotion.log.remember_path(ticket_number(sha256), body.model_path)
         game = {"board_type": key.board_type, "num_players": key.players}
         return changed(content, {"model_path": self._offered(path, sha256), **game})
 
@@ -94,7 +94,9 @@ class NetPathTranslator:
     async def _rollback(self, content: bytes) -> bytes:
         body = parse_json_body(content, RollbackSection, lenient=True)
         numbers = await self._numbers(str(ConfigKey.parse(body.game)))
-        return changed(content, {"to_version": None, "to_sha256": numbers.select(body.to_version, body.to_sha256)})
+        return changed(
+            content, {"to_version": None, "to_sha256": numbers.resolve_digest(body.to_version, body.to_sha256)}
+        )
 
     async def _numbers(self, game: str) -> VersionNumbers:
         return await asyncio.to_thread(VersionNumbers, self._node.state.learner(game), self._installer.registry)
@@ -103,7 +105,7 @@ class NetPathTranslator:
 
     async def _localize_response(self, content: bytes) -> bytes:
         """A ticket or the result of a rollback, with the files and versions of this node."""
-        if (ticket := read(content, Ticket)) is not None:
+        if (ticket := read(content, PromotionTicket)) is not None:
             return (await self._ticket(ticket, INSTALL_S)).model_dump_json().encode()
         if (result := read(content, RollbackResult)) is None:
             return content
@@ -111,7 +113,7 @@ class NetPathTranslator:
         here = {
             "from_version": numbers.listed.get(result.from_sha256 or ""),
             "to_version": numbers.listed.get(result.to_sha256 or ""),
-            "canonical_path": await self._installer.installed_path(result.model_id, result.to_sha256 or "", INSTALL_S),
+            "canonical_path": await self._installer.wait_installed(result.model_id, result.to_sha256 or "", INSTALL_S),
         }
         return result.model_copy(update=here).model_dump_json().encode()
 
@@ -121,9 +123,11 @@ class NetPathTranslator:
         tickets = tuple([await self._ticket(ticket, 0.0) for ticket in response.requests])
         return response.model_copy(update={"requests": tickets}).model_dump_json().encode()
 
-    async def _ticket(self, ticket: Ticket, install_s: float) -> Ticket:
+    async def _ticket(self, ticket: PromotionTicket, install_s: float) -> PromotionTicket:
         named = VERSION.search(ticket.request.model_path)
-        ticket = self._node.promotion.log.restore_path(ticket, ticket.number if named is None else number_of(named[1]))
+        ticket = self._node.promotion.log.restore_path(
+            ticket, ticket.number if named is None else ticket_number(named[1])
+        )
         path = None if named is None else self._catalogue.unlisted.get(named[1])
         if named is not None and path is not None:
             error = re.sub(rf"\S*{named[1]}[.]pth", lambda _: str(path), ticket.error)
@@ -131,7 +135,7 @@ class NetPathTranslator:
         result = ticket.result
         if result is None or result.canonical_path is None:
             return ticket
-        installed = await self._installer.installed_path(result.game, result.sha256 or "", install_s)
+        installed = await self._installer.wait_installed(result.game, result.sha256 or "", install_s)
         here = {"canonical_path": installed, "remark": "" if installed else NOT_HERE_YET}
         return ticket.model_copy(update={"result": result.model_copy(update=here)})
 

@@ -19,8 +19,8 @@ from dataclasses import asdict
 from aiohttp import web
 from pydantic import TypeAdapter, ValidationError
 
-from managers.promotion.promotion_result import gate_plan, last_evaluation
-from managers.promotion.promotion_ticket import Request, tickets_in
+from managers.promotion.promotion_result import last_evaluation, plan_gauntlet
+from managers.promotion.promotion_ticket import PromotionRequest, list_tickets
 from managers.state.ports import BusyError
 from p2p.api.answers import (
     BaselineResponse,
@@ -55,20 +55,22 @@ def _promotions(node: NodeFacade) -> Handlers:
         if body.dry_run:
             if FORWARDED_BY not in request.headers:  # the file is on the node that the user has called
                 await require_model(node, body)
-            learner = node.state.learner(str(body.key))
-            plan = gate_plan(learner, node.settings, body.gauntlet_games, node.state.search_version)
+            learner = node.state.learner(str(body.config_key))
+            plan = plan_gauntlet(learner, node.settings, body.gauntlet_games, node.state.search_version)
             return json_response(GatePlanResponse(dry_run=True, plan=plan))
-        promotion = Request.model_validate(body.model_dump(exclude={"dry_run"}))
+        promotion = PromotionRequest.model_validate(body.model_dump(exclude={"dry_run"}))
         return await submitted(node, promotion, request)
 
     async def requests(_request: web.Request) -> web.Response:
         state = node.state
-        found = await asyncio.to_thread(tickets_in, state, REQUESTS_MAX, node.promotion.accepted_tickets(REQUESTS_MAX))
+        found = await asyncio.to_thread(
+            list_tickets, state, REQUESTS_MAX, node.promotion.accepted_tickets(REQUESTS_MAX)
+        )
         return json_response(PromotionsResponse(requests=found, last_evaluation=last_evaluation(state)))
 
     async def one(request: web.Request) -> web.Response:
         text = request.match_info["number"]
-        ticket = node.promotion.ticket(int(text)) if text.isdecimal() and len(text) <= DIGITS_MAX else None
+        ticket = node.promotion.find_ticket(int(text)) if text.isdecimal() and len(text) <= DIGITS_MAX else None
         if ticket is None:
             raise RequestError(f"promotion request {text[:DIGITS_MAX]} not found; submit it again", 404)
         return json_response(ticket)
@@ -85,14 +87,14 @@ async def require_model(node: NodeFacade, body: PromoteRequest) -> None:
     if not body.model_path:
         return
     try:
-        path, sha256 = await node.intake.locate(body.model_path, body.key)
+        path, sha256 = await node.intake.locate(body.model_path, body.config_key)
     except StorageError as error:
         raise RequestError(str(error), 404) from error
-    if sha256 not in node.state.learner(str(body.key)).nets and not await asyncio.to_thread(path.exists):
+    if sha256 not in node.state.learner(str(body.config_key)).nets and not await asyncio.to_thread(path.exists):
         raise RequestError(f"{path}: this file does not exist", 404)
 
 
-async def submitted(node: NodeFacade, promotion: Request, sender: web.Request) -> web.Response:
+async def submitted(node: NodeFacade, promotion: PromotionRequest, sender: web.Request) -> web.Response:
     """Submit a request to promote a net, and answer with its ticket."""
     if promotion.force and not promotion.reason.strip():
         promotion = promotion.model_copy(update={"reason": BY_HAND})

@@ -5,7 +5,7 @@ from typing import Annotated, Self
 
 from pydantic import Field, model_validator
 
-from managers.promotion.promotion_ticket import ModelPath, Request
+from managers.promotion.promotion_ticket import ModelPath, PromotionRequest
 from managers.state.record import StateRecord, Text
 from p2p.net.errors import RequestError
 from ringrift_core.errors import InvalidArgumentError
@@ -15,7 +15,7 @@ DIGITS_MIN = 8  # of a digest; shorter numbers are versions
 BY_HAND = "asked for over HTTP"
 
 
-class PromoteRequest(Request):
+class PromoteRequest(PromotionRequest):
     """The body of `POST /admin/promote`; a dry run needs no model."""
 
     model_path: ModelPath = ""

@@ -18,7 +18,7 @@ from managers.experiments.records import AdoptRequest, ExperimentList, Experimen
 from managers.files.ref import FileRef
 from managers.jobs.log_tail_store import UPLOAD_BYTES_MAX, LogTailUpload
 from managers.promotion.manual_rollback import RollbackResult
-from managers.promotion.promotion_ticket import Ticket
+from managers.promotion.promotion_ticket import PromotionTicket
 from managers.rental.costs import BudgetRequest, Costs
 from managers.rental.ledger import Ledger
 from managers.rental.spending import Spending
@@ -358,13 +358,13 @@ ROUTES = (
          forwarded=False),
     get("/admin/promote", "promotion requests, and the latest evaluation", answers.PromotionsResponse, WATCHERS,
         forwarded=True),
-    get("/admin/promote/{number}", "one promotion request and its result", Ticket, WATCHERS, forwarded=True),
+    get("/admin/promote/{number}", "one promotion request and its result", PromotionTicket, WATCHERS, forwarded=True),
     post("/admin/promote", "test a net and promote it if it passes; with `dry_run`, only report which "
     "games would be played",
-         PromoteRequest, Ticket, status=202, others=((200, answers.GatePlanResponse),)),
+         PromoteRequest, PromotionTicket, status=202, others=((200, answers.GatePlanResponse),)),
     post("/admin/distribute-model", "which nodes have the champion's net; with `force`, make another net the champion "
         "(a rollback for a former champion, otherwise a promotion)", forms.DistributeRequest, answers.DistributionResponse,
-         others=((200, RollbackResult), (202, Ticket))),
+         others=((200, RollbackResult), (202, PromotionTicket))),
     get("/admin/rollback", "rollbacks, newest first", answers.RollbacksResponse, WATCHERS),
     get("/admin/rollback/{game}", "whether the champion should be rolled back", answers.ShouldRollbackResponse, WATCHERS,
         THRESHOLDS),

@@ -69,7 +69,7 @@ def promote(
         raise typer.BadParameter("--to-version needs --rollback")
     if url is not None and data_dir is not None:
         raise typer.BadParameter("--url is for a remote node and cannot be combined with --data-dir")
-    from managers.promotion.promotion_ticket import Request
+    from managers.promotion.promotion_ticket import PromotionRequest
     from p2p.api.promotion_forms import RollbackSection
     from p2p.cli.node_target import choose_node
     from p2p.node import promotion_command as command
@@ -95,7 +95,9 @@ def promote(
         elif path is None:
             code = command.roll_back(settings, RollbackSection.of(key, to_version, reason), as_json=as_json, http=http)
         else:
-            request = Request.of(key, net_named(path, key, http), gauntlet_games=games, force=force, reason=reason)
+            request = PromotionRequest.from_key(
+                key, net_named(path, key, http), gauntlet_games=games, force=force, reason=reason
+            )
             code = command.promote_net(settings, request, dry=dry_run, sync=sync_to_cluster, as_json=as_json, http=http)
     raise typer.Exit(code)
 

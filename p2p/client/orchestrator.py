@@ -19,7 +19,7 @@ from managers.deciders.selfplay_scheduler import JobTargets
 from managers.events.events import TrainingCompleted
 from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import PromotionResult
-from managers.promotion.promotion_ticket import Ticket, number_of
+from managers.promotion.promotion_ticket import PromotionTicket, ticket_number
 from managers.report.status_records import Status
 from p2p.api.answers import JobResponse, QueuedJobResponse
 from p2p.api.scheduling_records import CleanupResponse, NodeSchedule, SchedulingResponse
@@ -193,7 +193,7 @@ def _fetch_schedule(node: object) -> NodeSchedule:
 
 def _fetch_verdict(candidate: str) -> PromotionResult | None:
     try:
-        result = node_http().get(f"{GATE}/{number_of(candidate)}", Ticket).result
+        result = node_http().get(f"{GATE}/{ticket_number(candidate)}", PromotionTicket).result
     except NodeRefusal as refusal:
         if refusal.status != 404:
             raise

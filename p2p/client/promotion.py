@@ -4,7 +4,7 @@ import asyncio
 from typing import Self
 
 from managers.promotion.promotion_result import PromotionResult
-from managers.promotion.promotion_ticket import Request
+from managers.promotion.promotion_ticket import PromotionRequest
 from managers.state.ports import BusyError
 from p2p.api.answers import PromotionsResponse
 from p2p.client.attached import node_on_this_thread
@@ -41,14 +41,16 @@ class PromotionController:
         waiting.
         """
         key = ConfigKey(board_type, num_players)
-        return await _promoted(Request.of(key, model_path, gauntlet_games=gauntlet_games))
+        return await _promoted(PromotionRequest.from_key(key, model_path, gauntlet_games=gauntlet_games))
 
     async def force(self, model_path: str, board_type: str, num_players: int, reason: str) -> PromotionResult:
         """Promote a net without any games, even if it is blocked; errors as `evaluate_and_promote`."""
-        return await _promoted(Request.of(ConfigKey(board_type, num_players), model_path, force=True, reason=reason))
+        return await _promoted(
+            PromotionRequest.from_key(ConfigKey(board_type, num_players), model_path, force=True, reason=reason)
+        )
 
 
-async def _promoted(request: Request) -> PromotionResult:
+async def _promoted(request: PromotionRequest) -> PromotionResult:
     """Send a promotion request and wait for its result."""
     client = PromotionClient(over_http(node_http()))
     try:

@@ -18,8 +18,8 @@ from pydantic import BaseModel, ValidationError
 
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_intake import version_path
-from managers.promotion.promotion_result import GatePlan, PromotionResult
-from managers.promotion.promotion_ticket import NUMBER_MIN, Progress, Request, Ticket
+from managers.promotion.promotion_result import GauntletPlan, PromotionResult
+from managers.promotion.promotion_ticket import NUMBER_MIN, PromotionRequest, PromotionTicket, TicketStatus
 from p2p.api.answers import DistributionResponse
 from p2p.api.promotion_forms import RollbackSection
 from p2p.client.cluster_status import with_reports
@@ -76,7 +76,7 @@ class PromotionClient:
     def __init__(self, ask: AskNode) -> None:
         self._call_node = ask
 
-    async def promote(self, request: Request, show_message: ShowMessage) -> PromotionResult:
+    async def promote(self, request: PromotionRequest, show_message: ShowMessage) -> PromotionResult:
         """Have a net promoted, wait until that is decided, and return the result.
 
         Waits also while a new leader is elected or the node is silent for a while. A leader that does not know the
@@ -84,7 +84,7 @@ class PromotionClient:
         """
         ticket, silences = await self._submit(request), 0
         show_message(f"the running loop is handling this (request {ticket.number})")
-        while ticket.progress is not Progress.DONE:
+        while ticket.progress is not TicketStatus.DONE:
             await asyncio.sleep(POLL_S)
             try:
                 ticket, silences = await self._found(ticket) or await self._submit(request), 0
@@ -98,13 +98,13 @@ class PromotionClient:
             raise RingriftError(ticket.error or "the node reported neither a result nor an error")
         return ticket.result
 
-    async def _submit(self, request: Request) -> Ticket:
-        return _read(await self._call_node("POST", GATE, request.model_dump(exclude_defaults=True)), Ticket)
+    async def _submit(self, request: PromotionRequest) -> PromotionTicket:
+        return _read(await self._call_node("POST", GATE, request.model_dump(exclude_defaults=True)), PromotionTicket)
 
-    async def _found(self, ticket: Ticket) -> Ticket | None:
+    async def _found(self, ticket: PromotionTicket) -> PromotionTicket | None:
         """The request as the leader has it now; None if it does not know it."""
         try:
-            found = _read(await self._call_node("GET", f"{GATE}/{ticket.number}"), Ticket)
+            found = _read(await self._call_node("GET", f"{GATE}/{ticket.number}"), PromotionTicket)
         except (NodeRefusal, RequestError) as error:
             if error.status != NOT_FOUND:
                 raise
@@ -113,10 +113,10 @@ class PromotionClient:
         same = ticket.number >= NUMBER_MIN or found.request.model_path == ticket.request.model_path
         return found if same else None
 
-    async def plan(self, request: Request) -> GatePlan:
+    async def plan(self, request: PromotionRequest) -> GauntletPlan:
         """The gauntlet that a new net would have to pass now."""
         body = request.model_dump(include={"board_type", "num_players", "gauntlet_games"}) | {"dry_run": True}
-        return _read((await self._call_node("POST", GATE, body)).get("plan"), GatePlan)
+        return _read((await self._call_node("POST", GATE, body)).get("plan"), GauntletPlan)
 
     async def roll_back(self, order: RollbackSection) -> RollbackResult:
         """Make a former champion champion again."""

@@ -21,7 +21,7 @@ from ringrift_core.storage import make_folder, move_whole, sync_folder, write_wh
 from ringrift_core.training.run_copy import read_run_copy
 
 RUN_COPY = ".zip"  # suffix
-Admit = Callable[[str, ConfigKey], Awaitable[AdmittedNet]]  # NetIntake.admit
+Admit = Callable[[str, ConfigKey], Awaitable[AdmittedNet]]  # NetImporter.admit
 # Reads a shard and its manifest before they are put in place; FetchError when it must not be kept.
 ReadFirst = Callable[[Path, bytes], Awaitable[None]]
 

@@ -24,7 +24,7 @@ from managers.jobs.local_launcher import LauncherSettings, LocalLauncher, job_co
 from managers.local_node import LocalNode, NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import EVERYTHING, Pipeline
-from managers.promotion.net_intake import NetIntake
+from managers.promotion.net_intake import NetImporter
 from managers.runtime.condition import Condition
 from managers.runtime.every import every
 from managers.runtime.live_settings import LiveSettings
@@ -199,8 +199,8 @@ class Node:
         self.voters = VoterView(local, consensus, calls, time.monotonic)
 
         # files between nodes, and the learning loop that works on them
-        downloads = NetIntake(folder, run.clock, is_read=lambda sha256: is_trusted_net(local.state, sha256))
-        self.exchange = exchange = Exchange(local, link.file_calls, downloads.admit)
+        downloads = NetImporter(folder, run.clock, is_read=lambda sha256: is_trusted_net(local.state, sha256))
+        self.exchange = exchange = Exchange(local, link.file_calls, downloads.register)
         self.pipeline = pipeline = Pipeline(local, exchange, duty)
 
         # what it tells the others

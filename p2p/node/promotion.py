@@ -23,8 +23,8 @@ from managers.local_node import LocalNode
 from managers.pipeline import EVALUATION, REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_intake import version_path
-from managers.promotion.promotion_result import GatePlan, PromotionResult, dry_run_result, gate_plan
-from managers.promotion.promotion_ticket import Request
+from managers.promotion.promotion_result import GauntletPlan, PromotionResult, dry_run_result, plan_gauntlet
+from managers.promotion.promotion_ticket import PromotionRequest
 from managers.runtime.live_settings import resolve_settings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
@@ -57,7 +57,7 @@ def net_named(path: Path, key: ConfigKey, http: NodeHttp | None) -> Path:
 
 
 async def promote(
-    settings: Settings, request: Request, show_message: ShowMessage, http: NodeHttp | None = None
+    settings: Settings, request: PromotionRequest, show_message: ShowMessage, http: NodeHttp | None = None
 ) -> PromotionResult:
     """Promote a net if it passes a gauntlet, or without one if that is forced."""
     if http is None:
@@ -69,7 +69,7 @@ async def promote(
         return await pipeline.promotion.promote(request)
 
 
-def dry_run(settings: Settings, request: Request, show_message: ShowMessage) -> PromotionResult:
+def dry_run(settings: Settings, request: PromotionRequest, show_message: ShowMessage) -> PromotionResult:
     """Play the gauntlet that the net would have to pass, and keep its games; nothing else changes.
 
     An interrupted gauntlet continues where it stopped.
@@ -78,11 +78,11 @@ def dry_run(settings: Settings, request: Request, show_message: ShowMessage) -> 
     from ringrift_core.jobs.spec import GauntletSpec  # noqa: PLC0415
     from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
 
-    sha256 = load_checkpoint(Path(request.model_path), request.key).sha256
+    sha256 = load_checkpoint(Path(request.model_path), request.config_key).sha256
     plan = asyncio.run(_plan(settings, request))
     if sha256 == plan.champion:
         return _refused(request, f"{sha256[:16]} is already champion")
-    job, folder = plan.job(sha256, settings.seed), NodeFolder(settings.node.data_dir.absolute())
+    job, folder = plan.to_job(sha256, settings.seed), NodeFolder(settings.node.data_dir.absolute())
     spec = build_job_spec(job, folder, cores=1, seed=settings.seed)
     assert isinstance(spec, GauntletSpec), "a gauntlet is planned"
     work = folder.dry_run(job.id)
@@ -177,22 +177,24 @@ def _logged(_before: ClusterState, after: ClusterState, result: Result) -> None:
         log(outcome)
 
 
-def _registered(settings: Settings, request: Request) -> Request:
+def _registered(settings: Settings, request: PromotionRequest) -> PromotionRequest:
     """Register the net of a request, which may be any file, in the node's folder; the request then names its digest."""
     folder = NodeFolder(settings.node.data_dir.absolute())
-    arguments = folder.models, existing_net(Path(request.model_path)), request.key, datetime.now(UTC)
+    arguments = folder.models, existing_net(Path(request.model_path)), request.config_key, datetime.now(UTC)
     net = admit_read(*arguments) or admit(*arguments)
     return request.model_copy(update={"model_path": version_path(net.sha256)})
 
 
-async def _plan(settings: Settings, request: Request) -> GatePlan:
+async def _plan(settings: Settings, request: PromotionRequest) -> GauntletPlan:
     """The gauntlet that the net would have to pass now."""
     node = promotion_client(None, settings.node.data_dir)
     with suppress(NotRunning):
         return await node.plan(request)
     state = await _stored_state(settings)
     effective = resolve_settings(settings, state, prefer_local=True)
-    return gate_plan(state.learner(str(request.key)), effective, request.gauntlet_games, state.search_version)
+    return plan_gauntlet(
+        state.learner(str(request.config_key)), effective, request.gauntlet_games, state.search_version
+    )
 
 
 async def _stored_state(settings: Settings) -> ClusterState:
@@ -203,9 +205,9 @@ async def _stored_state(settings: Settings) -> ClusterState:
         return consensus.state
 
 
-def _refused(request: Request, reason: str) -> PromotionResult:
+def _refused(request: PromotionRequest, reason: str) -> PromotionResult:
     """The result of a dry run that plays no games."""
-    return PromotionResult(game=str(request.key), promoted=False, dry_run=True, failure_reason=reason)
+    return PromotionResult(game=str(request.config_key), promoted=False, dry_run=True, failure_reason=reason)
 
 
 def _show_report(show_message: ShowMessage, report: Report) -> None:

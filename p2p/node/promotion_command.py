@@ -15,7 +15,7 @@ from config.schema import Settings
 from config.yaml_file import Plain
 from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import PromotionResult
-from managers.promotion.promotion_ticket import Request
+from managers.promotion.promotion_ticket import PromotionRequest
 from p2p.api.promotion_forms import RollbackSection
 from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp
@@ -65,13 +65,13 @@ def settings_of(
 
 
 def promote_net(
-    settings: Settings, request: Request, *, dry: bool, sync: bool, as_json: bool, http: NodeHttp | None = None
+    settings: Settings, request: PromotionRequest, *, dry: bool, sync: bool, as_json: bool, http: NodeHttp | None = None
 ) -> int:
     """Promote a net, by gauntlet or by force, print the result and return the exit code."""
     with progress() as line:
         if dry and http is not None:
             client = NetClient(http, show_progress=line.show)
-            result = client.dry_run(request.model_path, str(request.key), request.gauntlet_games)
+            result = client.dry_run(request.model_path, str(request.config_key), request.gauntlet_games)
         elif dry:
             result = dry_run(settings, request, line.show)
         else:
@@ -80,7 +80,7 @@ def promote_net(
     if sync:
         where = "nothing was distributed"
         if not dry and result.sha256 is not None:
-            where = ended_by_signals(wait_distributed(settings, request.key, result.sha256, http))
+            where = ended_by_signals(wait_distributed(settings, request.config_key, result.sha256, http))
         typer.echo(f"--sync-to-cluster: {where}", err=True)
     return 0 if result.succeeded else 1
 

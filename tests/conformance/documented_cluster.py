@@ -19,7 +19,7 @@ from typing import Any
 import yaml
 
 from config.loading import load_settings
-from managers.promotion.promotion_ticket import Request
+from managers.promotion.promotion_ticket import PromotionRequest
 from p2p.node.promotion import promote
 from ringrift_core.game.config_key import ConfigKey
 from tests.conformance.snippets import Snippet, find_snippet
@@ -152,7 +152,9 @@ class DocumentedCluster(Cluster):
         """Make a new net the champion on all nodes; returns its digest."""
         digest = self.write_net("champion.pth", game)
         settings = load_settings(overrides={"node.data_dir": str(self.checkout)}, environment={}).settings
-        request = Request.of(ConfigKey.parse(game), self.checkout / "champion.pth", force=True, reason="test setup")
+        request = PromotionRequest.from_key(
+            ConfigKey.parse(game), self.checkout / "champion.pth", force=True, reason="test setup"
+        )
         assert asyncio.run(promote(settings, request, print)).promoted
         self.wait_for_champion(digest, game)
         return digest

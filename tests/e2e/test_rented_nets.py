@@ -71,7 +71,7 @@ def test_only_own_nodes_fetch_a_large_champion(tmp_path: Path):
         sha256, _ = publish(world, content_of(0.1))
         world.mesh.cluster.do(Promote(game=GAME, candidate=sha256, expected=None, how="manual", reason="a test"))
         assert [await world[name].exchange.models.fetch_missing() for name in (OWNER, PLAYER)] == [1, 0]
-        assert not ModelInstaller(LiveSettings(world[PLAYER].settings), world[PLAYER].folder).install(
+        assert not ModelInstaller(LiveSettings(world[PLAYER].settings), world[PLAYER].folder).install_champions(
             world.mesh.state, 0
         )
         assert not world[PLAYER].exchange.awaited()

@@ -8,7 +8,7 @@ import numpy as np
 from managers.deciders.audit_schedule import AuditAssignment, AuditResult, AuditSchedule
 from managers.deciders.promotion_controller import PromotionBlocker
 from managers.promotion.evidence import VERIFYING
-from managers.promotion.verification_budget import new_budget, search_limit_s
+from managers.promotion.verification_budget import new_verification_budget, search_limit_s
 from managers.state.learners import Learner, NetRecord
 from managers.state.tasks import GauntletOutcome, GauntletTask
 from ringrift_core.evaluation import evidence
@@ -49,7 +49,7 @@ class Verification:
         self._schedule = AuditSchedule(self._rng)
         self.withdrawn: dict[str, float] = {}  # guests, and since when in unix seconds
         self._reader_free_t = 0.0
-        self._budget, self._is_verifying = new_budget(), False
+        self._budget, self._is_verifying = new_verification_budget(), False
         self._gauntlets: dict[tuple[str, str], tuple[GauntletTask, GauntletOutcome]] = {}  # the newest of each verdict
         self._unverified: set[str] = set()
         sim.every(POLL_S * sim.plan.coarseness, self._verify_next_gauntlet)

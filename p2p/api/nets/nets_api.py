@@ -66,7 +66,7 @@ class NetsApi:
 
     async def _admit(self, model_path: str, key: ConfigKey) -> None:
         try:
-            net = await self._node.intake.admit(model_path, key)
+            net = await self._node.intake.register(model_path, key)
         except FetchError as error:
             raise RequestError(f"the leader cannot fetch the net: {error}", 404) from error
         except StorageError as error:

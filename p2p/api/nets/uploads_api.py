@@ -54,7 +54,9 @@ class UploadsApi:
             raise RequestError(f"{filename} is larger than {SIZE_MAX >> 30} GiB, the limit for a net", 413)
         if not body.size_bytes:
             raise RequestError(f"{filename} is empty; copy or download the net again")
-        upload = await self._store.begin(filename, body.size_bytes, int(self._node.settings.node.disk_floor_gb * GB))
+        upload = await self._store.start_upload(
+            filename, body.size_bytes, int(self._node.settings.node.disk_floor_gb * GB)
+        )
         upload.key, upload.checksum = key, body.sha256
         if body.sha256 is not None and await asyncio.to_thread(self._is_registered, body.sha256, key):
             upload.received_bytes, upload.net = body.size_bytes, body.sha256
@@ -62,7 +64,7 @@ class UploadsApi:
 
     async def _write(self, request: web.Request) -> web.Response:
         upload = self._require_upload(request)
-        await self._store.write(upload, number_of(request, "offset", 0, SIZE_MAX), await request.read())
+        await self._store.write_chunk(upload, number_of(request, "offset", 0, SIZE_MAX), await request.read())
         return await self._respond(upload)
 
     async def _complete(self, request: web.Request) -> web.Response:

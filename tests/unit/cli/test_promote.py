@@ -20,8 +20,8 @@ from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import EVALUATION, EVERYTHING, REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion.manual_rollback import RollbackResult
-from managers.promotion.promotion_result import PromotionResult, gate_plan
-from managers.promotion.promotion_ticket import Progress, Request, Ticket, number_of
+from managers.promotion.promotion_result import PromotionResult, plan_gauntlet
+from managers.promotion.promotion_ticket import PromotionRequest, PromotionTicket, TicketStatus, ticket_number
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
@@ -72,9 +72,9 @@ def settings(root: Path) -> Settings:
     return Settings(node=NodeSettings(data_dir=root, node_id="node", cores=1))
 
 
-def wish(model: Path, games: int | None = None, **more: object) -> Request:
+def wish(model: Path, games: int | None = None, **more: object) -> PromotionRequest:
     fields = {"model_path": str(model), "board_type": "hex8", "num_players": 2, "gauntlet_games": games, **more}
-    return Request.model_validate(fields)
+    return PromotionRequest.model_validate(fields)
 
 
 def run(*arguments: str) -> tuple[int, str]:
@@ -111,7 +111,7 @@ def test_what_does_not_fit_together_is_bad_input(arguments, message):
 def test_the_exit_code_says_whether_the_net_is_champion(monkeypatch, tmp_path, result: PromotionResult, code):
     asked: list[object] = []
 
-    async def promote(_settings: Settings, wish: Request, _say: object, http: object) -> PromotionResult:
+    async def promote(_settings: Settings, wish: PromotionRequest, _say: object, http: object) -> PromotionResult:
         assert http is None
         asked.append(wish)
         return result
@@ -133,7 +133,7 @@ def test_the_exit_code_says_whether_the_net_is_champion(monkeypatch, tmp_path, r
 def test_the_expert_is_a_file_here_and_a_name_elsewhere(monkeypatch, where):
     asked: list[Path] = []
 
-    async def promote(_settings: Settings, wish: Request, *_: object) -> PromotionResult:
+    async def promote(_settings: Settings, wish: PromotionRequest, *_: object) -> PromotionResult:
         asked.append(Path(wish.model_path))
         return PROMOTED
 
@@ -255,7 +255,7 @@ def test_the_daemon_judges_the_game_that_is_named(named, games, monkeypatch, tmp
 # ---- without a loop ----
 
 
-def promoted(root: Path, request: Request, say: Callable[[str], None] = lambda _: None) -> PromotionResult:
+def promoted(root: Path, request: PromotionRequest, say: Callable[[str], None] = lambda _: None) -> PromotionResult:
     return asyncio.run(promotion.promote(settings(root), request, say))
 
 
@@ -316,7 +316,7 @@ def test_a_dry_run_plays_the_gauntlet_that_would_be_queued_and_changes_nothing(t
 def job_of(spec: GauntletSpec, nets: list[SavedNet]) -> Any:
     world = Gated()
     world.sealed(nets[0].sha256)
-    return gate_plan(world.learner(), Settings(), spec.games, spec.search).job(nets[1].sha256, 1)
+    return plan_gauntlet(world.learner(), Settings(), spec.games, spec.search).to_job(nets[1].sha256, 1)
 
 
 # ---- with a loop ----
@@ -367,7 +367,7 @@ def test_with_a_loop_the_request_goes_through_its_socket(tmp_path, nets, monkeyp
     result, state = beside_a_loop(tmp_path, ask)
     assert result.promoted
     assert state.learner(GAME).champion == nets[0].sha256
-    assert said == [f"the running loop is handling this (request {number_of(nets[0].sha256)})"]
+    assert said == [f"the running loop is handling this (request {ticket_number(nets[0].sha256)})"]
 
 
 def test_a_refusal_of_the_loop_is_told_in_its_words(tmp_path):
@@ -450,10 +450,12 @@ def test_champions_are_those_of_all_games_that_a_node_knows():
 
 def test_a_short_silence_while_a_leader_is_elected_ends_no_request(monkeypatch):
     monkeypatch.setattr(promotion_orders, "POLL_S", 0)
-    request = Request(model_path="a.pth", board_type="hex8", num_players=2)
-    done = Ticket(number=1, request=request, progress=Progress.DONE, result=PROMOTED).model_dump(mode="json")
+    request = PromotionRequest(model_path="a.pth", board_type="hex8", num_players=2)
+    done = PromotionTicket(number=1, request=request, progress=TicketStatus.DONE, result=PROMOTED).model_dump(
+        mode="json"
+    )
     answers: list[dict[str, object] | Exception] = [
-        Ticket(number=1, request=request).model_dump(mode="json"),
+        PromotionTicket(number=1, request=request).model_dump(mode="json"),
         RequestError("the cluster has no known leader right now", 503),
         NodeUnreachable("no node answers"),
         done,
@@ -472,19 +474,23 @@ def test_a_short_silence_while_a_leader_is_elected_ends_no_request(monkeypatch):
 def test_a_new_leader_of_an_earlier_version_gets_the_request_again(monkeypatch, forgotten):
     """It has not heard of it, or has given its number to somebody else."""
     monkeypatch.setattr(promotion_orders, "POLL_S", 0)
-    request = Request(model_path="a.pth", board_type="hex8", num_players=2)
+    request = PromotionRequest(model_path="a.pth", board_type="hex8", num_players=2)
     other = request.model_copy(update={"model_path": "other.pth"})
     asked: list[str] = []
 
     async def ask(method: str, path: str, _body: object = None) -> dict[str, object]:
         asked.append(f"{method} {path}")
         if method == "POST":
-            return Ticket(number=len(asked), request=request).model_dump(mode="json")
+            return PromotionTicket(number=len(asked), request=request).model_dump(mode="json")
         if path == "/admin/promote/3":
-            return Ticket(number=3, request=request, progress=Progress.DONE, result=PROMOTED).model_dump(mode="json")
+            return PromotionTicket(number=3, request=request, progress=TicketStatus.DONE, result=PROMOTED).model_dump(
+                mode="json"
+            )
         if isinstance(forgotten, Exception):
             raise forgotten
-        return Ticket(number=1, request=other, progress=Progress.DONE, result=REFUSED).model_dump(mode="json")
+        return PromotionTicket(number=1, request=other, progress=TicketStatus.DONE, result=REFUSED).model_dump(
+            mode="json"
+        )
 
     assert asyncio.run(PromotionClient(ask).promote(request, lambda _: None)) == PROMOTED
     assert asked == ["POST /admin/promote", "GET /admin/promote/1", "POST /admin/promote", "GET /admin/promote/3"]

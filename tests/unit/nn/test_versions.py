@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 import torch
 
-from managers.promotion.net_intake import NetIntake
+from managers.promotion.net_intake import NetImporter
 from managers.runtime.node_folder import NodeFolder
 from managers.state.schema import NotFinalizedError
 from ringrift_core.commands.net import export, new_net
@@ -86,7 +86,7 @@ def test_until_it_is_finalized_a_cluster_takes_only_nets_that_earlier_releases_r
         path = tmp_path / f"{size}-{version}-{schema}.pth"
         new_net(path, GAME, size, 1, version=version)
         net = admit(folder.models, path, None, datetime.now(UTC))
-        asyncio.run(NetIntake(folder, float).require_readable(net, Commanded(schema=schema).state))
+        asyncio.run(NetImporter(folder, float).require_readable(net, Commanded(schema=schema).state))
 
     submit("nano", 1, schema=1)
     submit("2x16", 2, schema=2)

@@ -11,8 +11,8 @@ from managers.deciders.doubts import Quarantine
 from managers.deciders.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.promotion_controller import PromotionController
 from managers.promotion import evidence
-from managers.promotion.evidence import AGAIN_S, MISSING_S, GauntletVerifier
-from managers.promotion.unrated_matches import list_unrated
+from managers.promotion.evidence import MISSING_S, RETRY_S, GauntletVerifier
+from managers.promotion.unrated_matches import update_unrated_matches
 from managers.promotion.verification_budget import BURST_S, DUTY
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
@@ -55,7 +55,7 @@ class Desk:
             self.folder, self.launcher, cluster, self.quarantine, lambda: cluster.now, lambda: self.withdrawn
         )
         self.controller = PromotionController(
-            LiveSettings(settings_of()), self.evidence.result, self.evidence.objection
+            LiveSettings(settings_of()), self.evidence.read_result, self.evidence.find_blocker
         )
 
     def bring_files(self) -> None:
@@ -167,10 +167,10 @@ def test_a_check_that_cannot_be_made_is_tried_again_and_blames_nobody(tmp_path: 
     async def story() -> None:
         desk.bring_files()
         assert "verifying the gauntlet games" in desk.decided
-        await until(lambda: desk.cluster.now + AGAIN_S in desk.evidence._requested_at.values())
+        await until(lambda: desk.cluster.now + RETRY_S in desk.evidence._requested_at.values())
         desk.launcher.full = False
         assert "verifying the gauntlet games" in desk.decided
-        desk.cluster.later(AGAIN_S)
+        desk.cluster.later(RETRY_S)
         await until(lambda: bool(desk.launcher.children))
         assert not desk.quarantine.active_entries(desk.cluster.now)
 
@@ -216,7 +216,7 @@ def test_matches_of_a_refuted_gauntlet_leave_the_ratings_for_good(tmp_path: Path
         await until(lambda: desk.rated == 0)
 
     desk.run(story)
-    list_unrated(desk.folder, desk.cluster.state, (), ())  # as after a restart
+    update_unrated_matches(desk.folder, desk.cluster.state, (), ())  # as after a restart
     assert desk.rated == 0
 
 

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.promotion.first_nets import FirstNets
-from managers.promotion.net_intake import NetIntake, version_path
+from managers.promotion.first_nets import WarmStarter
+from managers.promotion.net_intake import NetImporter, version_path
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import HaltAll
@@ -49,8 +49,10 @@ def cluster(tmp_path):
 
 def looked(cluster: Commanded, folder: NodeFolder, *games: str, leads: bool = True, **sections: dict) -> list:
     desk = Desk()
-    intake = NetIntake(folder, lambda: START)
-    nets = FirstNets(LiveSettings(settings_of(*games, **sections)), intake, desk, cluster, SimpleNamespace(leads=leads))
+    intake = NetImporter(folder, lambda: START)
+    nets = WarmStarter(
+        LiveSettings(settings_of(*games, **sections)), intake, desk, cluster, SimpleNamespace(leads=leads)
+    )
 
     async def twice() -> None:
         await nets.submit_initial_nets()

@@ -14,8 +14,14 @@ from config.sections import PromotionSettings
 from managers.deciders.promotion_controller import FETCH_S, PromotionController
 from managers.log.local_consensus import LocalConsensus
 from managers.promotion.manual_promotion import REQUESTS_MAX, ManualPromotion
-from managers.promotion.promotion_result import PromotionResult, gate_plan, manual_gate_options
-from managers.promotion.promotion_ticket import Progress, Request, Ticket, number_of, tickets_in
+from managers.promotion.promotion_result import PromotionResult, manual_gate_options, plan_gauntlet
+from managers.promotion.promotion_ticket import (
+    PromotionRequest,
+    PromotionTicket,
+    TicketStatus,
+    list_tickets,
+    ticket_number,
+)
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import AddNet, Cancel, CommandPayload, HaltAll, Promote, QueueGauntlet, RollBack
 from managers.state.learners import Learner
@@ -351,8 +357,8 @@ def test_a_plan_is_the_gauntlet_that_would_be_queued():
     (job,) = desk.consensus.state.jobs.finished.values()
     world = Gated()
     world.sealed(A, B)
-    plan = gate_plan(world.learner(), desk.settings, 60, desk.consensus.state.search_version)
-    assert plan.job(C, 1).task.model_copy(update={"seed": 0}) == job.task.model_copy(update={"seed": 0})
+    plan = plan_gauntlet(world.learner(), desk.settings, 60, desk.consensus.state.search_version)
+    assert plan.to_job(C, 1).task.model_copy(update={"seed": 0}) == job.task.model_copy(update={"seed": 0})
 
 
 def test_more_games_than_the_settings_allow_at_most_raise_that_too():
@@ -364,8 +370,8 @@ def test_more_games_than_the_settings_allow_at_most_raise_that_too():
 # ---- tickets ----
 
 
-def request(net: str, **more: object) -> Request:
-    return Request.model_validate({"model_path": net, "board_type": "hex8", "num_players": 2, **more})
+def request(net: str, **more: object) -> PromotionRequest:
+    return PromotionRequest.model_validate({"model_path": net, "board_type": "hex8", "num_players": 2, **more})
 
 
 def test_a_ticket_names_its_net_and_is_found_by_its_number():
@@ -373,15 +379,15 @@ def test_a_ticket_names_its_net_and_is_found_by_its_number():
         ticket = await desk.promotion.submit(request(A, gauntlet_games=60))
         return (
             ticket,
-            desk.promotion.ticket(ticket.number),
-            tickets_in(desk.consensus.state, 10, desk.promotion.accepted_tickets(10)),
+            desk.promotion.find_ticket(ticket.number),
+            list_tickets(desk.consensus.state, 10, desk.promotion.accepted_tickets(10)),
         )
 
     _, (ticket, found, everything) = asked(ask, blocks=None)
     assert ticket == found
     assert everything == (found,)
-    assert (ticket.request.model_path, ticket.progress) == (A, Progress.WORKING)
-    assert (ticket.number, ticket.number > 10**9) == (number_of(A), True), "earlier leaders look up shorter numbers"
+    assert (ticket.request.model_path, ticket.progress) == (A, TicketStatus.WORKING)
+    assert (ticket.number, ticket.number > 10**9) == (ticket_number(A), True), "earlier leaders look up shorter numbers"
 
 
 def test_a_request_that_is_submitted_again_is_joined():
@@ -395,7 +401,7 @@ def test_a_request_that_is_submitted_again_is_joined():
     assert len(desk.consensus.state.jobs.active) == 1
 
 
-async def held_up(desk: Desk, net: str) -> tuple[asyncio.Event, "asyncio.Task[Ticket]"]:
+async def held_up(desk: Desk, net: str) -> tuple[asyncio.Event, "asyncio.Task[PromotionTicket]"]:
     """Submit a net whose file is not read before the event is set."""
     read, goes_on = desk.intake.admit, asyncio.Event()
 
@@ -406,7 +412,7 @@ async def held_up(desk: Desk, net: str) -> tuple[asyncio.Event, "asyncio.Task[Ti
 
     desk.intake.admit = admit  # type: ignore[method-assign]
     asking = asyncio.create_task(desk.promotion.submit(request(net)))
-    while desk.promotion.ticket(number_of(net)) is None:  # noqa: ASYNC110 - nobody tells
+    while desk.promotion.find_ticket(ticket_number(net)) is None:  # noqa: ASYNC110 - nobody tells
         await asyncio.sleep(0)
     return goes_on, asking
 
@@ -416,11 +422,11 @@ def test_a_forced_request_does_not_wait_for_a_net_that_is_being_read():
         _, slow = await held_up(desk, A)
         fast = await desk.promotion.submit(request(B, force=True, reason="now"))
         slow.cancel()
-        return fast, desk.promotion.ticket(number_of(A))
+        return fast, desk.promotion.find_ticket(ticket_number(A))
 
     _, (fast, waiting) = asked(ask, blocks=None)
     assert fast.result.promoted
-    assert waiting.progress is Progress.WAITING
+    assert waiting.progress is TicketStatus.WAITING
 
 
 def test_a_request_that_an_earlier_leader_was_reading_is_left_to_the_present_one():
@@ -435,10 +441,10 @@ def test_a_request_that_an_earlier_leader_was_reading_is_left_to_the_present_one
 
 
 def test_a_forced_request_takes_the_place_of_one_for_the_same_net():
-    async def ask(desk: Desk) -> Ticket:
+    async def ask(desk: Desk) -> PromotionTicket:
         goes_on, _slow = await held_up(desk, A)
         forced = asyncio.create_task(desk.promotion.submit(request(A, force=True, reason="now")))
-        while desk.promotion.ticket(number_of(A)).request.reason != "now":  # noqa: ASYNC110 - nobody tells
+        while desk.promotion.find_ticket(ticket_number(A)).request.reason != "now":  # noqa: ASYNC110 - nobody tells
             await asyncio.sleep(0)
         goes_on.set()
         return await forced
@@ -455,14 +461,14 @@ def test_a_net_that_cannot_be_read_is_the_error_of_its_request_until_another_nod
         desk.intake.admit = admit  # type: ignore[method-assign]
         ticket = await desk.promotion.submit(request(A))
         desk.proposer._leadership = SimpleNamespace(epoch=2)
-        return ticket, desk.promotion.ticket(ticket.number)
+        return ticket, desk.promotion.find_ticket(ticket.number)
 
     _, (ticket, later) = asked(ask, blocks=None)
-    assert (ticket.progress, ticket.result, ticket.error, later) == (Progress.DONE, None, "it is damaged", None)
+    assert (ticket.progress, ticket.result, ticket.error, later) == (TicketStatus.DONE, None, "it is damaged", None)
 
 
 def test_a_broken_net_that_an_earlier_release_admitted_cannot_be_forced():
-    async def ask(desk: Desk) -> Ticket:
+    async def ask(desk: Desk) -> PromotionTicket:
         await desk.do(AddNet(game=GAME, sha256=A, size_bytes=1, version=1, parent=None))
         desk.intake.broken = A
         return await desk.promotion.submit(request(A, force=True, reason="now"))
@@ -488,9 +494,9 @@ def test_a_promotion_is_done_when_its_file_is_installed_or_does_not_come_in_time
         desk.installer.works = False
         early = await desk.promotion.submit(request(B, force=True, reason="now"))
         desk.now += 7.0
-        return early, desk.promotion.ticket(early.number)
+        return early, desk.promotion.find_ticket(early.number)
 
     _, (early, late) = asked(ask, blocks=None, distribution_timeout_seconds=7.0)
-    assert (early.progress, early.result) == (Progress.WORKING, None)
+    assert (early.progress, early.result) == (TicketStatus.WORKING, None)
     assert (late.result.promoted, late.result.canonical_path) == (True, None)
     assert "not installed yet" in late.result.remark

@@ -48,7 +48,7 @@ def asked(
         installer.registry.register(net.path, NOW)
 
     def applied(_before: ClusterState, after: ClusterState, _result: Result) -> None:
-        installer.install(after, START)
+        installer.install_champions(after, START)
 
     async def main() -> object:
         async with LocalConsensus(StateMachine(), None) as consensus:

@@ -7,7 +7,7 @@ import pytest
 
 from config.schema import Settings
 from config.sections import PromotionSettings
-from managers.promotion.model_installer import PATIENCE_S, ModelInstaller
+from managers.promotion.model_installer import REINSTALL_AFTER_S, ModelInstaller
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import RollBack
@@ -52,11 +52,11 @@ def canonical(installer: ModelInstaller) -> Path:
 
 
 def test_a_champion_is_installed_once(installer, world, nets):
-    (finding,) = installer.install(world.state, START)
+    (finding,) = installer.install_champions(world.state, START)
     assert (finding.game, finding.reason, finding.subject) == (GAME, "Installed", nets[0].sha256)
     assert digest_of(canonical(installer)) == nets[0].sha256
-    assert installer.install(world.state, START) == ()
-    assert installer.check(world.state, START) == ()
+    assert installer.install_champions(world.state, START) == ()
+    assert installer.verify_installed(world.state, START) == ()
 
 
 def test_without_the_installer_there_is_no_canonical_file(installer, world):
@@ -66,95 +66,95 @@ def test_without_the_installer_there_is_no_canonical_file(installer, world):
 
 
 def test_a_flipped_byte_is_reported_at_once_left_for_a_while_and_then_made_good(installer, world, nets):
-    installer.install(world.state, START)
+    installer.install_champions(world.state, START)
     content = bytearray(canonical(installer).read_bytes())
     content[1000] ^= 1
     canonical(installer).write_bytes(content)
     strange = digest_of(canonical(installer))
-    (finding,) = installer.check(world.state, START)
+    (finding,) = installer.verify_installed(world.state, START)
     assert (finding.reason, finding.subject) == ("Damaged", strange)
     assert strange is not None
     assert strange[:16] in finding.message
     assert "reinstalled in 900 s" in finding.message
-    assert installer.install(world.state, START) == ()
-    (finding,) = installer.check(world.state, START + PATIENCE_S - 1)
+    assert installer.install_champions(world.state, START) == ()
+    (finding,) = installer.verify_installed(world.state, START + REINSTALL_AFTER_S - 1)
     assert digest_of(canonical(installer)) == strange
-    (finding,) = installer.check(world.state, START + PATIENCE_S)
+    (finding,) = installer.verify_installed(world.state, START + REINSTALL_AFTER_S)
     assert (finding.reason, finding.subject) == ("Installed", nets[0].sha256)
     assert digest_of(canonical(installer)) == nets[0].sha256
     assert digest_of(installer.registry.files.backup(KEY)) == strange
-    assert installer.check(world.state, START + PATIENCE_S) == ()
+    assert installer.verify_installed(world.state, START + REINSTALL_AFTER_S) == ()
 
 
 def test_a_strange_file_that_is_gone_again_is_forgotten(installer, world):
-    installer.install(world.state, START)
+    installer.install_champions(world.state, START)
     content = canonical(installer).read_bytes()
     canonical(installer).write_bytes(b"strange")
-    installer.check(world.state, START)
+    installer.verify_installed(world.state, START)
     canonical(installer).write_bytes(content)
-    assert installer.check(world.state, START + PATIENCE_S) == ()
+    assert installer.verify_installed(world.state, START + REINSTALL_AFTER_S) == ()
     canonical(installer).write_bytes(b"strange")
-    assert installer.check(world.state, START + PATIENCE_S)[0].reason == "Damaged"
+    assert installer.verify_installed(world.state, START + REINSTALL_AFTER_S)[0].reason == "Damaged"
 
 
 def test_a_missing_file_is_reported_and_made_again(installer, world, nets):
-    installer.install(world.state, START)
+    installer.install_champions(world.state, START)
     canonical(installer).unlink()
-    (finding,) = installer.check(world.state, START)
+    (finding,) = installer.verify_installed(world.state, START)
     assert (finding.reason, finding.subject) == ("Damaged", "")
     assert "is missing" in finding.message
-    assert installer.check(world.state, START + PATIENCE_S)[0].reason == "Installed"
+    assert installer.verify_installed(world.state, START + REINSTALL_AFTER_S)[0].reason == "Installed"
     assert digest_of(canonical(installer)) == nets[0].sha256
 
 
 def test_a_new_champion_replaces_a_strange_file_without_waiting(installer, world, nets):
-    installer.install(world.state, START)
+    installer.install_champions(world.state, START)
     canonical(installer).write_bytes(b"strange")
-    installer.check(world.state, START)
+    installer.verify_installed(world.state, START)
     world.sealed(nets[1].sha256)
-    installer.install(world.state, START)
+    installer.install_champions(world.state, START)
     assert digest_of(canonical(installer)) == nets[1].sha256
-    assert installer.check(world.state, START + PATIENCE_S) == ()
+    assert installer.verify_installed(world.state, START + REINSTALL_AFTER_S) == ()
 
 
 def test_what_is_blocked_in_the_state_is_blocked_in_the_registry_and_the_champion_before_is_back(
     installer, world, nets
 ):
     world.sealed(nets[1].sha256)
-    installer.install(world.state, START)
+    installer.install_champions(world.state, START)
     world.do(RollBack(game=GAME, expected=nets[1].sha256, to=nets[0].sha256, trigger="manual", reason="weak"))
-    installer.install(world.state, START)
+    installer.install_champions(world.state, START)
     assert installer.registry.blocked() == {nets[1].sha256: "weak"}
     assert digest_of(canonical(installer)) == nets[0].sha256
 
 
 def test_the_history_is_a_file_newest_first_that_is_written_only_when_it_changes(tmp_path, installer, world, nets):
     path = tmp_path / "data" / "rollback_history.json"
-    installer.install(world.state, START)
+    installer.install_champions(world.state, START)
     assert not path.exists()
     for reason in ("first", "second"):
         world.now += 60
         world.sealed(nets[1].sha256)
         world.do(RollBack(game=GAME, expected=nets[1].sha256, to=nets[0].sha256, trigger="manual", reason=reason))
-    installer.install(world.state, world.now)
+    installer.install_champions(world.state, world.now)
     rows = json.loads(path.read_text())
     assert [(row["reason"], row["from_version"], row["to_version"]) for row in rows] == [
         ("second", 2, 1),
         ("first", 2, 1),
     ]
     written = path.stat()
-    installer.install(world.state, world.now)
+    installer.install_champions(world.state, world.now)
     with unreadable(path):
-        assert installer.install(world.state, world.now), "a read error is reported"
+        assert installer.install_champions(world.state, world.now), "a read error is reported"
     assert path.stat().st_ino == written.st_ino
     path.write_text("Damaged")
-    installer.install(world.state, world.now)
+    installer.install_champions(world.state, world.now)
     assert len(json.loads(path.read_text())) == 2
 
 
 def test_a_champion_that_nobody_has_here_is_a_finding(installer, world):
     world.sealed("f" * 64)
-    (finding,) = installer.install(world.state, START)
+    (finding,) = installer.install_champions(world.state, START)
     assert (finding.reason, finding.subject) == ("Missing", "f" * 64)
     assert "does not have the champion's net" in finding.message
 
@@ -167,7 +167,7 @@ def test_in_a_cluster_the_net_of_a_new_champion_is_awaited_and_missing_when_it_d
     found = [
         finding
         for after_s in (0, patience_s - 1, patience_s)
-        for finding in installer.install(world.state, START + after_s)
+        for finding in installer.install_champions(world.state, START + after_s)
     ]
     assert [it.reason for it in found] == ["Awaited", "Awaited", "Missing"]
     assert "see MODEL_SYNC" in found[-1].message
@@ -176,50 +176,50 @@ def test_in_a_cluster_the_net_of_a_new_champion_is_awaited_and_missing_when_it_d
 def test_a_full_disk_is_a_finding_and_the_next_look_succeeds(installer, world, nets, monkeypatch):
     with monkeypatch.context() as disk:
         full_disk_at(disk, 0)
-        (finding,) = installer.install(world.state, START)
+        (finding,) = installer.install_champions(world.state, START)
     assert finding.reason == "Failed"
     assert "free some space" in finding.message
     assert not canonical(installer).exists()
-    assert installer.install(world.state, START)[0].reason == "Installed"
+    assert installer.install_champions(world.state, START)[0].reason == "Installed"
     assert digest_of(canonical(installer)) == nets[0].sha256
 
 
 def test_a_history_that_cannot_be_written_is_a_finding_and_the_next_look_succeeds(
     tmp_path, installer, world, nets, monkeypatch
 ):
-    installer.install(world.state, START)
+    installer.install_champions(world.state, START)
     world.sealed(nets[1].sha256)
     world.do(RollBack(game=GAME, expected=nets[1].sha256, to=nets[0].sha256, trigger="manual", reason="weak"))
     installer.registry.block(nets[1].sha256, "weak", NOW)
     with monkeypatch.context() as disk:
         full_disk_at(disk, 0)
-        (finding,) = installer.install(world.state, START)
+        (finding,) = installer.install_champions(world.state, START)
     assert finding.reason == "Failed"
     assert "rollback_history.json" in finding.message
-    installer.install(world.state, START)
+    installer.install_champions(world.state, START)
     assert (tmp_path / "data" / "rollback_history.json").exists()
 
 
 def test_ringrift_sync_staging_copies_each_new_champion(tmp_path, world, nets):
     installer = installer_of(tmp_path, nets, sync_staging=True)
-    installer.install(world.state, START)
+    installer.install_champions(world.state, START)
     staged = tmp_path / "staging" / canonical(installer).name
     assert digest_of(staged) == nets[0].sha256
     elsewhere = installer_of(tmp_path / "b", nets, sync_staging=True, staging_dir=str(tmp_path / "there"))
-    elsewhere.install(world.state, START)
+    elsewhere.install_champions(world.state, START)
     assert digest_of(tmp_path / "there" / staged.name) == nets[0].sha256
 
 
 def test_without_sync_staging_nothing_is_copied(tmp_path, installer, world):
-    installer.install(world.state, START)
+    installer.install_champions(world.state, START)
     assert not (tmp_path / "staging").exists()
 
 
 def test_a_staging_folder_that_cannot_be_written_is_said_and_tried_again(tmp_path, world, nets):
     installer = installer_of(tmp_path, nets, sync_staging=True)
     (tmp_path / "staging").write_text("in the way")
-    assert [finding.reason for finding in installer.install(world.state, START)] == ["Installed", "Failed"]
+    assert [finding.reason for finding in installer.install_champions(world.state, START)] == ["Installed", "Failed"]
     assert digest_of(canonical(installer)) == nets[0].sha256
     (tmp_path / "staging").unlink()
-    installer.install(world.state, START)
+    installer.install_champions(world.state, START)
     assert digest_of(tmp_path / "staging" / canonical(installer).name) == nets[0].sha256

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import torch
 
-from managers.promotion.net_intake import NetIntake, resolved
+from managers.promotion.net_intake import NetImporter, resolve_model_path
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
@@ -34,14 +34,14 @@ def folder(tmp_path: Path) -> NodeFolder:
 def admitted(
     folder: NodeFolder, path: str, key: ConfigKey = KEY, command: tuple[str, ...] | None = None
 ) -> AdmittedNet:
-    intake = NetIntake(folder, lambda: START) if command is None else NetIntake(folder, lambda: START, command)
-    return asyncio.run(intake.admit(path, key))
+    intake = NetImporter(folder, lambda: START) if command is None else NetImporter(folder, lambda: START, command)
+    return asyncio.run(intake.register(path, key))
 
 
 @pytest.mark.parametrize("text", ["models/a.pth", "a.pth", "models/backup/../a.pth", "{models}/a.pth"])
 def test_a_file_below_models_is_found_by_every_way_of_writing_it(folder, text):
     (folder.models / "a.pth").write_bytes(b"")
-    assert resolved(folder, text.format(models=folder.models)) == folder.models / "a.pth"
+    assert resolve_model_path(folder, text.format(models=folder.models)) == folder.models / "a.pth"
 
 
 @pytest.mark.parametrize(
@@ -64,14 +64,14 @@ def test_nothing_outside_models_is_ever_read(folder, tmp_path, text):
     (tmp_path / "secret.pth").write_bytes(b"")
     (folder.models / "link.pth").symlink_to(tmp_path / "secret.pth")
     with pytest.raises(RulesError):
-        resolved(folder, text)
+        resolve_model_path(folder, text)
 
 
 def test_a_circle_of_links_and_a_missing_file_are_errors(folder):
     (folder.models / "circle.pth").symlink_to(folder.models / "circle.pth")
     for name in ("circle.pth", "missing.pth", "backup"):
         with pytest.raises((RulesError, StorageError)):
-            resolved(folder, name)
+            resolve_model_path(folder, name)
 
 
 def test_a_net_is_read_to_its_end_and_by_one_process_whoever_waits_for_it(folder, tmp_path):
@@ -79,15 +79,15 @@ def test_a_net_is_read_to_its_end_and_by_one_process_whoever_waits_for_it(folder
         "import sys, time; said = open(sys.argv[1], 'a', 1); print(1, file=said); time.sleep(0.5); print(2, file=said)"
     )
     (folder.models / "a.pth").write_bytes(b"")
-    intake = NetIntake(folder, lambda: START, (sys.executable, "-c", code, str(tmp_path / "said")))
+    intake = NetImporter(folder, lambda: START, (sys.executable, "-c", code, str(tmp_path / "said")))
 
     async def run() -> None:
-        first = asyncio.create_task(intake.admit("a.pth", KEY))
+        first = asyncio.create_task(intake.register("a.pth", KEY))
         while not (tmp_path / "said").exists():  # noqa: ASYNC110 - another process makes it
             await asyncio.sleep(0.01)
         first.cancel()
         with pytest.raises(StorageError, match="an invalid result"):
-            await intake.admit("a.pth", KEY)
+            await intake.register("a.pth", KEY)
 
     asyncio.run(run())
     assert (tmp_path / "said").read_text().split() == ["1", "2", "1", "2"]
@@ -114,10 +114,10 @@ def test_a_net_that_is_known_is_not_read_again(folder):
 
 def test_a_net_that_another_node_has_read_is_registered_by_what_its_file_says(folder):
     net, other = saved_net(folder.models, 7, parent="a" * 64), saved_net(folder.models, 8)
-    intake = NetIntake(folder, lambda: START, NEVER, is_read=net.sha256.__eq__)
-    found = asyncio.run(intake.admit(net.path.name, KEY))
+    intake = NetImporter(folder, lambda: START, NEVER, is_read=net.sha256.__eq__)
+    found = asyncio.run(intake.register(net.path.name, KEY))
     with pytest.raises(StorageError, match="a process was started"):
-        asyncio.run(intake.admit(other.path.name, KEY))
+        asyncio.run(intake.register(other.path.name, KEY))
     assert folder.net(net.sha256).read_bytes() == net.path.read_bytes()
     (version,) = ModelRegistry(folder.models).versions(KEY)
     again = ModelRegistry(folder.root / "other").register(net.path, NOW)
@@ -128,11 +128,11 @@ def test_a_file_that_does_not_describe_itself_is_read_whole_whoever_has_read_it(
     net = saved_net(folder.models, 7)
     form = torch.load(net.path, weights_only=True)
     torch.save(form, net.path)  # as older versions write it
-    intake = NetIntake(folder, lambda: START, NEVER, is_read=lambda _: True)
+    intake = NetImporter(folder, lambda: START, NEVER, is_read=lambda _: True)
     with pytest.raises(StorageError, match="a process was started"):
-        asyncio.run(intake.admit(net.path.name, KEY))
+        asyncio.run(intake.register(net.path.name, KEY))
     with pytest.raises(StorageError, match="hex8_3p"):
-        asyncio.run(intake.admit(saved_net(folder.models, 8).path.name, OTHER))
+        asyncio.run(intake.register(saved_net(folder.models, 8).path.name, OTHER))
 
 
 def test_the_net_of_another_game_is_refused_and_not_registered(folder):
@@ -165,18 +165,18 @@ def test_one_net_is_read_at_a_time(folder):
 async def _most_at_once(folder: NodeFolder, requests: int) -> int:
     now = most = 0
 
-    class Counting(NetIntake):
-        def _admit(self, model_path: str, key: ConfigKey) -> AdmittedNet:
+    class Counting(NetImporter):
+        def _register_file(self, model_path: str, key: ConfigKey) -> AdmittedNet:
             nonlocal now, most
             now += 1
             most = max(most, now)
             try:
-                return super()._admit(model_path, key)
+                return super()._register_file(model_path, key)
             finally:
                 now -= 1
 
     intake = Counting(folder, lambda: START, NEVER)
-    await asyncio.gather(*(intake.admit("a.pth", KEY) for _ in range(requests)), return_exceptions=True)
+    await asyncio.gather(*(intake.register("a.pth", KEY) for _ in range(requests)), return_exceptions=True)
     return most
 
 
@@ -197,12 +197,12 @@ def test_what_a_net_says_of_itself_counts_only_where_it_makes_sense(folder):
 
 def test_a_wrapped_net_is_known_by_the_digest_of_its_conversion_and_is_not_taken_from_other_nodes(folder):
     write_wrapped(folder.models / "a.pth", "module.")
-    intake = NetIntake(folder, lambda: START)
-    path, sha256 = asyncio.run(intake.find("a.pth"))
+    intake = NetImporter(folder, lambda: START)
+    path, sha256 = asyncio.run(intake.locate_and_convert("a.pth"))
     assert (
         sha256
         == digest_of(path)
-        == asyncio.run(intake.admit("a.pth", KEY)).sha256
+        == asyncio.run(intake.register("a.pth", KEY)).sha256
         != digest_of(folder.models / "a.pth")
     )
     folder.incoming_nets.mkdir()
@@ -213,4 +213,4 @@ def test_a_wrapped_net_is_known_by_the_digest_of_its_conversion_and_is_not_taken
 def test_a_recheck_finds_the_overflow_of_a_net_that_was_registered_unchecked(folder):
     net = admit_read(folder.models, write_overflowing(folder.models / "a.pth"), KEY, NOW, lambda _: True)
     with pytest.raises(StorageError, match="outputs overflow"):
-        asyncio.run(NetIntake(folder, lambda: START).recheck(net.sha256, KEY))
+        asyncio.run(NetImporter(folder, lambda: START).revalidate(net.sha256, KEY))

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from managers.promotion.net_intake import NetIntake
+from managers.promotion.net_intake import NetImporter
 from managers.promotion.uploads import IDLE_S, UPLOADS_MAX, UploadStore
 from managers.runtime.node_folder import NodeFolder
 from managers.state.ports import BusyError
@@ -12,18 +12,18 @@ from ringrift_core.errors import RulesError, StorageError
 
 
 def open_store(path, clock=float):
-    return UploadStore(NodeFolder(path), NetIntake(NodeFolder(path), clock), clock)
+    return UploadStore(NodeFolder(path), NetImporter(NodeFolder(path), clock), clock)
 
 
 def test_chunks_may_repeat_but_not_leave_a_gap_or_exceed_the_size(tmp_path):
     async def run():
         store = open_store(tmp_path)
-        upload = await store.begin("a.pth", 6, 0)
-        await asyncio.gather(store.write(upload, 0, b"abc"), store.write(upload, 0, b"abc"))
+        upload = await store.start_upload("a.pth", 6, 0)
+        await asyncio.gather(store.write_chunk(upload, 0, b"abc"), store.write_chunk(upload, 0, b"abc"))
         for offset, chunk, message in ((4, b"e", "only 3 bytes"), (3, b"defg", "longer than")):
             with pytest.raises(RulesError, match=message):
-                await store.write(upload, offset, chunk)
-        await store.write(upload, 2, b"cdef")
+                await store.write_chunk(upload, offset, chunk)
+        await store.write_chunk(upload, 2, b"cdef")
         assert upload.path.read_bytes() == b"abcdef"
         upload.checksum = "0" * 64
         with pytest.raises(RulesError, match="damaged during the upload"):
@@ -38,11 +38,11 @@ def test_uploads_are_limited_and_abandoned_ones_are_deleted(tmp_path):
         now = 0.0
         store = open_store(tmp_path, lambda: now)
         with pytest.raises(StorageError, match="too full"):
-            await store.begin("a.pth", 2, floor_bytes=1 << 60)
-        uploads = [await store.begin("a.pth", 2, 0) for _ in range(UPLOADS_MAX)]
-        await asyncio.gather(*(store.write(upload, 0, b"a") for upload in uploads))
+            await store.start_upload("a.pth", 2, floor_bytes=1 << 60)
+        uploads = [await store.start_upload("a.pth", 2, 0) for _ in range(UPLOADS_MAX)]
+        await asyncio.gather(*(store.write_chunk(upload, 0, b"a") for upload in uploads))
         with pytest.raises(BusyError):
-            await store.begin("a.pth", 2, 0)
+            await store.start_upload("a.pth", 2, 0)
         now += IDLE_S
         store.touch(uploads[0].id)
         await store.delete_abandoned()

@@ -22,7 +22,7 @@ def nets(tmp_path_factory):
 
 
 def start_node(root):
-    assert ModelInstaller(Settings(), NodeFolder(root)).repair(START) == ()
+    assert ModelInstaller(Settings(), NodeFolder(root)).repair_registry(START) == ()
 
 
 def upgrade_from_0_2(root):

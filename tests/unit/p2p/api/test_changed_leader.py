@@ -19,7 +19,7 @@ from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import EVALUATION, Pipeline
 from managers.promotion.promotion_result import PromotionResult
-from managers.promotion.promotion_ticket import Request
+from managers.promotion.promotion_ticket import PromotionRequest
 from managers.runtime.node_folder import NodeFolder
 from managers.state.machine import StateMachine
 from p2p.api.node_api import mounted
@@ -119,7 +119,7 @@ def promoted_after_an_election(root: Path, mine: SavedNet, blocks: tuple[int, ..
         ):
             cluster = Cluster(a, b)
             await cluster.elect(a, 1)
-            request = Request.model_validate(order(mine, 2))
+            request = PromotionRequest.model_validate(order(mine, 2))
             asking = asyncio.create_task(PromotionClient(cluster.ask).promote(request, lambda _: None))
             while not shared.state.jobs.active:
                 await shared.changed(shared.version, 1.0)

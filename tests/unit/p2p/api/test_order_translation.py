@@ -13,7 +13,7 @@ from managers.pipeline import Pipeline
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import PromotionResult
-from managers.promotion.promotion_ticket import Request, Ticket, number_of
+from managers.promotion.promotion_ticket import PromotionRequest, PromotionTicket, ticket_number
 from p2p.api import order_translation
 from p2p.api.forwarding import FORWARDED_BY, Translation
 from p2p.api.order_translation import EARLIER, NOT_HERE_YET, NetPathTranslator
@@ -97,12 +97,12 @@ def test_answers_name_the_files_of_the_node_that_was_asked(tmp_path: Path, nets:
     async def ask(_client: Client, pipeline: Pipeline) -> None:
         (tmp_path / MINE).write_bytes(b"no net")
         translation = follower(pipeline)[1]["POST /admin/promote"]
-        order = Request(**await told(translation, {"model_path": MINE, **HEX8}))
+        order = PromotionRequest(**await told(translation, {"model_path": MINE, **HEX8}))
         sha256 = Path(order.model_path).stem
         error = f"net {sha256[:16]} was discarded: /leader/incoming/{sha256}.pth: damaged"
         result = PromotionResult(game=GAME, promoted=True, sha256=sha256, canonical_path="/of/the/leader")
-        ticket = Ticket(number=1, request=order, error=error, result=result)
-        answer = Ticket.model_validate_json(await translation.response(ticket.model_dump_json().encode()))
+        ticket = PromotionTicket(number=1, request=order, error=error, result=result)
+        answer = PromotionTicket.model_validate_json(await translation.response(ticket.model_dump_json().encode()))
         assert answer.error == f"net {sha256[:16]} was discarded: {tmp_path / MINE}: damaged"
         assert answer.result is not None
         assert (answer.result.canonical_path, answer.result.remark) == (None, NOT_HERE_YET)
@@ -121,7 +121,7 @@ def test_the_leader_fetches_a_net_first_from_the_node_that_hands_the_order_on(tm
         body = {"model_path": version_path(ABSENT), **HEX8, "force": True, "reason": "I know it"}
         answer = await client.post("/admin/promote", json=body, headers={FORWARDED_BY: "b"})
         ticket = await answer.json()
-        assert (answer.status, ticket["number"], ticket["progress"]) == (202, number_of(ABSENT), "done")
+        assert (answer.status, ticket["number"], ticket["progress"]) == (202, ticket_number(ABSENT), "done")
         return fetched, ticket["error"]
 
     fetched, error = asked(tmp_path, nets[:1], ask)

@@ -17,7 +17,7 @@ from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion import manual_promotion
-from managers.promotion.promotion_ticket import number_of
+from managers.promotion.promotion_ticket import ticket_number
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Promote
 from managers.state.machine import StateMachine
@@ -63,7 +63,7 @@ def asked(
                 duty=REQUESTED_PROMOTIONS,
             )
             installer = pipeline.node.installer
-            consensus.on_applied(lambda _before, after, _result: void(installer.install(after, START)))
+            consensus.on_applied(lambda _before, after, _result: void(installer.install_champions(after, START)))
             proposer = Proposer(consensus, "test", lambda: START)
             for version, net in enumerate(nets[:-1], 1):
                 expected = consensus.state.learner(GAME).champion
@@ -105,7 +105,7 @@ def test_a_request_is_taken_with_a_number_under_which_its_result_is_found(tmp_pa
     async def ask(client: Client, pipeline: Pipeline) -> Any:
         body = {"model_path": f"models/versions/{nets[1].sha256}.pth", **HEX8, "force": True, "reason": "I know it"}
         status, ticket = await post(client, "/admin/promote", body)
-        assert (status, ticket["number"]) == (202, number_of(nets[1].sha256))
+        assert (status, ticket["number"]) == (202, ticket_number(nets[1].sha256))
         while ticket["progress"] != "done":
             status, ticket = await get(client, f"/admin/promote/{ticket['number']}")
         return ticket, await get(client, "/admin/promote")
@@ -161,7 +161,7 @@ def test_the_expert_of_the_node_can_be_asked_for(tmp_path, nets):
         return await post(client, "/admin/promote", {"model_path": "expert", **HEX8})
 
     status, ticket = asked(tmp_path, nets, ask)
-    assert (status, ticket["number"]) == (202, number_of(str(digest_of(expert_net(KEY)))))
+    assert (status, ticket["number"]) == (202, ticket_number(str(digest_of(expert_net(KEY)))))
 
 
 def test_too_many_requests_are_a_conflict(tmp_path, nets, monkeypatch):

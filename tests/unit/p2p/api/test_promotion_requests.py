@@ -5,7 +5,7 @@ import json
 import pytest
 
 from managers.promotion import manual_promotion
-from managers.promotion.promotion_ticket import Request, Ticket, number_of
+from managers.promotion.promotion_ticket import PromotionRequest, PromotionTicket, ticket_number
 from managers.promotion.request_log import RequestLog
 from tests.unit.p2p.api.test_order_translation import follower, told
 from tests.unit.p2p.api.test_promotion_api import HEX8, asked, get, post
@@ -38,7 +38,7 @@ def test_a_request_reads_back_as_sent(tmp_path, nets, monkeypatch, body, progres
         await restart_log(pipeline)
         _, ticket = await post(client, "/admin/promote", body)
         assert (ticket["request"], ticket["progress"]) == (body, progress)
-        number = number_of(nets[1].sha256)
+        number = ticket_number(nets[1].sha256)
         assert await get(client, f"/admin/promote/{number}") == (200, ticket | {"number": number})
         assert await get(client, "/admin/promote/1") == (200, ticket)
         assert (await get(client, "/admin/promote"))[1]["requests"][0] == ticket
@@ -61,7 +61,7 @@ def test_an_earlier_request_for_the_same_net_keeps_its_result(tmp_path, nets):
 
 @pytest.mark.parametrize(("body", "fields"), [(PLAIN, ["force", "gauntlet_games"]), (FORCED, ["force", "reason"])])
 def test_a_later_leader_rebuilds_the_request_from_the_state(tmp_path, nets, monkeypatch, body, fields):
-    monkeypatch.setattr(manual_promotion.ManualPromotion, "_is_alone", False)
+    monkeypatch.setattr(manual_promotion.ManualPromotion, "_is_single_node", False)
 
     async def scenario(client, pipeline):
         await restart_log(pipeline)
@@ -69,7 +69,7 @@ def test_a_later_leader_rebuilds_the_request_from_the_state(tmp_path, nets, monk
         pipeline.promotion._epoch = -1
         _, later = await get(client, f"/admin/promote/{ticket['number']}")
         assert all(later["request"][field] == body[field] for field in [*fields, "model_path"])
-        assert later["number"] == number_of(nets[1].sha256)
+        assert later["number"] == ticket_number(nets[1].sha256)
 
     asked(tmp_path, nets, scenario)
 
@@ -83,7 +83,7 @@ def test_a_position_is_never_given_out_twice(tmp_path, nets, caplog):
         assert (await post(client, "/admin/promote", PLAIN))[1]["number"] == 2
         pipeline.node.folder.promotion_requests.write_text("{")
         await restart_log(pipeline)
-        assert (await post(client, "/admin/promote", PLAIN))[1]["number"] == number_of(nets[1].sha256)
+        assert (await post(client, "/admin/promote", PLAIN))[1]["number"] == ticket_number(nets[1].sha256)
 
     asked(tmp_path, nets, scenario)
     assert "promotion_requests.json cannot be read" in caplog.text
@@ -92,8 +92,8 @@ def test_a_position_is_never_given_out_twice(tmp_path, nets, caplog):
 def test_a_follower_shows_the_path_that_it_was_sent(tmp_path, nets):
     async def scenario(_client, pipeline):
         translations = follower(pipeline)[1]
-        forwarded = Request(**await told(translations["POST /admin/promote"], FORCED))
-        ticket = Ticket(number=number_of(nets[1].sha256), request=forwarded).model_dump()
+        forwarded = PromotionRequest(**await told(translations["POST /admin/promote"], FORCED))
+        ticket = PromotionTicket(number=ticket_number(nets[1].sha256), request=forwarded).model_dump()
         single = await translations["GET /admin/promote/{number}"].response(json.dumps(ticket).encode())
         listing = json.dumps({"requests": [ticket], "last_evaluation": None}).encode()
         listed = json.loads(await translations["GET /admin/promote"].response(listing))["requests"]
