@@ -2,7 +2,7 @@
 
 from functools import cache
 
-from managers.rental.spending import Spending
+from managers.rental.spending import SpendingHistory
 from managers.report.learning_curves import build_learning_curves
 from managers.state.commands import Complete
 from managers.state.run_history import LossSample
@@ -41,7 +41,7 @@ def train_with_curve(cluster, number, *, is_rated=False, learning_rate=0.002, st
 def build_example_curves(runs):
     """Every second net is rated, and each run costs two dollars."""
     cluster = Commanded()
-    spending = Spending().record("a", 0, cluster.now)
+    spending = SpendingHistory().record("a", 0, cluster.now)
     for number in range(1, runs + 1):
         train_with_curve(cluster, number, is_rated=number % 2 == 0, learning_rate=0.002 if number == 1 else 0.001)
     return build_learning_curves(cluster.state, GAME, spending.record("a", 2 * runs, cluster.now))

@@ -1,4 +1,4 @@
-"""AutoScaling: decides whether to rent more machines, and which. Pure.
+"""AutoScaler: decides whether to rent more machines, and which. Pure.
 
 Machines that drain for lack of work are called back first. New ones are rented up to the plan, or to the number that is
 useful (demand.py), while the cluster has work in two checks in a row (the first ones at once) and the lists of the
@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from config.rental import MachineRequest, RentalPlan, RentalSettings
 from managers.rental.cluster_view import ClusterView
 from managers.rental.demand import PROBES
-from managers.rental.ledger import HOUR_S, Ledger, Phase, Rental
-from managers.rental.life_cycle import FORGIVEN_S, host_key, kind_of
-from managers.rental.limits import MINUTE_S, ending_reserve_s, exceeds, money_lasts_s
+from managers.rental.ledger import HOUR_S, Ledger, Rental, RentalPhase
+from managers.rental.life_cycle import FORGIVEN_S, host_key, machine_type
+from managers.rental.limits import MINUTE_S, budget_runway_s, exceeds_limit, shutdown_reserve_s
 from managers.rental.provider import MachineOffer
 from managers.rental.traffic import TrafficMeter
 from ringrift_core.backoff import backoff_s
@@ -25,7 +25,10 @@ from ringrift_core.backoff import backoff_s
 USEFUL_STARTS = 2  # times the longest start for which there must be money when a machine is rented
 LISTED_S = 180.0  # age of a list at most, where more is rented, plus the time for two listings
 CLOSED_S = 600.0  # before a provider that wants a person to act is asked again
-BAD_S = (3600.0, FORGIVEN_S)  # for which a host is left out after its first failed start, and after each further one
+HOST_BAN_S = (
+    3600.0,
+    FORGIVEN_S,
+)  # for which a host is left out after its first failed start, and after each further one
 FAILURES = 3  # machines in a row that did not start, or did nothing; then there is a pause before the next one
 PAUSE_S = 60.0  # doubles with each further one
 PAUSE_MAX_S = 3600.0
@@ -35,14 +38,14 @@ RENTAL_H = 10.0  # over which the cost of setting up a machine is spread when of
 NO_OFFERS = "no available machine matches the plan and the hardware requirements"
 
 
-class AutoScaling:
+class AutoScaler:
     """Remembers whether there was work at the last check."""
 
     def __init__(self, settings: RentalSettings) -> None:
         self._settings = settings
         self._had_work = False  # at the last check
 
-    def growth(self, ledger: Ledger, cluster: ClusterView, now: float) -> tuple[int, str]:
+    def decide_scale_up(self, ledger: Ledger, cluster: ClusterView, now: float) -> tuple[int, str]:
         """How many machines to rent now at most, and why not more; call it once for each check."""
         had_work, self._had_work = self._had_work, bool(cluster.work)
         count, message = self.headroom(ledger, cluster, now)
@@ -52,7 +55,7 @@ class AutoScaling:
 
     def headroom(self, ledger: Ledger, cluster: ClusterView, now: float) -> tuple[int, str]:
         """How many more machines are allowed and useful; if none, why."""
-        plan, count, useful = ledger.plan, len(ledger.rentals), useful_machines(ledger, cluster)
+        plan, count, useful = ledger.plan, len(ledger.rentals), count_useful_machines(ledger, cluster)
         if ledger.end_all_at:
             message = "all machines are being shut down"
         elif not plan.machines:
@@ -68,7 +71,7 @@ class AutoScaling:
                 f"another node may have just rented machines; waiting up to {ledger.trusted_from - now:.0f} s for "
                 "the providers to list them"
             )
-        elif pause := _pause(ledger, now):
+        elif pause := _failure_backoff_reason(ledger, now):
             message = pause
         elif count >= plan.max_nodes:
             message = f"limit reached: {count} machines are rented (maximum {plan.max_nodes})"
@@ -82,19 +85,25 @@ class AutoScaling:
             message = f"several machines in a row have failed; waiting to see whether the next {PROBES} work"
         return 0, message
 
-    def best(self, ledger: Ledger, choices: Iterable["Choice"], now: float) -> tuple["Choice | None", str]:
+    def best_offer(
+        self, ledger: Ledger, choices: Iterable["MatchedOffer"], now: float
+    ) -> tuple["MatchedOffer | None", str]:
         """The best choice that the plan allows; if there is none, why the best one is not allowed."""
-        selected, message = self.select(ledger, choices, 1, now)
+        selected, message = self.select_offers(ledger, choices, 1, now)
         return next(iter(selected), None), message
 
-    def foreseen(self, ledger: Ledger, choices: Iterable["Choice"], count: int, now: float) -> list["Choice"]:
+    def preview_offers(
+        self, ledger: Ledger, choices: Iterable["MatchedOffer"], count: int, now: float
+    ) -> list["MatchedOffer"]:
         """What would be rented if there were a budget."""
-        return self.select(ledger, choices, count, now)[0]
+        return self.select_offers(ledger, choices, count, now)[0]
 
-    def select(self, ledger: Ledger, choices: Iterable["Choice"], count: int, now: float) -> tuple[list["Choice"], str]:
+    def select_offers(
+        self, ledger: Ledger, choices: Iterable["MatchedOffer"], count: int, now: float
+    ) -> tuple[list["MatchedOffer"], str]:
         """The best `count` choices that the plan allows together; if there are fewer, why."""
-        selected, totals, reason = list["Choice"](), _Totals(ledger), ""
-        for choice in ranked(ledger, choices):
+        selected, totals, reason = list["MatchedOffer"](), _PlanTotals(ledger), ""
+        for choice in rank_offers(ledger, choices):
             for _ in range(min(count - len(selected), count if choice.offer.is_pool else 1)):
                 if message := _offer_rejection(ledger, choice, now) or self._plan_violation(
                     ledger.plan, totals, choice
@@ -106,40 +115,42 @@ class AutoScaling:
                 reason = ""
         return selected, "" if len(selected) == count else reason or NO_OFFERS
 
-    def returning(self, ledger: Ledger, cluster: ClusterView) -> list[Rental]:
+    def machines_to_resume(self, ledger: Ledger, cluster: ClusterView) -> list[Rental]:
         """Machines that are draining only for lack of work, now that work is available again."""
-        draining = (it for it in ledger.rentals.values() if it.phase is Phase.DRAINING and it.may_return)
-        return list(draining) if cluster.work and money_lasts_s(ledger) > self._least_s(len(ledger.rentals)) else []
+        draining = (it for it in ledger.rentals.values() if it.phase is RentalPhase.DRAINING and it.may_return)
+        return (
+            list(draining) if cluster.work and budget_runway_s(ledger) > self._min_runway_s(len(ledger.rentals)) else []
+        )
 
     def rejection_reason(self, ledger: Ledger, request: MachineRequest, offer: MachineOffer, now: float) -> str:
         """Why an offer is not taken; "" if it may be."""
-        return self.best(ledger, [Choice(request, offer)], now)[1]
+        return self.best_offer(ledger, [MatchedOffer(request, offer)], now)[1]
 
-    def _plan_violation(self, plan: RentalPlan, totals: "_Totals", choice: "Choice") -> str:
+    def _plan_violation(self, plan: RentalPlan, totals: "_PlanTotals", choice: "MatchedOffer") -> str:
         request, meter = choice.request, TrafficMeter.start(choice.offer.traffic_price, 0.0)
         rate, same = totals.rate + choice.offer.dollars_per_hour, totals.machines[request.label]
-        if exceeds(rate, plan.max_dollars_per_hour):
+        if exceeds_limit(rate, plan.max_dollars_per_hour):
             return (
                 f"the total cost would be {rate:.2f} dollars per hour (maximum {plan.max_dollars_per_hour:g}); "
                 "raise rental.max_dollars_per_hour to rent more"
             )
         if request.max_nodes is not None and same >= request.max_nodes:
             return f"{same} machines of this kind are rented (maximum {request.max_nodes})"
-        least_s = self._least_s(totals.machines.total() + 1)
+        least_s = self._min_runway_s(totals.machines.total() + 1)
         needed = (rate + totals.traffic_rate) * least_s / HOUR_S + meter.dollars_until(least_s)
         if plan.budget_dollars and totals.dollars + needed > plan.budget_dollars:
             return "the remaining budget is too small for another machine"
         return ""
 
-    def _least_s(self, machines: int) -> float:
+    def _min_runway_s(self, machines: int) -> float:
         """For how long the money must last when a machine is rented."""
         settings = self._settings
         minutes = USEFUL_STARTS * settings.start_minutes + settings.drain_minutes
-        return MINUTE_S * minutes + ending_reserve_s(settings, machines)
+        return MINUTE_S * minutes + shutdown_reserve_s(settings, machines)
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class MatchedOffer:
     """An offer, and the entry of the plan that it fits."""
 
     request: MachineRequest
@@ -157,14 +168,14 @@ class Choice:
         return self.price + traffic.expected_dollars_per_hour + traffic.install_dollars / RENTAL_H
 
 
-class _Totals:
+class _PlanTotals:
     """The sums that a plan limits, kept up to date so that checking an offer does not scan the ledger."""
 
     def __init__(self, ledger: Ledger) -> None:
-        self.dollars, self.rate, self.traffic_rate = ledger.dollars, ledger.full_rate, ledger.traffic_rate
+        self.dollars, self.rate, self.traffic_rate = ledger.spent_dollars, ledger.running_rate, ledger.traffic_rate
         self.machines = Counter(rental.wish for rental in ledger.rentals.values())  # by entry of the plan
 
-    def add(self, choice: Choice) -> None:
+    def add(self, choice: MatchedOffer) -> None:
         meter = TrafficMeter.start(choice.offer.traffic_price, 0.0)
         self.dollars += meter.settled_dollars
         self.rate += choice.offer.dollars_per_hour
@@ -172,22 +183,22 @@ class _Totals:
         self.machines[choice.request.label] += 1
 
 
-def useful_machines(ledger: Ledger, cluster: ClusterView) -> int:
+def count_useful_machines(ledger: Ledger, cluster: ClusterView) -> int:
     """How many of the plan's machines the cluster can use now."""
     wanted = ledger.plan.max_nodes if cluster.work else 0
-    return wanted if cluster.useful is None else min(wanted, cluster.useful)
+    return wanted if cluster.useful_machines is None else min(wanted, cluster.useful_machines)
 
 
-def ranked(ledger: Ledger, choices: Iterable[Choice]) -> list[Choice]:
+def rank_offers(ledger: Ledger, choices: Iterable[MatchedOffer]) -> list[MatchedOffer]:
     """The choices, those with most games for their money first, then the cheapest."""
     found = list(choices)
-    speeds = {kind: it.games / it.hours for kind, it in ledger.kinds.items() if it.hours >= MEASURED_H}
-    known = (speeds[kind_of(it.offer)] / it.total_price for it in found if kind_of(it.offer) in speeds)
+    speeds = {kind: it.games / it.hours for kind, it in ledger.stats_by_type.items() if it.hours >= MEASURED_H}
+    known = (speeds[machine_type(it.offer)] / it.total_price for it in found if machine_type(it.offer) in speeds)
     best = max(known, default=0.0)
     machines = Counter(rental.kind for rental in ledger.rentals.values())
 
-    def worth(choice: Choice) -> float:
-        kind = kind_of(choice.offer)
+    def worth(choice: MatchedOffer) -> float:
+        kind = machine_type(choice.offer)
         if kind in speeds:
             return speeds[kind] / choice.total_price
         machines[kind] += 1
@@ -197,10 +208,10 @@ def ranked(ledger: Ledger, choices: Iterable[Choice]) -> list[Choice]:
     return [choice for _, choice in sorted(scored, key=lambda pair: -pair[0])]
 
 
-def _offer_rejection(ledger: Ledger, choice: Choice, now: float) -> str:
+def _offer_rejection(ledger: Ledger, choice: MatchedOffer, now: float) -> str:
     offer, account = choice.offer, ledger.account(choice.offer.provider)
     bad = ledger.bad_hosts.get(host_key(offer.provider, offer.host))
-    if now - account.listed_at > LISTED_S + 2 * ledger.listing_s:
+    if now - account.listed_at > LISTED_S + 2 * ledger.listing_time_s:
         return f"cannot list the machines at {offer.provider}: {account.trouble or 'they were not listed yet'}"
     if account.closed_at and now - account.closed_at < CLOSED_S:
         return f"{offer.provider} is rejecting new rentals: {account.closed}"
@@ -208,7 +219,7 @@ def _offer_rejection(ledger: Ledger, choice: Choice, now: float) -> str:
         return "it is too expensive"
     if choice.total_price > 2 * choice.price:
         return "the traffic of the best remaining offer would cost more than the machine"
-    if bad is not None and now - bad.at < BAD_S[min(bad.failures, len(BAD_S)) - 1]:
+    if bad is not None and now - bad.at < HOST_BAN_S[min(bad.failures, len(HOST_BAN_S)) - 1]:
         return "machines from this host recently failed to start, were faulty, or cost more than advertised"
     return ""
 
@@ -217,7 +228,7 @@ def _rented_since_failure(ledger: Ledger) -> list[Rental]:
     return [rental for rental in ledger.rentals.values() if rental.planned_at > ledger.failed_at]
 
 
-def _pause(ledger: Ledger, now: float) -> str:
+def _failure_backoff_reason(ledger: Ledger, now: float) -> str:
     """Why the next machine has to wait after failures in a row; "" if it need not."""
     failures = max(ledger.failed_starts, ledger.useless)
     pause_s = backoff_s(PAUSE_S, failures - FAILURES, PAUSE_MAX_S) if failures >= FAILURES else 0.0

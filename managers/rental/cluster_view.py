@@ -26,6 +26,6 @@ class ClusterView:
     work: str = ""  # what more machines would do; "": nothing
     elo: float = 0.0  # by which the champions are above the heuristic, all together
     join_problem: str = ""  # why a new machine could not join; "": nothing is known to prevent it
-    useful: int | None = None  # rented machines that the cluster can use; None: any number
+    useful_machines: int | None = None  # rented machines that the cluster can use; None: any number
     limit_reason: str = ""  # why it cannot use more
     count_delay_s: float = 0.0  # by which `games` may lag in a large cluster

@@ -1,4 +1,4 @@
-"""Costs: what is rented, what it costs, and the results per dollar, for people. Pure."""
+"""CostReport: what is rented, what it costs, and the results per dollar, for people. Pure."""
 
 from collections.abc import Iterable, Sequence
 from typing import Annotated, Self
@@ -6,9 +6,9 @@ from typing import Annotated, Self
 from pydantic import Field, model_validator
 
 from config.rental import MachineRequest, RentalPlan, check_provider_limits
-from managers.rental.auto_scaling import Choice
-from managers.rental.ledger import HOUR_S, Dollars, KindRecord, Ledger, Phase
-from managers.rental.limits import money_lasts_s
+from managers.rental.auto_scaling import MatchedOffer
+from managers.rental.ledger import HOUR_S, Dollars, Ledger, MachineTypeStats, RentalPhase
+from managers.rental.limits import budget_runway_s
 from managers.state.record import Count, Elo, Name, StateRecord, Text
 
 DAY_H = 24
@@ -21,14 +21,14 @@ class MachineCosts(StateRecord):
     node: Name
     provider: Name
     kind: Text
-    phase: Phase
+    phase: RentalPhase
     dollars_per_hour: Dollars
     dollars: Dollars  # so far
     games: Count
     why: Text = ""  # it goes
 
 
-class KindCosts(StateRecord):
+class MachineTypeCosts(StateRecord):
     """What machines of one kind have done for their money; null: not known yet."""
 
     kind: Text
@@ -39,7 +39,7 @@ class KindCosts(StateRecord):
     elo_per_dollar: Elo | None  # their share of what the champions have gained, by games
 
 
-class Costs(StateRecord):
+class CostReport(StateRecord):
     """What the cluster rents."""
 
     node: Name | None = None  # that rents; null: none does
@@ -49,7 +49,7 @@ class Costs(StateRecord):
     dollars_per_day: Dollars = 0.0
     lasts_h: float | None = None  # until the budget is used up; null: nothing is rented
     machines: tuple[MachineCosts, ...] = ()
-    kinds: tuple[KindCosts, ...] = ()
+    kinds: tuple[MachineTypeCosts, ...] = ()
     waits: Text = ""  # why no more machines are rented
     would_rent: tuple[Text, ...] = ()  # if there were a budget
     troubles: tuple[Text, ...] = ()  # with providers
@@ -69,12 +69,12 @@ class BudgetRequest(StateRecord):
     end_all: bool = False  # destroy all machines now; a budget allows new ones
 
     @model_validator(mode="after")
-    def _providers_accept(self) -> Self:
+    def _check_provider_limits(self) -> Self:
         check_provider_limits(self.machines or ())
         return self
 
 
-def is_proven_empty(ledger: Ledger, providers: Iterable[str], proof_s: float) -> bool:
+def is_all_destroyed(ledger: Ledger, providers: Iterable[str], proof_s: float) -> bool:
     """Whether lists of all providers have proven that this cluster has no machine."""
     accounts = [ledger.account(it) for it in providers]
     return not ledger.rentals and all(
@@ -82,7 +82,7 @@ def is_proven_empty(ledger: Ledger, providers: Iterable[str], proof_s: float) ->
     )
 
 
-def ordered(ledger: Ledger, request: BudgetRequest, now: float) -> Ledger:
+def apply_budget_request(ledger: Ledger, request: BudgetRequest, now: float) -> Ledger:
     """The ledger after a user's request."""
     changes = {name: value for name in RentalPlan.model_fields if (value := getattr(request, name)) is not None}
     plan = RentalPlan.model_validate({**dict(ledger.plan), **changes})
@@ -91,25 +91,27 @@ def ordered(ledger: Ledger, request: BudgetRequest, now: float) -> Ledger:
     )
 
 
-def costs_of(ledger: Ledger, waits: str, would_rent: Sequence[Choice], now: float, *, nothing_left: bool) -> Costs:
+def build_cost_report(
+    ledger: Ledger, waits: str, would_rent: Sequence[MatchedOffer], now: float, *, nothing_left: bool
+) -> CostReport:
     """Everything that people want to know of a ledger."""
-    rate, lasts_s = sum(it.rate(now) for it in ledger.rentals.values()), money_lasts_s(ledger)
+    rate, lasts_s = sum(it.hourly_cost(now) for it in ledger.rentals.values()), budget_runway_s(ledger)
     machines = (
         MachineCosts(
-            name=it.name, node=it.node, provider=it.provider, kind=it.kind, phase=it.phase,
-            dollars_per_hour=it.rate(now), dollars=it.dollars, games=it.games, why=it.why,
+            name=it.name, node=it.node_name, provider=it.provider, kind=it.kind, phase=it.phase,
+            dollars_per_hour=it.hourly_cost(now), dollars=it.dollars, games=it.games, why=it.why,
         )
         for it in ledger.rentals.values()
     )  # fmt: skip
-    return Costs(
+    return CostReport(
         node=ledger.node,
         plan=ledger.plan,
-        dollars=ledger.dollars,
+        dollars=ledger.spent_dollars,
         dollars_per_hour=rate,
         dollars_per_day=DAY_H * rate,
         lasts_h=lasts_s / HOUR_S if ledger.rentals else None,
         machines=tuple(machines),
-        kinds=_kinds(ledger),
+        kinds=_costs_by_machine_type(ledger),
         waits=waits,
         would_rent=tuple(
             f"{it.offer.gpu or 'no GPU'} at {it.offer.provider}: {it.price:.3f} dollars per hour" for it in would_rent
@@ -123,15 +125,15 @@ def costs_of(ledger: Ledger, waits: str, would_rent: Sequence[Choice], now: floa
     )
 
 
-def _kinds(ledger: Ledger) -> tuple[KindCosts, ...]:
+def _costs_by_machine_type(ledger: Ledger) -> tuple[MachineTypeCosts, ...]:
     """The kinds of machines, with their shares of the Elo that was gained while machines were rented."""
-    kinds = ledger.kinds
+    kinds = ledger.stats_by_type
     games = sum(it.games for it in kinds.values())
     gained = ledger.elo - (ledger.elo if ledger.elo_before is None else ledger.elo_before)
 
-    def row(kind: str, it: KindRecord) -> KindCosts:
+    def row(kind: str, it: MachineTypeStats) -> MachineTypeCosts:
         has_cost = it.dollars > 0
-        return KindCosts(
+        return MachineTypeCosts(
             kind=kind, hours=it.hours, dollars=it.dollars, games=it.games,
             games_per_dollar=it.games / it.dollars if has_cost else None,
             elo_per_dollar=gained * it.games / games / it.dollars if has_cost and games else None,

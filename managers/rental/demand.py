@@ -43,11 +43,11 @@ def find_demand_limit(state: ClusterState, settings: Settings, efficiency: GpuEf
     """The limit on useful machines; None if any number is useful. Only the leader has an `efficiency`."""
     members = state.members.values()
     rented = [member for member in members if member.is_rented and not member.draining]
-    limits = (*_loop_limits(state, settings), *_output_limits(state, rented, efficiency))
-    return min((*limits, *_depth_limits(state, settings, len(rented))), default=None)
+    limits = (*_pipeline_limits(state, settings), *_efficiency_limits(state, rented, efficiency))
+    return min((*limits, *_search_depth_limits(state, settings, len(rented))), default=None)
 
 
-def counted_games(state: ClusterState, node: str) -> int:
+def count_node_games(state: ClusterState, node: str) -> int:
     """The games of a node that count, in all configurations."""
     return sum(learner.data[node].games for learner in state.learners.values() if node in learner.data)
 
@@ -57,7 +57,7 @@ def count_delay_s(state: ClusterState) -> float:
     return 2 * len(state.members) / COUNTS_PER_S_MAX
 
 
-def _loop_limits(state: ClusterState, settings: Settings) -> Iterator[DemandLimit]:
+def _pipeline_limits(state: ClusterState, settings: Settings) -> Iterator[DemandLimit]:
     if state.halt is not None:
         yield DemandLimit(0, "the cluster is halted")
     if not settings.active_games:
@@ -67,12 +67,12 @@ def _loop_limits(state: ClusterState, settings: Settings) -> Iterator[DemandLimi
     if TrustPolicy.from_settings(settings).trained_by is Origin.OWN:
         own = sum(not member.is_guest for member in state.members.values())
         yield DemandLimit(max(PROBES, own), "your own nodes must verify every rented game (jobs.trained_by is own)")
-    problems = [_find_problem(state, settings, game) for game in settings.active_games]
+    problems = [_find_selfplay_blocker(state, settings, game) for game in settings.active_games]
     if problems and all(problems):
         yield DemandLimit(PROBES, problems[0])
 
 
-def _depth_limits(state: ClusterState, settings: Settings, rented: int) -> Iterator[DemandLimit]:
+def _search_depth_limits(state: ClusterState, settings: Settings, rented: int) -> Iterator[DemandLimit]:
     if settings.selfplay.sims != "auto" or not settings.active_games:
         return
     pace = LearningPace(settings)
@@ -81,7 +81,7 @@ def _depth_limits(state: ClusterState, settings: Settings, rented: int) -> Itera
         yield DemandLimit(max(BOOTSTRAP_MAX, rented), reason)
 
 
-def _find_problem(state: ClusterState, settings: Settings, game: str) -> str:
+def _find_selfplay_blocker(state: ClusterState, settings: Settings, game: str) -> str:
     """Why a configuration cannot use more games; "" if it can."""
     failures_max = settings.safety.max_consecutive_failures
     for kind in ("training", "selfplay"):
@@ -93,11 +93,11 @@ def _find_problem(state: ClusterState, settings: Settings, game: str) -> str:
     return ""
 
 
-def _output_limits(
+def _efficiency_limits(
     state: ClusterState, rented: Sequence[Member], efficiency: GpuEfficiency | None
 ) -> Iterator[DemandLimit]:
     due = [member for member in rented if state.now - member.joined_at > START_S + count_delay_s(state)]
-    counted = sum(counted_games(state, member.node) > 0 for member in due)
+    counted = sum(count_node_games(state, member.node) > 0 for member in due)
     if len(due) - counted > max(1, counted):  # one machine may do nothing but train
         yield DemandLimit(max(PROBES, counted), SHARED_BOTTLENECKS[WasteCause.UNCOUNTED])
     if efficiency is None or not efficiency.needs_attention or efficiency.bottleneck is None:

@@ -1,17 +1,17 @@
 """Duties: the orders for rented machines that are due now; each is repeated until it takes effect. Pure."""
 
-from managers.rental.ledger import Ledger, Phase, Rental
-from managers.rental.life_cycle import moved
-from managers.rental.limits import ALIVE, money_lasts_s
+from managers.rental.ledger import Ledger, Rental, RentalPhase
+from managers.rental.life_cycle import with_phase
+from managers.rental.limits import ALIVE, budget_runway_s
 
 EXPIRY_S = 3600.0  # how long a provider keeps a machine without a renewal
 EARLY_S = 300.0  # by which it may end later than the money
 DESTROY_S = 120.0  # in which a destroyed machine normally leaves its provider's list
 
 
-def to_destroy(ledger: Ledger, now: float, again_s: float) -> list[Rental]:
+def machines_to_destroy(ledger: Ledger, now: float, again_s: float) -> list[Rental]:
     """Machines to destroy now, the most urgent first; the order is repeated every `again_s` until they are gone."""
-    ending = (it for it in ledger.rentals.values() if it.phase is Phase.ENDING and it.machine_id)
+    ending = (it for it in ledger.rentals.values() if it.phase is RentalPhase.ENDING and it.machine_id)
     due = (rental for rental in ending if now - rental.called_at >= again_s)
     return sorted(due, key=lambda rental: (bool(rental.called_at and rental.absent_at), rental.called_at))
 
@@ -21,16 +21,16 @@ def find_upkeep_error(ledger: Ledger, now: float) -> str:
     for provider in sorted({rental.provider for rental in ledger.rentals.values()}):
         if error := ledger.account(provider).trouble:
             return f"cannot list the machines at {provider}: {error}"
-    ending = (rental for rental in ledger.rentals.values() if rental.phase is Phase.ENDING and rental.is_billed)
-    ended_before = now - DESTROY_S - 2 * ledger.listing_s
+    ending = (rental for rental in ledger.rentals.values() if rental.phase is RentalPhase.ENDING and rental.is_billed)
+    ended_before = now - DESTROY_S - 2 * ledger.listing_time_s
     late = sorted(rental.name for rental in ending if rental.machine_id and rental.since < ended_before)
     others = f" and {len(late) - 1} more" if len(late) > 1 else ""
     return f"could not destroy {late[0]}{others}" if late else ""
 
 
-def to_drain(ledger: Ledger) -> list[Rental]:
+def machines_to_drain(ledger: Ledger) -> list[Rental]:
     """Machines whose nodes are to give away their work and their files."""
-    return [it for it in ledger.rentals.values() if it.phase is Phase.DRAINING]
+    return [it for it in ledger.rentals.values() if it.phase is RentalPhase.DRAINING]
 
 
 def machines_to_extend(ledger: Ledger, now: float) -> tuple[list[Rental], float]:
@@ -38,39 +38,39 @@ def machines_to_extend(ledger: Ledger, now: float) -> tuple[list[Rental], float]
 
     So they end without us, when the money does or an hour after the last node that rents.
     """
-    until = now + min(EXPIRY_S, money_lasts_s(ledger))
+    until = now + min(EXPIRY_S, budget_runway_s(ledger))
     alive = [it for it in ledger.rentals.values() if it.phase in ALIVE and it.machine_id]
     alive.sort(key=lambda rental: rental.kept_until or rental.planned_at + EXPIRY_S)
     return [it for it in alive if not until - EXPIRY_S / 3 <= it.kept_until <= until + EARLY_S], until
 
 
-def called(ledger: Ledger, rental: Rental, now: float) -> Ledger:
+def record_destroy_call(ledger: Ledger, rental: Rental, now: float) -> Ledger:
     """A machine is being destroyed."""
-    return _changed(ledger, rental.name, {"called_at": now})
+    return _update_rental(ledger, rental.name, {"called_at": now})
 
 
 def record_expiry(ledger: Ledger, rental: Rental, until: float) -> Ledger:
     """The provider will end a machine at a time."""
-    return _changed(ledger, rental.name, {"kept_until": until})
+    return _update_rental(ledger, rental.name, {"kept_until": until})
 
 
-def drained(ledger: Ledger, rental: Rental, now: float) -> Ledger:
+def mark_drained(ledger: Ledger, rental: Rental, now: float) -> Ledger:
     """A node has given everything away."""
     present = ledger.rentals.get(rental.name)
-    if present is None or present.phase is not Phase.DRAINING:
+    if present is None or present.phase is not RentalPhase.DRAINING:
         return ledger
-    return ledger.having(moved(present, Phase.ENDING, now, present.why))
+    return ledger.with_rentals(with_phase(present, RentalPhase.ENDING, now, present.why))
 
 
-def returned(ledger: Ledger, rental: Rental, now: float) -> Ledger:
+def mark_resumed(ledger: Ledger, rental: Rental, now: float) -> Ledger:
     """A node that drained gets work again."""
     present = ledger.rentals.get(rental.name)
-    if present is None or present.phase is not Phase.DRAINING:
+    if present is None or present.phase is not RentalPhase.DRAINING:
         return ledger
-    return ledger.having(moved(present, Phase.JOINED, now))
+    return ledger.with_rentals(with_phase(present, RentalPhase.JOINED, now))
 
 
-def _changed(ledger: Ledger, name: str, changes: dict[str, float]) -> Ledger:
+def _update_rental(ledger: Ledger, name: str, changes: dict[str, float]) -> Ledger:
     """The ledger with a changed rental, unless that is gone meanwhile."""
     present = ledger.rentals.get(name)
-    return ledger if present is None else ledger.having(present.model_copy(update=changes))
+    return ledger if present is None else ledger.with_rentals(present.model_copy(update=changes))

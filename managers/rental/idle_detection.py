@@ -9,8 +9,8 @@ from collections.abc import Sequence
 
 from config.rental import RentalSettings
 from managers.rental.cluster_view import ClusterView, RentedNode
-from managers.rental.ledger import Ledger, Phase, Rental
-from managers.rental.life_cycle import apply_traffic, blame_hosts, is_gone, moved
+from managers.rental.ledger import Ledger, Rental, RentalPhase
+from managers.rental.life_cycle import apply_traffic_costs, is_confirmed_gone, penalize_hosts, with_phase
 from managers.rental.limits import ALIVE
 from managers.rental.provider import MachineStatus
 
@@ -21,31 +21,31 @@ FAULT_FAILURES = 2  # failed starts that a faulty machine counts as, so that its
 DEAD = frozenset({MachineStatus.FAILED, MachineStatus.STOPPED})  # no machine that starts is in these
 
 
-def watched(ledger: Ledger, cluster: ClusterView, settings: RentalSettings, now: float) -> Ledger:
+def update_rental_phases(ledger: Ledger, cluster: ClusterView, settings: RentalSettings, now: float) -> Ledger:
     """Move each machine on that has joined, does not start, is lost or idle, or has been proven to be gone."""
     if ledger.rentals:
         before = cluster.elo if ledger.elo_before is None else ledger.elo_before
         ledger = ledger.model_copy(update={"elo": cluster.elo, "elo_before": before})
     ended, faulty, starting, running = list[Rental](), list[Rental](), list[Rental](), list[Rental]()
     for rental in ledger.rentals.values():
-        node = cluster.nodes.get(rental.node)
-        gone = is_gone(rental, ledger.account(rental.provider), settings.proof_seconds)
-        if gone and rental.phase in {Phase.REQUESTED, Phase.ENDING}:
+        node = cluster.nodes.get(rental.node_name)
+        gone = is_confirmed_gone(rental, ledger.account(rental.provider), settings.proof_seconds)
+        if gone and rental.phase in {RentalPhase.REQUESTED, RentalPhase.ENDING}:
             ended.append(rental)
-        elif rental.phase is Phase.STARTING:
-            starting.append(_started(_with_news(rental, node, now), settings, now, gone=gone))
-        elif rental.phase in {Phase.JOINED, Phase.DRAINING}:
-            updated = _with_news(rental, node, now)
+        elif rental.phase is RentalPhase.STARTING:
+            starting.append(_check_starting_machine(_apply_node_activity(rental, node, now), settings, now, gone=gone))
+        elif rental.phase in {RentalPhase.JOINED, RentalPhase.DRAINING}:
+            updated = _apply_node_activity(rental, node, now)
             if released := _release_if_faulty(updated, node, settings, now):
                 faulty.append(released)
             else:
-                running.append(_checked(updated, cluster, settings, now, gone=gone))
-    ledger = _count_useless(ledger, running, len(faulty), now).having(*starting, *running, *faulty)
-    ledger = blame_hosts(_count_failed_starts(ledger, starting, now), faulty, now, FAULT_FAILURES)
-    return ledger.without(*ended) if ended else ledger
+                running.append(_check_running_machine(updated, cluster, settings, now, gone=gone))
+    ledger = _count_unproductive(ledger, running, len(faulty), now).with_rentals(*starting, *running, *faulty)
+    ledger = penalize_hosts(_count_failed_starts(ledger, starting, now), faulty, now, FAULT_FAILURES)
+    return ledger.without_rentals(*ended) if ended else ledger
 
 
-def excuse_pause(ledger: Ledger, pause_s: float, now: float) -> Ledger:
+def extend_deadlines(ledger: Ledger, pause_s: float, now: float) -> Ledger:
     """Extend the machines' deadlines by a time in which they were not watched, as when the owner slept."""
 
     def postpone(rental: Rental) -> Rental:
@@ -54,35 +54,35 @@ def excuse_pause(ledger: Ledger, pause_s: float, now: float) -> Ledger:
 
     if pause_s <= 0:
         return ledger
-    return ledger.having(*(postpone(rental) for rental in ledger.rentals.values() if rental.phase in ALIVE))
+    return ledger.with_rentals(*(postpone(rental) for rental in ledger.rentals.values() if rental.phase in ALIVE))
 
 
-def _count_useless(ledger: Ledger, running: Sequence[Rental], faulty: int, now: float) -> Ledger:
+def _count_unproductive(ledger: Ledger, running: Sequence[Rental], faulty: int, now: float) -> Ledger:
     """Count machines that are released as faulty, or as idle although there was work, until one does something."""
     if any(rental.worked_at == now and not rental.gpu_idle_since for rental in running):
         return ledger.model_copy(update={"useless": 0})
-    leaving = (rental for rental in running if rental.phase is Phase.DRAINING and not rental.may_return)
-    count = faulty + sum(ledger.rentals[rental.name].phase is Phase.JOINED for rental in leaving)
+    leaving = (rental for rental in running if rental.phase is RentalPhase.DRAINING and not rental.may_return)
+    count = faulty + sum(ledger.rentals[rental.name].phase is RentalPhase.JOINED for rental in leaving)
     return ledger.model_copy(update={"useless": ledger.useless + count, "failed_at": now}) if count else ledger
 
 
 def _count_failed_starts(ledger: Ledger, starting: Sequence[Rental], now: float) -> Ledger:
     """Count failed starts in a row, in the order of renting: the failures of a large batch all time out together."""
-    failed = [rental for rental in starting if rental.phase is Phase.ENDING]
-    joined = (rental.planned_at for rental in ledger.rentals.values() if rental.phase is Phase.JOINED)
+    failed = [rental for rental in starting if rental.phase is RentalPhase.ENDING]
+    joined = (rental.planned_at for rental in ledger.rentals.values() if rental.phase is RentalPhase.JOINED)
     latest = max(joined, default=0.0)
     count = sum(rental.planned_at >= latest for rental in failed)
-    earlier = 0 if any(rental.phase is Phase.JOINED for rental in starting) else ledger.failed_starts
+    earlier = 0 if any(rental.phase is RentalPhase.JOINED for rental in starting) else ledger.failed_starts
     changes = {"failed_starts": earlier + count, "failed_at": now if count else ledger.failed_at}
-    return blame_hosts(ledger, failed, now).model_copy(update=changes)
+    return penalize_hosts(ledger, failed, now).model_copy(update=changes)
 
 
-def _with_news(rental: Rental, node: RentedNode | None, now: float) -> Rental:
+def _apply_node_activity(rental: Rental, node: RentedNode | None, now: float) -> Rental:
     """The rental with what its node does now."""
     if node is None or not node.is_heard:
         return rental
     if node.traffic is not None:
-        rental = apply_traffic(rental, rental.traffic.record(node.traffic), now)
+        rental = apply_traffic_costs(rental, rental.traffic.record(node.traffic), now)
     works = node.is_busy or node.games > rental.games
     changes = {"heard_at": now, "games": node.games, "worked_at": now if works else rental.worked_at}
     if rental.gpus and node.gpu_computes is not None:
@@ -95,22 +95,24 @@ def _with_news(rental: Rental, node: RentedNode | None, now: float) -> Rental:
 def _release_if_faulty(rental: Rental, node: RentedNode | None, settings: RentalSettings, now: float) -> Rental | None:
     """The rental on its way out if its host is at fault; None otherwise."""
     if node is not None and node.is_withdrawn:  # it has nothing worth handing over
-        return moved(rental, Phase.ENDING, now, "its games failed verification")
+        return with_phase(rental, RentalPhase.ENDING, now, "its games failed verification")
     rate, price = rental.traffic_rate, rental.traffic.price
-    if rate > max(rental.full_rate, TRAFFIC_GB_PER_HOUR_MAX * max(price.download, price.upload)):
-        meter = rental.traffic.model_copy(update={"dollars_per_hour": rental.full_rate})  # or it ends the others too
-        ending = moved(rental, Phase.ENDING, now, f"its traffic costs {rate:.2f} dollars per hour")
+    if rate > max(rental.running_rate, TRAFFIC_GB_PER_HOUR_MAX * max(price.download, price.upload)):
+        meter = rental.traffic.model_copy(update={"dollars_per_hour": rental.running_rate})  # or it ends the others too
+        ending = with_phase(rental, RentalPhase.ENDING, now, f"its traffic costs {rate:.2f} dollars per hour")
         return ending.model_copy(update={"traffic": meter})
     gpu_idle_s = rental.heard_at - rental.gpu_idle_since if rental.gpu_idle_since else 0.0
-    if rental.phase is Phase.JOINED and gpu_idle_s >= MINUTE_S * settings.idle_minutes:
-        return moved(rental, Phase.DRAINING, now, f"its GPU has not computed for {gpu_idle_s / MINUTE_S:.0f} minutes")
+    if rental.phase is RentalPhase.JOINED and gpu_idle_s >= MINUTE_S * settings.idle_minutes:
+        return with_phase(
+            rental, RentalPhase.DRAINING, now, f"its GPU has not computed for {gpu_idle_s / MINUTE_S:.0f} minutes"
+        )
     return None
 
 
-def _started(rental: Rental, settings: RentalSettings, now: float, *, gone: bool) -> Rental:
+def _check_starting_machine(rental: Rental, settings: RentalSettings, now: float, *, gone: bool) -> Rental:
     """A machine that starts: its node joins, or it is given up."""
     if rental.heard_at == now:
-        return moved(rental, Phase.JOINED, now)
+        return with_phase(rental, RentalPhase.JOINED, now)
     if rental.status in DEAD:
         reason = f"the provider reported it as {rental.status} before its node joined"
     elif gone:
@@ -119,18 +121,20 @@ def _started(rental: Rental, settings: RentalSettings, now: float, *, gone: bool
         reason = f"its node has not joined within {settings.start_minutes:g} minutes"
     else:
         return rental
-    return moved(rental, Phase.ENDING, now, reason)
+    return with_phase(rental, RentalPhase.ENDING, now, reason)
 
 
-def _checked(rental: Rental, cluster: ClusterView, settings: RentalSettings, now: float, *, gone: bool) -> Rental:
+def _check_running_machine(
+    rental: Rental, cluster: ClusterView, settings: RentalSettings, now: float, *, gone: bool
+) -> Rental:
     """A machine whose node has joined: it continues, drains because it is idle, or is lost."""
     silent_s, idle_s = now - rental.heard_at, now - max(rental.worked_at, rental.since)
     is_lost = gone or rental.status is MachineStatus.FAILED
     if silent_s >= (settings.proof_seconds if is_lost else SILENT_LAGS * settings.lag_seconds):
-        return moved(rental, Phase.ENDING, now, f"its node has been silent for {silent_s:.0f} s")
-    if rental.phase is Phase.DRAINING and now - rental.since >= MINUTE_S * settings.drain_minutes:
-        return moved(rental, Phase.ENDING, now, rental.why)
-    if rental.phase is Phase.JOINED and idle_s >= MINUTE_S * settings.idle_minutes + cluster.count_delay_s:
-        drained = moved(rental, Phase.DRAINING, now, f"it has been idle for {idle_s / MINUTE_S:.0f} minutes")
+        return with_phase(rental, RentalPhase.ENDING, now, f"its node has been silent for {silent_s:.0f} s")
+    if rental.phase is RentalPhase.DRAINING and now - rental.since >= MINUTE_S * settings.drain_minutes:
+        return with_phase(rental, RentalPhase.ENDING, now, rental.why)
+    if rental.phase is RentalPhase.JOINED and idle_s >= MINUTE_S * settings.idle_minutes + cluster.count_delay_s:
+        drained = with_phase(rental, RentalPhase.DRAINING, now, f"it has been idle for {idle_s / MINUTE_S:.0f} minutes")
         return drained.model_copy(update={"may_return": not cluster.work})
     return rental

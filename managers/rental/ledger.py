@@ -25,7 +25,7 @@ FRESH_S = 300.0  # a price that was listed longer ago may be higher now, because
 Dollars = Annotated[float, Field(ge=0, le=1e9)]
 
 
-class Phase(StrEnum):
+class RentalPhase(StrEnum):
     """Where a rental is between its intent and its proven end."""
 
     PLANNED = "planned"  # stored; the order is being sent
@@ -36,7 +36,7 @@ class Phase(StrEnum):
     ENDING = "ending"  # it is being destroyed
 
 
-STAYING = frozenset({Phase.PLANNED, Phase.REQUESTED, Phase.STARTING, Phase.JOINED})
+STAYING = frozenset({RentalPhase.PLANNED, RentalPhase.REQUESTED, RentalPhase.STARTING, RentalPhase.JOINED})
 
 
 class Rental(StateRecord):
@@ -50,7 +50,7 @@ class Rental(StateRecord):
     spot: bool = False
     offered: Dollars  # per hour while it runs
     dollars_per_hour_max: Dollars = 0.0  # at which it is kept; 0: at any price that the plan allows
-    phase: Phase
+    phase: RentalPhase
     since: Time  # of the phase
     planned_at: Time
     machine_id: Text = ""  # "": not known
@@ -72,47 +72,47 @@ class Rental(StateRecord):
     traffic_dollars: Dollars = 0.0  # the part of `dollars` that is for traffic
 
     @property
-    def node(self) -> str:
+    def node_name(self) -> str:
         """The name of its node, which joins the cluster as a guest."""
-        return node_of(self.name)
+        return machine_node_name(self.name)
 
     @property
     def is_billed(self) -> bool:
         """False once it is destroyed and unlisted; life_cycle.py charges the gap if it is listed again."""
-        return not (self.phase is Phase.ENDING and self.absent_at)
+        return not (self.phase is RentalPhase.ENDING and self.absent_at)
 
     @property
     def traffic_rate(self) -> float:
         """The estimated dollars per hour for its traffic now."""
         return self.traffic.dollars_per_hour if self.is_billed else 0.0
 
-    def rate(self, now: float) -> float:
+    def hourly_cost(self, now: float) -> float:
         """The dollars per hour that it costs now, at most, without traffic."""
         if not self.is_billed:
             return 0.0
-        return self.listed if now - self.listed_at < FRESH_S else self.full_rate
+        return self.listed if now - self.listed_at < FRESH_S else self.running_rate
 
     @property
-    def full_rate(self) -> float:
+    def running_rate(self) -> float:
         """The dollars per hour that it costs while it runs."""
         return max(self.listed, self.offered)
 
 
-def node_of(machine: str) -> str:
+def machine_node_name(machine: str) -> str:
     """The node of a machine, by the machine's name: both end in the same random digits."""
     return f"guest.{machine.rpartition('-')[2]}"
 
 
-class KindRecord(StateRecord):
+class MachineTypeStats(StateRecord):
     """What machines of one kind have done, and for how much money."""
 
     hours: Annotated[float, Field(ge=0)] = 0.0
     dollars: Dollars = 0.0
     games: Count = 0
 
-    def having(self, rental: Rental, now: float) -> "KindRecord":
+    def plus_rental(self, rental: Rental, now: float) -> "MachineTypeStats":
         """The record with one more machine, or one that still works."""
-        return KindRecord(
+        return MachineTypeStats(
             hours=self.hours + max(0.0, now - rental.planned_at) / HOUR_S,
             dollars=self.dollars + rental.dollars,
             games=self.games + rental.games,
@@ -126,7 +126,7 @@ class BadHost(StateRecord):
     at: Time  # of the latest
 
 
-class Account(StateRecord):
+class AccountStatus(StateRecord):
     """What is known of the account with a provider."""
 
     listed_at: Time = 0.0  # when the latest list that could be read was asked for
@@ -146,11 +146,11 @@ class Ledger(StateRecord):
     rentals: dict[str, Rental] = Field(default_factory=dict)  # by name
     past_dollars: Dollars = 0.0  # for machines that are gone
     charged_at: Time = 0.0  # costs are counted until then
-    past_kinds: dict[str, KindRecord] = Field(default_factory=dict)  # of machines that are gone
+    past_kinds: dict[str, MachineTypeStats] = Field(default_factory=dict)  # of machines that are gone
     elo_before: Elo | None = None  # of the champions when the first machine was rented
     elo: Elo = 0.0  # of the present ones
     bad_hosts: dict[str, BadHost] = Field(default_factory=dict)  # by provider and host
-    accounts: dict[str, Account] = Field(default_factory=dict)  # by provider
+    accounts: dict[str, AccountStatus] = Field(default_factory=dict)  # by provider
     failed_starts: Count = 0  # since a machine last joined
     useless: Count = 0  # machines that were idle although there was work, since one last did something
     failed_at: Time = 0.0  # when the latest of both kinds was given up
@@ -163,12 +163,12 @@ class Ledger(StateRecord):
 
     @field_validator("form")
     @classmethod
-    def _migrate(cls, version: str) -> str:
+    def _migrate_format(cls, version: str) -> str:
         """Version 2 only adds fields; the next listing supplies the traffic prices of running machines."""
         return FORMAT if version == FORMAT_1 else version
 
     @property
-    def listing_s(self) -> float:
+    def listing_time_s(self) -> float:
         """How long it may take to list this many machines."""
         return LISTING_S * len(self.rentals)
 
@@ -183,47 +183,47 @@ class Ledger(StateRecord):
         return sum(rental.traffic.dollars_per_hour for rental in self.rentals.values())
 
     @property
-    def prefix(self) -> str:
+    def name_prefix(self) -> str:
         """How the names of this cluster's machines begin."""
         return f"rr-{self.cluster}-"
 
     @property
-    def dollars(self) -> float:
+    def spent_dollars(self) -> float:
         """What everything has cost until `charged_at`."""
         return self.past_dollars + sum(it.dollars for it in self.rentals.values())
 
     @property
-    def full_rate(self) -> float:
+    def running_rate(self) -> float:
         """The dollars per hour of all machines while they run, whatever they do now."""
-        return sum(it.full_rate for it in self.rentals.values())
+        return sum(it.running_rate for it in self.rentals.values())
 
     @property
-    def kinds(self) -> dict[str, KindRecord]:
+    def stats_by_type(self) -> dict[str, MachineTypeStats]:
         """What machines of each kind have done so far."""
         found = dict(self.past_kinds)
         for rental in self.rentals.values():
-            found[rental.kind] = found.get(rental.kind, KindRecord()).having(rental, self.charged_at)
+            found[rental.kind] = found.get(rental.kind, MachineTypeStats()).plus_rental(rental, self.charged_at)
         return found
 
-    def name_of(self, node: str) -> str:
+    def machine_name(self, node: str) -> str:
         """The name for the machine of a new node."""
-        return self.prefix + node.rpartition(".")[2]
+        return self.name_prefix + node.rpartition(".")[2]
 
-    def account(self, provider: str) -> Account:
+    def account(self, provider: str) -> AccountStatus:
         """What is known of the account with a provider."""
-        return self.accounts.get(provider) or Account()
+        return self.accounts.get(provider) or AccountStatus()
 
-    def having(self, *rentals: Rental) -> "Ledger":
+    def with_rentals(self, *rentals: Rental) -> "Ledger":
         """The ledger with new or changed rentals."""
         return self.model_copy(update={"rentals": {**self.rentals, **{it.name: it for it in rentals}}})
 
-    def without(self, rental: Rental, *others: Rental) -> "Ledger":
+    def without_rentals(self, rental: Rental, *others: Rental) -> "Ledger":
         """The ledger after the end of rentals, whose costs and work are still counted."""
         ended, rentals, kinds = (rental, *others), dict(self.rentals), dict(self.past_kinds)
         for gone in ended:
             rentals.pop(gone.name, None)
             if gone.machine_id:
-                kinds[gone.kind] = kinds.get(gone.kind, KindRecord()).having(gone, self.charged_at)
+                kinds[gone.kind] = kinds.get(gone.kind, MachineTypeStats()).plus_rental(gone, self.charged_at)
         changes = {
             "rentals": rentals,
             "past_dollars": self.past_dollars + sum(gone.dollars for gone in ended),

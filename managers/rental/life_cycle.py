@@ -1,7 +1,7 @@
 """How a ledger changes with orders, their answers and the lists of providers. Pure.
 
     ledger = planned(ledger, offer, request, name, now)    # store it, then send the order
-    ledger = rented(ledger, name, machine_id, now)      # or `refused`, or `unanswered`
+    ledger = rented(ledger, name, machine_id, now)      # or `refused`, or `record_order_unconfirmed`
     ledger = listed(ledger, "vast", machines, asked_at, lag_s)
 
 An order without an answer is never repeated: its machine is looked up by name until the lists would have to show it. A
@@ -14,8 +14,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from config.rental import MachineRequest, RentalPlan
-from managers.rental.ledger import HOUR_S, Account, BadHost, Ledger, Phase, Rental
-from managers.rental.provider import Machine, MachineOffer
+from managers.rental.ledger import HOUR_S, AccountStatus, BadHost, Ledger, Rental, RentalPhase
+from managers.rental.provider import ListedMachine, MachineOffer
 from managers.rental.traffic import FREE, TrafficMeter
 
 FORGIVEN_S = 86_400.0  # after which a host counts like any other
@@ -23,7 +23,7 @@ UNKNOWN_S_MAX = 30 * 86_400.0  # for which an adopted machine is charged at most
 
 
 @dataclass(frozen=True, slots=True)
-class RoleGrant:
+class RenterRoleGrant:
     """Records that a node has acquired the renter role."""
 
     node: str
@@ -31,52 +31,58 @@ class RoleGrant:
     before: int  # the same of the last grant, to whatever node; 0: there was none
 
 
-def planned(ledger: Ledger, offer: MachineOffer, request: MachineRequest, name: str, now: float) -> Ledger:
+def record_planned_order(ledger: Ledger, offer: MachineOffer, request: MachineRequest, name: str, now: float) -> Ledger:
     """The intent to rent a machine; it must be stored before the order is sent."""
     rental = Rental(
         name=name,
         provider=offer.provider,
         wish=request.label,
-        kind=kind_of(offer),
+        kind=machine_type(offer),
         host=offer.host,
         spot=offer.spot,
         offered=offer.dollars_per_hour,
         dollars_per_hour_max=request.max_dollars_per_hour,
-        phase=Phase.PLANNED,
+        phase=RentalPhase.PLANNED,
         since=now,
         planned_at=now,
         gpus=offer.gpus,
     )
-    rental = apply_traffic(rental, TrafficMeter.start(offer.traffic_price, now), now)
-    return (ledger if ledger.rentals else charged(ledger, now)).having(rental)
+    rental = apply_traffic_costs(rental, TrafficMeter.start(offer.traffic_price, now), now)
+    return (ledger if ledger.rentals else apply_charges(ledger, now)).with_rentals(rental)
 
 
-def rented(ledger: Ledger, name: str, machine_id: str, now: float) -> Ledger:
+def record_order_accepted(ledger: Ledger, name: str, machine_id: str, now: float) -> Ledger:
     """The order was answered with the id of the machine."""
     rental = ledger.rentals[name]
-    if rental.phase is not Phase.PLANNED:  # a list was faster
+    if rental.phase is not RentalPhase.PLANNED:  # a list was faster
         return ledger
-    return ledger.having(moved(rental, Phase.STARTING, now).model_copy(update={"machine_id": machine_id}))
+    return ledger.with_rentals(
+        with_phase(rental, RentalPhase.STARTING, now).model_copy(update={"machine_id": machine_id})
+    )
 
 
-def refused(ledger: Ledger, name: str, now: float, closed: str = "") -> Ledger:
+def record_order_refused(ledger: Ledger, name: str, now: float, closed: str = "") -> Ledger:
     """The order was refused and no machine exists; `closed`: why a person must act before the next order."""
     rental = ledger.rentals[name]
-    if rental.phase is not Phase.PLANNED:  # and yet one was listed
+    if rental.phase is not RentalPhase.PLANNED:  # and yet one was listed
         return ledger
     if closed:
         account = ledger.account(rental.provider).model_copy(update={"closed_at": now, "closed": closed})
         ledger = ledger.model_copy(update={"accounts": {**ledger.accounts, rental.provider: account}})
-    return ledger.without(rental.model_copy(update={"dollars": 0.0, "traffic_dollars": 0.0}))
+    return ledger.without_rentals(rental.model_copy(update={"dollars": 0.0, "traffic_dollars": 0.0}))
 
 
-def unanswered(ledger: Ledger, name: str, now: float) -> Ledger:
+def record_order_unconfirmed(ledger: Ledger, name: str, now: float) -> Ledger:
     """The order may have taken effect or not."""
     rental = ledger.rentals[name]
-    return ledger.having(moved(rental, Phase.REQUESTED, now)) if rental.phase is Phase.PLANNED else ledger
+    return (
+        ledger.with_rentals(with_phase(rental, RentalPhase.REQUESTED, now))
+        if rental.phase is RentalPhase.PLANNED
+        else ledger
+    )
 
 
-def taken_over(ledger: Ledger, grant: RoleGrant, plan: RentalPlan, now: float, lag_s: float) -> Ledger:
+def take_over_ledger(ledger: Ledger, grant: RenterRoleGrant, plan: RentalPlan, now: float, lag_s: float) -> Ledger:
     """The ledger when a node starts renting: the outcome of orders that were in flight is unknown.
 
     Unless this node wrote it under the last grant of the role, it may lack machines, which lists have after `lag_s`.
@@ -85,44 +91,50 @@ def taken_over(ledger: Ledger, grant: RoleGrant, plan: RentalPlan, now: float, l
     """
     is_latest = (ledger.node, ledger.grant) == (grant.node, grant.before)
     for name in ledger.rentals:
-        ledger = unanswered(ledger, name, now)
+        ledger = record_order_unconfirmed(ledger, name, now)
     is_new = plan.budget_dollars > 0 and plan != ledger.settings_plan
     plans = {"plan": plan, "settings_plan": plan} if is_new else {}
     trusted_from = now if is_latest else now + lag_s
     return ledger.model_copy(update={"node": grant.node, "grant": grant.seq, "trusted_from": trusted_from, **plans})
 
 
-def listed(ledger: Ledger, provider: str, machines: Sequence[Machine], requested_at: float, lag_s: float) -> Ledger:
+def apply_machine_list(
+    ledger: Ledger, provider: str, machines: Sequence[ListedMachine], requested_at: float, lag_s: float
+) -> Ledger:
     """Take in a provider's list of all machines; it may be without machines that are younger than `lag_s`."""
     if requested_at < ledger.account(provider).listed_at:  # a later one was faster
         return ledger
-    ledger = charged(ledger, requested_at)  # at the prices until now
+    ledger = apply_charges(ledger, requested_at)  # at the prices until now
     known = [it for it in ledger.rentals.values() if it.provider == provider]
     by_id, by_name = {it.machine_id: it for it in known}, {it.name: it for it in known if not it.machine_id}
-    ours = [it for it in machines if it.name.startswith(ledger.prefix)]
+    ours = [it for it in machines if it.name.startswith(ledger.name_prefix)]
     rentals = dict(ledger.rentals)
     for machine in ours:
         rental = (
-            by_id.get(machine.machine_id) or by_name.pop(machine.name, None) or _adopted(rentals, machine, requested_at)
+            by_id.get(machine.machine_id)
+            or by_name.pop(machine.name, None)
+            or _adopt_unknown_machine(rentals, machine, requested_at)
         )
-        rentals[rental.name] = _present(rental, machine, requested_at)
+        rentals[rental.name] = _mark_listed(rental, machine, requested_at)
     ledger = ledger.model_copy(update={"rentals": rentals})
     found = {it.machine_id for it in ours}
-    ledger = ledger.having(*(_absent(it, requested_at, lag_s) for it in by_name.values()))
-    ledger = ledger.having(*(_absent(it, requested_at, lag_s) for key, it in by_id.items() if key and key not in found))
+    ledger = ledger.with_rentals(*(_mark_unlisted(it, requested_at, lag_s) for it in by_name.values()))
+    ledger = ledger.with_rentals(
+        *(_mark_unlisted(it, requested_at, lag_s) for key, it in by_id.items() if key and key not in found)
+    )
     account = ledger.account(provider)
     clean_since = 0.0 if ours else account.clean_since or requested_at
     account = account.model_copy(update={"listed_at": requested_at, "clean_since": clean_since, "trouble": ""})
     return ledger.model_copy(update={"accounts": {**ledger.accounts, provider: account}})
 
 
-def unlisted(ledger: Ledger, provider: str, reason: str) -> Ledger:
+def record_listing_error(ledger: Ledger, provider: str, reason: str) -> Ledger:
     """The list could not be read, which says nothing about any machine."""
     account = ledger.account(provider).model_copy(update={"trouble": reason})
     return ledger.model_copy(update={"accounts": {**ledger.accounts, provider: account}})
 
 
-def charged(ledger: Ledger, now: float) -> Ledger:
+def apply_charges(ledger: Ledger, now: float) -> Ledger:
     """Add what all machines have cost since they were last charged."""
     since = ledger.charged_at or now
     if now < since:
@@ -130,11 +142,11 @@ def charged(ledger: Ledger, now: float) -> Ledger:
     rentals = {}
     for name, rental in ledger.rentals.items():
         hours = max(0.0, now - max(since, rental.planned_at)) / HOUR_S
-        rentals[name] = _add_costs(rental, hours * rental.rate(now), hours * rental.traffic_rate)
+        rentals[name] = _add_costs(rental, hours * rental.hourly_cost(now), hours * rental.traffic_rate)
     return ledger.model_copy(update={"charged_at": now, "rentals": rentals})
 
 
-def apply_traffic(rental: Rental, meter: TrafficMeter, now: float) -> Rental:
+def apply_traffic_costs(rental: Rental, meter: TrafficMeter, now: float) -> Rental:
     """The rental with an updated meter, and its charges up to `now` corrected to match."""
     if meter is rental.traffic:
         return rental
@@ -150,25 +162,25 @@ def _add_costs(rental: Rental, machine_dollars: float, traffic_dollars: float) -
     return rental.model_copy(update=changes)
 
 
-def moved(rental: Rental, phase: Phase, now: float, reason: str = "") -> Rental:
+def with_phase(rental: Rental, phase: RentalPhase, now: float, reason: str = "") -> Rental:
     """The rental at the beginning of a phase; only later lists prove that its machine is gone."""
     return rental.model_copy(
         update={"phase": phase, "since": now, "why": reason, "may_return": False, "absent_at": 0.0}
     )
 
 
-def is_gone(rental: Rental, account: Account, proof_s: float) -> bool:
+def is_confirmed_gone(rental: Rental, account: AccountStatus, proof_s: float) -> bool:
     """Whether listings confirm that the machine is gone: two without it, `proof_s` apart, and none with it."""
     return bool(rental.absent_at) and account.listed_at - rental.absent_at >= proof_s
 
 
-def failed_to_start(ledger: Ledger, rental: Rental, now: float) -> Ledger:
+def record_failed_start(ledger: Ledger, rental: Rental, now: float) -> Ledger:
     """Blame the host of a machine that did not start."""
     changes = {"failed_starts": ledger.failed_starts + 1, "failed_at": now}
-    return blame_hosts(ledger, [rental], now).model_copy(update=changes)
+    return penalize_hosts(ledger, [rental], now).model_copy(update=changes)
 
 
-def blame_hosts(ledger: Ledger, rentals: Sequence[Rental], now: float, failures: int = 1) -> Ledger:
+def penalize_hosts(ledger: Ledger, rentals: Sequence[Rental], now: float, failures: int = 1) -> Ledger:
     """Count failures against the hosts of machines, so that their offers are avoided for a while."""
     if not rentals:
         return ledger
@@ -183,21 +195,21 @@ def host_key(provider: str, host: str) -> str:
     return f"{provider}/{host}"
 
 
-def kind_of(offer: MachineOffer) -> str:
+def machine_type(offer: MachineOffer) -> str:
     """The kind of an offered machine; numbers of cores that differ little are the same."""
     cores = 1 << max(0, offer.cores.bit_length() - 1)
     return f"{offer.gpus}x {offer.gpu}, {cores} cores" if offer.gpus else f"{cores} cores"
 
 
-def _present(rental: Rental, machine: Machine, at: float) -> Rental:
+def _mark_listed(rental: Rental, machine: ListedMachine, at: float) -> Rental:
     """A rental whose machine is listed."""
-    if rental.phase in {Phase.PLANNED, Phase.REQUESTED}:
-        rental = moved(rental, Phase.STARTING, at)
+    if rental.phase in {RentalPhase.PLANNED, RentalPhase.REQUESTED}:
+        rental = with_phase(rental, RentalPhase.STARTING, at)
     if machine.traffic_price not in (FREE, rental.traffic.price):
         is_new = rental.traffic.price == FREE  # adopted, or from a ledger of version 1
         meter = TrafficMeter.start(machine.traffic_price, rental.planned_at) if is_new else rental.traffic
-        rental = apply_traffic(rental, meter.model_copy(update={"price": machine.traffic_price}), at)
-    uncharged_h = (at - rental.absent_at) / HOUR_S if rental.absent_at and rental.phase is Phase.ENDING else 0.0
+        rental = apply_traffic_costs(rental, meter.model_copy(update={"price": machine.traffic_price}), at)
+    uncharged_h = (at - rental.absent_at) / HOUR_S if rental.absent_at and rental.phase is RentalPhase.ENDING else 0.0
     changes = {
         "dollars": rental.dollars + uncharged_h * machine.dollars_per_hour,
         "machine_id": machine.machine_id,
@@ -209,14 +221,14 @@ def _present(rental: Rental, machine: Machine, at: float) -> Rental:
     return rental.model_copy(update=changes)
 
 
-def _absent(rental: Rental, at: float, lag_s: float) -> Rental:
+def _mark_unlisted(rental: Rental, at: float, lag_s: float) -> Rental:
     """A rental whose machine is not listed; one that never was may be too young."""
     if rental.absent_at or (not rental.listed_at and at - rental.since < lag_s):
         return rental
     return rental.model_copy(update={"absent_at": at})
 
 
-def _adopted(names: Collection[str], machine: Machine, at: float) -> Rental:
+def _adopt_unknown_machine(names: Collection[str], machine: ListedMachine, at: float) -> Rental:
     """A new rental for a machine that the ledger does not know; one with the name of another is of no use."""
     is_double = machine.name in names
     age_s = 0.0 if machine.started_at is None else min(max(0.0, at - machine.started_at), UNKNOWN_S_MAX)
@@ -226,7 +238,7 @@ def _adopted(names: Collection[str], machine: Machine, at: float) -> Rental:
         host=machine.host,
         spot=machine.spot,
         offered=machine.dollars_per_hour,
-        phase=Phase.ENDING if is_double else Phase.STARTING,
+        phase=RentalPhase.ENDING if is_double else RentalPhase.STARTING,
         since=at,
         planned_at=at - age_s,
         why="another machine has the same name" if is_double else "",

@@ -35,7 +35,7 @@ class OfferSearch:
 
 
 @dataclass(frozen=True, slots=True)
-class Hardware:
+class OfferHardware:
     """What a provider publishes about an offered machine; None: unknown."""
 
     compute_capability: float | None = None  # of CUDA; 0: not a GPU that is known to run it
@@ -60,7 +60,7 @@ class MachineOffer:
     host: str  # what is blamed when the machine does not start: the physical machine, or data center and type
     bid: float = 0.0  # dollars per hour that are bid for a spot machine, without its disk
     traffic_price: TrafficPrice = FREE
-    hardware: Hardware = Hardware()
+    hardware: OfferHardware = OfferHardware()
     is_pool: bool = False  # stands for many machines, so it can be ordered until it is refused
 
 
@@ -77,7 +77,7 @@ class MachineOrder:
 
 
 @dataclass(frozen=True, slots=True)
-class Machine:
+class ListedMachine:
     """A machine as its provider lists it."""
 
     provider: str
@@ -105,7 +105,7 @@ class OfferGoneError(OrderRefusedError):
     """Someone else has taken the offer, or no capacity is available: try the next one."""
 
 
-class ProviderClosedError(OrderRefusedError):
+class AccountBlockedError(OrderRefusedError):
     """No order can succeed until a person acts: the key is refused, or the account has no money left."""
 
 
@@ -117,11 +117,11 @@ class Provider(Protocol):
         """Name of the provider, as in the settings."""
         ...
 
-    async def offers(self, search: OfferSearch) -> Sequence[MachineOffer]:
+    async def search_offers(self, search: OfferSearch) -> Sequence[MachineOffer]:
         """Suitable machines (requirements.py) that could be rented now, the cheapest first."""
         ...
 
-    async def machines(self) -> Sequence[Machine]:
+    async def list_machines(self) -> Sequence[ListedMachine]:
         """All machines of the account, in every state, whoever created them; an unreadable list raises."""
         ...
 

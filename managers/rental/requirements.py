@@ -14,7 +14,7 @@ def required_memory_gb(gpus: int) -> int:
     return max(MEMORY_GB_MIN, MEMORY_GB_PER_GPU * gpus)
 
 
-def is_suitable(offer: MachineOffer, search: OfferSearch) -> bool:
+def meets_requirements(offer: MachineOffer, search: OfferSearch) -> bool:
     """Whether an offer meets the requirements, as far as its provider describes it."""
     hardware = offer.hardware
     minimums = (

@@ -1,4 +1,4 @@
-"""Spending: the total cost of rented machines over time, for learning curves.
+"""SpendingHistory: the total cost of rented machines over time, for learning curves.
 
 Guests read the replicated state but must not see costs, so this is a file that only own nodes copy.
 """
@@ -22,7 +22,7 @@ Point = tuple[Time, Dollars]
 logger = logging.getLogger(__name__)
 
 
-class Spending(StateRecord):
+class SpendingHistory(StateRecord):
     """The file data/spending.json."""
 
     format: Literal["ringrift.spending/1"] = "ringrift.spending/1"
@@ -34,15 +34,17 @@ class Spending(StateRecord):
         """The latest total. It never falls, so of two copies the one with more is newer."""
         return sum(self.ledgers.values())
 
-    def record(self, cluster: str, dollars: float, now: float) -> "Spending":
+    def record(self, cluster: str, dollars: float, now: float) -> "SpendingHistory":
         """Add a ledger's total if it has grown; beyond POINTS_MAX, drop the point that interpolation restores best."""
         if cluster in self.ledgers and dollars <= self.ledgers[cluster]:
             return self
         ledgers = {**self.ledgers, cluster: dollars}
         points = [*(point for point in self.points if point[0] < now), (now, round(sum(ledgers.values()), 4))]
         if len(points) > POINTS_MAX:
-            del points[min(range(1, POINTS_MAX), key=lambda index: _removal_error(*points[index - 1 : index + 2]))]
-        return Spending(ledgers=ledgers, points=tuple(points))
+            del points[
+                min(range(1, POINTS_MAX), key=lambda index: _interpolation_error(*points[index - 1 : index + 2]))
+            ]
+        return SpendingHistory(ledgers=ledgers, points=tuple(points))
 
     def dollars_at(self, at: float) -> float | None:
         """The total at a time; None if nothing was ever spent, or the record begins too late."""
@@ -52,17 +54,17 @@ class Spending(StateRecord):
         return round(_interpolate(self.points[max(0, index - 1)], self.points[min(index, len(self.points) - 1)], at), 4)
 
 
-def read_spending(folder: NodeFolder) -> Spending:
+def read_spending(folder: NodeFolder) -> SpendingHistory:
     """The spending in a data folder or a backup. A damaged file counts as empty, so that a peer's copy replaces it."""
     try:
         if exists(folder.spending):
-            return Spending.model_validate_json(read_bounded(folder.spending, BYTES_MAX))
+            return SpendingHistory.model_validate_json(read_bounded(folder.spending, BYTES_MAX))
     except ValidationError:
         logger.warning("ignoring %s, which is damaged or was written by a newer version", folder.spending)
-    return Spending()
+    return SpendingHistory()
 
 
-def write_spending(folder: NodeFolder, spending: Spending) -> None:
+def write_spending(folder: NodeFolder, spending: SpendingHistory) -> None:
     """Replace the file atomically."""
     make_folder(folder.spending.parent)
     write_whole(folder.spending, spending.model_dump_json().encode())
@@ -78,5 +80,5 @@ def _interpolate(first: Point, last: Point, at: float) -> float:
     return first[1] + (last[1] - first[1]) * (at - first[0]) / (last[0] - first[0] or 1)
 
 
-def _removal_error(before: Point, point: Point, after: Point) -> float:
+def _interpolation_error(before: Point, point: Point, after: Point) -> float:
     return abs(point[1] - _interpolate(before, after, point[0]))

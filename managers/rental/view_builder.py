@@ -8,7 +8,7 @@ from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.sightings import NodeReport
 from managers.deciders.gpu_slots import uses_gpu
 from managers.rental.cluster_view import ClusterView, RentedNode
-from managers.rental.demand import count_delay_s, counted_games, find_demand_limit
+from managers.rental.demand import count_delay_s, count_node_games, find_demand_limit
 from managers.rental.traffic import TrafficReading
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
@@ -19,7 +19,7 @@ FIRST_ELO = 1200.0  # of what plays before there is a champion
 
 
 @dataclass(frozen=True, slots=True)
-class Observations:
+class RenterObservations:
     """What the renting node knows besides the state, by node; only the leader has `reports` and `efficiency`."""
 
     silent: Container[str] = ()
@@ -30,7 +30,7 @@ class Observations:
 
 
 def build_cluster_view(
-    state: ClusterState, settings: Settings, observed: Observations, join_problem: str = ""
+    state: ClusterState, settings: Settings, observed: RenterObservations, join_problem: str = ""
 ) -> ClusterView:
     """The view for renting decisions, in time linear in members and jobs; `join_problem`: why no machine could join."""
     jobs, limit = state.jobs.by_node(), find_demand_limit(state, settings, observed.efficiency)
@@ -38,9 +38,9 @@ def build_cluster_view(
         node: RentedNode(
             is_heard=node not in observed.silent,
             is_busy=any(job.kind != "selfplay" for job in jobs.get(node, ())),
-            games=counted_games(state, node),
+            games=count_node_games(state, node),
             is_withdrawn=node in observed.withdrawn,
-            gpu_computes=_gpu_computes(member, jobs.get(node, ()), observed.reports.get(node)),
+            gpu_computes=_is_gpu_active(member, jobs.get(node, ()), observed.reports.get(node)),
             traffic=observed.traffic.get(node),
         )
         for node, member in state.members.items()
@@ -51,13 +51,13 @@ def build_cluster_view(
         work="selfplay" if limit is None or limit.machines else "",
         elo=sum((learned_elo(learner) or FIRST_ELO) - FIRST_ELO for learner in state.learners.values()),
         join_problem=join_problem,
-        useful=None if limit is None else limit.machines,
+        useful_machines=None if limit is None else limit.machines,
         limit_reason="" if limit is None else limit.reason,
         count_delay_s=count_delay_s(state),
     )
 
 
-def _gpu_computes(member: Member, jobs: Sequence[Job], report: NodeReport | None) -> bool | None:
+def _is_gpu_active(member: Member, jobs: Sequence[Job], report: NodeReport | None) -> bool | None:
     """Whether any GPU of a node is computing; None if that is unknown, or no job needs one."""
     if report is None or report.session != member.session or report.gpus is None:
         return None if member.gpus else False

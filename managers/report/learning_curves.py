@@ -1,6 +1,6 @@
 """LearningCurves: all training runs of a game, placed on the axes samples, time and cost. Pure."""
 
-from managers.rental.spending import Spending
+from managers.rental.spending import SpendingHistory
 from managers.state.cluster_state import ClusterState
 from managers.state.record import StateRecord
 from managers.state.run_history import LossSample, RunRecord, RunSummary, rebuild_history
@@ -28,13 +28,13 @@ class LearningCurves(StateRecord):
     runs: tuple[TrainingRunRow, ...]
 
 
-def build_learning_curves(state: ClusterState, game: str, spending: Spending) -> LearningCurves:
+def build_learning_curves(state: ClusterState, game: str, spending: SpendingHistory) -> LearningCurves:
     """May read all finished jobs, so call it in a thread."""
     history = state.learner(game).history or rebuild_history(state.jobs.finished.values(), game)
     return LearningCurves(game=game, runs=tuple(_build_row(run, spending) for run in history))
 
 
-def _build_row(run: RunRecord, spending: Spending) -> TrainingRunRow:
+def _build_row(run: RunRecord, spending: SpendingHistory) -> TrainingRunRow:
     points = []
     for sample in run.curve:
         steps_left = run.steps - sample.step

@@ -19,9 +19,9 @@ from managers.files.ref import FileRef
 from managers.jobs.log_tail_store import UPLOAD_BYTES_MAX, LogTailUpload
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.promotion_ticket import PromotionTicket
-from managers.rental.costs import BudgetRequest, Costs
+from managers.rental.costs import BudgetRequest, CostReport
 from managers.rental.ledger import Ledger
-from managers.rental.spending import Spending
+from managers.rental.spending import SpendingHistory
 from managers.rental.traffic import TrafficCounters
 from managers.report.advice_records import Advice
 from managers.report.curves import Curves
@@ -418,9 +418,9 @@ ROUTES = (
     post("/admin/tokens", "create tokens that each let one guest machine join, or, with `look`, view-only dashboard "
         "tokens; to revoke one, remove its node", CreateTokensRequest, TokensResponse),
     get("/package/{digest}", "the source archive that rented machines install, by its SHA-256", None, EVERYBODY),
-    without_guests(get("/costs", "rented machines, their cost, and their output per dollar", Costs)),
+    without_guests(get("/costs", "rented machines, their cost, and their output per dollar", CostReport)),
     post("/admin/budget", "set the budget for rented machines, and which ones to rent; `end_all` destroys them all",
-         BudgetRequest, Costs, forwarded=False),
+         BudgetRequest, CostReport, forwarded=False),
     get("/admin/daemons", "the services running on this node", answers.DaemonsResponse, WATCHERS),
     post("/admin/daemons/{name}/{action}", "start, stop or restart a service", forms.EmptyBody, answers.DaemonResponse,
          forwarded=False),
@@ -476,7 +476,7 @@ ROUTES = (
         "detect differences", StateDigests, NODES),
     without_guests(get("/cluster/rental", "the ledger of rented machines, for other nodes that have provider API keys",
                        Ledger, NODES)),
-    without_guests(get("/cluster/spending", "the total cost of rented machines over time", Spending, NODES)),
+    without_guests(get("/cluster/spending", "the total cost of rented machines over time", SpendingHistory, NODES)),
     without_guests(get("/cluster/traffic", "this machine's network counters, for the renter", TrafficCounters, NODES)),
     get("/cluster/watch", "changes to the replicated state, for non-voting nodes; msgpack", None, NODES, WATCH),
     Route("GET", "/cluster/relay", NODES, "keep this connection open (`Upgrade: tcp`) so that calls can "

@@ -10,7 +10,7 @@ from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOpti
 
 if TYPE_CHECKING:
     from config.loading import LoadedSettings
-    from managers.rental.costs import Costs
+    from managers.rental.costs import CostReport
     from managers.rental.ledger import Ledger
     from p2p.rental.ledger_file import LedgerFile
 
@@ -97,18 +97,18 @@ def settings_of(file: Path | None, data_dir: Path | None) -> "LoadedSettings":
 
 def read_costs(
     target: NodeTarget, path: str = "/costs", method: str = "GET", body: dict[str, object] | None = None
-) -> "Costs":
+) -> "CostReport":
     """The costs, as a node answers."""
-    from managers.rental.costs import Costs
+    from managers.rental.costs import CostReport
 
-    return read(Costs, call_node(target, path, method, body))
+    return read(CostReport, call_node(target, path, method, body))
 
 
-def read_current_costs(loaded: "LoadedSettings", target: NodeTarget, *, is_remote: bool) -> "Costs":
+def read_current_costs(loaded: "LoadedSettings", target: NodeTarget, *, is_remote: bool) -> "CostReport":
     """What the cluster has rented and spent, from its running node or else from the ledger on this disk."""
     import asyncio
 
-    from managers.rental.costs import Costs, costs_of
+    from managers.rental.costs import CostReport, build_cost_report
     from p2p.net.node_errors import NodeUnreachable
     from ringrift_core.errors import StorageError
 
@@ -121,8 +121,8 @@ def read_current_costs(loaded: "LoadedSettings", target: NodeTarget, *, is_remot
         ledger = asyncio.run(ledger_file(loaded).read())
     except StorageError as error:  # the node must still start, to end the machines
         typer.echo(f"warning: the forecast leaves out earlier spending: {error}", err=True)
-        return Costs()
-    return Costs() if ledger is None else costs_of(ledger, "", (), ledger.charged_at, nothing_left=False)
+        return CostReport()
+    return CostReport() if ledger is None else build_cost_report(ledger, "", (), ledger.charged_at, nothing_left=False)
 
 
 def ledger_file(loaded: "LoadedSettings") -> "LedgerFile":
@@ -133,7 +133,7 @@ def ledger_file(loaded: "LoadedSettings") -> "LedgerFile":
     return LedgerFile(NodeFolder(loaded.settings.node.data_dir.absolute()).rental)
 
 
-def show_forecast(loaded: "LoadedSettings", costs: "Costs", *, as_json: bool, to_stderr: bool) -> None:
+def show_forecast(loaded: "LoadedSettings", costs: "CostReport", *, as_json: bool, to_stderr: bool) -> None:
     """Print what the plan in the settings is expected to cost."""
     import asyncio
 
@@ -192,7 +192,7 @@ def make_token(path: Path) -> None:
 # ---- the end ----
 
 
-def end_running(target: NodeTarget) -> "Costs":
+def end_running(target: NodeTarget) -> "CostReport":
     """Have the node that rents destroy all machines; returns when it has proven that none is left."""
     costs, shown = read_costs(target, "/admin/budget", "POST", {"end_all": True}), ""
     while not costs.nothing_left:

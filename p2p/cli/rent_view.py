@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from managers.rental.costs import Costs
+from managers.rental.costs import CostReport
 from managers.state.line import one_line
 from p2p.cli.table import Table
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from p2p.rental.forecast import Forecast
 
 
-def costs_view(costs: Costs) -> RenderableType:
+def costs_view(costs: CostReport) -> RenderableType:
     """What is spent, a line for each machine and each kind, and why no more machines are rented."""
     parts: list[RenderableType] = [Text(line) for line in lines_of(costs)]
     if costs.machines:
@@ -35,7 +35,7 @@ def costs_view(costs: Costs) -> RenderableType:
     return Group(*parts)
 
 
-def lines_of(costs: Costs) -> list[str]:
+def lines_of(costs: CostReport) -> list[str]:
     """The money, and what waits for what."""
     plan = costs.plan
     lasts = "" if costs.lasts_h is None else f"; the remaining budget lasts {costs.lasts_h:.1f} h at this rate"

@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from pydantic import BaseModel
 
-from managers.rental.costs import Costs
+from managers.rental.costs import CostReport
 from managers.report.advice_records import Advice
 from managers.report.curves import Curves
 from managers.report.learning_curves import LearningCurves
@@ -98,7 +98,7 @@ def record_views(recorder: Recorder, status: Status) -> None:
     recorder.take(NodesResponse, "nodes", f"?limit={ROWS_MAX}")
     recorder.take(ClusterUsageResponse, "usage")
     record_events(recorder)
-    recorder.take(Costs, "costs")
+    recorder.take(CostReport, "costs")
     for game in games:
         recorder.take(Curves, f"curves?game={game}")
     decisive = [] if models is None else list(record_nets(recorder, models.models, games))

@@ -8,7 +8,7 @@ from pydantic import BaseModel
 
 from config.schema import Settings
 from managers.deciders.training_coordinator import gate_options
-from managers.rental.spending import Spending, read_spending
+from managers.rental.spending import SpendingHistory, read_spending
 from managers.report.advice import advice
 from managers.report.curves import curves_of
 from managers.report.job_view import JobFilter, job_rows
@@ -45,7 +45,7 @@ class StoredNode:
     registry: ModelRegistry
     games: GameArchive
     settings: Settings
-    spending: Spending = field(default_factory=Spending)
+    spending: SpendingHistory = field(default_factory=SpendingHistory)
 
     def handle_get(self, path: str) -> bytes:
         """The JSON that the node would answer; RingriftError if the folder does not hold it."""

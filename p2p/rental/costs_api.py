@@ -13,7 +13,7 @@ import hmac
 from aiohttp import web
 from pydantic import ValidationError
 
-from managers.rental.costs import BudgetRequest, Costs
+from managers.rental.costs import BudgetRequest, CostReport
 from p2p.api.elsewhere import Elsewhere
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response
@@ -31,7 +31,7 @@ def costs_handlers(renting: Renting, elsewhere: Elsewhere) -> Handlers:
     async def show(request: web.Request) -> web.Response:
         other = renting.other
         if other is not None and elsewhere.should_query(request, other):
-            return json_response(await elsewhere.read(other, "/costs", Costs))
+            return json_response(await elsewhere.read(other, "/costs", CostReport))
         return json_response(renting.costs())
 
     async def order(request: web.Request) -> web.Response:

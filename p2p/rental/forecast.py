@@ -12,10 +12,10 @@ from config.rental import MachineRequest, RentalSettings
 from managers.deciders.audit_schedule import OWN_DUTY
 from managers.deciders.net_traffic import LEADER_BYTES_S, PLAYER_BYTES_S
 from managers.promotion.verification_budget import DUTY
-from managers.rental.auto_scaling import AutoScaling, Choice
-from managers.rental.costs import Costs
-from managers.rental.ledger import HOUR_S, Account, Ledger, Phase
-from managers.rental.limits import MINUTE_S, ending_reserve_s
+from managers.rental.auto_scaling import AutoScaler, MatchedOffer
+from managers.rental.costs import CostReport
+from managers.rental.ledger import HOUR_S, AccountStatus, Ledger, RentalPhase
+from managers.rental.limits import MINUTE_S, shutdown_reserve_s
 from managers.rental.provider import MachineOffer, ProviderError
 from managers.rental.traffic import FREE, GB, TrafficPrice
 from managers.runtime.steady_clock import SteadyClock
@@ -62,9 +62,11 @@ class Forecast(StateRecord):
     notes: tuple[str, ...]  # assumptions, and what limits the plan
 
 
-async def fetch_forecast(settings: RentalSettings, games: int, keys: Mapping[str, Token], costs: Costs) -> Forecast:
+async def fetch_forecast(
+    settings: RentalSettings, games: int, keys: Mapping[str, Token], costs: CostReport
+) -> Forecast:
     """The forecast at current offers; an entry whose offers cannot be read counts at its maximum price."""
-    choices, notes, urls = list[Choice](), list[str](), settings.provider_urls
+    choices, notes, urls = list[MatchedOffer](), list[str](), settings.provider_urls
     for name in dict.fromkeys(request.provider for request in settings.machines):
         pending, reason = [request for request in settings.machines if request.provider == name], "no API key is set"
         if name in keys:
@@ -86,28 +88,28 @@ async def fetch_forecast(settings: RentalSettings, games: int, keys: Mapping[str
     return build_forecast(settings, games, [*_rented_choices(settings, costs), *choices], costs.dollars, notes)
 
 
-def _rented_choices(settings: RentalSettings, costs: Costs) -> Iterator[Choice]:
+def _rented_choices(settings: RentalSettings, costs: CostReport) -> Iterator[MatchedOffer]:
     """Machines that are rented already are no longer offered, but still available to the plan."""
     for machine in costs.machines:
         requests = [request for request in settings.machines if request.provider == machine.provider]
-        if requests and machine.phase in {Phase.STARTING, Phase.JOINED}:
+        if requests and machine.phase in {RentalPhase.STARTING, RentalPhase.JOINED}:
             choice = _assume_choice(max(requests, key=lambda request: request.max_dollars_per_hour))
             yield replace(choice, offer=replace(choice.offer, dollars_per_hour=machine.dollars_per_hour, is_pool=False))
 
 
 def build_forecast(
-    settings: RentalSettings, games: int, choices: Sequence[Choice], spent: float = 0.0, notes: Sequence[str] = ()
+    settings: RentalSettings, games: int, choices: Sequence[MatchedOffer], spent: float = 0.0, notes: Sequence[str] = ()
 ) -> Forecast:
     """The forecast for a cluster that trains this many games and has `spent` dollars so far. Pure."""
-    plan, accounts = settings.plan, dict.fromkeys(ORDER_S, Account())
+    plan, accounts = settings.plan, dict.fromkeys(ORDER_S, AccountStatus())
     ledger = Ledger(cluster="0" * 8, node="forecast", plan=plan, past_dollars=spent, accounts=accounts)
-    selected, reason = AutoScaling(settings).select(ledger, choices, plan.max_nodes, now=0.0)
+    selected, reason = AutoScaler(settings).select_offers(ledger, choices, plan.max_nodes, now=0.0)
     offers, remaining = [choice.offer for choice in selected], max(0.0, plan.budget_dollars - spent)
     rate = sum(choice.price for choice in selected)
     traffic_rate = sum(offer.traffic_price.expected_dollars_per_hour for offer in offers)
     dollars, hours = 0.0, None
     if offers and remaining:
-        reserve_s = ending_reserve_s(settings, len(offers)) + MINUTE_S * settings.drain_minutes
+        reserve_s = shutdown_reserve_s(settings, len(offers)) + MINUTE_S * settings.drain_minutes
         dollars = remaining - (rate + traffic_rate) * reserve_s / HOUR_S
         hours = (dollars - sum(offer.traffic_price.install_dollars for offer in offers)) / (rate + traffic_rate)
     if not plan.machines:
@@ -144,10 +146,10 @@ def estimate_owner_load(machines: int, games: int) -> OwnerLoad:
     )
 
 
-def _assume_choice(request: MachineRequest) -> Choice:
+def _assume_choice(request: MachineRequest) -> MatchedOffer:
     offer = MachineOffer(
         provider=request.provider, offer_id="", gpu=request.gpu, gpus=request.gpus, cores=1, spot=request.spot,
         dollars_per_hour=request.max_dollars_per_hour, host="", traffic_price=ASSUMED_TRAFFIC[request.provider],
         is_pool=True,
     )  # fmt: skip
-    return Choice(request, offer)
+    return MatchedOffer(request, offer)

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from managers.local_node import LocalNode
 from managers.rental.cluster_view import ClusterView
-from managers.rental.view_builder import Observations, build_cluster_view
+from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.commands import CommandPayload, Drain
 from managers.state.members import RENTER
 from p2p.membership.bootstrap import Contact, contacts_in
@@ -35,14 +35,14 @@ class OwnCluster:
         orders: MemberAdmin,
         apis: Collection[str],
         package: Package | None,
-        observe: Callable[[], Observations] | None = None,
+        observe: Callable[[], RenterObservations] | None = None,
     ) -> None:
         """`apis`: the URLs of the providers that this node has keys for; `package`: the one that it serves."""
         self._node = node
         self._orders = orders
         self._apis = apis
         self._package = package
-        self._observe = observe or (lambda: Observations(silent=node.silent_nodes))
+        self._observe = observe or (lambda: RenterObservations(silent=node.silent_nodes))
 
     def may_rent(self) -> bool:
         """Whether this node has the role, and will have it while an order is carried out."""

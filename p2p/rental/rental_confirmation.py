@@ -24,7 +24,7 @@ async def confirm_rentals(node: LocalNode, ledger: Ledger, providers: Collection
         _bar_guests(node, frozenset())
         return
     unconfirmed = frozenset(state.unconfirmed_rentals)
-    confirmed = unconfirmed & {rental.node for rental in ledger.rentals.values()}
+    confirmed = unconfirmed & {rental.node_name for rental in ledger.rentals.values()}
     _bar_guests(node, unconfirmed - confirmed)
     # A ledger that was copied or lost has all machines only after the providers have listed them.
     is_listed = all(ledger.account(name).listed_at >= ledger.trusted_from for name in providers)

@@ -12,20 +12,36 @@ from functools import partial
 from typing import Protocol
 
 from config.rental import MachineRequest, RentalSettings
-from managers.rental.auto_scaling import CLOSED_S, AutoScaling, Choice, useful_machines
+from managers.rental.auto_scaling import CLOSED_S, AutoScaler, MatchedOffer, count_useful_machines
 from managers.rental.cluster_view import ClusterView
-from managers.rental.duties import called, drained, machines_to_extend, record_expiry, returned, to_destroy, to_drain
-from managers.rental.idle_detection import excuse_pause, watched
+from managers.rental.duties import (
+    machines_to_destroy,
+    machines_to_drain,
+    machines_to_extend,
+    mark_drained,
+    mark_resumed,
+    record_destroy_call,
+    record_expiry,
+)
+from managers.rental.idle_detection import extend_deadlines, update_rental_phases
 from managers.rental.ledger import Ledger, Rental
-from managers.rental.life_cycle import charged, listed, planned, refused, rented, unanswered, unlisted
-from managers.rental.limits import limited
+from managers.rental.life_cycle import (
+    apply_charges,
+    apply_machine_list,
+    record_listing_error,
+    record_order_accepted,
+    record_order_refused,
+    record_order_unconfirmed,
+    record_planned_order,
+)
+from managers.rental.limits import enforce_limits
 from managers.rental.provider import (
+    AccountBlockedError,
     BulkDestroyer,
     MachineOrder,
     OfferSearch,
     OrderRefusedError,
     Provider,
-    ProviderClosedError,
     ProviderError,
 )
 from managers.runtime.condition import Condition
@@ -75,10 +91,10 @@ def poll_interval_s(settings: RentalSettings) -> float:
     return min(POLL_S, settings.proof_seconds / 2)
 
 
-async def fetch_choices(provider: Provider, request: MachineRequest) -> list[Choice]:
+async def fetch_choices(provider: Provider, request: MachineRequest) -> list[MatchedOffer]:
     """The offers for an entry of the plan; ProviderError if they cannot be read."""
     search = OfferSearch(request.gpu, request.gpus, request.disk_gb, request.spot, request.max_dollars_per_hour)
-    return [Choice(request, offer) for offer in await provider.offers(search)]
+    return [MatchedOffer(request, offer) for offer in await provider.search_offers(search)]
 
 
 class Renter:
@@ -106,10 +122,10 @@ class Renter:
         self._clock = clock
         self._storing = asyncio.Lock()
         self._stored: Ledger | None = None
-        self._scaling = AutoScaling(settings)
+        self._scaling = AutoScaler(settings)
         named = {*(it.provider for it in ledger.rentals.values()), *(it.provider for it in ledger.plan.machines)}
         for name in named - providers.keys():
-            ledger = unlisted(ledger, name, "this node has no API key for this provider")
+            ledger = record_listing_error(ledger, name, "this node has no API key for this provider")
         self.ledger = ledger
         self._watched_at = ledger.charged_at or clock()
         self._refusals = 0  # in a row, in this check
@@ -117,7 +133,7 @@ class Renter:
         self._recent_errors = deque(("", ""), maxlen=2)  # of the finished checks; a single one raises no alarm
         self.useful: int | None = None  # how many of the plan's machines the cluster could use at the latest check
         self.waits = ""  # why no more machines are rented
-        self.would_rent: tuple[Choice, ...] = ()  # if there were a budget
+        self.would_rent: tuple[MatchedOffer, ...] = ()  # if there were a budget
 
     async def store(self) -> None:
         """Return when the present ledger is on the disk."""
@@ -135,22 +151,22 @@ class Renter:
         if not self._cluster.may_rent():
             return
         cluster, now = self._cluster.view(), self._clock()
-        await for_each(self._scaling.returning(self.ledger, cluster), self._return, NODE_CALLS)
-        count, self.waits = self._scaling.growth(self.ledger, cluster, now)
-        self.useful, self._refusals = useful_machines(self.ledger, cluster), 0
+        await for_each(self._scaling.machines_to_resume(self.ledger, cluster), self._return, NODE_CALLS)
+        count, self.waits = self._scaling.decide_scale_up(self.ledger, cluster, now)
+        self.useful, self._refusals = count_useful_machines(self.ledger, cluster), 0
         self._error = cluster.join_problem if self.waits == cluster.join_problem else ""
         try:
             if count:
-                await self._read_lists(age_s=2 * self.ledger.listing_s)
+                await self._read_lists(age_s=2 * self.ledger.listing_time_s)
                 await self._rent_some(count, now + ORDERING_S)
         except RingriftError as error:  # the next check tries again
             logger.warning("not renting a machine: %s", error)
             self.waits = self._error = one_line(str(error))
         self._recent_errors.append(self._error if self.ledger.plan.budget_dollars else "")
 
-    async def _choices(self) -> list[Choice]:
+    async def _choices(self) -> list[MatchedOffer]:
         """All offers for the machines of the plan."""
-        found = list[Choice]()
+        found = list[MatchedOffer]()
         for request in self.ledger.plan.machines:
             provider = self._providers.get(request.provider)
             if provider is None:
@@ -169,7 +185,7 @@ class Renter:
             if self.ledger.plan != plan:  # the offers may be for other machines
                 continue
             if not plan.budget_dollars:
-                self.would_rent = tuple(self._scaling.foreseen(self.ledger, choices, count, self._clock()))
+                self.would_rent = tuple(self._scaling.preview_offers(self.ledger, choices, count, self._clock()))
                 self.waits = "no budget is set, so this is a dry run"
                 return
             ordered = await self._rent_batch(choices, min(count, BATCH), deadline)
@@ -177,15 +193,15 @@ class Renter:
                 return
             count -= ordered
 
-    async def _rent_batch(self, choices: list[Choice], count: int, deadline: float) -> int:
+    async def _rent_batch(self, choices: list[MatchedOffer], count: int, deadline: float) -> int:
         """Order up to `count` machines; returns how many. The limits may change while an order is under way."""
         cluster, plan, ordered = self._cluster.view(), self.ledger.plan, 0
-        self.useful = useful_machines(self.ledger, cluster)
+        self.useful = count_useful_machines(self.ledger, cluster)
         while ordered < count and self.ledger.plan == plan and self._may_order(deadline):
             headroom, self.waits = self._scaling.headroom(self.ledger, cluster, self._clock())
             if not headroom:
                 break
-            choice, self.waits = self._scaling.best(self.ledger, choices, self._clock())
+            choice, self.waits = self._scaling.best_offer(self.ledger, choices, self._clock())
             if choice is None:
                 break
             is_rented = await self._rent(choice)
@@ -197,12 +213,12 @@ class Renter:
     def _may_order(self, deadline: float) -> bool:
         return self._refusals < REFUSALS_MAX and self._clock() < deadline and self._cluster.may_rent()
 
-    async def _rent(self, choice: Choice) -> bool:
+    async def _rent(self, choice: MatchedOffer) -> bool:
         """Rent one machine; False if there is surely none."""
         node, token = await self._cluster.invite(INVITED_S + 60 * self._settings.start_minutes)
-        name = self.ledger.name_of(node)
+        name = self.ledger.machine_name(node)
         order = self._order(choice.request, name, token)
-        self.ledger = planned(self.ledger, choice.offer, choice.request, name, self._clock())
+        self.ledger = record_planned_order(self.ledger, choice.offer, choice.request, name, self._clock())
         try:
             machine_id = await self._send(choice, order)
         except (OrderRefusedError, StorageError) as error:
@@ -210,21 +226,21 @@ class Renter:
             self.waits = one_line(str(error))
             if not isinstance(error, OrderRefusedError):  # offers are often taken by others
                 self._error = self.waits
-            closed = one_line(str(error)) if isinstance(error, ProviderClosedError) else ""
-            self.ledger = refused(self.ledger, name, self._clock(), closed)
+            closed = one_line(str(error)) if isinstance(error, AccountBlockedError) else ""
+            self.ledger = record_order_refused(self.ledger, name, self._clock(), closed)
             await self._forget(node)
             return False
         except ProviderError as error:
             logger.warning("%s may or may not have been rented: %s", name, error)
-            self.ledger = unanswered(self.ledger, name, self._clock())
+            self.ledger = record_order_unconfirmed(self.ledger, name, self._clock())
         else:
             logger.info("rented %s: %s at %s, %.3f dollars per hour", name, choice.offer.gpu or "no GPU",
                         choice.offer.provider, choice.offer.dollars_per_hour)  # fmt: skip
-            self.ledger = rented(self.ledger, name, machine_id, self._clock())
+            self.ledger = record_order_accepted(self.ledger, name, machine_id, self._clock())
         await self.store()
         return True
 
-    async def _send(self, choice: Choice, order: MachineOrder) -> str:
+    async def _send(self, choice: MatchedOffer, order: MachineOrder) -> str:
         """Store the intent, then send the order; returns the id of the machine."""
         await self.store()
         if not self._cluster.may_rent():
@@ -233,11 +249,11 @@ class Renter:
 
     async def _return(self, rental: Rental) -> None:
         try:
-            await self._cluster.resume(rental.node)
+            await self._cluster.resume(rental.node_name)
         except RingriftError as error:
-            logger.warning("rented machine %s could not be put back to work yet: %s", rental.node, error)
+            logger.warning("rented machine %s could not be put back to work yet: %s", rental.node_name, error)
         else:
-            self.ledger = returned(self.ledger, rental, self._clock())
+            self.ledger = mark_resumed(self.ledger, rental, self._clock())
 
     def conditions(self) -> Iterator[Condition]:
         """Why machines cannot be rented. The rental duty watches machines that are already rented."""
@@ -271,10 +287,10 @@ class Renter:
             return
         await self._read_lists()
         before, now = self.ledger, self._clock()
-        pause_s = now - self._watched_at - 2 * poll_interval_s(self._settings) - before.listing_s
-        ledger, self._watched_at = excuse_pause(charged(before, now), pause_s, now), now
-        ledger = watched(ledger, self._cluster.view(), self._settings, now)
-        self.ledger = limited(ledger, self._settings, now)
+        pause_s = now - self._watched_at - 2 * poll_interval_s(self._settings) - before.listing_time_s
+        ledger, self._watched_at = extend_deadlines(apply_charges(before, now), pause_s, now), now
+        ledger = update_rental_phases(ledger, self._cluster.view(), self._settings, now)
+        self.ledger = enforce_limits(ledger, self._settings, now)
         self._log_changes(before)
         try:
             await self.store()
@@ -282,8 +298,8 @@ class Renter:
             logger.error("%s", error)  # noqa: TRY400
         if not self._cluster.may_rent():
             return
-        gone = [rental.node for name, rental in before.rentals.items() if name not in self.ledger.rentals]
-        ending = to_destroy(self.ledger, now, self._settings.proof_seconds)
+        gone = [rental.node_name for name, rental in before.rentals.items() if name not in self.ledger.rentals]
+        ending = machines_to_destroy(self.ledger, now, self._settings.proof_seconds)
         keeping, until = machines_to_extend(self.ledger, now)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(for_each(gone, self._forget, NODE_CALLS, UPKEEP_S))
@@ -310,12 +326,12 @@ class Renter:
 
     async def _read_list(self, name: str, provider: Provider, now: float) -> None:
         try:
-            machines = await provider.machines()
+            machines = await provider.list_machines()
         except ProviderError as error:
             logger.warning("cannot list the machines at %s: %s", name, error)
-            self.ledger = unlisted(self.ledger, name, one_line(str(error)))
+            self.ledger = record_listing_error(self.ledger, name, one_line(str(error)))
         else:
-            self.ledger = listed(self.ledger, name, machines, now, self._settings.lag_seconds)
+            self.ledger = apply_machine_list(self.ledger, name, machines, now, self._settings.lag_seconds)
 
     async def _destroy_all(self, provider: Provider, rentals: Sequence[Rental]) -> None:
         """Destroy machines in bulk where possible; those that survive it are also destroyed one by one."""
@@ -326,12 +342,12 @@ class Renter:
                 logger.warning("could not destroy %d machines at once; trying one by one: %s", len(rentals), error)
             else:
                 for rental in rentals:
-                    self.ledger = called(self.ledger, rental, self._clock())
+                    self.ledger = record_destroy_call(self.ledger, rental, self._clock())
                 rentals = [rental for rental in rentals if rental.called_at and not rental.absent_at]
         await for_each(rentals, self._destroy, PROVIDER_CALLS, UPKEEP_S)
 
     async def _destroy(self, rental: Rental) -> None:
-        self.ledger = called(self.ledger, rental, self._clock())
+        self.ledger = record_destroy_call(self.ledger, rental, self._clock())
         try:
             await self._providers[rental.provider].destroy(rental.machine_id)
         except ProviderError as error:
@@ -342,17 +358,17 @@ class Renter:
 
         That takes time, during which `check` keeps running: it destroys them when their time is up.
         """
-        await for_each(to_drain(self.ledger), self._drain, NODE_CALLS)
+        await for_each(machines_to_drain(self.ledger), self._drain, NODE_CALLS)
 
     async def _drain(self, rental: Rental) -> None:
         current = self.ledger.rentals.get(rental.name)
         if current is None or current.phase is not rental.phase:  # it changed while waiting for its turn
             return
         try:
-            if self._cluster.may_rent() and await self._cluster.drain(rental.node):
-                self.ledger = drained(self.ledger, rental, self._clock())
+            if self._cluster.may_rent() and await self._cluster.drain(rental.node_name):
+                self.ledger = mark_drained(self.ledger, rental, self._clock())
         except RingriftError as error:
-            logger.warning("could not start draining rented machine %s yet: %s", rental.node, error)
+            logger.warning("could not start draining rented machine %s yet: %s", rental.node_name, error)
 
     async def _postpone_shutdown(self, rental: Rental, until: float) -> None:
         try:

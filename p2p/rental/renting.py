@@ -16,13 +16,13 @@ from pydantic import ValidationError
 
 from config.rental import MachineRequest, RentalSettings
 from managers.local_node import LocalNode
-from managers.rental.costs import BudgetRequest, Costs, costs_of, is_proven_empty, ordered
+from managers.rental.costs import BudgetRequest, CostReport, apply_budget_request, build_cost_report, is_all_destroyed
 from managers.rental.duties import find_upkeep_error
 from managers.rental.ledger import Ledger
-from managers.rental.life_cycle import RoleGrant, taken_over
+from managers.rental.life_cycle import RenterRoleGrant, take_over_ledger
 from managers.rental.provider import MachineOrder, Provider
 from managers.rental.traffic import READING_S
-from managers.rental.view_builder import Observations
+from managers.rental.view_builder import RenterObservations
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
@@ -163,9 +163,9 @@ class Renting:
         if self.renter is not None:
             await self._traffic.poll(self.renter.ledger)
 
-    def _observe(self) -> Observations:
+    def _observe(self) -> RenterObservations:
         node = self._node
-        return Observations(
+        return RenterObservations(
             node.silent_nodes, self._withdrawn, node.reports, self._traffic.readings, node.status.gpu_efficiency
         )
 
@@ -200,8 +200,8 @@ class Renting:
 
     def _renter(self, role: RoleLease, before: RoleLease | None) -> Renter:
         """What rents with the role that this node has just got; `before`: as it was until then."""
-        grant = RoleGrant(self._node.name, role.seq, 0 if before is None else before.seq)
-        ledger = taken_over(
+        grant = RenterRoleGrant(self._node.name, role.seq, 0 if before is None else before.seq)
+        ledger = take_over_ledger(
             self._saved_ledger, grant, self._settings.plan, self._node.clock(), self._settings.lag_seconds
         )
         cluster = OwnCluster(
@@ -283,7 +283,7 @@ class Renting:
             raise StorageError(
                 "this node cannot rent machines right now: the cluster has not assigned the renter role to any node"
             )
-        self.renter.ledger = ordered(self.renter.ledger, request, self._node.clock())
+        self.renter.ledger = apply_budget_request(self.renter.ledger, request, self._node.clock())
         await self.renter.store()
         self._read_error = ""
         self._wake()
@@ -298,12 +298,12 @@ class Renting:
         """Whether this node has a key."""
         return bool(self._keys)
 
-    def costs(self) -> Costs:
+    def costs(self) -> CostReport:
         """What this node rents, or what is known of it."""
         ledger, renter = self.ledger, self.renter
-        is_empty = renter is not None and is_proven_empty(ledger, self._providers, self._settings.proof_seconds)
+        is_empty = renter is not None and is_all_destroyed(ledger, self._providers, self._settings.proof_seconds)
         waits, would_rent = (
             ("no node is renting machines right now", ()) if renter is None else (renter.waits, renter.would_rent)
         )
-        costs = costs_of(ledger, waits, would_rent, self._node.clock(), nothing_left=is_empty)
+        costs = build_cost_report(ledger, waits, would_rent, self._node.clock(), nothing_left=is_empty)
         return costs if renter is None else costs.model_copy(update={"useful_nodes": renter.useful})

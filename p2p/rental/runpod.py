@@ -16,18 +16,18 @@ from datetime import UTC, datetime
 from pydantic import AliasPath, BaseModel, ConfigDict, Field, ValidationError
 
 from managers.rental.provider import (
-    Hardware,
-    Machine,
+    AccountBlockedError,
+    ListedMachine,
     MachineOffer,
     MachineOrder,
     MachineStatus,
     OfferGoneError,
+    OfferHardware,
     OfferSearch,
     OrderRefusedError,
-    ProviderClosedError,
     ProviderError,
 )
-from managers.rental.requirements import MEMORY_GB_PER_GPU, is_suitable
+from managers.rental.requirements import MEMORY_GB_PER_GPU, meets_requirements
 from managers.state.line import one_line
 from p2p.rental.order import CUDA_MIN, HOME
 from p2p.rental.own_machine import URLS
@@ -143,7 +143,7 @@ class Runpod:
         self._clock = clock
         self._running: dict[_Start, _Runtime] = {}  # of machines whose container runs
 
-    async def offers(self, search: OfferSearch) -> Sequence[MachineOffer]:
+    async def search_offers(self, search: OfferSearch) -> Sequence[MachineOffer]:
         """Machines that could be rented now, the cheapest first."""
         if search.spot or not search.gpus:
             return ()
@@ -152,10 +152,12 @@ class Runpod:
             query = {"include": "AVAILABILITY", "product": "POD", "cloud": cloud}
             query |= {"count": str(search.gpus), "minCudaVersion": f"{CUDA_MIN:.1f}"}
             gpus = _checked(await self._calls.request(OFFERS, query=query)).read(_Gpus).gpus
-            found += (offer for gpu in gpus for offer in _offers(gpu, cloud, search) if is_suitable(offer, search))
+            found += (
+                offer for gpu in gpus for offer in _offers(gpu, cloud, search) if meets_requirements(offer, search)
+            )
         return sorted(found, key=lambda it: it.dollars_per_hour)
 
-    async def machines(self) -> Sequence[Machine]:
+    async def list_machines(self) -> Sequence[ListedMachine]:
         """All machines of the account; ProviderError if the list cannot be read."""
         pods = [pod async for pod in self._pods() if pod.status != GONE]
         running = {_start(pod): pod for pod in pods if pod.status == "RUNNING"}
@@ -234,7 +236,9 @@ def _offers(gpu: _Gpu, cloud: str, search: OfferSearch) -> Iterator[MachineOffer
             spot=False,
             dollars_per_hour=dollars,
             host=f"{center.id or cloud} {gpu.id}",
-            hardware=Hardware(compute_capability=0.0 if UNSUPPORTED.search(gpu.id) else None, gpu_memory_gb=gpu.memory),
+            hardware=OfferHardware(
+                compute_capability=0.0 if UNSUPPORTED.search(gpu.id) else None, gpu_memory_gb=gpu.memory
+            ),
             is_pool=center.availability in PLENTIFUL,
         )
 
@@ -265,7 +269,7 @@ def _start(pod: _Pod) -> _Start:
     return pod.id, pod.started_at
 
 
-def _machine(pod: _Pod, runtime: _Runtime | None) -> Machine:
+def _machine(pod: _Pod, runtime: _Runtime | None) -> ListedMachine:
     status = STATUSES.get(pod.status, MachineStatus.UNKNOWN)
     if status is MachineStatus.RUNNING and runtime is None:
         status = MachineStatus.STARTING
@@ -273,7 +277,7 @@ def _machine(pod: _Pod, runtime: _Runtime | None) -> Machine:
     stored_gb = 2 * volume_gb if status is MachineStatus.STOPPED else disk_gb + volume_gb
     ports = (runtime and runtime.ports) or []
     started_at = pod.started_at or pod.made_at
-    return Machine(
+    return ListedMachine(
         provider=NAME,
         machine_id=pod.id,
         name=pod.name or "",
@@ -298,7 +302,7 @@ def _checked(reply: Reply, status: int = 200) -> Reply:
     message = " ".join(map(str, filter(None, (problem.title, problem.detail, *problem.errors))))
     text = f"{NAME} responded with status {reply.status}: {one_line(message) or reply.text}"
     if reply.status in {401, 402, 403}:
-        raise ProviderClosedError(text)
+        raise AccountBlockedError(text)
     if reply.status == 400:  # no capacity is available; the same status as for some mistakes
         raise OfferGoneError(text)
     raise OrderRefusedError(text) if reply.status in REFUSALS else ProviderError(text)

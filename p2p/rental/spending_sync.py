@@ -8,7 +8,7 @@ from aiohttp import web
 from pydantic import ValidationError
 
 from managers.local_node import LocalNode
-from managers.rental.spending import BYTES_MAX, Spending, read_spending, write_spending
+from managers.rental.spending import BYTES_MAX, SpendingHistory, read_spending, write_spending
 from managers.runtime.every import periodic
 from p2p.consensus.following import Calls
 from p2p.exchange.node_files import leader_of
@@ -42,17 +42,17 @@ class SpendingSync:
         if source and source != node.name and node.state.schema_version > 1:  # 0.3.0 lacks the route
             spending = max(stored, await self._fetch(source), key=lambda copy: copy.dollars)
         if renter is None and self._renting.can_rent:
-            spending = spending.record(self._renting.ledger.cluster, self._renting.ledger.dollars, node.clock())
+            spending = spending.record(self._renting.ledger.cluster, self._renting.ledger.spent_dollars, node.clock())
         if spending != stored:
             await asyncio.to_thread(write_spending, node.folder, spending)
 
-    async def _fetch(self, source: str) -> Spending:
+    async def _fetch(self, source: str) -> SpendingHistory:
         try:
             content = await self._calls.request(source, "GET", PATH, timeout_s=COPY_S, bytes_max=BYTES_MAX)
-            return Spending.model_validate_json(content, extra="ignore")
+            return SpendingHistory.model_validate_json(content, extra="ignore")
         except (CallError, ValidationError) as error:
             logger.info("could not copy the spending history from %s: %s", source, error)
-            return Spending()
+            return SpendingHistory()
 
     async def _serve(self, _request: web.Request) -> web.Response:
         return json_response(await asyncio.to_thread(read_spending, self._node.folder))

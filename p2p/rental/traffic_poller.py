@@ -6,7 +6,7 @@ from collections.abc import Callable
 import psutil
 from pydantic import ValidationError
 
-from managers.rental.ledger import Ledger, Phase
+from managers.rental.ledger import Ledger, RentalPhase
 from managers.rental.traffic import FREE, READING_S, TrafficCounters, TrafficReading
 from p2p.consensus.following import Calls
 from p2p.net.node_calls import CallError
@@ -41,8 +41,10 @@ class TrafficPoller:
 
     async def poll(self, ledger: Ledger) -> None:
         """Read the counters, those polled longest ago first; call it every READING_S."""
-        running = (rental for rental in ledger.rentals.values() if rental.phase in {Phase.JOINED, Phase.DRAINING})
-        nodes = [rental.node for rental in running if rental.traffic.price != FREE]
+        running = (
+            rental for rental in ledger.rentals.values() if rental.phase in {RentalPhase.JOINED, RentalPhase.DRAINING}
+        )
+        nodes = [rental.node_name for rental in running if rental.traffic.price != FREE]
         self._polled_at = {node: self._polled_at.get(node, 0.0) for node in nodes}
         self.readings = {node: self.readings[node] for node in nodes if node in self.readings}
         await for_each(sorted(nodes, key=self._polled_at.__getitem__), self._read, CALLS, READING_S)

@@ -12,22 +12,22 @@ from collections.abc import Mapping, Sequence
 from pydantic import BaseModel, Field, ValidationError
 
 from managers.rental.provider import (
-    Hardware,
-    Machine,
+    AccountBlockedError,
+    ListedMachine,
     MachineOffer,
     MachineOrder,
     MachineStatus,
     OfferGoneError,
+    OfferHardware,
     OfferSearch,
     OrderRefusedError,
-    ProviderClosedError,
     ProviderError,
 )
 from managers.rental.requirements import (
     COMPUTE_CAPABILITY_MIN,
     GPU_MEMORY_GB_MIN,
     LINK_MBIT_MIN,
-    is_suitable,
+    meets_requirements,
     required_memory_gb,
 )
 from managers.rental.traffic import FREE, TrafficPrice
@@ -152,7 +152,7 @@ class Vast:
     def __init__(self, calls: ProviderCalls) -> None:
         self._calls = calls
 
-    async def offers(self, search: OfferSearch) -> Sequence[MachineOffer]:
+    async def search_offers(self, search: OfferSearch) -> Sequence[MachineOffer]:
         """Machines that could be rented now, the cheapest first."""
         price = "min_bid" if search.spot else "dph_total"
         filters: dict[str, object] = {
@@ -183,9 +183,11 @@ class Vast:
         affordable = (
             it for it in offers if it.dollars_per_hour <= search.dollars_per_hour_max and it.bid <= BID_DOLLARS[1]
         )
-        return sorted((offer for offer in affordable if is_suitable(offer, search)), key=lambda it: it.dollars_per_hour)
+        return sorted(
+            (offer for offer in affordable if meets_requirements(offer, search)), key=lambda it: it.dollars_per_hour
+        )
 
-    async def machines(self) -> Sequence[Machine]:
+    async def list_machines(self) -> Sequence[ListedMachine]:
         """All machines of the account; ProviderError if the list cannot be read or a part of it is missing."""
         found: dict[int, _Instance] = {}
         query, totals = {"limit": str(PAGE)}, list[int]()
@@ -257,7 +259,7 @@ def _offer(offer: _Offer, *, spot: bool) -> MachineOffer:
         host=str(offer.machine_id),
         bid=bid,
         traffic_price=offer.traffic_price,
-        hardware=Hardware(
+        hardware=OfferHardware(
             compute_capability=offer.compute_cap and offer.compute_cap / CAPABILITY_SCALE,
             gpu_memory_gb=offer.gpu_ram and offer.gpu_ram / MB_PER_GB,
             memory_gb=offer.cpu_ram and offer.cpu_ram / MB_PER_GB,
@@ -293,14 +295,14 @@ def _content(offer: MachineOffer, order: MachineOrder) -> Mapping[str, object]:
     return {**content, "price": offer.bid} if offer.spot else content
 
 
-def _machine(instance: _Instance) -> Machine:
+def _machine(instance: _Instance) -> ListedMachine:
     status = _status(instance)
     host, ports = (instance.public_ipaddr or "").strip(), instance.ports or {}
     named = f"[{host}]" if ":" in host else host
     mappings = {inner.removesuffix("/tcp"): mappings[0].port for inner, mappings in ports.items() if mappings}
     runs = status in {MachineStatus.STARTING, MachineStatus.RUNNING, MachineStatus.UNKNOWN}
     price = instance.dph_total if runs or instance.storage_total_cost is None else instance.storage_total_cost
-    return Machine(
+    return ListedMachine(
         provider=NAME,
         machine_id=str(instance.id),
         name=instance.label or "",
@@ -344,7 +346,7 @@ def _error(reply: Reply, result: _Result) -> ProviderError:
     """The error for an answer that is not the expected one; it says whether a machine may have been made."""
     text = f"{NAME} responded with status {reply.status}: {one_line(result.error_text) or reply.text}"
     if reply.status in {401, 402, 403} or any(it in result.error_text for it in CLOSED_CODES):
-        return ProviderClosedError(text)
+        return AccountBlockedError(text)
     if "no_such_ask" in result.error_text:
         return OfferGoneError(text)
     is_refusal = reply.status in REFUSALS or (reply.status == 200 and result.success is False)

@@ -6,9 +6,9 @@ from contextlib import AsyncExitStack, suppress
 
 from config.rental import MachineRequest, RentalPlan, RentalSettings
 from managers.rental.cluster_view import ClusterView
-from managers.rental.costs import is_proven_empty
+from managers.rental.costs import is_all_destroyed
 from managers.rental.ledger import Ledger
-from managers.rental.life_cycle import RoleGrant, taken_over
+from managers.rental.life_cycle import RenterRoleGrant, take_over_ledger
 from managers.rental.provider import MachineOrder
 from managers.runtime.steady_clock import SteadyClock
 from p2p.net.credentials import Token
@@ -73,11 +73,11 @@ async def end_all(
             raise RingriftError(
                 f"machines are rented from {', '.join(sorted(missing))}, but no matching API key is set"
             )
-        grant = RoleGrant(ledger.node, ledger.grant, before=-1)  # another node may have rented since
-        ledger = taken_over(ledger, grant, settings.plan, clock(), settings.lag_seconds)
+        grant = RenterRoleGrant(ledger.node, ledger.grant, before=-1)  # another node may have rented since
+        ledger = take_over_ledger(ledger, grant, settings.plan, clock(), settings.lag_seconds)
         ledger = ledger.model_copy(update={"end_all_at": clock()})
         renter = Renter(settings, providers, NoCluster(), no_order, file.write, clock, ledger)
-        while not is_proven_empty(renter.ledger, providers, settings.proof_seconds):
+        while not is_all_destroyed(renter.ledger, providers, settings.proof_seconds):
             await renter.manage_machines()
             show(renter.ledger)
             await asyncio.sleep(settings.proof_seconds / 2)

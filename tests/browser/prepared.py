@@ -15,8 +15,8 @@ from managers.cluster.versions import OWN_VERSIONS
 from managers.events.event_journal import EventRow
 from managers.events.outcomes import ActivityLine, Importance
 from managers.jobs.log_tail_store import LogTail
-from managers.rental.costs import Costs, KindCosts, MachineCosts
-from managers.rental.ledger import Phase
+from managers.rental.costs import CostReport, MachineCosts, MachineTypeCosts
+from managers.rental.ledger import RentalPhase
 from managers.report.advice_records import Advice, AdviceRow, Headline, Remedy
 from managers.report.advice_records import Remedy as Button
 from managers.report.condition_rows import SlowdownCause, WaitRow
@@ -321,22 +321,22 @@ class Cluster:
     def on_costs(self, _name: str, _query: Query) -> BaseModel:
         """A few rented machines."""
         if self.is_empty:
-            return Costs()
+            return CostReport()
         kinds = (("vast, 1x RTX 4090", 18.4, 61_200, 2.1), ("runpod, 1x L40S" + self.stranger, 3.1, 4_100, None))
-        return Costs(
+        return CostReport(
             node="node-004", plan=RentalPlan(budget_dollars=40), dollars=21.5, dollars_per_hour=3.1,
             dollars_per_day=74.4, lasts_h=5.9, waits="No job waits for a machine.", nothing_left=False,
             troubles=("runpod: takes no orders: no money",),
             machines=tuple(
                 MachineCosts(
                     name=f"rr-{number}", node=f"guest.{number}", provider="vast", kind=kinds[0][0],
-                    phase=Phase.JOINED if number else Phase.DRAINING, dollars_per_hour=0.31, dollars=1.7 * number,
+                    phase=RentalPhase.JOINED if number else RentalPhase.DRAINING, dollars_per_hour=0.31, dollars=1.7 * number,
                     games=9_000, why="" if number else "it has been idle for 15 minutes",
                 )
                 for number in range(10)
             ),
             kinds=tuple(
-                KindCosts(kind=kind, hours=50, dollars=spent, games=games, games_per_dollar=games / spent,
+                MachineTypeCosts(kind=kind, hours=50, dollars=spent, games=games, games_per_dollar=games / spent,
                           elo_per_dollar=gained)
                 for kind, spent, games, gained in kinds
             ),

@@ -6,17 +6,17 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 from managers.rental.provider import (
-    Machine,
+    AccountBlockedError,
+    ListedMachine,
     MachineOffer,
     MachineOrder,
     MachineStatus,
     OfferGoneError,
     OfferSearch,
     OrderRefusedError,
-    ProviderClosedError,
     ProviderError,
 )
-from managers.rental.requirements import is_suitable
+from managers.rental.requirements import meets_requirements
 from p2p.rental import vast
 from tests.clouds.market import Fault, Host, Market, MarketError, Rented, State
 
@@ -29,7 +29,7 @@ STATUSES = {
     State.FAILED: MachineStatus.FAILED,
     State.LOST: MachineStatus.UNKNOWN,
 }
-REFUSALS = {Fault.BUSY: OrderRefusedError, Fault.TAKEN: OfferGoneError, Fault.CLOSED: ProviderClosedError}
+REFUSALS = {Fault.BUSY: OrderRefusedError, Fault.TAKEN: OfferGoneError, Fault.CLOSED: AccountBlockedError}
 
 
 async def no_time(_seconds: float) -> None:
@@ -53,9 +53,11 @@ class Account:
         hosts = await self._ask(self.market.offers)
         fitting = [it for it in hosts if it.gpus == wish.gpus and wish.gpu in {"", it.gpu}]
         offers = [self._offer(it, wish) for it in fitting if not wish.spot or it.spot_dollars_per_hour]
-        return sorted((offer for offer in offers if is_suitable(offer, wish)), key=lambda it: it.dollars_per_hour)
+        return sorted(
+            (offer for offer in offers if meets_requirements(offer, wish)), key=lambda it: it.dollars_per_hour
+        )
 
-    async def machines(self) -> list[Machine]:
+    async def machines(self) -> list[ListedMachine]:
         return [self._machine(it) for it in await self._ask(self.market.machines)]
 
     async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
@@ -99,9 +101,9 @@ class Account:
             hardware=host.hardware,
         )
 
-    def _machine(self, it: Rented) -> Machine:
+    def _machine(self, it: Rented) -> ListedMachine:
         starts = STATUSES[it.state] is MachineStatus.STARTING  # providers list the full price of these
-        return Machine(
+        return ListedMachine(
             provider=self.name,
             machine_id=it.machine_id,
             name=it.order.name,
@@ -125,7 +127,7 @@ class RateLimitedAccount(Account):
         await self._take_turn(vast.OFFERS)
         return (await super().offers(wish))[: vast.OFFERS_MAX]
 
-    async def machines(self) -> list[Machine]:
+    async def machines(self) -> list[ListedMachine]:
         machines = await super().machines()
         for _ in range(0, len(machines) or 1, vast.PAGE):
             await self._take_turn(vast.MACHINES)

@@ -22,11 +22,11 @@ from enum import StrEnum
 from itertools import count
 from math import inf
 
-from managers.rental.provider import Hardware, MachineOrder
+from managers.rental.provider import MachineOrder, OfferHardware
 from managers.rental.traffic import FREE, TrafficPrice
 
 HOUR = 3600.0
-MODERN = Hardware(8.9, gpu_memory_gb=24, memory_gb=64, disk_gb=500, download_mbit=500, upload_mbit=500)
+MODERN = OfferHardware(8.9, gpu_memory_gb=24, memory_gb=64, disk_gb=500, download_mbit=500, upload_mbit=500)
 
 
 class State(StrEnum):
@@ -93,7 +93,7 @@ class Host:
     cores: int = 16
     start: Start = Start.WELL
     dearer: float = 1.0  # factor between the price that is offered and the one that is charged
-    hardware: Hardware = MODERN
+    hardware: OfferHardware = MODERN
     traffic_price: TrafficPrice = FREE
 
 

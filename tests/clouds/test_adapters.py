@@ -12,13 +12,13 @@ from config.rental import MachineRequest, RentalSettings
 from managers.rental.cluster_view import ClusterView
 from managers.rental.ledger import Ledger
 from managers.rental.provider import (
-    Machine,
+    AccountBlockedError,
+    ListedMachine,
     MachineStatus,
     OfferGoneError,
     OfferSearch,
     OrderRefusedError,
     Provider,
-    ProviderClosedError,
     ProviderError,
 )
 from managers.rental.traffic import TrafficPrice
@@ -63,11 +63,11 @@ class Cloud:
 
         asyncio.run(run())
 
-    async def rented(self, provider: Provider) -> Machine:
+    async def rented(self, provider: Provider) -> ListedMachine:
         """A running machine."""
-        await provider.rent((await provider.offers(WISH))[0], ORDER)
+        await provider.rent((await provider.search_offers(WISH))[0], ORDER)
         await self.pass_time(400)
-        [machine] = await provider.machines()
+        [machine] = await provider.list_machines()
         return machine
 
 
@@ -78,16 +78,16 @@ def cloud(request) -> Cloud:
 
 def test_a_machine_is_rented_found_by_its_name_reached_and_destroyed(cloud: Cloud):
     async def work(provider: Provider) -> None:
-        offers = await provider.offers(WISH)
+        offers = await provider.search_offers(WISH)
         assert [it.gpu for it in offers] == ["RTX 4090"] * 2
         assert offers[0].dollars_per_hour <= offers[1].dollars_per_hour <= 0.42
         machine_id = await provider.rent(offers[0], ORDER)
-        [machine] = await provider.machines()
+        [machine] = await provider.list_machines()
         assert (machine.machine_id, machine.name, machine.status) == (machine_id, ORDER.name, MachineStatus.STARTING)
         assert machine.host == offers[0].host  # so that a failed start is blamed on what is offered again
-        assert [it.host for it in await provider.offers(WISH)] == [offers[1].host]
+        assert [it.host for it in await provider.search_offers(WISH)] == [offers[1].host]
         await cloud.pass_time(400)
-        [machine] = await provider.machines()
+        [machine] = await provider.list_machines()
         assert (machine.status, list(machine.addresses)) == (MachineStatus.RUNNING, [8770])
         assert machine.dollars_per_hour == pytest.approx(0.4, abs=0.01)
         rented = cloud.market.existing()[0].order
@@ -95,7 +95,7 @@ def test_a_machine_is_rented_found_by_its_name_reached_and_destroyed(cloud: Clou
         assert ORDER.environment.items() <= rented.environment.items()
         await provider.destroy(machine_id)
         await provider.destroy(machine_id)
-        assert await provider.machines() == []
+        assert await provider.list_machines() == []
 
     cloud.use(work)
     assert cloud.market.existing() == []
@@ -107,7 +107,7 @@ def test_a_machine_is_rented_found_by_its_name_reached_and_destroyed(cloud: Clou
     [
         (Fault.TAKEN, OfferGoneError, 0),
         (Fault.BUSY, OrderRefusedError, 0),
-        (Fault.CLOSED, ProviderClosedError, 0),
+        (Fault.CLOSED, AccountBlockedError, 0),
         (Fault.BROKEN, ProviderError, 0),
         (Fault.CUT, ProviderError, 0),
         (Fault.LOST, ProviderError, 1),
@@ -115,7 +115,7 @@ def test_a_machine_is_rented_found_by_its_name_reached_and_destroyed(cloud: Clou
 )
 def test_an_order_that_fails_is_sent_once_and_says_whether_there_may_be_a_machine(cloud: Cloud, fault, error, left):
     async def work(provider: Provider) -> None:
-        offer = (await provider.offers(WISH))[0]
+        offer = (await provider.search_offers(WISH))[0]
         cloud.market.script("rent", fault)
         cloud.server.calls.clear()
         with pytest.raises(error) as found:
@@ -123,7 +123,7 @@ def test_an_order_that_fails_is_sent_once_and_says_whether_there_may_be_a_machin
         assert type(found.value) is error
         assert len(cloud.server.calls) == 1
         await cloud.pass_time(100)
-        assert [it.name for it in await provider.machines()] == [ORDER.name] * left
+        assert [it.name for it in await provider.list_machines()] == [ORDER.name] * left
 
     cloud.use(work)
 
@@ -131,9 +131,9 @@ def test_an_order_that_fails_is_sent_once_and_says_whether_there_may_be_a_machin
 @pytest.mark.parametrize("fault", [Fault.BUSY, Fault.BROKEN, Fault.CUT])
 def test_a_list_that_fails_is_asked_for_again(cloud: Cloud, fault):
     async def work(provider: Provider) -> None:
-        await provider.rent((await provider.offers(WISH))[0], ORDER)
+        await provider.rent((await provider.search_offers(WISH))[0], ORDER)
         cloud.market.script("machines", fault, fault)
-        assert len(await provider.machines()) == 1
+        assert len(await provider.list_machines()) == 1
 
     cloud.use(work)
 
@@ -142,13 +142,13 @@ def test_a_list_that_cannot_be_read_is_no_empty_list(cloud: Cloud):
     async def work(provider: Provider) -> None:
         cloud.market.script("machines", Fault.RETIRED)
         with pytest.raises(ProviderError, match="410"):
-            await provider.machines()
+            await provider.list_machines()
         cloud.server.odd.append(lambda: web.Response(text="<html>maintenance</html>"))
         with pytest.raises(ProviderError, match="not valid JSON"):
-            await provider.machines()
+            await provider.list_machines()
         cloud.market.script("machines", *[Fault.BROKEN] * 10)
         with pytest.raises(ProviderError, match=r"50[02]"):
-            await provider.machines()
+            await provider.list_machines()
 
     cloud.use(work)
 
@@ -161,7 +161,7 @@ def test_many_machines_are_listed_in_pages(name):
         cloud.market.rent(host, ORDER)
 
     async def work(provider: Provider) -> None:
-        machines = await provider.machines()
+        machines = await provider.list_machines()
         assert len({it.machine_id for it in machines}) == len(machines) == 60
 
     cloud.use(work)
@@ -172,11 +172,11 @@ def test_a_deletion_that_did_not_happen_shows_in_the_list(cloud: Cloud):
         machine = await cloud.rented(provider)
         cloud.market.script("destroy", Fault.IGNORED, Fault.BROKEN, Fault.LOST)
         await provider.destroy(machine.machine_id)
-        assert len(await provider.machines()) == 1
+        assert len(await provider.list_machines()) == 1
         for _ in range(2):
             with pytest.raises(ProviderError):
                 await provider.destroy(machine.machine_id)
-        assert await provider.machines() == []
+        assert await provider.list_machines() == []
 
     cloud.use(work)
 
@@ -185,7 +185,7 @@ def test_a_stopped_machine_still_costs_money(cloud: Cloud):
     async def work(provider: Provider) -> None:
         machine = await cloud.rented(provider)
         cloud.market.stop(machine.machine_id)
-        [machine] = await provider.machines()
+        [machine] = await provider.list_machines()
         assert (machine.status, machine.addresses) == (MachineStatus.STOPPED, {})
         assert machine.dollars_per_hour < 0.05
 
@@ -195,8 +195,8 @@ def test_a_stopped_machine_still_costs_money(cloud: Cloud):
 def test_a_wrong_key_says_that_a_person_must_act(cloud: Cloud):
     async def work(_: Provider) -> None:
         async with ProviderCalls(cloud.name, cloud.server.url, Token("another-key-0123456789", "test")) as calls:
-            with pytest.raises(ProviderClosedError):
-                await (Vast(calls) if cloud.name == "vast" else Runpod(calls, lambda: cloud.now)).machines()
+            with pytest.raises(AccountBlockedError):
+                await (Vast(calls) if cloud.name == "vast" else Runpod(calls, lambda: cloud.now)).list_machines()
 
     cloud.use(work)
 
@@ -205,18 +205,18 @@ def test_a_bid_that_is_too_low_leaves_no_machine():
     cloud = Cloud("vast")
 
     async def work(provider: Provider) -> None:
-        offer = (await provider.offers(OfferSearch(spot=True)))[0]
+        offer = (await provider.search_offers(OfferSearch(spot=True)))[0]
         cloud.market.script("rent", Fault.HALF_MADE)
         with pytest.raises(OfferGoneError):
             await provider.rent(offer, ORDER)
         assert len(cloud.market.every) == 1
         await provider.rent(offer, ORDER)
         await cloud.pass_time(400)
-        [machine] = await provider.machines()
+        [machine] = await provider.list_machines()
         assert (machine.spot, offer.bid) == (True, 0.21)
         assert machine.dollars_per_hour == offer.dollars_per_hour > offer.bid
         cloud.market.outbid(machine.machine_id)
-        [machine] = await provider.machines()
+        [machine] = await provider.list_machines()
         assert machine.status is MachineStatus.STOPPED
 
     cloud.use(work)
@@ -230,9 +230,9 @@ def test_runpod_stops_a_machine_unless_that_is_put_off():
         machine = await cloud.rented(provider)
         await provider.schedule_shutdown(machine.machine_id, cloud.now + 5000)
         await cloud.pass_time(4500)
-        assert (await provider.machines())[0].status is MachineStatus.RUNNING
+        assert (await provider.list_machines())[0].status is MachineStatus.RUNNING
         await cloud.pass_time(1000)
-        assert (await provider.machines())[0].status is MachineStatus.STOPPED
+        assert (await provider.list_machines())[0].status is MachineStatus.STOPPED
 
     cloud.use(work)
 
@@ -315,7 +315,7 @@ def test_ten_offers_near_the_price_cap_cause_no_loop(dearer: float, rented: int,
 )
 def test_unsuitable_hardware_is_not_rented(gpu, hardware, providers):
     async def rent_all(provider: Provider) -> None:
-        for offer in await provider.offers(OfferSearch()):
+        for offer in await provider.search_offers(OfferSearch()):
             with suppress(OfferGoneError):
                 await provider.rent(offer, ORDER)
 
@@ -331,9 +331,9 @@ def test_a_machine_without_a_gpu_is_offered_and_listed_with_its_traffic_price():
     cloud.market.hosts["h1"] = Host("h1", gpu="", gpus=0, hardware=hardware, traffic_price=price)
 
     async def work(provider: Provider) -> None:
-        [offer] = await provider.offers(OfferSearch(gpus=0))
+        [offer] = await provider.search_offers(OfferSearch(gpus=0))
         await provider.rent(offer, ORDER)
-        [machine] = await provider.machines()
+        [machine] = await provider.list_machines()
         assert offer.traffic_price == machine.traffic_price == price
 
     cloud.use(work)

@@ -105,7 +105,7 @@ def use(provider: str, folder: Path, order: MachineOrder, work: Callable[[Contai
             more = {"PIP_NO_INDEX": "1", "TORCH_BUILD": "cuda", own_machine.URL: server.url}
             sent = replace(order, environment={**order.environment, **more})
             async with open_account(provider, Token(KEY, "test"), monotonic, server.url) as account:
-                machine_id = await account.rent((await account.offers(OfferSearch()))[0], sent)
+                machine_id = await account.rent((await account.search_offers(OfferSearch()))[0], sent)
             container = Container(folder / "machine", provider, machine_id, market.existing()[0].order, PATH)
             try:
                 await asyncio.to_thread(work, container, market)

@@ -21,7 +21,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from config.sections import ExchangeSettings
 from managers.jobs.local_launcher import JOB_COMMAND
 from managers.rental.costs import BudgetRequest
-from managers.rental.provider import Machine, MachineStatus, ProviderError
+from managers.rental.provider import ListedMachine, MachineStatus, ProviderError
 from managers.runtime.duty import DutySpec
 from managers.state.commands import Cancel, ChangeSettings, QueueGauntlet
 from p2p.api.access import access_of
@@ -286,7 +286,7 @@ class Provider:
 
     def __init__(self, name):
         self.listed = [
-            Machine(
+            ListedMachine(
                 provider="vast",
                 machine_id="1",
                 name=name,
@@ -305,7 +305,7 @@ class Provider:
 
 async def rental(harness):
     renting = harness.node.renting
-    provider = renting._providers["vast"] = Provider(renting.ledger.name_of("guest.1000000a"))
+    provider = renting._providers["vast"] = Provider(renting.ledger.machine_name("guest.1000000a"))
     harness.break_method("rental", provider, "destroy", ProviderError)
     await renting.obey(BudgetRequest(end_all=True))
     await harness.check("rental", work=renting._manage_machines)

@@ -7,7 +7,7 @@ import time
 import pytest
 from typer.testing import CliRunner
 
-from managers.rental.spending import Spending, write_spending
+from managers.rental.spending import SpendingHistory, write_spending
 from managers.runtime.node_folder import NodeFolder
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app
@@ -29,7 +29,7 @@ def cluster(tmp_path):
     cluster = Cluster(tmp_path, ["a", "b", "c", "guest", "restored"], settings)
     cluster.wait_s = 400
     try:
-        write_spending(NodeFolder(tmp_path / "a"), Spending().record("x", 0, 0).record("x", 7, time.time()))
+        write_spending(NodeFolder(tmp_path / "a"), SpendingHistory().record("x", 0, 0).record("x", 7, time.time()))
         for name, peers in (("a", ""), ("b", "a"), ("c", "ab")):
             cluster.start(name, peers)
             cluster.until(agreed)

@@ -13,12 +13,12 @@ from math import inf
 from config.rental import MachineRequest
 from managers.cluster import gpu_efficiency
 from managers.rental.cluster_view import ClusterView
-from managers.rental.costs import is_proven_empty
-from managers.rental.ledger import Ledger, node_of
-from managers.rental.life_cycle import RoleGrant, taken_over
+from managers.rental.costs import is_all_destroyed
+from managers.rental.ledger import Ledger, machine_node_name
+from managers.rental.life_cycle import RenterRoleGrant, take_over_ledger
 from managers.rental.provider import MachineOrder
 from managers.rental.traffic import GB, INSTALL_GB, READING_S, TrafficReading
-from managers.rental.view_builder import Observations, build_cluster_view
+from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.commands import CommandPayload, Drain, Invite, Leave
 from managers.state.members import Origin
 from p2p.exchange.net_retention import ENDED_RUNS_BYTES
@@ -80,7 +80,7 @@ class Fleet:
 
     def view(self) -> ClusterView:
         sim = self.sim
-        observed = Observations(
+        observed = RenterObservations(
             sim.control.silent, sim.verification.withdrawn, traffic=self._readings, efficiency=self.meter.efficiency
         )
         return build_cluster_view(sim.state, sim.settings, observed)
@@ -136,7 +136,7 @@ class Fleet:
                 node.begin()
 
     def _install(self, machine: Rented) -> FakeNode:
-        host, hardware, name = machine.host, machine.host.hardware, node_of(machine.order.name)
+        host, hardware, name = machine.host, machine.host.hardware, machine_node_name(machine.order.name)
         speeds = GpuLearners(host.gpus / host.cores, SLOTS)
         link, volume = Link.from_mbit(hardware.download_mbit, hardware.upload_mbit), Volume(machine.order.disk_gb * GB)
         link.down.carried["installation"] = INSTALL_GB * GB
@@ -189,9 +189,9 @@ class Fleet:
             return MachineOrder(name, "image", token, disk_gb=wish.disk_gb)
 
         kept = disks.ledgers.get(node) or Ledger(cluster=CLUSTER, node=node)
-        grant = RoleGrant(node, disks.grant + 1, disks.grant)
+        grant = RenterRoleGrant(node, disks.grant + 1, disks.grant)
         disks.renter, disks.grant = node, grant.seq
-        ledger = taken_over(kept, grant, settings.plan, now(), settings.lag_seconds)
+        ledger = take_over_ledger(kept, grant, settings.plan, now(), settings.lag_seconds)
         self._known = set()
         self.renter = renter = Renter(settings, {account.name: account}, self, order, keep, now, ledger)
         async with asyncio.TaskGroup() as tasks:
@@ -204,7 +204,7 @@ class Fleet:
         """Have the running process end all machines; AssertionError unless that is proven in time."""
         self.renter.ledger = self.renter.ledger.model_copy(update={"end_all_at": self.sim.now()})
         until = self.sim.t + END_S
-        while not is_proven_empty(self.renter.ledger, ["vast"], self.settings.proof_seconds):
+        while not is_all_destroyed(self.renter.ledger, ["vast"], self.settings.proof_seconds):
             assert self.sim.t < until, f"still there: {self.renter.ledger.rentals}"
             await asyncio.sleep(20.0)
             self.check()
@@ -243,7 +243,7 @@ class Fleet:
             rentals, existing = self.renter.ledger.rentals, {machine.order.name for machine in ours}
             self._known |= {name for name, rental in rentals.items() if rental.machine_id}
             assert self._known & existing <= rentals.keys(), "a machine that exists was dropped from the ledger"
-        if self.renter and is_proven_empty(self.renter.ledger, ["vast"], self.settings.proof_seconds):
+        if self.renter and is_all_destroyed(self.renter.ledger, ["vast"], self.settings.proof_seconds):
             assert not ours, f"{[it.order.name for it in ours]} exist, though it is proven that no machine does"
 
 

@@ -11,7 +11,7 @@ import sys
 import time
 from pathlib import Path
 
-from managers.rental.costs import Costs
+from managers.rental.costs import CostReport
 from tests.clouds.market import Fault, Host, Start
 from tests.soak.rented_machines import Owner, RentedMachines, joined
 from tests.soak.rented_places import OwnHosts
@@ -26,7 +26,7 @@ RENT = "PUT /api/v0/asks/"  # the call that rents a machine
 STUCK, FAILING = "h1", "h2"
 
 
-def tell(what: str, costs: Costs | None = None) -> None:
+def tell(what: str, costs: CostReport | None = None) -> None:
     """One line."""
     now = "" if costs is None else f": {joined(costs)} of {len(costs.machines)} joined, {costs.dollars:.2f} dollars"
     print(f"{time.strftime('%H:%M:%S')} {what}{now}", flush=True)
@@ -92,7 +92,7 @@ async def disturbed(owner: Owner, cloud: RentedMachines) -> None:
     dear.dollars_per_hour *= 2
     tell(f"{outbid.order.name} is outbid, {lost.order.name} is lost, {dear.order.name} is twice as dear")
 
-    def are_replaced(costs: Costs) -> bool:
+    def are_replaced(costs: CostReport) -> bool:
         names = {it.name for it in costs.machines}
         return joined(costs) == SIZE and not names & {lost.order.name, dear.order.name} and outbid.order.name in names
 

@@ -21,8 +21,8 @@ from typing import Self
 import psutil
 
 from config.environment import process_environment
-from managers.rental.costs import Costs
-from managers.rental.ledger import Phase
+from managers.rental.costs import CostReport
+from managers.rental.ledger import RentalPhase
 from tests.clouds.market import Habits, Host, Market, Rented
 from tests.clouds.provider_server import KEY
 from tests.clouds.runpod_server import RunpodServer
@@ -133,10 +133,10 @@ class Owner:
             words = self._at_home([*PROGRAM, "rent", str(self._file), "--data-dir", str(self.folder)])
             return subprocess.Popen(words, env=self._environment | variables, stdout=log, stderr=log)
 
-    async def costs(self) -> Costs | None:
+    async def costs(self) -> CostReport | None:
         """What `rent` prints; None while no node runs."""
         done = await self._type("rent", "--json")
-        return Costs.model_validate_json(done.stdout) if done.returncode == 0 else None
+        return CostReport.model_validate_json(done.stdout) if done.returncode == 0 else None
 
     async def end_all(self) -> str:
         """What `rent --end-all` prints; the file has the address of the provider, where no node knows it."""
@@ -152,7 +152,7 @@ class Owner:
             timeout=COMMAND_S,
         )  # fmt: skip
 
-    async def until(self, holds: Callable[[Costs], bool], seconds: float) -> Costs:
+    async def until(self, holds: Callable[[CostReport], bool], seconds: float) -> CostReport:
         """The first costs that are as they should be."""
         end, costs = time.monotonic() + seconds, None
         while time.monotonic() < end:
@@ -169,6 +169,6 @@ def process_tree(pid: int) -> list[psutil.Process]:
     return [root, *root.children(recursive=True)]
 
 
-def joined(costs: Costs) -> int:
+def joined(costs: CostReport) -> int:
     """How many nodes of rented machines work."""
-    return sum(it.phase is Phase.JOINED for it in costs.machines)
+    return sum(it.phase is RentalPhase.JOINED for it in costs.machines)

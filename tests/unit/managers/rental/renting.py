@@ -2,11 +2,11 @@
 
 from config.rental import MachineRequest, RentalPlan, RentalSettings
 from managers.rental.cluster_view import ClusterView, RentedNode
-from managers.rental.idle_detection import watched
-from managers.rental.ledger import Ledger, Phase, Rental
-from managers.rental.life_cycle import charged, listed, planned, rented
-from managers.rental.limits import limited
-from managers.rental.provider import Machine, MachineOffer, MachineStatus
+from managers.rental.idle_detection import update_rental_phases
+from managers.rental.ledger import Ledger, Rental, RentalPhase
+from managers.rental.life_cycle import apply_charges, apply_machine_list, record_order_accepted, record_planned_order
+from managers.rental.limits import enforce_limits
+from managers.rental.provider import ListedMachine, MachineOffer, MachineStatus
 
 HOUR = 3600.0
 WISH = MachineRequest(provider="vast")
@@ -33,13 +33,13 @@ class Renting:
     def order(self, token: str, price: float = 0.5, host: str = "h1") -> str:
         """Plan a machine whose order gets no answer yet; returns its name."""
         name = f"rr-0123abcd-{token}"
-        self.ledger = planned(self.ledger, self.offer(price, host), WISH, name, self.now)
+        self.ledger = record_planned_order(self.ledger, self.offer(price, host), WISH, name, self.now)
         return name
 
     def rent(self, token: str, price: float = 0.5, host: str = "h1") -> str:
         """Rent a machine; its id is the token."""
         name = self.order(token, price, host)
-        self.ledger = rented(self.ledger, name, token, self.now)
+        self.ledger = record_order_accepted(self.ledger, name, token, self.now)
         return name
 
     def join(self, token: str, price: float = 0.5) -> str:
@@ -47,17 +47,19 @@ class Renting:
         name = self.rent(token, price)
         self.list(token)
         self.look(**{token: 0})
-        assert self.phase(name) is Phase.JOINED
+        assert self.phase(name) is RentalPhase.JOINED
         return name
 
-    def machine(self, token: str, status: MachineStatus = MachineStatus.RUNNING, price: float = 0.5, **more) -> Machine:
+    def machine(
+        self, token: str, status: MachineStatus = MachineStatus.RUNNING, price: float = 0.5, **more
+    ) -> ListedMachine:
         values = {"machine_id": token, "name": f"rr-0123abcd-{token}", "started_at": None, **more}
-        return Machine(provider="vast", status=status, dollars_per_hour=price, **values)
+        return ListedMachine(provider="vast", status=status, dollars_per_hour=price, **values)
 
-    def list(self, *machines: str | Machine) -> None:
+    def list(self, *machines: str | ListedMachine) -> None:
         """The provider lists these machines."""
-        found = [it if isinstance(it, Machine) else self.machine(it) for it in machines]
-        self.ledger = listed(self.ledger, "vast", found, self.now, self.settings.lag_seconds)
+        found = [it if isinstance(it, ListedMachine) else self.machine(it) for it in machines]
+        self.ledger = apply_machine_list(self.ledger, "vast", found, self.now, self.settings.lag_seconds)
 
     def look(self, work: str = "games", busy: str = "", **games: int) -> None:
         """One look at all machines; `games`: how many each node has played, by token; others are silent."""
@@ -67,13 +69,15 @@ class Renting:
         self.watch(nodes, work)
 
     def watch(self, nodes: dict[str, RentedNode], work: str = "games") -> None:
-        ledger = watched(charged(self.ledger, self.now), ClusterView(nodes, work), self.settings, self.now)
-        self.ledger = limited(ledger, self.settings, self.now)
+        ledger = update_rental_phases(
+            apply_charges(self.ledger, self.now), ClusterView(nodes, work), self.settings, self.now
+        )
+        self.ledger = enforce_limits(ledger, self.settings, self.now)
 
     def rental(self, name: str) -> Rental:
         return self.ledger.rentals[name]
 
-    def phase(self, name: str) -> Phase | None:
+    def phase(self, name: str) -> RentalPhase | None:
         """None: it is gone."""
         rental = self.ledger.rentals.get(name)
         return None if rental is None else rental.phase

@@ -3,28 +3,28 @@
 import pytest
 
 from config.rental import MachineRequest, RentalSettings
-from managers.rental.auto_scaling import AutoScaling, Choice, ranked
+from managers.rental.auto_scaling import AutoScaler, MatchedOffer, rank_offers
 from managers.rental.cluster_view import ClusterView
-from managers.rental.ledger import BadHost, KindRecord, Phase
-from managers.rental.life_cycle import kind_of, refused
+from managers.rental.ledger import BadHost, MachineTypeStats, RentalPhase
+from managers.rental.life_cycle import machine_type, record_order_refused
 from tests.unit.managers.rental.renting import HOUR, PLAN, WISH, Renting
 
 WORK, NONE = ClusterView(work="games"), ClusterView()
 
 
-def scaling(it: Renting) -> AutoScaling:
-    return AutoScaling(it.settings)
+def scaling(it: Renting) -> AutoScaler:
+    return AutoScaler(it.settings)
 
 
 def test_the_first_machines_come_at_once_and_others_when_there_was_work_twice():
     it = Renting()
     decider = scaling(it)
-    assert decider.growth(it.ledger, NONE, it.now) == (0, "additional machines would be idle")
-    assert decider.growth(it.ledger, WORK, it.now) == (4, "")
+    assert decider.decide_scale_up(it.ledger, NONE, it.now) == (0, "additional machines would be idle")
+    assert decider.decide_scale_up(it.ledger, WORK, it.now) == (4, "")
     it.rent("aa")
-    decider.growth(it.ledger, NONE, it.now)
-    assert decider.growth(it.ledger, WORK, it.now)[0] == 0
-    assert decider.growth(it.ledger, WORK, it.now)[0] == 3
+    decider.decide_scale_up(it.ledger, NONE, it.now)
+    assert decider.decide_scale_up(it.ledger, WORK, it.now)[0] == 0
+    assert decider.decide_scale_up(it.ledger, WORK, it.now)[0] == 3
 
 
 def test_machines_count_in_every_phase():
@@ -32,10 +32,10 @@ def test_machines_count_in_every_phase():
     for token in ("aa", "bb", "cc", "dd"):
         it.rent(token)
     decider = scaling(it)
-    decider.growth(it.ledger, WORK, it.now)
-    for phase in Phase:
+    decider.decide_scale_up(it.ledger, WORK, it.now)
+    for phase in RentalPhase:
         rentals = {name: rental.model_copy(update={"phase": phase}) for name, rental in it.ledger.rentals.items()}
-        count, why = decider.growth(it.ledger.model_copy(update={"rentals": rentals}), WORK, it.now)
+        count, why = decider.decide_scale_up(it.ledger.model_copy(update={"rentals": rentals}), WORK, it.now)
         assert (count, why) == (0, "limit reached: 4 machines are rented (maximum 4)")
 
 
@@ -56,7 +56,7 @@ def test_machines_count_in_every_phase():
 )
 def test_nothing_is_rented_while(changes, why):
     it = Renting()
-    assert scaling(it).growth(it.ledger.model_copy(update=changes), WORK, it.now) == (0, why)
+    assert scaling(it).decide_scale_up(it.ledger.model_copy(update=changes), WORK, it.now) == (0, why)
 
 
 def test_an_offer_is_not_taken_unless_the_machines_there_are_known():
@@ -97,7 +97,7 @@ def test_a_provider_that_wants_a_person_is_left_alone_for_a_while():
     it = Renting()
     name = it.order("aa")
     it.list()
-    it.ledger = refused(it.ledger, name, it.now, closed="no money")
+    it.ledger = record_order_refused(it.ledger, name, it.now, closed="no money")
     assert (
         scaling(it).rejection_reason(it.ledger, WISH, it.offer(), it.now) == "vast is rejecting new rentals: no money"
     )
@@ -106,14 +106,21 @@ def test_a_provider_that_wants_a_person_is_left_alone_for_a_while():
 def test_offers_with_most_games_for_their_money_come_first():
     it = Renting()
     fast, slow, new = it.offer(0.8, "fast"), it.offer(0.4, "slow", gpu="GTX 1080"), it.offer(0.6, "new", gpu="L40")
-    kinds = {kind_of(fast): KindRecord(hours=1, games=4000), kind_of(slow): KindRecord(hours=1, games=400)}
+    kinds = {
+        machine_type(fast): MachineTypeStats(hours=1, games=4000),
+        machine_type(slow): MachineTypeStats(hours=1, games=400),
+    }
     ledger = it.ledger.model_copy(update={"past_kinds": kinds})
-    assert [choice.offer.host for choice in ranked(ledger, [Choice(WISH, one) for one in (slow, fast, new)])] == [
+    assert [
+        choice.offer.host for choice in rank_offers(ledger, [MatchedOffer(WISH, one) for one in (slow, fast, new)])
+    ] == [
         "new",  # is tried as if it were the best
         "fast",
         "slow",
     ]
-    assert [choice.offer.host for choice in ranked(it.ledger, [Choice(WISH, one) for one in (fast, slow, new)])] == [
+    assert [
+        choice.offer.host for choice in rank_offers(it.ledger, [MatchedOffer(WISH, one) for one in (fast, slow, new)])
+    ] == [
         "slow",
         "new",
         "fast",
@@ -124,8 +131,8 @@ def test_a_dry_run_names_what_the_plan_would_allow():
     it = Renting()
     it.list()
     dry = it.ledger.model_copy(update={"plan": PLAN.model_copy(update={"budget_dollars": 0.0})})
-    choices = [Choice(WISH, it.offer(price, f"h{price}")) for price in (0.9, 0.8, 0.7, 1.2)]
-    found = scaling(it).foreseen(dry, choices, 3, it.now)
+    choices = [MatchedOffer(WISH, it.offer(price, f"h{price}")) for price in (0.9, 0.8, 0.7, 1.2)]
+    found = scaling(it).preview_offers(dry, choices, 3, it.now)
     assert [choice.offer.dollars_per_hour for choice in found] == [0.7, 0.8]
 
 
@@ -135,9 +142,9 @@ def test_a_machine_that_drains_for_want_of_work_is_called_back_and_a_useless_one
     name = it.join("aa")
     it.later(15 * 60)
     it.look(work=work, aa=0)
-    assert it.phase(name) is Phase.DRAINING
-    assert scaling(it).returning(it.ledger, NONE) == []
-    assert [rental.name for rental in scaling(it).returning(it.ledger, WORK)] == ([name] if returns else [])
+    assert it.phase(name) is RentalPhase.DRAINING
+    assert scaling(it).machines_to_resume(it.ledger, NONE) == []
+    assert [rental.name for rental in scaling(it).machines_to_resume(it.ledger, WORK)] == ([name] if returns else [])
 
 
 def test_the_default_hourly_limit_also_guards_a_large_plan():

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from managers.rental.auto_scaling import AutoScaling, Choice
+from managers.rental.auto_scaling import AutoScaler, MatchedOffer
 from managers.rental.cluster_view import RentedNode
-from managers.rental.ledger import FORMAT, Ledger, Phase
+from managers.rental.ledger import FORMAT, Ledger, RentalPhase
 from managers.rental.traffic import INSTALL_GB, UNMEASURED_GB_PER_HOUR, TrafficMeter, TrafficPrice, TrafficReading
 from tests.unit.managers.rental.renting import HOUR, WISH, Renting
 
@@ -28,7 +28,7 @@ def test_a_measurement_replaces_the_estimate_unless_the_counters_restarted():
     assert meter.record(reading(3 * HOUR, 1, 0)).settled_dollars == pytest.approx(FIRST_HOUR + 0.25)
 
 
-@pytest.mark.parametrize(("gigabytes", "phase"), [(5, Phase.JOINED), (10**9, Phase.ENDING)])
+@pytest.mark.parametrize(("gigabytes", "phase"), [(5, RentalPhase.JOINED), (10**9, RentalPhase.ENDING)])
 def test_absurd_counters_end_their_machine_but_not_the_budget(gigabytes, phase):
     it = Renting()
     names = [it.join("aa"), it.join("bb")]
@@ -37,7 +37,7 @@ def test_absurd_counters_end_their_machine_but_not_the_budget(gigabytes, phase):
         it.later(180)
         traffic = reading(it.now, min(step * gigabytes, 10**9), min(step * gigabytes, 10**9))
         it.watch({"guest.aa": RentedNode(True, True, traffic=traffic), "guest.bb": RentedNode(True, True)})
-    assert [it.phase(name) for name in names] == [phase, Phase.JOINED]
+    assert [it.phase(name) for name in names] == [phase, RentalPhase.JOINED]
 
 
 def test_offers_are_compared_with_their_traffic():
@@ -47,8 +47,8 @@ def test_offers_are_compared_with_their_traffic():
         it.offer(0.1, "trap", traffic_price=TrafficPrice(upload=0.2)),
         it.offer(0.38, "paid", traffic_price=PRICE),
     ]
-    choices = [Choice(WISH, offer) for offer in (*offers, it.offer(0.4, "free"))]
-    selected = AutoScaling(it.settings).foreseen(it.ledger, choices, 3, it.now)
+    choices = [MatchedOffer(WISH, offer) for offer in (*offers, it.offer(0.4, "free"))]
+    selected = AutoScaler(it.settings).preview_offers(it.ledger, choices, 3, it.now)
     assert [choice.offer.host for choice in selected] == ["free", "paid"]
 
 
@@ -58,5 +58,5 @@ def test_a_ledger_of_version_1_opens_whole_and_its_machines_are_charged_for_past
     assert it.ledger.model_dump(mode="json", exclude_unset=True) == json.loads(stored) | {"form": FORMAT}
     it.later(HOUR)
     it.list(it.machine("aa", traffic_price=PRICE))
-    ended = it.ledger.without(*it.ledger.rentals.values())
-    assert (ended.dollars, ended.traffic_dollars) == pytest.approx((0.5 + FIRST_HOUR, FIRST_HOUR))
+    ended = it.ledger.without_rentals(*it.ledger.rentals.values())
+    assert (ended.spent_dollars, ended.traffic_dollars) == pytest.approx((0.5 + FIRST_HOUR, FIRST_HOUR))

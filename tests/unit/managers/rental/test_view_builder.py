@@ -3,15 +3,15 @@
 import pytest
 
 from config.schema import Settings
-from managers.rental.auto_scaling import AutoScaling
-from managers.rental.view_builder import Observations, build_cluster_view
+from managers.rental.auto_scaling import AutoScaler
+from managers.rental.view_builder import RenterObservations, build_cluster_view
 from tests.commanded import A, alone, selfplay
 from tests.rented_fleet import Fleet
 from tests.unit.managers.rental.renting import PLAN, Renting
 
 
 def view(fleet: Fleet):
-    observed = Observations(reports=fleet.reports, efficiency=fleet.meter.efficiency)
+    observed = RenterObservations(reports=fleet.reports, efficiency=fleet.meter.efficiency)
     return build_cluster_view(fleet.cluster.state, Settings(), observed)
 
 
@@ -20,7 +20,7 @@ def growth(fleet: Fleet) -> tuple[int, str]:
     for node in fleet.nodes:
         renting.rent(node.removeprefix("guest."))
     ledger = renting.ledger.model_copy(update={"plan": PLAN.model_copy(update={"max_nodes": 1000})})
-    return AutoScaling(renting.settings).headroom(ledger, view(fleet), renting.now)
+    return AutoScaler(renting.settings).headroom(ledger, view(fleet), renting.now)
 
 
 def test_games_that_wait_for_the_next_run_do_not_stop_renting():
@@ -51,27 +51,27 @@ def test_renting_stops_while_games_do_not_reach_training(fault, reason):
 def test_renting_stops_when_searches_are_very_deep(sims, useful):
     fleet = Fleet().start_all()
     fleet.cluster.queued(selfplay(model=A).model_copy(update={"sims": sims}))
-    assert view(fleet).useful == useful
+    assert view(fleet).useful_machines == useful
 
 
 def test_a_renter_that_does_not_lead_sees_from_the_state_that_nothing_counts():
     fleet = Fleet().start_all()
-    assert view(fleet).useful is None
+    assert view(fleet).useful_machines is None
     fleet.cluster.later(1000)
     fleet.cluster.counted(1)
-    assert view(fleet).useful == 2
+    assert view(fleet).useful_machines == 2
 
 
 @pytest.mark.parametrize(("trained_by", "useful"), [("rented", 100), ("own", 2)])
 def test_a_new_cluster_starts_with_a_limited_number(trained_by, useful):
     settings = Settings.model_validate({"jobs": {"trained_by": trained_by}})
-    assert build_cluster_view(alone().state, settings, Observations()).useful == useful
+    assert build_cluster_view(alone().state, settings, RenterObservations()).useful_machines == useful
 
 
 def test_renting_stops_while_training_keeps_failing():
     fleet = Fleet()
     for _ in range(Settings().safety.max_consecutive_failures):
-        assert view(fleet).useful is None
+        assert view(fleet).useful_machines is None
         fleet.cluster.failed(fleet.cluster.queued_training())
     assert "training jobs are failing" in growth(fleet)[1]
 

@@ -9,7 +9,7 @@ import pytest
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
 from managers.rental.ledger import Ledger
-from managers.rental.spending import POINTS_MAX, Spending, read_spending
+from managers.rental.spending import POINTS_MAX, SpendingHistory, read_spending
 from managers.report.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
 from managers.report.learning_curves import build_learning_curves
 from managers.runtime.node_folder import NodeFolder
@@ -39,11 +39,11 @@ def test_a_long_history_is_bounded_and_still_covers_its_whole_length():
 def test_runs_from_before_finalization_are_shown_and_taken_over():
     cluster = Commanded(schema=1)
     train_with_curve(cluster, 1, is_rated=True)
-    (before,) = build_learning_curves(cluster.state, GAME, Spending()).runs
+    (before,) = build_learning_curves(cluster.state, GAME, SpendingHistory()).runs
     assert (before.elo, before.dollars, cluster.learner().history) == (1200, None, ())
     cluster.do(Finalize(schema_version=2))
     train_with_curve(cluster, 2)
-    first, second = build_learning_curves(cluster.state, GAME, Spending()).runs
+    first, second = build_learning_curves(cluster.state, GAME, SpendingHistory()).runs
     assert (first, second.samples, len(second.curve)) == (before, 2 * STEPS * BATCH, 32)
 
 
@@ -69,7 +69,7 @@ def test_csv_and_tensorboard_have_the_recorded_values(tmp_path):
 
 
 def test_spending_is_bounded_keeps_its_shape_and_continues_with_a_new_ledger():
-    spending = Spending()
+    spending = SpendingHistory()
     for minute in range(1000):
         spending = spending.record("first", min(minute, 100) + 3 * max(0, minute - 300), 60 * minute)
     spending = spending.record("first", 5, 70_000).record("restored", 3, 80_000)
@@ -77,7 +77,7 @@ def test_spending_is_bounded_keeps_its_shape_and_continues_with_a_new_ledger():
     assert [spending.dollars_at(60 * minute) for minute in (50, 200, 400, 2000)] == pytest.approx(
         [50, 100, 400, 2200], abs=3
     )
-    assert Spending().record("upgraded", 500, 100).dollars_at(50) is None
+    assert SpendingHistory().record("upgraded", 500, 100).dollars_at(50) is None
 
 
 def test_a_node_that_takes_over_the_renting_continues_the_spending(tmp_path):

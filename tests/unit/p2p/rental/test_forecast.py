@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from config.rental import MachineRequest, RentalSettings
-from managers.rental.costs import Costs, costs_of
+from managers.rental.costs import CostReport, build_cost_report
 from p2p.cli.rent_view import forecast_lines
 from p2p.rental.forecast import fetch_forecast
 from tests.unit.managers.rental.renting import WISH, Renting
@@ -30,12 +30,12 @@ def test_the_forecast_names_its_assumptions_and_what_limits_the_plan(changes, ex
     settings = RentalSettings(
         **{"machines": (REQUEST,), "max_nodes": 100, "max_dollars_per_hour": 50, "budget_dollars": 450, **changes}
     )
-    assert expected in "\n".join(forecast_lines(asyncio.run(fetch_forecast(settings, 1, {}, Costs(dollars=50)))))
+    assert expected in "\n".join(forecast_lines(asyncio.run(fetch_forecast(settings, 1, {}, CostReport(dollars=50)))))
 
 
 def test_machines_that_are_already_rented_are_part_of_the_forecast():
     renting = Renting()
     renting.join("aa")
-    costs = costs_of(renting.ledger, "", (), renting.now, nothing_left=False)
+    costs = build_cost_report(renting.ledger, "", (), renting.now, nothing_left=False)
     forecast = asyncio.run(fetch_forecast(RentalSettings(machines=(WISH,), max_nodes=2), 1, {}, costs))
     assert forecast.dollars_per_hour == 0.5 + WISH.max_dollars_per_hour

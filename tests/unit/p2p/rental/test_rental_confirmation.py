@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 from config.schema import Settings
 from managers.cluster.reliance import MemberReliability
-from managers.rental.ledger import Ledger, Phase, Rental
+from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.runtime.live_settings import LiveSettings
 from managers.state.members import RENTER
 from p2p.rental.rental_confirmation import confirm_rentals
@@ -17,8 +17,8 @@ def test_a_guest_that_is_not_in_the_ledger_is_barred_and_after_finalization_invi
     cluster, reliance = start_cluster(1), MemberReliability(LiveSettings(Settings()))
     cluster.join(RENTED, session=SESSION)
     cluster.join(INVITED_BY_0_2, session=SESSION)
-    rental = Rental(name="rr-1000000a", provider="vast", offered=0.1, phase=Phase.STARTING, since=0, planned_at=0)
-    ledger = Ledger(cluster="c" * 8, node="owner", grant=cluster.state.roles[RENTER].seq).having(rental)
+    rental = Rental(name="rr-1000000a", provider="vast", offered=0.1, phase=RentalPhase.STARTING, since=0, planned_at=0)
+    ledger = Ledger(cluster="c" * 8, node="owner", grant=cluster.state.roles[RENTER].seq).with_rentals(rental)
 
     def confirm(name="owner", **changes):
         node = StandIn(cluster, name, settings=Settings(), membership=SimpleNamespace(reliability=reliance))

@@ -9,7 +9,7 @@ import pytest
 
 from config.rental import MachineRequest, RentalSettings
 from managers.rental.cluster_view import ClusterView, RentedNode
-from managers.rental.ledger import Ledger, Phase, node_of
+from managers.rental.ledger import Ledger, RentalPhase, machine_node_name
 from managers.rental.provider import MachineOrder, ProviderError
 from managers.rental.traffic import EXPECTED_GB_PER_HOUR, GB, INSTALL_GB, READING_S, TrafficPrice
 from managers.runtime.every import every
@@ -68,7 +68,7 @@ class Fleet(NoCluster):
         return b'{"received_bytes": %d, "sent_bytes": %d}' % (machine.received_bytes, machine.sent_bytes)
 
     async def _transfer(self) -> None:
-        self._running = {node_of(machine.order.name): machine for machine in self.market.computing()}
+        self._running = {machine_node_name(machine.order.name): machine for machine in self.market.computing()}
         size = self.gb_per_hour * GB * POLL_S / HOUR
         for machine in self._running.values():
             self.market.transfer(machine.machine_id, size if machine.received_bytes else INSTALL_GB * GB, size)
@@ -84,7 +84,7 @@ class Fleet(NoCluster):
             for task in tasks:
                 task.cancel()
 
-    def count(self, phase: Phase) -> int:
+    def count(self, phase: RentalPhase) -> int:
         return sum(rental.phase is phase for rental in self.renter.ledger.rentals.values())
 
     async def until(self, condition) -> float:
@@ -100,8 +100,8 @@ def test_a_hundred_machines_come_and_go_quickly_and_cost_what_was_forecast():
     async def run():
         async with Fleet(100, budget=65).running() as fleet:
             forecast = build_forecast(fleet.settings, 1, await fetch_choices(fleet.account, fleet.settings.machines[0]))
-            assert await fleet.until(lambda: fleet.count(Phase.JOINED) >= 90) < 20
-            await fleet.until(lambda: fleet.count(Phase.DRAINING))
+            assert await fleet.until(lambda: fleet.count(RentalPhase.JOINED) >= 90) < 20
+            await fleet.until(lambda: fleet.count(RentalPhase.DRAINING))
             assert await fleet.until(lambda: not fleet.market.existing()) < 3
             await asyncio.sleep(600)
             assert (len(fleet.market.every), fleet.renter.ledger.rentals) == (100, {})
@@ -126,15 +126,15 @@ def test_the_bill_with_traffic_stays_within_the_budget(gb_per_hour, has_counters
 def test_a_sleep_is_charged_and_held_against_no_machine():
     async def run():
         async with Fleet(6, budget=100).running() as fleet:
-            await fleet.until(lambda: fleet.count(Phase.JOINED) and fleet.count(Phase.STARTING))
+            await fleet.until(lambda: fleet.count(RentalPhase.JOINED) and fleet.count(RentalPhase.STARTING))
             fleet.slept_s, fleet.responds = 25 * 60, False  # nodes need a while to reconnect
             await asyncio.sleep(120)
             fleet.responds = True
             await asyncio.sleep(120)
-            assert fleet.count(Phase.JOINED) == len(fleet.market.every) == 6
-            assert fleet.renter.ledger.dollars >= fleet.market.dollars() > 1
+            assert fleet.count(RentalPhase.JOINED) == len(fleet.market.every) == 6
+            assert fleet.renter.ledger.spent_dollars >= fleet.market.dollars() > 1
             fleet.responds = False
-            assert await fleet.until(lambda: fleet.count(Phase.ENDING) == 6) < 12
+            assert await fleet.until(lambda: fleet.count(RentalPhase.ENDING) == 6) < 12
 
     run_virtual(run())
 
@@ -146,7 +146,7 @@ def test_some_broken_hosts_are_replaced_but_a_total_failure_is_only_probed(broke
             for number in range(broken):
                 fleet.market.hosts[f"h{number}"].start = Start.HANGS
             await asyncio.sleep(60 * (35 if joined else 100))
-            assert (fleet.count(Phase.JOINED), len(fleet.market.every)) == (joined, orders)
+            assert (fleet.count(RentalPhase.JOINED), len(fleet.market.every)) == (joined, orders)
 
     run_virtual(run())
 

@@ -6,13 +6,13 @@ import base64
 import pytest
 
 from managers.rental.provider import (
+    AccountBlockedError,
     MachineOffer,
     MachineOrder,
     MachineStatus,
     OfferGoneError,
     OfferSearch,
     OrderRefusedError,
-    ProviderClosedError,
     ProviderError,
 )
 from p2p.rental.runpod import CHANGE, DESTROY, MACHINE, MACHINES, OFFERS, RENT, Runpod
@@ -48,7 +48,7 @@ def runpod(*answers):
 
 
 def listed(*answers):
-    return asyncio.run(runpod(*answers)[0].machines())
+    return asyncio.run(runpod(*answers)[0].list_machines())
 
 
 def test_a_running_machine_is_asked_for_its_ports_once_for_each_start():
@@ -61,7 +61,7 @@ def test_a_running_machine_is_asked_for_its_ports_once_for_each_start():
         (MACHINE, 200, {**again, "runtime": None}),
         (MACHINES, 200, {"pods": [{**POD, "status": "EXITED", "cost": 0}]}),
     )
-    first, second, restarted, stopped = (asyncio.run(provider.machines())[0] for _ in range(4))
+    first, second, restarted, stopped = (asyncio.run(provider.list_machines())[0] for _ in range(4))
     assert first == second
     assert (first.status, first.host, first.started_at) == (MachineStatus.RUNNING, f"EU-RO-1 {GPU}", 1795168860)
     assert first.addresses == {8770: "198.51.100.7:40076"}
@@ -94,7 +94,7 @@ def test_pages_are_followed():
     first = {"pods": [{"id": "p1", "status": "EXITED"}], "pagination": {"nextCursor": "c2", "hasNextPage": True}}
     last = {"pods": [{"id": "p2", "status": "EXITED"}], "pagination": {"nextCursor": None, "hasNextPage": False}}
     provider, calls = runpod((MACHINES, 200, first), (MACHINES, 200, last))
-    assert [it.machine_id for it in asyncio.run(provider.machines())] == ["p1", "p2"]
+    assert [it.machine_id for it in asyncio.run(provider.list_machines())] == ["p1", "p2"]
     assert calls.body() == {"cursor": "c2"}
 
 
@@ -142,8 +142,8 @@ def test_an_order_keeps_its_script_its_folder_and_an_end():
         (400, {"detail": "There are no longer any instances available"}, OfferGoneError),
         (422, {"title": "invalid", "errors": [{"path": "gpu"}]}, OrderRefusedError),
         (429, {"title": "slow down"}, OrderRefusedError),
-        (402, {"title": "no balance"}, ProviderClosedError),
-        (403, {"title": "forbidden"}, ProviderClosedError),
+        (402, {"title": "no balance"}, AccountBlockedError),
+        (403, {"title": "forbidden"}, AccountBlockedError),
         (410, {"title": "gone"}, OrderRefusedError),
         (500, b"<html>", ProviderError),
         (201, b"<html>", ProviderError),
@@ -186,7 +186,7 @@ def test_there_is_an_offer_for_each_data_center_with_enough_gpus():
     def offers(**wish):
         secure = {"gpus": [{**gpu, "dataCenters": places}, other]}
         provider, _ = runpod((OFFERS, 200, secure), (OFFERS, 200, {"gpus": [gpu, other]}))
-        found = asyncio.run(provider.offers(OfferSearch(gpu="rtx 4090", disk_gb=63, **wish)))
+        found = asyncio.run(provider.search_offers(OfferSearch(gpu="rtx 4090", disk_gb=63, **wish)))
         return [(it.offer_id, round(it.dollars_per_hour, 3), it.host) for it in found]
 
     community, secure = (f"COMMUNITY//{GPU}", 0.41, f"COMMUNITY {GPU}"), f"SECURE/EU-RO-1/{GPU}"

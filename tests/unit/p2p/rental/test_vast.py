@@ -6,13 +6,13 @@ import random
 import pytest
 
 from managers.rental.provider import (
+    AccountBlockedError,
     MachineOffer,
     MachineOrder,
     MachineStatus,
     OfferGoneError,
     OfferSearch,
     OrderRefusedError,
-    ProviderClosedError,
     ProviderError,
 )
 from p2p.rental.vast import DESTROY, MACHINES, OFFERS, RENT, Vast
@@ -45,7 +45,7 @@ def page(*rows, token=None, total=None):
 
 def listed(*answers):
     calls = ScriptedCalls(*((MACHINES, 200, it) for it in answers))
-    return asyncio.run(Vast(calls).machines()), calls
+    return asyncio.run(Vast(calls).list_machines()), calls
 
 
 def rent(*answers, offer=OFFER, order=ORDER):
@@ -106,8 +106,8 @@ def test_an_unreadable_list_is_no_empty_list(content):
     ("status", "content", "error"),
     [
         (410, {"success": False, "error": "deprecated_endpoint"}, OrderRefusedError),
-        (401, {"success": False, "msg": "no"}, ProviderClosedError),
-        (404, {"success": False, "error": "auth_error"}, ProviderClosedError),
+        (401, {"success": False, "msg": "no"}, AccountBlockedError),
+        (404, {"success": False, "error": "auth_error"}, AccountBlockedError),
         (429, b"API requests too frequent: endpoint threshold=4.5", OrderRefusedError),
         (502, b"<html>", ProviderError),
     ],
@@ -115,7 +115,7 @@ def test_an_unreadable_list_is_no_empty_list(content):
 def test_errors_of_the_list_are_errors(status, content, error):
     calls = ScriptedCalls((MACHINES, status, content))
     with pytest.raises(error) as found:
-        asyncio.run(Vast(calls).machines())
+        asyncio.run(Vast(calls).list_machines())
     assert type(found.value) is error
 
 
@@ -146,9 +146,9 @@ def test_an_order_names_the_machine_its_ports_and_its_price():
         (400, {"success": False, "error": "invalid_price"}, OrderRefusedError),
         (200, {"success": False, "error": "spend_rate_limit"}, OrderRefusedError),
         (429, b"API requests too frequent", OrderRefusedError),
-        (402, {"success": False}, ProviderClosedError),
-        (403, b"<html>", ProviderClosedError),
-        (400, {"success": False, "error": "insufficient_credit"}, ProviderClosedError),
+        (402, {"success": False}, AccountBlockedError),
+        (403, b"<html>", AccountBlockedError),
+        (400, {"success": False, "error": "insufficient_credit"}, AccountBlockedError),
         (500, {"success": False}, ProviderError),
         (200, b"<html>", ProviderError),
         (200, {"success": True}, ProviderError),
@@ -208,7 +208,7 @@ def test_offers_are_sorted_and_spot_offers_have_a_bid():
     def offers(**wish):
         calls = ScriptedCalls((OFFERS, 200, {"offers": rows}))
         return asyncio.run(
-            Vast(calls).offers(OfferSearch(gpu="RTX_4090", dollars_per_hour_max=0.6, **wish))
+            Vast(calls).search_offers(OfferSearch(gpu="RTX_4090", dollars_per_hour_max=0.6, **wish))
         ), calls.body()
 
     found, body = offers()
