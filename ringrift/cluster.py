@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from config.environment import process_environment
-from managers.report.status_records import Status
+from managers.report.status_records import NodeStatus
 from p2p.api.scheduling_records import ExportResponse
 from p2p.cli.node_target import TOKEN, call_node, choose_node, read
 from p2p.client.experiments import ExperimentClient
@@ -27,9 +27,9 @@ class Cluster:
         self._node = choose_node(url, None if data_dir is None else Path(data_dir).expanduser(), environment)
         self.experiments = ExperimentClient(self._send)
 
-    def status(self) -> Status:
+    def status(self) -> NodeStatus:
         """The nodes, jobs and champions (docs/formats/status.md)."""
-        return read(Status, self._send("GET", "/status", None))
+        return read(NodeStatus, self._send("GET", "/status", None))
 
     def export_games(self, game: str) -> Path:
         """Collect the replay window from all machines in a folder on this node, and return that folder.

@@ -18,8 +18,8 @@ from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
 from managers.files.ref import FileKind, FileRef
 from managers.jobs.log_tail_store import LogTailStore
-from managers.report.status import JobActivity, StatusInputs, status_of
-from managers.report.status_records import Status, encode_status
+from managers.report.status import JobActivity, StatusInputs, build_node_status
+from managers.report.status_records import NodeStatus, encode_status
 from managers.runtime.condition import Condition
 from managers.runtime.health import Health
 from managers.runtime.node_folder import NodeFolder
@@ -56,7 +56,7 @@ SETTINGS = Settings(node=NodeSettings(node_id=NODE), games=(GAME,))
 
 
 class FakeFacade:
-    """A NodeFacade, with its LocalNode and its StatusBoard, that remembers its orders."""
+    """A NodeFacade, with its LocalNode and its StatusCache, that remembers its orders."""
 
     def __init__(
         self, loop: Commanded | None = None, models: Path = Path("/nonexistent"), folder: Path = Path("/nonexistent")
@@ -81,7 +81,7 @@ class FakeFacade:
         self.asked: list[tuple[str, str]] = []  # other nodes, and the paths that they were asked for
         self.elsewhere: dict[tuple[str, str], object] = {}  # what other nodes answer, by node and path
         self.files: dict[str, tuple[str, ...]] = {}  # nodes that hold a file, by its digest or stem
-        self.status: Status = status_of(
+        self.status: NodeStatus = build_node_status(
             StatusInputs(self.loop.state, SETTINGS, self.loop.now, (GAME,), session=1, running=True)
         )
         self.content = encode_status(self.status)

@@ -2,13 +2,15 @@
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.report.status import StatusInputs, status_of
-from managers.report.status_records import ChampionStatus, GameStatus, NodeRow, Status
+from managers.report.status import StatusInputs, build_node_status
+from managers.report.status_records import ChampionStatus, GameStatus, NodeRow, NodeStatus
 from tests.commanded import GAME, alone, digest
 
 HOUR_S = 3600.0
 NOW = 1_766_205_480.0  # 20 December 2025, 04:38 UTC
-PLAIN = status_of(StatusInputs(alone().state, Settings(node=NodeSettings(node_id="gpu-1")), NOW, (GAME,), running=True))
+PLAIN = build_node_status(
+    StatusInputs(alone().state, Settings(node=NodeSettings(node_id="gpu-1")), NOW, (GAME,), running=True)
+)
 
 
 def champion(hours: float, **more: object) -> ChampionStatus:
@@ -35,7 +37,7 @@ def machine(name: str, **more: object) -> NodeRow:
     return NodeRow.model_validate({**fields, **more})
 
 
-def status(*games: GameStatus, **more: object) -> Status:
+def status(*games: GameStatus, **more: object) -> NodeStatus:
     """The status of a node that has run for 100 hours."""
     peers = more.get("peers", ())
     assert isinstance(peers, tuple)

@@ -6,8 +6,8 @@ from managers.cluster.machine_records import GpuReport, NodeGpus
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import OWN_VERSIONS
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
-from managers.report.status import StatusInputs, status_of
-from managers.report.status_records import Status
+from managers.report.status import StatusInputs, build_node_status
+from managers.report.status_records import NodeStatus
 from managers.state.commands import CountData
 from managers.state.learners import DataCount
 from managers.state.members import CLOCK_SESSION_MIN
@@ -70,9 +70,9 @@ class Fleet:
             measured += filter(None, [self.meter.efficiency])
         return measured
 
-    def status_after(self, minutes: float) -> Status:
+    def status_after(self, minutes: float) -> NodeStatus:
         efficiency = self.run(minutes)[-1]
-        return status_of(
+        return build_node_status(
             StatusInputs(self.cluster.state, Settings(), self.cluster.now, (GAME,), gpu_efficiency=efficiency)
         )
 

@@ -7,7 +7,7 @@ from managers.deciders.experiments import SHARES_MAX, admitted_experiments
 from managers.experiments.arms import describe_net
 from managers.experiments.cost import format_cost
 from managers.experiments.records import ExperimentReport, TrialReport, VariantReport
-from managers.report.words import counted
+from managers.report.words import pluralize
 from managers.state.cluster_state import ClusterState
 from managers.state.experiments import Experiment, ExperimentPlan, ExperimentStatus
 from managers.state.jobs import ASSIGNED
@@ -76,7 +76,7 @@ def _report_variant(experiment: Experiment, number: int) -> VariantReport:
     if experiment.status not in WITH_VERDICT:
         comparison, text = replace(comparison, verdict="undecided"), f"{label}, preliminary: {comparison.difference}."
     if diverged := sum(number in outcome.diverged for outcome in outcomes):
-        text += f" Its training diverged with {counted(diverged, 'seed')}; those games count as lost."
+        text += f" Its training diverged with {pluralize(diverged, 'seed')}; those games count as lost."
     return VariantReport(number=number, **dict(arms[number]), **asdict(comparison), text=text, diverged=diverged)
 
 
@@ -103,14 +103,14 @@ def _detectable_elo(plan: ExperimentPlan) -> float:
 
 def _describe_plan(state: ClusterState, plan: ExperimentPlan) -> Iterator[str]:
     design, learner = plan.design, state.learner(plan.design.game)
-    games, variants = design.blocks * ConfigKey.parse(design.game).players, counted(len(plan.arms) - 1, "variant")
+    games, variants = design.blocks * ConfigKey.parse(design.game).players, pluralize(len(plan.arms) - 1, "variant")
     if design.runs:
         base, effort = design.runs[0], design.players[0].search.removeprefix(":")
         parent = learner.nets.get(base.parent or "")
         start = describe_net(learner, parent) if parent else base.parent or "random weights"
-        search = effort if effort.endswith("s") else counted(int(effort), "simulation")
+        search = effort if effort.endswith("s") else pluralize(int(effort), "simulation")
         yield f"Each of {design.trials} seeds trains the base and {variants} from {start} on the same games."
-        yield f"The base trains for {counted(base.steps, 'step')} of {base.batch:,} samples."
+        yield f"The base trains for {pluralize(base.steps, 'step')} of {base.batch:,} samples."
         yield f"Each variant then plays {games:,} games of {design.game} against it, with {search} per decision."
         if len({run.size for run in design.runs}) > 1 and not effort.endswith("s"):
             yield "Equal simulations favour the larger net; set seconds per decision to compare at equal time."
@@ -138,7 +138,7 @@ def _describe_activity(state: ClusterState, experiment: Experiment) -> str:
     if state.halt is not None:
         return "The cluster is halted."
     if busy := sum(job.status in ASSIGNED for job in jobs):
-        return f"Running on {counted(busy, unit)}."
+        return f"Running on {pluralize(busy, unit)}."
     if all(admitted.id != experiment.id for admitted in admitted_experiments(state)):
         return f"Waiting for earlier experiments, because together they may use only {SHARES_MAX:.0%} of the cluster."
     if failed := next((job for job in jobs if job.attempts), None):

@@ -9,23 +9,23 @@ from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
 from managers.cluster.gpu_time import WasteCause
-from managers.report.advice_records import RESUME, Advice, AdviceRow, Remedy
+from managers.report.advice_records import RESUME, Advice, AdviceRow, RemedyButton
 from managers.report.condition_rows import FINDING_KINDS
 from managers.report.diagnosis import LEARNING, join_reasons, list_conditions
-from managers.report.headline import headline_of
-from managers.report.node_causes import slowing
-from managers.report.status_records import NodeRow, Status
-from managers.report.words import capital, counted, ended, listed, number, sentence
+from managers.report.headline import choose_headline
+from managers.report.node_causes import main_slowdown_cause
+from managers.report.status_records import NodeRow, NodeStatus
+from managers.report.words import add_period, as_sentence, join_names, pluralize, spell_number, upper_first
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 
 ADVICE_MAX = 20  # rows in a response
 MEMBER_ROW = "member"  # how the ids of forwarded conditions begin
 
-MACHINES = Remedy(label="View machines", view="machines")
-MODELS = Remedy(label="View models", view="models")
-JOBS = Remedy(label="View jobs", view="jobs")
-FETCH = Remedy(label="Fetch it now", method="POST", path="/admin/sync", body={"what": "models"})
+MACHINES = RemedyButton(label="View machines", view="machines")
+MODELS = RemedyButton(label="View models", view="models")
+JOBS = RemedyButton(label="View jobs", view="jobs")
+FETCH = RemedyButton(label="Fetch it now", method="POST", path="/admin/sync", body={"what": "models"})
 
 
 class AdviceStyle(NamedTuple):
@@ -33,7 +33,7 @@ class AdviceStyle(NamedTuple):
 
     id: str  # a template over `node`, `game` and `subject`; conditions with equal ids share a row
     level: Literal["bad", "warn"] = "warn"
-    button: Remedy | None = None
+    button: RemedyButton | None = None
     plural: str = ""  # the text for several: a template over `count`, `node`, `games` and `work`
 
 
@@ -72,7 +72,7 @@ HEADLINE_TYPES = frozenset({ConditionType.NO_IMPROVEMENT, ConditionType.CHAMPION
 FIXED_COSTS = {ConditionType.HALTED: "all work", ConditionType.QUORUM_LOST: "all training and promotions"}
 
 
-def advice(status: Status, machines: Sequence[NodeRow] = ()) -> Advice:
+def build_advice(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> Advice:
     """The headline and the advice for a status; slow machines are named where the rows of `/nodes` are given."""
     status = status.model_copy(update={"conditions": tuple(list_conditions(status))})
     rows = build_advice_rows(status, machines)
@@ -81,25 +81,25 @@ def advice(status: Status, machines: Sequence[NodeRow] = ()) -> Advice:
     )
     more = max(0, len(rows) - ADVICE_MAX)
     return Advice(
-        at=status.at, headline=headline_of(status, rows), advice=rows[:ADVICE_MAX], more=more, hints=tuple(hints)
+        at=status.at, headline=choose_headline(status, rows), advice=rows[:ADVICE_MAX], more=more, hints=tuple(hints)
     )
 
 
-def build_advice_rows(status: Status, machines: Sequence[NodeRow] = ()) -> tuple[AdviceRow, ...]:
+def build_advice_rows(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> tuple[AdviceRow, ...]:
     """The rows for everything that is wrong, the most costly first."""
     groups = defaultdict[str, list[Condition]](list)
-    for condition in _visible([*list_conditions(status), *slow_machines(machines)]):
-        row_id = _style(condition).id.format(node=condition.node, game=condition.game, subject=condition.subject)
+    for condition in _filter_shown_conditions([*list_conditions(status), *slow_node_conditions(machines)]):
+        row_id = _choose_style(condition).id.format(node=condition.node, game=condition.game, subject=condition.subject)
         groups[row_id.strip()].append(condition)
-    costs = {row_id: _cost(status, machines, group) for row_id, group in groups.items()}
+    costs = {row_id: _estimate_lost_work(status, machines, group) for row_id, group in groups.items()}
     ordered = sorted(groups, key=lambda row_id: -costs[row_id][0])
-    return tuple(_render(status, row_id, groups[row_id], costs[row_id][1]) for row_id in ordered)
+    return tuple(_build_advice_row(status, row_id, groups[row_id], costs[row_id][1]) for row_id in ordered)
 
 
-def slow_machines(rows: Sequence[NodeRow]) -> Iterator[Condition]:
+def slow_node_conditions(rows: Sequence[NodeRow]) -> Iterator[Condition]:
     """Machines that take jobs but are slowed down; the value is the games per hour that each fails to play."""
     for row in rows:
-        if (cause := slowing(row)) is not None:
+        if (cause := main_slowdown_cause(row)) is not None:
             yield Condition(
                 type=ConditionType.NODE_SLOW,
                 message=f"{row.node_id} is slower than it should be.",
@@ -109,7 +109,7 @@ def slow_machines(rows: Sequence[NodeRow]) -> Iterator[Condition]:
             )
 
 
-def _visible(conditions: Sequence[Condition]) -> Iterator[Condition]:
+def _filter_shown_conditions(conditions: Sequence[Condition]) -> Iterator[Condition]:
     """The conditions that get a row. NoCompute and NodeDown already say that machines accept no jobs."""
     down = {condition.node for condition in conditions if condition.type is ConditionType.NODE_DOWN}
     has_compute = all(condition.type is not ConditionType.NO_COMPUTE for condition in conditions)
@@ -120,7 +120,7 @@ def _visible(conditions: Sequence[Condition]) -> Iterator[Condition]:
             yield condition
 
 
-def _style(condition: Condition) -> AdviceStyle:
+def _choose_style(condition: Condition) -> AdviceStyle:
     if condition.forwarded:  # a member chooses neither the headline nor a button
         return AdviceStyle(f"{MEMBER_ROW} {condition.type}", "warn", MACHINES)
     if condition.type is ConditionType.WORK_STUCK and condition.subject not in LEARNING:
@@ -131,65 +131,71 @@ def _style(condition: Condition) -> AdviceStyle:
     return STYLES.get(condition.type) or AdviceStyle(f"danger {condition.type} {{node}}", level)
 
 
-def _render(status: Status, row_id: str, group: Sequence[Condition], cost: str) -> AdviceRow:
-    first, style = group[0], _style(group[0])
+def _build_advice_row(status: NodeStatus, row_id: str, group: Sequence[Condition], cost: str) -> AdviceRow:
+    first, style = group[0], _choose_style(group[0])
     nodes, games = {condition.node for condition in group}, {condition.game for condition in group}
-    text, detail = _describe_one(first) if len(group) == 1 else _describe_group(style, group)
+    text, detail = _describe_condition(first) if len(group) == 1 else _describe_group(style, group)
     return AdviceRow(
         id=row_id,
         level=style.level,
         text=text,
-        why=f"{detail} {sentence(first.remedy)}",
+        why=f"{detail} {as_sentence(first.remedy)}",
         cost=cost,
         game=first.game if len(games) == 1 and any(game.game in games for game in status.games) else None,
         node=first.node if len(nodes) == 1 and first.node else None,
-        remedy=_special_button(status, group) or style.button,
+        remedy=_choose_action_button(status, group) or style.button,
     )
 
 
-def _describe_one(condition: Condition) -> tuple[str, str]:
+def _describe_condition(condition: Condition) -> tuple[str, str]:
     """The text of a row, which names the affected node, and the cause."""
     node, message = condition.node, condition.message
     if condition.type is ConditionType.CHAMPION_NOT_INSTALLED and not condition.forwarded:
-        return f"The installed champion of {condition.game} on {node} is {condition.reason.lower()}.", sentence(message)
+        return f"The installed champion of {condition.game} on {node} is {condition.reason.lower()}.", as_sentence(
+            message
+        )
     if (node and re.match(f"{re.escape(node)}[ :]", message)) or condition.type is ConditionType.HALTED:
-        text = ended(message)  # names keep their letter case
+        text = add_period(message)  # names keep their letter case
     elif condition.forwarded or (node and condition.type not in STYLES):
-        text = ended(f"{node}: {message}")
+        text = add_period(f"{node}: {message}")
     else:
-        text = sentence(message)
-    return text, sentence(condition.detail)
+        text = as_sentence(message)
+    return text, as_sentence(condition.detail)
 
 
 def _describe_group(style: AdviceStyle, group: Sequence[Condition]) -> tuple[str, str]:
     first = group[0]
     if not style.plural:
-        text, detail = _describe_one(first)
+        text, detail = _describe_condition(first)
         names = (other.node if other.node != first.node else other.game or other.subject for other in group[1:])
         others = [name for name in dict.fromkeys(names) if name not in {"", first.game}]
         if first.reason == "Overdue":  # a controller may know what the duty is waiting for
-            detail = sentence(next((other.detail for other in group if other.detail and other.game == first.game), ""))
-        return text, f"{detail} Also affected: {listed(others)}." if others else detail
-    games = listed([condition.game for condition in group])
+            detail = as_sentence(
+                next((other.detail for other in group if other.detail and other.game == first.game), "")
+            )
+        return text, f"{detail} Also affected: {join_names(others)}." if others else detail
+    games = join_names([condition.game for condition in group])
     text = style.plural.format(
-        count=capital(number(len(group))), node=first.node, games=games, work=capital(first.subject)
+        count=upper_first(spell_number(len(group))), node=first.node, games=games, work=upper_first(first.subject)
     )
     reasons = [f"{one.game or one.subject or one.node}: {one.detail}" if one.detail else one.message for one in group]
     return text, join_reasons(reasons)
 
 
-def _special_button(status: Status, group: Sequence[Condition]) -> Remedy | None:
+def _choose_action_button(status: NodeStatus, group: Sequence[Condition]) -> RemedyButton | None:
     """The button of a row, where it depends on more than the type."""
     first, efficiency = group[0], status.gpu_efficiency
     match None if first.forwarded else first.type:
         case ConditionType.SERVICE_DOWN if len(group) == 1:
             path = f"/admin/daemons/{first.subject}/restart"
-            return Remedy(label="Restart the service", method="POST", path=path, body={})
+            return RemedyButton(label="Restart the service", method="POST", path=path, body={})
         case ConditionType.CHAMPION_NOT_INSTALLED if first.reason == "Missing":
             return FETCH
         case ConditionType.CHAMPION_REGRESSED:
             if any(game.game == first.game and game.champion and game.champion.previous for game in status.games):
-                return Remedy(label="Roll back", method="POST", path="/admin/rollback", body={"model_id": first.game})
+                return RemedyButton(
+                    label="Roll back", method="POST", path="/admin/rollback", body={"model_id": first.game}
+                )
         case ConditionType.WORK_STUCK if first.subject in {"promotion", "rollback"}:
             return MODELS
         case ConditionType.GPU_TIME_WASTED if efficiency is not None:
@@ -197,7 +203,9 @@ def _special_button(status: Status, group: Sequence[Condition]) -> Remedy | None
     return None
 
 
-def _cost(status: Status, machines: Sequence[NodeRow], group: Sequence[Condition]) -> tuple[float, str]:
+def _estimate_lost_work(
+    status: NodeStatus, machines: Sequence[NodeRow], group: Sequence[Condition]
+) -> tuple[float, str]:
     """The share of the cluster's work that a row costs (0: none, or unknown), and the cost in words."""
     first, lost = group[0], sum(condition.value or 0.0 for condition in group)
     total = 1 + status.alive_peer_count + sum(not peer.alive for peer in status.peers)
@@ -205,19 +213,22 @@ def _cost(status: Status, machines: Sequence[NodeRow], group: Sequence[Condition
     share, text = 0.0, ""
     match None if first.forwarded else first.type:
         case ConditionType.NODE_UNSCHEDULABLE | ConditionType.NODE_DOWN:
-            share, text = min(1.0, len(group) / total), f"{len(group)} of {counted(max(total, len(group)), 'machine')}"
+            share, text = (
+                min(1.0, len(group) / total),
+                f"{len(group)} of {pluralize(max(total, len(group)), 'machine')}",
+            )
         case ConditionType.GPU_DEGRADED:
             share = min(1.0, len(group) / total)
         case ConditionType.NODE_SLOW:
             share = lost / (sum(row.expected_per_h or 0.0 for row in machines) or 1.0)
-            text = f"{counted(round(lost), 'game')} per hour" if lost >= 1 else ""
+            text = f"{pluralize(round(lost), 'game')} per hour" if lost >= 1 else ""
         case ConditionType.GPU_TIME_WASTED if (efficiency := status.gpu_efficiency) is not None:
             share = 1 - efficiency.share
             text = f"{share * efficiency.gpu_hours:,.1f} of {efficiency.gpu_hours:,.1f} GPU hours"
         case ConditionType.GAMES_UNAVAILABLE:
             played = max(1, lost, *(game.games for game in games))
             share, text = lost / played / max(1, len(status.games)), f"{lost:,.0f} of {played:,.0f} games"
-        case _ if _style(first).level != "bad" or first.type is ConditionType.RESULTS_REJECTED:
+        case _ if _choose_style(first).level != "bad" or first.type is ConditionType.RESULTS_REJECTED:
             pass
         case _ if first.game:
             share = sum(1 / len(status.games) if game.selfplay_share is None else game.selfplay_share for game in games)

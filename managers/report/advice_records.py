@@ -8,7 +8,7 @@ from managers.state.line import Line, LongLine
 from managers.state.record import StateRecord
 
 
-class Remedy(StateRecord):
+class RemedyButton(StateRecord):
     """A button: a request to the node (`method`, `path`, `body`), or a view of the dashboard to open."""
 
     label: Line
@@ -18,7 +18,7 @@ class Remedy(StateRecord):
     view: str | None = None
 
 
-RESUME = Remedy(label="Resume", method="POST", path="/admin/resume", body={})
+RESUME = RemedyButton(label="Resume", method="POST", path="/admin/resume", body={})
 
 
 class Headline(StateRecord):
@@ -40,7 +40,7 @@ class AdviceRow(StateRecord):
     cost: Line = ""  # "": unknown
     game: str | None = None
     node: str | None = None
-    remedy: Remedy | None = None
+    remedy: RemedyButton | None = None
 
 
 class Advice(StateRecord):

@@ -17,11 +17,11 @@ from managers.promotion.promotion_ticket import PromotionTicket, list_tickets
 from managers.report.status_records import (
     REQUESTS_MAX,
     ChampionRow,
-    Distribution,
     EloStatus,
     GameStatus,
+    NetDistribution,
     NodeRow,
-    PromotionGame,
+    PendingPromotion,
     PromotionStatus,
 )
 from managers.state.cluster_state import ClusterState
@@ -33,7 +33,7 @@ from ringrift_core.game.config_key import ConfigKey
 WAITING = (NetStatus.PASSED, NetStatus.CANDIDATE)  # nearest to promotion first
 
 
-def node_rows(
+def build_node_rows(
     state: ClusterState,
     own: str,
     silent: Mapping[str, str],
@@ -74,7 +74,7 @@ def node_rows(
         )
 
 
-def champion_rows(games: Iterable[GameStatus]) -> dict[str, ChampionRow]:
+def build_champion_rows(games: Iterable[GameStatus]) -> dict[str, ChampionRow]:
     """The champions, by configuration."""
     return {
         game.game: ChampionRow(sha256=it.sha256, version=it.version, elo=it.elo, since=it.since)
@@ -83,7 +83,7 @@ def champion_rows(games: Iterable[GameStatus]) -> dict[str, ChampionRow]:
     }
 
 
-def elo_of(learner: Learner) -> EloStatus:
+def build_elo_status(learner: Learner) -> EloStatus:
     """The champion's Elo, and the best of all nets, each as it is judged."""
     rating = learner.rating(learner.champion)
     champion = promotion_elo(learner, learner.champion) if rating is None else rating.elo
@@ -92,18 +92,18 @@ def elo_of(learner: Learner) -> EloStatus:
     return EloStatus(champion=champion, best=max(known, default=None))
 
 
-def distributions(state: ClusterState, nets: NetReports, settings: Settings) -> dict[str, Distribution]:
+def champion_distributions(state: ClusterState, nets: NetReports, settings: Settings) -> dict[str, NetDistribution]:
     """Which nodes have the champions, by digest."""
     return {
-        learner.champion: distribution(state, learner, learner.champion, nets, settings)
+        learner.champion: champion_distribution(state, learner, learner.champion, nets, settings)
         for learner in state.learners.values()
         if learner.champion is not None
     }
 
 
-def distribution(
+def champion_distribution(
     state: ClusterState, learner: Learner, champion: str, nets: NetReports, settings: Settings
-) -> Distribution:
+) -> NetDistribution:
     """Which nodes have installed a champion; it is missing on all others that should."""
     members = state.members.keys() | nets.installed.keys()
     has = {node for node in members if nets.installed.get(node, {}).get(learner.game) == champion}
@@ -113,7 +113,7 @@ def distribution(
     receipts = [
         (node, by_net[champion]) for node, by_net in nets.receipts.items() if node in has and champion in by_net
     ]
-    return Distribution(
+    return NetDistribution(
         nodes=tuple(sorted(has)),
         missing=missing,
         awaited=awaited,
@@ -122,7 +122,7 @@ def distribution(
     )
 
 
-def promotion_status(
+def build_promotion_status(
     state: ClusterState, settings: Settings, games: Iterable[str], accepted: Mapping[int, PromotionTicket]
 ) -> PromotionStatus:
     """The latest gauntlet, the requests to promote, and the net that may be promoted next in each configuration."""
@@ -130,13 +130,15 @@ def promotion_status(
         last_evaluation=last_evaluation(state),
         requests=list_tickets(state, REQUESTS_MAX, accepted),
         games={
-            game: PromotionGame(waiting=waiting_net(state.learner(game)), thresholds=thresholds(settings, game))
+            game: PendingPromotion(
+                waiting=next_promotable_net(state.learner(game)), thresholds=gate_thresholds(settings, game)
+            )
             for game in games
         },
     )
 
 
-def waiting_net(learner: Learner) -> str | None:
+def next_promotable_net(learner: Learner) -> str | None:
     """The net that may become champion next."""
     for status in WAITING:
         for net in reversed(learner.nets.values()):
@@ -146,7 +148,7 @@ def waiting_net(learner: Learner) -> str | None:
     return None
 
 
-def thresholds(settings: Settings, game: str) -> dict[str, float]:
+def gate_thresholds(settings: Settings, game: str) -> dict[str, float]:
     """Shares of first places that a candidate must exceed, for the number of players of this configuration."""
     gate, players = gate_options(settings), ConfigKey.parse(game).players
     shares = {"random": gate.random, "heuristic": gate.heuristic, "previous": gate.champion}

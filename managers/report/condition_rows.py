@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Literal
 
 from managers.deciders.decision import INSUFFICIENT_MEMORY
-from managers.report.advice_records import RESUME, Remedy
+from managers.report.advice_records import RESUME, RemedyButton
 from managers.runtime.condition import Condition, join_clauses
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.unschedulable import (
@@ -102,7 +102,7 @@ class SlowdownCause(StateRecord):
     text: Line  # a sentence with the figure that proves it
     value: float | None = None  # that figure, for sorting; docs/reference/http.md has the units
     since: float | None = None  # unix seconds; None: not known
-    remedy: Remedy | None = None
+    remedy: RemedyButton | None = None
 
 
 def render_findings(conditions: Iterable[Condition]) -> Iterator[FindingRow]:
@@ -135,7 +135,7 @@ def parse_findings(rows: Iterable[FindingRow], node: str) -> Iterator[Condition]
         )
 
 
-def render_wait(condition: Condition) -> WaitRow:
+def render_wait_row(condition: Condition) -> WaitRow:
     """The row for a condition of a controller."""
     return WaitRow(
         game=condition.game,
@@ -146,19 +146,21 @@ def render_wait(condition: Condition) -> WaitRow:
     )
 
 
-def render_causes(conditions: Iterable[Condition], node: str) -> Iterator[SlowdownCause]:
+def render_slowdown_causes(conditions: Iterable[Condition], node: str) -> Iterator[SlowdownCause]:
     """The rows for those conditions of a machine that have a released kind."""
     for condition in conditions:
         if kind := CAUSE_KINDS.get(condition.type) or CAUSE_KINDS.get(condition.reason):
-            button = _cause_button(condition, node)
+            button = _remedy_button(condition, node)
             yield SlowdownCause(
                 kind=kind, text=condition.summary, value=condition.value, since=condition.since, remedy=button
             )
 
 
-def _cause_button(condition: Condition, node: str) -> Remedy | None:
+def _remedy_button(condition: Condition, node: str) -> RemedyButton | None:
     if condition.type is ConditionType.NODE_IDLE:
-        return RESUME if condition.reason == ConditionType.HALTED else Remedy(label="See waiting jobs", view="jobs")
+        return (
+            RESUME if condition.reason == ConditionType.HALTED else RemedyButton(label="See waiting jobs", view="jobs")
+        )
     if action := {SILENT: "remove", PAUSED: "resume"}.get(condition.reason):
-        return Remedy(label=action.title(), method="POST", path=f"/admin/nodes/{node}/{action}", body={})
+        return RemedyButton(label=action.title(), method="POST", path=f"/admin/nodes/{node}/{action}", body={})
     return None

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from managers.report.learning_curves import LearningCurves, LossPoint, TrainingRunRow
 from managers.state.run_history import LOSSES
 
-COLUMNS = (
+CSV_COLUMNS = (
     "run", "step", "samples", "time", "dollars", *(f"train_{name}" for name in LOSSES), "learning_rate",
     *(f"validation_{name}" for name in LOSSES), "elo", "elo_margin", "games", "job", "version", "sha256", "arch",
     "batch",
@@ -19,32 +19,32 @@ Scalars = tuple[int, float, Mapping[str, object]]  # TensorBoard's step, unix se
 
 def encode_csv(curves: LearningCurves) -> bytes:
     """A row for each point; the last row of a run also has its validation losses and its Elo."""
-    rows = [row for run in curves.runs for row in _list_rows(run)]
+    rows = [row for run in curves.runs for row in _list_csv_rows(run)]
     text = io.StringIO()
-    writer = csv.DictWriter(text, list(dict.fromkeys([*COLUMNS, *(name for row in rows for name in row)])))
+    writer = csv.DictWriter(text, list(dict.fromkeys([*CSV_COLUMNS, *(name for row in rows for name in row)])))
     writer.writeheader()
     writer.writerows(rows)
     return text.getvalue().encode()
 
 
-def _list_rows(run: TrainingRunRow) -> Iterator[dict[str, object]]:
+def _list_csv_rows(run: TrainingRunRow) -> Iterator[dict[str, object]]:
     by_step = {
         point.step: {
-            **_build_position(point.samples, point.at, point.dollars),
-            **_prefix("train_", _get_losses(point)),
+            **_axis_columns(point.samples, point.at, point.dollars),
+            **_prefix_keys("train_", _get_losses(point)),
             "learning_rate": point.learning_rate,
         }
         for point in run.curve
     }
-    by_step.setdefault(run.steps, _build_position(run.samples, run.ended_at, run.dollars)).update(
-        _prefix("validation_", run.validation), elo=run.elo, elo_margin=run.elo_margin
+    by_step.setdefault(run.steps, _axis_columns(run.samples, run.ended_at, run.dollars)).update(
+        _prefix_keys("validation_", run.validation), elo=run.elo, elo_margin=run.elo_margin
     )
     shared = run.model_dump(include={"games", "job", "version", "sha256", "arch", "batch"})
     for step, values in by_step.items():
-        yield {"run": run.number, "step": step, **values, **shared, **_prefix("hp_", run.hyperparameters)}
+        yield {"run": run.number, "step": step, **values, **shared, **_prefix_keys("hp_", run.hyperparameters)}
 
 
-def _build_position(samples: int, at: float, dollars: float | None) -> dict[str, object]:
+def _axis_columns(samples: int, at: float, dollars: float | None) -> dict[str, object]:
     time = datetime.fromtimestamp(at, UTC).isoformat(timespec="seconds")
     return {"samples": samples, "time": time, "dollars": dollars}
 
@@ -74,10 +74,14 @@ def encode_tensorboard(curves: LearningCurves) -> bytes:
 
 def _list_scalars(run: TrainingRunRow) -> Iterator[Scalars]:
     for point in run.curve:
-        yield point.samples, point.at, _prefix("train/", {**_get_losses(point), "learning_rate": point.learning_rate})
+        yield (
+            point.samples,
+            point.at,
+            _prefix_keys("train/", {**_get_losses(point), "learning_rate": point.learning_rate}),
+        )
     results = {"elo/by_samples": run.elo, "elo/margin": run.elo_margin, "cost/dollars": run.dollars, "games": run.games}
-    settings = _prefix("hyperparameters/", {**run.hyperparameters, "batch": run.batch, "steps": run.steps})
-    yield run.samples, run.ended_at, {**_prefix("validation/", run.validation), **results, **settings}
+    settings = _prefix_keys("hyperparameters/", {**run.hyperparameters, "batch": run.batch, "steps": run.steps})
+    yield run.samples, run.ended_at, {**_prefix_keys("validation/", run.validation), **results, **settings}
     if run.dollars is not None and run.elo is not None:
         yield round(100 * run.dollars), run.ended_at, {"elo/by_cents": run.elo}
 
@@ -86,5 +90,5 @@ def _get_losses(point: LossPoint) -> dict[str, float]:
     return {name: getattr(point, name) for name in LOSSES}
 
 
-def _prefix(prefix: str, values: Mapping[str, object]) -> dict[str, object]:
+def _prefix_keys(prefix: str, values: Mapping[str, object]) -> dict[str, object]:
     return {f"{prefix}{name}": value for name, value in values.items()}

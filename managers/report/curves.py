@@ -1,4 +1,4 @@
-"""Curves: games, loss and the win rate against the heuristic of one configuration over time; pure.
+"""LiveCurves: games, loss and the win rate against the heuristic of one configuration over time; pure.
 
 Finished training runs and gauntlets come from the replicated state. What changes from second to second is sampled by
 each node since its start, at a decreasing rate, so that a curve has at most POINTS_MAX points.
@@ -6,7 +6,7 @@ each node since its start, at a decreasing rate, so that a curve has at most POI
 
 from collections.abc import Iterator
 
-from managers.report.model_history import thresholds_of
+from managers.report.model_history import win_rate_thresholds
 from managers.report.status_records import GameStatus, JobStatusRow
 from managers.state.cluster_state import ClusterState
 from managers.state.record import StateRecord
@@ -17,7 +17,7 @@ RESULTS_MAX = 60  # the latest training runs, and the latest gauntlets
 EVERY_S = 4.0  # between the first samples
 
 
-class Sample(StateRecord):
+class CurveSample(StateRecord):
     """A configuration at one moment; None: not measured then."""
 
     at: int  # unix seconds
@@ -27,7 +27,7 @@ class Sample(StateRecord):
     heuristic_share: float | None = None  # of the games won so far in the gauntlet that was running
 
 
-class TrainedNet(StateRecord):
+class TrainingPoint(StateRecord):
     """A finished training."""
 
     at: int
@@ -37,7 +37,7 @@ class TrainedNet(StateRecord):
     loss: float | None  # on games that are never trained on
 
 
-class TestedNet(StateRecord):
+class GauntletPoint(StateRecord):
     """The games of a finished gauntlet against the heuristic."""
 
     at: int
@@ -47,21 +47,21 @@ class TestedNet(StateRecord):
     high: float
 
 
-class Curves(StateRecord):
+class LiveCurves(StateRecord):
     """How a configuration has developed; each list has the oldest first."""
 
     game: str
-    samples: tuple[Sample, ...]
-    trainings: tuple[TrainedNet, ...]
-    gauntlets: tuple[TestedNet, ...]
+    samples: tuple[CurveSample, ...]
+    trainings: tuple[TrainingPoint, ...]
+    gauntlets: tuple[GauntletPoint, ...]
     heuristic_needed: float | None  # the share that a candidate must exceed
 
 
-class Sampler:
+class CurveSampler:
     """Keeps the samples of one configuration."""
 
     def __init__(self) -> None:
-        self.samples: tuple[Sample, ...] = ()
+        self.samples: tuple[CurveSample, ...] = ()
         self._every_s = EVERY_S
 
     def record(self, at: float, game: GameStatus, jobs: tuple[JobStatusRow, ...]) -> None:
@@ -71,7 +71,7 @@ class Sampler:
         own = [it for it in jobs if it.game == game.game]
         loss = next((it.loss for it in own if it.loss is not None), None)
         share = next((it.heuristic_share for it in own if it.heuristic_share is not None), None)
-        sample = Sample(
+        sample = CurveSample(
             at=int(at),
             games=game.games + game.unsaved_games,
             games_per_h=None if game.games_per_h is None else round(game.games_per_h),
@@ -83,25 +83,27 @@ class Sampler:
         self.samples = (*self.samples, sample)
 
 
-def curves_of(state: ClusterState, game: str, samples: tuple[Sample, ...], gate: GateOptions) -> Curves:
+def build_live_curves(
+    state: ClusterState, game: str, samples: tuple[CurveSample, ...], gate: GateOptions
+) -> LiveCurves:
     """The curves of a configuration; looks through all finished jobs, so call it in a thread."""
-    found = list(_results(state, game))
-    return Curves(
+    found = list(_finished_job_points(state, game))
+    return LiveCurves(
         game=game,
         samples=samples,
-        trainings=tuple(it for it in found if isinstance(it, TrainedNet))[-RESULTS_MAX:],
-        gauntlets=tuple(it for it in found if isinstance(it, TestedNet))[-RESULTS_MAX:],
-        heuristic_needed=thresholds_of(game, gate).get("heuristic"),
+        trainings=tuple(it for it in found if isinstance(it, TrainingPoint))[-RESULTS_MAX:],
+        gauntlets=tuple(it for it in found if isinstance(it, GauntletPoint))[-RESULTS_MAX:],
+        heuristic_needed=win_rate_thresholds(game, gate).get("heuristic"),
     )
 
 
-def _results(state: ClusterState, game: str) -> Iterator[TrainedNet | TestedNet]:
+def _finished_job_points(state: ClusterState, game: str) -> Iterator[TrainingPoint | GauntletPoint]:
     for job in (it for it in state.jobs.finished.values() if it.game == game):
         at = int(job.ended_at or job.queued_at)
         match job.task, job.outcome:
             case TrainingTask() as task, TrainingOutcome() as outcome:
                 loss = outcome.losses.get("total")
-                yield TrainedNet(
+                yield TrainingPoint(
                     at=at, version=outcome.version, games=task.games_made, queued_at=int(job.queued_at),
                     loss=None if loss is None else round(loss, 3),
                 )  # fmt: skip
@@ -109,4 +111,4 @@ def _results(state: ClusterState, game: str) -> Iterator[TrainedNet | TestedNet]
                 version = state.learner(game).version_of(task.candidate)
                 for matchup in (it for it in outcome.rows if it.opponent == "heuristic"):
                     shares = {name: round(getattr(matchup, name), 3) for name in ("share", "low", "high")}
-                    yield TestedNet(at=at, version=version, **shares)
+                    yield GauntletPoint(at=at, version=version, **shares)

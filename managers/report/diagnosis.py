@@ -10,8 +10,16 @@ from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.signal_computer import CANDIDATES_STUCK
 from managers.events.outcomes import short_digest
 from managers.report.condition_rows import parse_findings
-from managers.report.status_records import ChampionStatus, GameStatus, Status
-from managers.report.words import ago, capital, ended, listed, number, sentence, since
+from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
+from managers.report.words import (
+    add_period,
+    as_sentence,
+    format_ago,
+    format_since,
+    join_names,
+    spell_number,
+    upper_first,
+)
 from managers.runtime.condition import Condition, Severity, merge_conditions
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.health import WELL
@@ -29,16 +37,31 @@ SEE_JOBS = "See `ringrift-p2p jobs` for details."
 PLATEAU_REMEDY = "Add machines, or train a larger net."
 
 
-def diagnose(status: Status) -> tuple[Condition, ...]:
+def derive_conditions(status: NodeStatus) -> tuple[Condition, ...]:
     """The conditions that follow from the other fields of a status."""
     checks = (
-        *(_halt, _majority, _failure, _machines, _rejected_candidates, _champions, _standstill),
-        *(_stuck_work, _waste, _missing_games, _held, _services, _upgrade),
+        *(
+            _check_halt,
+            _check_quorum,
+            _check_node_failing,
+            _check_compute,
+            _check_rejections,
+            _check_regressions,
+            _check_plateau,
+        ),
+        *(
+            _check_stuck_work,
+            _check_gpu_waste,
+            _check_missing_games,
+            _check_paused_rollbacks,
+            _check_services,
+            _check_pending_upgrade,
+        ),
     )
     return tuple(condition for check in checks for condition in check(status))
 
 
-def escalate(condition: Condition, status: Status) -> Condition:
+def escalate_severity(condition: Condition, status: NodeStatus) -> Condition:
     """Raise the severity of a node's condition once neither an election nor a start explains it."""
     has_lasted = status.at - (condition.since or status.at) >= FAILING_GRACE_S and status.uptime_s >= STARTUP_GRACE_S
     if has_lasted and condition.type is ConditionType.NODE_FAILING:
@@ -48,44 +71,44 @@ def escalate(condition: Condition, status: Status) -> Condition:
     return condition
 
 
-def list_conditions(status: Status) -> list[Condition]:
+def list_conditions(status: NodeStatus) -> list[Condition]:
     """All conditions of a status of any release, the most severe first."""
     reported = status.conditions or parse_findings(status.findings, status.node_id)
-    return merge_conditions((*reported, *diagnose(status)))
+    return merge_conditions((*reported, *derive_conditions(status)))
 
 
-def active_games(status: Status) -> tuple[GameStatus, ...]:
+def active_games(status: NodeStatus) -> tuple[GameStatus, ...]:
     """The games that are expected to improve."""
     return tuple(game for game in status.games if not game.paused)
 
 
-def answering_voters(status: Status) -> int:
+def count_live_voters(status: NodeStatus) -> int:
     """How many voters answer, as far as this node knows."""
     return len(set(status.voters) - set(status.missing_voters))
 
 
-def has_majority(status: Status) -> bool:
+def has_majority(status: NodeStatus) -> bool:
     """Whether more than half of the voters answer; a cluster of one has no voters and needs none."""
-    return not status.voters or 2 * answering_voters(status) > len(status.voters)
+    return not status.voters or 2 * count_live_voters(status) > len(status.voters)
 
 
-def running_since(status: Status) -> float:
+def cluster_up_since(status: NodeStatus) -> float:
     """When the oldest session of the nodes that are alive began: since then the cluster has worked."""
     sessions = [it.session / 1000 for it in status.peers if it.alive and it.session >= CLOCK_SESSION_MIN]
     return min([status.at - status.uptime_s, *sessions])
 
 
-def named(champion: ChampionStatus) -> str:
+def champion_label(champion: ChampionStatus) -> str:
     """A champion by its version, or by its digest if it has none."""
     return f"v{champion.version}" if champion.version else short_digest(champion.sha256)
 
 
-def idle_machines(status: Status) -> dict[str, str]:
+def unschedulable_nodes(status: NodeStatus) -> dict[str, str]:
     """Machines that get no jobs, and why, unless their owners want it so."""
-    return {condition.node: condition.detail for condition in _unschedulable(status)}
+    return {condition.node: condition.detail for condition in _check_unschedulable(status)}
 
 
-def has_workers(status: Status) -> bool:
+def has_workers(status: NodeStatus) -> bool:
     """Whether any machine with cores for jobs takes some; a status has those in trouble first, and not all others."""
     if status.self.cores and not status.self.unfit:
         return True
@@ -96,47 +119,47 @@ def has_workers(status: Status) -> bool:
 def join_reasons(texts: Sequence[str]) -> str:
     """The first few of several reasons."""
     more = f"; and {len(texts) - REASONS_MAX} more" if len(texts) > REASONS_MAX else ""
-    return ended("; ".join(text.rstrip(".") for text in texts[:REASONS_MAX]) + more)
+    return add_period("; ".join(text.rstrip(".") for text in texts[:REASONS_MAX]) + more)
 
 
 # ---- the whole cluster, or this node ----
 
 
-def _halt(status: Status) -> Iterator[Condition]:
+def _check_halt(status: NodeStatus) -> Iterator[Condition]:
     if (halt := status.halt) is not None:
         yield Condition(
             type=ConditionType.HALTED,
-            message=f"{halt.by} halted everything {ago(halt.at, status.at)}: {ended(halt.reason)}",
+            message=f"{halt.by} halted everything {format_ago(halt.at, status.at)}: {add_period(halt.reason)}",
             remedy="No jobs will run until someone resumes them.",
             since=halt.at,
         )
 
 
-def _majority(status: Status) -> Iterator[Condition]:
+def _check_quorum(status: NodeStatus) -> Iterator[Condition]:
     if not has_majority(status):
-        missing = listed(sorted(set(status.missing_voters) & set(status.voters)))
+        missing = join_names(sorted(set(status.missing_voters) & set(status.voters)))
         yield Condition(
             type=ConditionType.QUORUM_LOST,
             severity=Severity.INFO,
-            message=f"No majority: {answering_voters(status)} of {len(status.voters)} voters responding.",
+            message=f"No majority: {count_live_voters(status)} of {len(status.voters)} voters responding.",
             detail="Selfplay continues, but no net can be promoted.",
             remedy=f"Restart {missing}, or fix the connection to this node.",
         )
 
 
-def _failure(status: Status) -> Iterator[Condition]:
+def _check_node_failing(status: NodeStatus) -> Iterator[Condition]:
     if status.health.reasons and has_majority(status):
         yield Condition(
             type=ConditionType.NODE_FAILING,
-            severity=Severity.INFO,  # see `escalate`
+            severity=Severity.INFO,  # see `escalate_severity`
             message=f"{status.node_id} is failing.",
-            detail=sentence("; ".join(status.health.reasons)),
+            detail=as_sentence("; ".join(status.health.reasons)),
             remedy="Run `ringrift-p2p doctor` on that machine.",
             node=status.node_id,
         )
 
 
-def _unschedulable(status: Status) -> Iterator[Condition]:
+def _check_unschedulable(status: NodeStatus) -> Iterator[Condition]:
     rows = [(peer.node_id, peer.unfit_reason, peer.unfit, peer.alive) for peer in status.peers if not peer.draining]
     for node, sent_reason, text, is_alive in (
         *rows,
@@ -146,7 +169,7 @@ def _unschedulable(status: Status) -> Iterator[Condition]:
             yield Condition(
                 type=ConditionType.NODE_UNSCHEDULABLE,
                 reason=reason if is_alive else SILENT,
-                severity=Severity.WARNING if is_alive and reason else Severity.INFO,  # see `escalate`
+                severity=Severity.WARNING if is_alive and reason else Severity.INFO,  # see `escalate_severity`
                 message=f"{node} is not accepting jobs.",
                 detail=text or "silent",
                 remedy=SEE_MACHINES,
@@ -154,9 +177,9 @@ def _unschedulable(status: Status) -> Iterator[Condition]:
             )
 
 
-def _machines(status: Status) -> Iterator[Condition]:
-    yield from _unschedulable(status)
-    if not has_workers(status) and (reasons := _idle_reasons(status)):
+def _check_compute(status: NodeStatus) -> Iterator[Condition]:
+    yield from _check_unschedulable(status)
+    if not has_workers(status) and (reasons := _unschedulable_reasons(status)):
         yield Condition(
             type=ConditionType.NO_COMPUTE,
             severity=Severity.INFO,
@@ -166,11 +189,11 @@ def _machines(status: Status) -> Iterator[Condition]:
         )
 
 
-def _idle_reasons(status: Status) -> str:
-    return join_reasons([f"{node}: {reason}" for node, reason in idle_machines(status).items()])
+def _unschedulable_reasons(status: NodeStatus) -> str:
+    return join_reasons([f"{node}: {reason}" for node, reason in unschedulable_nodes(status).items()])
 
 
-def _services(status: Status) -> Iterator[Condition]:
+def _check_services(status: NodeStatus) -> Iterator[Condition]:
     for name, daemon in status.daemons.items():
         if not daemon.critical and (daemon.state not in WELL or daemon.stalled):
             yield Condition(
@@ -183,14 +206,14 @@ def _services(status: Status) -> Iterator[Condition]:
             )
 
 
-def _waste(status: Status) -> Iterator[Condition]:
+def _check_gpu_waste(status: NodeStatus) -> Iterator[Condition]:
     if (efficiency := status.gpu_efficiency) is not None and efficiency.needs_attention:
         yield Condition(
             type=ConditionType.GPU_TIME_WASTED, message=efficiency.text, detail=efficiency.why, remedy=efficiency.remedy
         )
 
 
-def _upgrade(status: Status) -> Iterator[Condition]:
+def _check_pending_upgrade(status: NodeStatus) -> Iterator[Condition]:
     if status.can_finalize:
         message, _, remedy = FINALIZE_HINT.partition(". ")
         yield Condition(
@@ -201,12 +224,12 @@ def _upgrade(status: Status) -> Iterator[Condition]:
 # ---- games ----
 
 
-def _active_s(status: Status, game: GameStatus) -> float:
+def _unpaused_training_s(status: NodeStatus, game: GameStatus) -> float:
     """For how long a game has been trained without a pause."""
-    return 0.0 if status.halt is not None else status.at - max(running_since(status), game.resumed_at or 0.0)
+    return 0.0 if status.halt is not None else status.at - max(cluster_up_since(status), game.resumed_at or 0.0)
 
 
-def _rejected_candidates(status: Status) -> Iterator[Condition]:
+def _check_rejections(status: NodeStatus) -> Iterator[Condition]:
     for game in active_games(status):
         if game.stuck >= CANDIDATES_STUCK:
             verdict = game.candidates[0].reason if game.candidates else ""
@@ -214,13 +237,13 @@ def _rejected_candidates(status: Status) -> Iterator[Condition]:
             yield Condition(
                 type=ConditionType.CANDIDATES_REJECTED,
                 message=f"{game.game} is not improving.",
-                detail=f"{number(game.stuck)} candidates in a row did not pass{latest}",
+                detail=f"{spell_number(game.stuck)} candidates in a row did not pass{latest}",
                 remedy=PLATEAU_REMEDY,
                 game=game.game,
             )
 
 
-def _champions(status: Status) -> Iterator[Condition]:
+def _check_regressions(status: NodeStatus) -> Iterator[Condition]:
     for game in status.games:
         if (champion := game.champion) is None:
             continue
@@ -228,43 +251,43 @@ def _champions(status: Status) -> Iterator[Condition]:
             yield Condition(
                 type=ConditionType.CHAMPION_REGRESSED,
                 severity=Severity.CRITICAL,
-                message=f"The champion of {game.game}, {named(champion)}, is weaker than the one before it.",
+                message=f"The champion of {game.game}, {champion_label(champion)}, is weaker than the one before it.",
                 detail="The rating difference is larger than the margin of error.",
                 remedy="Roll it back.",
                 game=game.game,
             )
         if champion.kind == "rollback" and status.at - champion.since < RECENT_S and not game.paused:
-            when = ago(champion.since, status.at)
+            when = format_ago(champion.since, status.at)
             yield Condition(
                 type=ConditionType.CHAMPION_ROLLED_BACK,
-                message=f"The champion of {game.game} was rolled back {when}: {named(champion)} is champion again.",
-                detail=sentence(champion.reason),
+                message=f"The champion of {game.game} was rolled back {when}: {champion_label(champion)} is champion again.",
+                detail=as_sentence(champion.reason),
                 remedy="Review the nets in the dashboard's Models view.",
                 game=game.game,
                 since=champion.since,
             )
 
 
-def _standstill(status: Status) -> Iterator[Condition]:
+def _check_plateau(status: NodeStatus) -> Iterator[Condition]:
     games = active_games(status)
     latest = max((game.champion.since for game in games if game.champion is not None), default=status.at)
-    stalled = [game for game in games if _active_s(status, game) >= RECENT_S]
+    stalled = [game for game in games if _unpaused_training_s(status, game) >= RECENT_S]
     if status.at - latest >= RECENT_S and stalled:
-        when, names = since(latest, status.at), listed([game.game for game in stalled])
+        when, names = format_since(latest, status.at), join_names([game.game for game in stalled])
         message = f"{names} has not improved {when}." if len(stalled) == 1 else f"No net has improved {when}: {names}."
         remedy = "Fix any other condition first; otherwise add machines, or train a larger net."
         yield Condition(type=ConditionType.NO_IMPROVEMENT, message=message, remedy=remedy)
 
 
-def _stuck_work(status: Status) -> Iterator[Condition]:
+def _check_stuck_work(status: NodeStatus) -> Iterator[Condition]:
     for wait in status.waits:
         if wait.is_trouble:
-            idle = _idle_reasons(status) if wait.lacks_memory else ""  # one of them may have enough
+            idle = _unschedulable_reasons(status) if wait.lacks_memory else ""  # one of them may have enough
             yield Condition(
                 type=ConditionType.WORK_STUCK,
                 reason=INSUFFICIENT_MEMORY if wait.lacks_memory else "",
                 severity=Severity.INFO if wait.what in {*LEARNING, "data"} else Severity.WARNING,
-                message=f"{capital(wait.what)} of {wait.game} is stuck.",
+                message=f"{upper_first(wait.what)} of {wait.game} is stuck.",
                 detail=wait.why,
                 remedy=f"Machines without jobs: {idle}" if idle else SEE_JOBS,
                 game=wait.game,
@@ -272,27 +295,27 @@ def _stuck_work(status: Status) -> Iterator[Condition]:
             )
 
 
-def _missing_games(status: Status) -> Iterator[Condition]:
+def _check_missing_games(status: NodeStatus) -> Iterator[Condition]:
     for missing in status.missing:
         games, nodes = f"{missing.games:,} games of {missing.game} ({missing.shards:,} shards)", missing.nodes
         yield Condition(
             type=ConditionType.GAMES_UNAVAILABLE,
             severity=Severity.INFO,  # the alarm is NodeDown
             message=f"{games} are only on machines that are offline.",
-            remedy=f"They were last seen on {listed(nodes)}: restart {'it' if len(nodes) == 1 else 'them'}.",
+            remedy=f"They were last seen on {join_names(nodes)}: restart {'it' if len(nodes) == 1 else 'them'}.",
             game=missing.game,
             subject=" ".join(nodes),
             value=missing.games,
         )
 
 
-def _held(status: Status) -> Iterator[Condition]:
+def _check_paused_rollbacks(status: NodeStatus) -> Iterator[Condition]:
     for game in status.games:
         if game.held:
             yield Condition(
                 type=ConditionType.ROLLBACKS_PAUSED,
                 message=f"Automatic rollbacks of {game.game} are paused until someone reviews them.",
-                detail=sentence(game.held),
+                detail=as_sentence(game.held),
                 remedy="Promote a net or roll back by hand.",
                 game=game.game,
             )

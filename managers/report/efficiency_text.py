@@ -5,7 +5,7 @@ import math
 from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.gpu_time import WasteCause
 from managers.report.status_records import GpuEfficiencyStatus
-from managers.report.words import counted
+from managers.report.words import pluralize
 
 BOTTLENECKS = {  # what the time was lost to, and the remedy
     WasteCause.STARTING: (
@@ -52,10 +52,10 @@ BOTTLENECKS = {  # what the time was lost to, and the remedy
 }
 
 
-def describe_efficiency(efficiency: GpuEfficiency) -> GpuEfficiencyStatus:
+def describe_gpu_efficiency(efficiency: GpuEfficiency) -> GpuEfficiencyStatus:
     """The measurement with its sentences."""
     minutes = round(efficiency.period_s / 60)
-    period = counted(minutes, "minute") if minutes > 1 else "minute"
+    period = pluralize(minutes, "minute") if minutes > 1 else "minute"
     percent = math.floor(round(100 * efficiency.share, 6))  # so that a share below the target never reads as 80 %
     text, why, remedy = f"{percent} % of the paid GPU time reached training in the last {period}.", "", ""
     if efficiency.bottleneck is not None:

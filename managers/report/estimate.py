@@ -1,16 +1,16 @@
-"""Estimate: seconds until something happens, with a range."""
+"""TimeEstimate: seconds until something happens, with a range."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
 from operator import add
 from statistics import median
 
-RANGE_LEAST = 3  # this many measurements are enough to give a range
-FEW = 1.5  # with fewer, the range reaches this factor beyond them
+RANGE_SAMPLES_MIN = 3  # this many measurements are enough to give a range
+FEW_SAMPLES_FACTOR = 1.5  # with fewer, the range reaches this factor beyond them
 
 
 @dataclass(frozen=True, slots=True)
-class Estimate:
+class TimeEstimate:
     """Seconds until something: the likeliest number, and a range; None where they are unknown."""
 
     likely_s: float | None = None
@@ -18,29 +18,29 @@ class Estimate:
     high_s: float | None = None
 
     @classmethod
-    def of(cls, samples_s: list[float]) -> "Estimate":
+    def from_durations(cls, samples_s: list[float]) -> "TimeEstimate":
         """From how long the same thing took before."""
         if not samples_s:
             return UNKNOWN
-        beyond = FEW if len(samples_s) < RANGE_LEAST else 1.0
+        beyond = FEW_SAMPLES_FACTOR if len(samples_s) < RANGE_SAMPLES_MIN else 1.0
         return cls(median(samples_s), min(samples_s) / beyond, max(samples_s) * beyond)
 
-    def then(self, other: "Estimate") -> "Estimate":
+    def followed_by(self, other: "TimeEstimate") -> "TimeEstimate":
         """The time until two consecutive things have finished."""
-        return self._with(other, add)
+        return self._combine(other, add)
 
-    def together(self, other: "Estimate") -> "Estimate":
+    def in_parallel(self, other: "TimeEstimate") -> "TimeEstimate":
         """The time until two concurrent things have both finished."""
-        return self._with(other, max)
+        return self._combine(other, max)
 
-    def after(self, spent_s: float) -> "Estimate":
+    def minus_elapsed(self, spent_s: float) -> "TimeEstimate":
         """What is left once this many seconds have passed."""
-        return self._with(Estimate(spent_s, spent_s, spent_s), lambda whole, spent: max(0.0, whole - spent))
+        return self._combine(TimeEstimate(spent_s, spent_s, spent_s), lambda whole, spent: max(0.0, whole - spent))
 
-    def _with(self, other: "Estimate", join: Callable[[float, float], float]) -> "Estimate":
+    def _combine(self, other: "TimeEstimate", join: Callable[[float, float], float]) -> "TimeEstimate":
         pairs = ((self.likely_s, other.likely_s), (self.low_s, other.low_s), (self.high_s, other.high_s))
-        return Estimate(*(None if one is None or two is None else join(one, two) for one, two in pairs))
+        return TimeEstimate(*(None if one is None or two is None else join(one, two) for one, two in pairs))
 
 
-UNKNOWN = Estimate()
-NOW = Estimate(0.0, 0.0, 0.0)
+UNKNOWN = TimeEstimate()
+NOW = TimeEstimate(0.0, 0.0, 0.0)

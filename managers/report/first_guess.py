@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from config.schema import Settings
 from managers.deciders.learning_pace import BATCH_MIN, RUN_OVERHEAD_S
 from managers.jobs.job_meter import MatchupForecast, gauntlet_opponent_roles
-from managers.report.estimate import UNKNOWN, Estimate
+from managers.report.estimate import UNKNOWN, TimeEstimate
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.tasks import TrainingTask
@@ -29,36 +29,38 @@ GPU_FASTER = 20.0  # how much faster a GPU may be than a core
 
 
 @dataclass(frozen=True, slots=True)
-class FirstGuess:
+class DefaultTimeModel:
     """The times that the settings and the members' cores suggest."""
 
     state: ClusterState
     settings: Settings
 
-    def games(self, game: str, count: int) -> Estimate:
+    def selfplay_time(self, game: str, count: int) -> TimeEstimate:
         """Until this many games are played; unknown without cores."""
         cores = sum(it.cores for it in self.state.members.values() if not it.draining)
         if not cores:
             return UNKNOWN
         by_net = self.state.learner(game).current is not None
         each_s = scale_to_board(game, NET_GAME if by_net else HEURISTIC_GAME)
-        return self._around(count * each_s * max(1, len(self.settings.active_games)) / cores, by_net=by_net)
+        return self._with_uncertainty(count * each_s * max(1, len(self.settings.active_games)) / cores, by_net=by_net)
 
-    def duration(self, game: str, kind: str, job: Job | None = None) -> Estimate:
+    def job_duration(self, game: str, kind: str, job: Job | None = None) -> TimeEstimate:
         """How long a training run or a gauntlet takes: this job, or the next one."""
         if kind == "training":
-            return self._around(self._training_s(game, job))
+            return self._with_uncertainty(self._training_s(game, job))
         if kind != "gauntlet":
             return UNKNOWN
         matchups = map(
             MatchupForecast.not_started,
             gauntlet_opponent_roles(has_champion=self.state.learner(game).champion is not None, anchors=0),
         )
-        return self._around(sum(it.likely * it.cost_per_game for it in matchups) * scale_to_board(game, GAUNTLET_GAME))
+        return self._with_uncertainty(
+            sum(it.likely * it.cost_per_game for it in matchups) * scale_to_board(game, GAUNTLET_GAME)
+        )
 
-    def compiling(self, share: float) -> Estimate:
+    def compile_time(self, share: float) -> TimeEstimate:
         """Until the kernels are compiled, of which this share is ready."""
-        return self._around((1 - share) * COMPILE_S, by_net=False)
+        return self._with_uncertainty((1 - share) * COMPILE_S, by_net=False)
 
     def _training_s(self, game: str, job: Job | None) -> float:
         if job is not None and isinstance(job.task, TrainingTask):
@@ -69,10 +71,10 @@ class FirstGuess:
             cores = training.threads or (most if len(self.settings.active_games) == 1 else 1)
         return float(steps * scale_to_board(game, STEP) / max(1, cores) ** THREADS_POWER)
 
-    def _around(self, seconds: float, *, by_net: bool = True) -> Estimate:
+    def _with_uncertainty(self, seconds: float, *, by_net: bool = True) -> TimeEstimate:
         on_gpu = by_net and any(it.gpus for it in self.state.members.values())
         low_s = seconds / (GPU_FASTER if on_gpu else FASTER)
-        return Estimate(RUN_OVERHEAD_S + seconds, low_s, SLOWER * (RUN_OVERHEAD_S + seconds))
+        return TimeEstimate(RUN_OVERHEAD_S + seconds, low_s, SLOWER * (RUN_OVERHEAD_S + seconds))
 
 
 def scale_to_board(game: str, cost: tuple[float, float]) -> float:

@@ -6,61 +6,72 @@ from typing import Literal
 
 from managers.cluster.learning_duties import DUTY_OF_JOB
 from managers.report.advice_records import AdviceRow, Headline
-from managers.report.diagnosis import RECENT_S, active_games, named
-from managers.report.status_records import ChampionStatus, GameStatus, Status
-from managers.report.words import DAY_S, MINUTE_S, between, counted, date, ended, lasting, listed, sentence, since
+from managers.report.diagnosis import RECENT_S, active_games, champion_label
+from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
+from managers.report.words import (
+    DAY_S,
+    MINUTE_S,
+    add_period,
+    as_sentence,
+    format_date,
+    format_duration,
+    format_eta_range,
+    format_since,
+    join_names,
+    pluralize,
+)
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 
-Rule = Callable[[Status, Sequence[AdviceRow]], Headline | None]
+HeadlineRule = Callable[[NodeStatus, Sequence[AdviceRow]], Headline | None]
 
 
-def headline_of(status: Status, problems: Sequence[AdviceRow]) -> Headline:
+def choose_headline(status: NodeStatus, problems: Sequence[AdviceRow]) -> Headline:
     """The headline of a status; `problems` are its advice, the most costly first."""
     status = status.model_copy(update={"games": active_games(status) or status.games})
     found = (rule(status, problems) for rule in RULES.values())
     return next(it for it in found if it is not None)
 
 
-def rated(champion: ChampionStatus) -> str:
+def format_elo(champion: ChampionStatus) -> str:
     """The Elo of a champion with its 95 % margin."""
     margin = "" if champion.elo_margin is None else f" ± {champion.elo_margin:.0f}"
     return "not rated yet" if champion.elo is None else f"Elo {champion.elo:.0f}{margin}"
 
 
-def new_champion(game: str, champion: ChampionStatus) -> str:
+def describe_new_champion(game: str, champion: ChampionStatus) -> str:
     """The sentence about a promotion."""
-    return f"{game} has a new champion: {named(champion)}, {rated(champion)}."
+    return f"{game} has a new champion: {champion_label(champion)}, {format_elo(champion)}."
 
 
 # ---- the rules ----
 
 
-def _make_problem_rule(kind: str) -> Rule:
+def _make_problem_rule(kind: str) -> HeadlineRule:
     """The rule for a trouble that is the headline wherever it is in the advice."""
 
-    def rule(_status: Status, troubles: Sequence[AdviceRow]) -> Headline | None:
+    def rule(_status: NodeStatus, troubles: Sequence[AdviceRow]) -> Headline | None:
         found = next((it for it in troubles if it.id.partition(" ")[0] == kind), None)
         return None if found is None else Headline(id=found.id, level="bad", text=found.text, second=found.why)
 
     return rule
 
 
-def _paused(status: Status, _problems: Sequence[AdviceRow]) -> Headline | None:
+def _paused_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline | None:
     if active_games(status):
         return None
-    text = f"Training is paused for {listed([game.game for game in status.games])}."
+    text = f"Training is paused for {join_names([game.game for game in status.games])}."
     second = "Resume in the dashboard's settings, or run `ringrift-p2p config resume-game GAME`."
     return Headline(id="paused", level="quiet", text=text, second=second)
 
 
-def _taken_back(status: Status, _problems: Sequence[AdviceRow]) -> Headline | None:
-    if (rollback := _find_latest(status, ConditionType.CHAMPION_ROLLED_BACK)) is None:
+def _rollback_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline | None:
+    if (rollback := _latest_condition(status, ConditionType.CHAMPION_ROLLED_BACK)) is None:
         return None
     return Headline(id=f"rollback {rollback.game}", level="bad", text=rollback.message, second=rollback.detail)
 
 
-def _stopped(status: Status, troubles: Sequence[AdviceRow]) -> Headline | None:
+def _stuck_headline(status: NodeStatus, troubles: Sequence[AdviceRow]) -> Headline | None:
     """What keeps all configurations from getting stronger, and does not end by itself; named before hours are lost.
 
     A promotion may wait for a file of another node for some seconds, so that is not among it.
@@ -80,107 +91,110 @@ def _stopped(status: Status, troubles: Sequence[AdviceRow]) -> Headline | None:
     return Headline(id=f"stopped {found.id}", level="bad", text=found.text, second=found.why)
 
 
-def _standstill(status: Status, troubles: Sequence[AdviceRow]) -> Headline | None:
-    if (standstill := _find_latest(status, ConditionType.NO_IMPROVEMENT)) is None:
+def _plateau_headline(status: NodeStatus, troubles: Sequence[AdviceRow]) -> Headline | None:
+    if (standstill := _latest_condition(status, ConditionType.NO_IMPROVEMENT)) is None:
         return None
-    return Headline(id="standstill", level="bad", text=standstill.message, second=_cause(status, troubles))
+    return Headline(id="standstill", level="bad", text=standstill.message, second=_explain_plateau(status, troubles))
 
 
-def _stronger(status: Status, _problems: Sequence[AdviceRow]) -> Headline | None:
+def _improved_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline | None:
     """Which games improved recently, if several are trained."""
-    new = [game for game, champion in _champions(status) if _is_new(champion, status.at)]
+    new = [game for game, champion in _champions_newest_first(status) if _is_recent_champion(champion, status.at)]
     if len(status.games) < 2 or not new:
         return None
-    old = [(game, champion) for game, champion in _champions(status) if game not in new]
-    parts = [f"{listed([game for game, _ in old])} {'has' if len(old) == 1 else 'have'} not"] if old else []
+    old = [(game, champion) for game, champion in _champions_newest_first(status) if game not in new]
+    parts = [f"{join_names([game for game, _ in old])} {'has' if len(old) == 1 else 'have'} not"] if old else []
     if len(old) == 1:
-        parts[0] += f" {since(old[0][1].since, status.at)}"
+        parts[0] += f" {format_since(old[0][1].since, status.at)}"
     first = [it.game for it in status.games if it.champion is None]
-    parts += [f"{listed(first)} {'has' if len(first) == 1 else 'have'} no champion yet"] if first else []
-    text = f"{listed(new)} improved in the last {lasting(RECENT_S)}."
+    parts += [f"{join_names(first)} {'has' if len(first) == 1 else 'have'} no champion yet"] if first else []
+    text = f"{join_names(new)} improved in the last {format_duration(RECENT_S)}."
     return Headline(id="stronger", level="news", text=text, second=" ".join(f"{part}." for part in parts))
 
 
-def _training(status: Status, _problems: Sequence[AdviceRow]) -> Headline | None:
+def _champion_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline | None:
     """The latest champion: of the only game, or of several of which none improved recently."""
-    champions = _champions(status)
+    champions = _champions_newest_first(status)
     if not champions:
         return None
     game, champion = champions[0]
     age_s, distribution = status.at - champion.since, status.model_distribution.get(champion.sha256)
-    parts = [rated(champion), f"{lasting(age_s)} old" if age_s < DAY_S else f"since {date(champion.since)}"]
+    parts = [
+        format_elo(champion),
+        f"{format_duration(age_s)} old" if age_s < DAY_S else f"since {format_date(champion.since)}",
+    ]
     if distribution is not None:
         parts.append(
-            f"on {len(distribution.nodes)} of {counted(len(distribution.nodes) + len(distribution.missing), 'machine')}"
+            f"on {len(distribution.nodes)} of {pluralize(len(distribution.nodes) + len(distribution.missing), 'machine')}"
         )
-    level: Literal["news", "quiet"] = "news" if _is_new(champion, status.at) else "quiet"
-    latest = f"{named(champion)}, {', '.join(parts)}"
+    level: Literal["news", "quiet"] = "news" if _is_recent_champion(champion, status.at) else "quiet"
+    latest = f"{champion_label(champion)}, {', '.join(parts)}"
     if len(status.games) == 1:
         return Headline(id="training", level=level, text=f"Training {game}: champion {latest}.")
-    text = f"Training {listed([it.game for it in status.games])}."
+    text = f"Training {join_names([it.game for it in status.games])}."
     return Headline(id="training", level=level, text=text, second=f"Latest champion: {game} {latest}.")
 
 
-def _beginning(status: Status, _problems: Sequence[AdviceRow]) -> Headline:
+def _no_champion_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline:
     """What happens before there is a champion, in the configuration that is nearest to one."""
     found = max(status.games, key=lambda it: (0, 0.0) if it.step is None else (it.step.number, it.step.share or 0.0))
-    now = "" if found.step is None else f" {ended(found.step.text)}"
+    now = "" if found.step is None else f" {add_period(found.step.text)}"
     text = f"No champion yet for {found.game}.{now}"
-    return Headline(id="beginning", level="quiet", text=text, second=_first_champion(found))
+    return Headline(id="beginning", level="quiet", text=text, second=_first_champion_eta(found))
 
 
-def _first_champion(game: GameStatus) -> str:
+def _first_champion_eta(game: GameStatus) -> str:
     """When the first champion is expected; until that is known, when the next step is."""
     verdict = next((it for it in game.milestones if it.what == "verdict"), None)
     if verdict is not None and verdict.in_s_low is not None and verdict.in_s_high is not None:
         low_s, high_s = (MINUTE_S * round(it / MINUTE_S) for it in (verdict.in_s_low, verdict.in_s_high))  # as its text
-        return f"The first champion is expected {between(low_s, high_s)}."
+        return f"The first champion is expected {format_eta_range(low_s, high_s)}."
     known = next((it for it in game.milestones if it.in_s is not None), None)
-    return "It is too early to say when the first champion will be ready." if known is None else sentence(known.text)
+    return "It is too early to say when the first champion will be ready." if known is None else as_sentence(known.text)
 
 
-RULES: Mapping[str, Rule] = MappingProxyType(
+RULES: Mapping[str, HeadlineRule] = MappingProxyType(
     {  # by the first word of the headline's id
         "majority": _make_problem_rule("majority"),
         "failing": _make_problem_rule("failing"),
         "halted": _make_problem_rule("halted"),
-        "rollback": _taken_back,
+        "rollback": _rollback_headline,
         "regression": _make_problem_rule("regression"),
-        "paused": _paused,
-        "stopped": _stopped,
-        "standstill": _standstill,
-        "stronger": _stronger,
-        "training": _training,
-        "beginning": _beginning,
+        "paused": _paused_headline,
+        "stopped": _stuck_headline,
+        "standstill": _plateau_headline,
+        "stronger": _improved_headline,
+        "training": _champion_headline,
+        "beginning": _no_champion_headline,
     }
 )
 
 
-def _champions(status: Status) -> list[tuple[str, ChampionStatus]]:
+def _champions_newest_first(status: NodeStatus) -> list[tuple[str, ChampionStatus]]:
     """The champions by game, the latest first."""
     found = [(it.game, it.champion) for it in status.games if it.champion is not None]
     return sorted(found, key=lambda it: -it[1].since)
 
 
-def _find_latest(status: Status, condition_type: ConditionType) -> Condition | None:
+def _latest_condition(status: NodeStatus, condition_type: ConditionType) -> Condition | None:
     matches = (
         condition for condition in status.conditions if condition.type is condition_type and not condition.forwarded
     )
     return max(matches, key=lambda condition: condition.since or 0.0, default=None)
 
 
-def _is_new(champion: ChampionStatus, now: float) -> bool:
+def _is_recent_champion(champion: ChampionStatus, now: float) -> bool:
     return champion.kind != "rollback" and now - champion.since < RECENT_S
 
 
-def _cause(status: Status, problems: Sequence[AdviceRow]) -> str:
+def _explain_plateau(status: NodeStatus, problems: Sequence[AdviceRow]) -> str:
     """The likeliest cause of a standstill: the most costly trouble, else the verdict on the latest candidate."""
     if problems:
         return f"{problems[0].text} {problems[0].why}".strip()
     latest = max((it for it in status.games if it.candidates), key=_latest_candidate_time, default=None)
     if latest is None or not latest.candidates[0].reason:
         return "No cause was found."
-    return f"The latest candidate of {latest.game}: {ended(latest.candidates[0].reason)}"
+    return f"The latest candidate of {latest.game}: {add_period(latest.candidates[0].reason)}"
 
 
 def _latest_candidate_time(game: GameStatus) -> float:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
 from managers.report.outages import RESTART_S, SUSPENDED_S
-from managers.report.words import NAMES_MAX, ended, listed, sentence
+from managers.report.words import NAMES_MAX, add_period, as_sentence, join_names
 from managers.runtime.condition import Condition, ConditionKey
 from managers.runtime.condition_type import OUTAGE_TYPES, ConditionType
 from managers.runtime.duty import DutyStatus
@@ -23,11 +23,11 @@ ALL_KNOWN_S = 150.0  # the same for other conditions, and after a change of lead
 STALE_S = 10.0  # after a change of leader, conditions may still come from the previous status
 CONFIRMED_MAX = 20_000
 
-Change = Literal["raised", "resolved", "removed", "handed_over"]
+ChangeKind = Literal["raised", "resolved", "removed", "handed_over"]
 
 
 @dataclass(frozen=True, slots=True)
-class Observer:
+class TrackerContext:
     """The situation of the process that tracks incidents; the defaults are those of one without a cluster."""
 
     node: str = ""
@@ -41,7 +41,7 @@ class Observer:
 class IncidentChange(NamedTuple):
     """An incident was opened, changed its severity, or was closed."""
 
-    change: Change
+    change: ChangeKind
     condition: Condition
 
 
@@ -50,35 +50,35 @@ class IncidentTracker:
 
     def __init__(self) -> None:
         self.open: dict[ConditionKey, Condition] = {}
-        self.observer = Observer()
+        self.observer = TrackerContext()
         self._now = self._awake_since = self._role_since = -math.inf
         self._quiet_until = math.inf
         self._first_seen: dict[ConditionKey, float] = {}
         self._last_seen: dict[ConditionKey, float] = {}
         self._confirmed: dict[ConditionKey, None] = {}  # seen in the present role, so their absence is meaningful
 
-    def update(self, now: float, conditions: Iterable[Condition], observer: Observer) -> list[IncidentChange]:
+    def update(self, now: float, conditions: Iterable[Condition], observer: TrackerContext) -> list[IncidentChange]:
         """Take the conditions that hold now, and return what has changed."""
-        self._advance(now, observer)
+        self._advance_time(now, observer)
         changes = []
         for key, condition in {condition.key: condition for condition in conditions}.items():
             self._last_seen[key] = now
             if now - self._role_since >= STALE_S:
                 self._confirmed[key] = None
-            if now - self._first_seen.setdefault(key, now) >= DEBOUNCE_S and not self._is_quiet(condition):
+            if now - self._first_seen.setdefault(key, now) >= DEBOUNCE_S and not self._is_in_grace_period(condition):
                 if key not in self.open or self.open[key].severity is not condition.severity:
                     changes.append(IncidentChange("raised", condition))
                 self.open[key] = condition
         for key in [key for key, seen_at in self._last_seen.items() if now - seen_at >= DEBOUNCE_S]:
             del self._first_seen[key], self._last_seen[key]
-        outcomes = {key: outcome for key in self.open if (outcome := self.outcome(key)) is not None}
+        outcomes = {key: outcome for key in self.open if (outcome := self.resolution(key)) is not None}
         return changes + [IncidentChange(outcome, self.open.pop(key)) for key, outcome in outcomes.items()]
 
     def active_s(self, key: ConditionKey) -> float:
         """For how long a condition has held while this process was awake; 0 if it does not hold now."""
         return self._now - self._first_seen[key] if self._last_seen.get(key) == self._now else 0.0
 
-    def outcome(self, key: ConditionKey) -> Change | None:
+    def resolution(self, key: ConditionKey) -> ChangeKind | None:
         """How an incident has ended; None if it persists, or if this process cannot tell yet."""
         (kind, node, *_), observer = key, self.observer
         if key in self._last_seen or node in observer.unreachable:
@@ -87,9 +87,9 @@ class IncidentTracker:
             return "removed"
         if kind in {ConditionType.QUORUM_AT_RISK, ConditionType.QUORUM_LOST} and not observer.has_quorum:
             return None
-        return "resolved" if key in self._confirmed else self._inherited_outcome(key)
+        return "resolved" if key in self._confirmed else self._inherited_resolution(key)
 
-    def _inherited_outcome(self, key: ConditionKey) -> Change | None:
+    def _inherited_resolution(self, key: ConditionKey) -> ChangeKind | None:
         """The outcome of an incident from an earlier run or another leader, which this process has not seen itself."""
         (kind, node, game, subject), observer = key, self.observer
         for duty in observer.duties if node in {"", observer.node} else ():
@@ -102,11 +102,11 @@ class IncidentTracker:
             return None
         return "resolved" if observer.is_leader else "handed_over"
 
-    def _is_quiet(self, condition: Condition) -> bool:
+    def _is_in_grace_period(self, condition: Condition) -> bool:
         is_overdue = condition.type is ConditionType.QUORUM_LOST and self._now - self._awake_since >= QUORUM_WAIT_S
         return self._now < self._quiet_until and not is_overdue
 
-    def _advance(self, now: float, observer: Observer) -> None:
+    def _advance_time(self, now: float, observer: TrackerContext) -> None:
         has_slept = now - self._now > SUSPENDED_S
         if has_slept:
             self._awake_since, self._quiet_until = now, now + RESTART_S
@@ -120,40 +120,40 @@ class IncidentTracker:
         self._now, self.observer = now, observer
 
 
-def _describe(condition: Condition) -> str:
+def _describe_condition(condition: Condition) -> str:
     """The message of a condition as a sentence that names its node."""
     node, message = condition.node, condition.message
     if not node:
-        return sentence(message)
-    return ended(message if message.startswith((f"{node} ", f"{node}:")) else f"{node}: {message}")
+        return as_sentence(message)
+    return add_period(message if message.startswith((f"{node} ", f"{node}:")) else f"{node}: {message}")
 
 
 def describe_raised(conditions: Sequence[Condition]) -> str:
     """One text for any number of conditions of one type, with the remedy of the first."""
     first = conditions[0]
     if first.type is ConditionType.NODE_DOWN and len(conditions) > 1:
-        text = f"{len(conditions):,} machines are down: {listed([condition.node for condition in conditions])}."
+        text = f"{len(conditions):,} machines are down: {join_names([condition.node for condition in conditions])}."
     else:
-        text = _summarize(conditions, with_details=True)
-    return f"{text} {sentence(first.remedy)}".strip()
+        text = _summarize_conditions(conditions, with_details=True)
+    return f"{text} {as_sentence(first.remedy)}".strip()
 
 
-def describe_closed(change: Change, conditions: Sequence[Condition]) -> str:
+def describe_closed(change: ChangeKind, conditions: Sequence[Condition]) -> str:
     """One text for any number of conditions of one type that have ended in the same way."""
     nodes = list(dict.fromkeys(condition.node for condition in conditions))
-    subject = f"{listed(nodes)} {'is' if len(nodes) == 1 else 'are'}"
+    subject = f"{join_names(nodes)} {'is' if len(nodes) == 1 else 'are'}"
     if change == "handed_over":
-        return f"Now tracked by the leader: {_summarize(conditions)}"
+        return f"Now tracked by the leader: {_summarize_conditions(conditions)}"
     if change == "removed":
         return f"Resolved: {subject} no longer in the cluster."
     if conditions[0].type is ConditionType.NODE_DOWN:
         return f"Resolved: {subject} back after being down."
-    return f"Resolved: {_summarize(conditions)}"
+    return f"Resolved: {_summarize_conditions(conditions)}"
 
 
-def group_changes(changes: Iterable[IncidentChange]) -> list[tuple[Change, str]]:
+def summarize_changes(changes: Iterable[IncidentChange]) -> list[tuple[ChangeKind, str]]:
     """One text for each kind of change and type of condition."""
-    groups: dict[tuple[Change, ConditionType], list[Condition]] = {}
+    groups: dict[tuple[ChangeKind, ConditionType], list[Condition]] = {}
     for change, condition in changes:
         groups.setdefault((change, condition.type), []).append(condition)
     return [
@@ -162,9 +162,12 @@ def group_changes(changes: Iterable[IncidentChange]) -> list[tuple[Change, str]]
     ]
 
 
-def _summarize(conditions: Sequence[Condition], *, with_details: bool = False) -> str:
+def _summarize_conditions(conditions: Sequence[Condition], *, with_details: bool = False) -> str:
     shown = conditions if len(conditions) <= NAMES_MAX else conditions[:1]
-    texts = [f"{_describe(condition)} {sentence(condition.detail) if with_details else ''}" for condition in shown]
+    texts = [
+        f"{_describe_condition(condition)} {as_sentence(condition.detail) if with_details else ''}"
+        for condition in shown
+    ]
     if len(shown) < len(conditions):
         texts.append(f"There are {len(conditions) - 1:,} similar problems.")
     return " ".join(text.strip() for text in texts)

@@ -12,8 +12,8 @@ from managers.deciders.room import ReportedCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.events.event_journal import EventRow, JournalEntry
 from managers.events.outcomes import describe_verdict
-from managers.report.milestones import Outlook
-from managers.report.status import JobActivity, job_row, net_of, outlook_of, running_first
+from managers.report.milestones import EtaEstimator
+from managers.report.status import JobActivity, build_eta_estimator, build_job_row, job_net_digest, sort_active_jobs
 from managers.report.status_records import JobStatusRow
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import ASSIGNED, Job, JobStatus
@@ -52,7 +52,7 @@ class JobDetail(JobStatusRow):
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class DispatchContext:
     """What the Dispatcher bases its decisions on."""
 
     state: ClusterState
@@ -74,23 +74,25 @@ class JobFilter:
     net: str | None = None  # the first digits of a digest
 
 
-def job_rows(
-    outlook: Outlook, work: Mapping[str, JobActivity], job_filter: JobFilter, limit: int
+def list_job_rows(
+    outlook: EtaEstimator, work: Mapping[str, JobActivity], job_filter: JobFilter, limit: int
 ) -> tuple[tuple[JobStatusRow, ...], int]:
     """The first `limit` jobs that match, and how many match: running ones, then queued ones, then the latest ended."""
     state = outlook.state
-    active = running_first(state)
+    active = sort_active_jobs(state)
     ended = reversed(state.jobs.finished.values())
-    wanted = [job for job in (*active, *ended) if _fits(job, job_filter)]
-    return tuple(job_row(job, work.get(job.id), outlook) for job in wanted[:limit]), len(wanted)
+    wanted = [job for job in (*active, *ended) if _matches_filter(job, job_filter)]
+    return tuple(build_job_row(job, work.get(job.id), outlook) for job in wanted[:limit]), len(wanted)
 
 
-def job_detail(job: Job, work: JobActivity | None, around: Surroundings, entries: Iterable[JournalEntry]) -> JobDetail:
+def build_job_detail(
+    job: Job, work: JobActivity | None, context: DispatchContext, entries: Iterable[JournalEntry]
+) -> JobDetail:
     """All details of a job; `entries` are events, those of other jobs included."""
-    of_it = [entry.row for entry in entries if job.id in _jobs_of(entry)]
-    outlook = outlook_of(around.state, around.settings, around.now, {} if work is None else {job.id: work})
+    of_it = [entry.row for entry in entries if job.id in _event_job_ids(entry)]
+    outlook = build_eta_estimator(context.state, context.settings, context.now, {} if work is None else {job.id: work})
     return JobDetail(
-        **dict(job_row(job, work, outlook)),
+        **dict(build_job_row(job, work, outlook)),
         priority=job.priority,
         cores=job.cores,
         attempts_max=job.attempts_max,
@@ -99,12 +101,12 @@ def job_detail(job: Job, work: JobActivity | None, around: Surroundings, entries
         spec=job.task.model_dump(mode="json"),
         outcome=None if job.outcome is None else job.outcome.model_dump(mode="json"),
         history=tuple(of_it[-HISTORY_MAX:]),
-        why=explain_job_status(job, around),
+        why=explain_job_status(job, context),
         cause=job.cause,
     )
 
 
-def explain_job_status(job: Job, around: Surroundings) -> str:
+def explain_job_status(job: Job, around: DispatchContext) -> str:
     """Why a job has its present status."""
     match job.status:
         case JobStatus.QUEUED:
@@ -113,11 +115,11 @@ def explain_job_status(job: Job, around: Surroundings) -> str:
             return f"assigned to {job.node}, not confirmed yet"
         case JobStatus.RUNNING:
             group = describe_group(around.state, around.settings, job)
-            return f"running on {job.node}: {_aim(job)}{_helped(job, around.state)}{group and f'; {group}'}"
+            return f"running on {job.node}: {_describe_task(job)}{_describe_parts_played(job, around.state)}{group and f'; {group}'}"
         case JobStatus.SUCCEEDED:
             found = job.outcome
             if isinstance(found, GauntletOutcome):
-                return f"{describe_verdict(found)}{_helped(job, around.state)}"
+                return f"{describe_verdict(found)}{_describe_parts_played(job, around.state)}"
             return "finished successfully"
         case _:
             return f"{job.status}: {job_reason(job) or 'no reason given'}"
@@ -127,11 +129,11 @@ def find_job_node(job: Job, entries: Iterable[JournalEntry]) -> str | None:
     """The node that has a job, or had it last by the events that are still kept; None if none is known."""
     if job.node is not None:
         return job.node
-    nodes = [getattr(it.event, "node_id", None) for it in entries if job.id in _jobs_of(it)]
+    nodes = [getattr(it.event, "node_id", None) for it in entries if job.id in _event_job_ids(it)]
     return next((str(node) for node in reversed(nodes) if node), None)
 
 
-def after_cancelling(job: Job) -> str:
+def describe_cancel_effect(job: Job) -> str:
     """What the cluster keeps of a job that a person has ended, and what it does next."""
     match job.task:
         case SelfplayTask():
@@ -152,21 +154,19 @@ def after_cancelling(job: Job) -> str:
             return "the cluster may start another one"
 
 
-def _explain_queued(job: Job, around: Surroundings) -> str:
+def _explain_queued(job: Job, context: DispatchContext) -> str:
     """Why a job is still queued: as in the waits of the status, but with the reason of every node."""
-    state, now, settings = around.state, around.now, around.settings
+    state, now, settings = context.state, context.now, context.settings
     if state.halt is not None:
         return f"halted by {state.halt.by}: {state.halt.reason}"
     if later := describe_retry(job, now):
         return later
-    dispatcher = Dispatcher(settings, SelfplayScheduler(settings), lambda: around.doubted)
+    dispatcher = Dispatcher(settings, SelfplayScheduler(settings), lambda: context.doubted)
     back = f"; returned to the queue: {job_reason(job)}" if job_reason(job) else ""
-    return (
-        f"{describe_node_wait(dispatcher.unschedulable_reasons(job, state, now, around.unfit, around.machines))}{back}"
-    )
+    return f"{describe_node_wait(dispatcher.unschedulable_reasons(job, state, now, context.unfit, context.machines))}{back}"
 
 
-def _aim(job: Job) -> str:
+def _describe_task(job: Job) -> str:
     match job.task:
         case SelfplayTask() as task:
             has_net = task.model not in NET_FREE_EVALUATORS  # the job takes later ones while it runs
@@ -187,22 +187,22 @@ def _aim(job: Job) -> str:
             return f"canary {task.number} of the champion {task.model[:16]}"
 
 
-def _helped(job: Job, state: ClusterState) -> str:
+def _describe_parts_played(job: Job, state: ClusterState) -> str:
     """How many chunks of a gauntlet each other node has played; "" for other jobs, and when there are none."""
     helpers = count_chunks_by_node(state, job) if isinstance(job.task, GauntletTask) else {}
     named = ", ".join(f"{count} by {node}" for node, count in list(helpers.items())[:NAMES_MAX])
     return f"; parts played by other nodes: {named}" if named else ""
 
 
-def _fits(job: Job, job_filter: JobFilter) -> bool:
+def _matches_filter(job: Job, job_filter: JobFilter) -> bool:
     status = job_filter.status
     by_status = status in {None, job.status.value} or (status == "ended") is (job.status in ENDED)
     if status not in {None, "active", "ended"}:
         by_status = status == job.status.value
-    by_net = job_filter.net is None or (net_of(job) or "").startswith(job_filter.net)
+    by_net = job_filter.net is None or (job_net_digest(job) or "").startswith(job_filter.net)
     by_place = job_filter.game in {None, job.game} and job_filter.node in {None, job.node}
     return by_status and by_net and by_place and job_filter.kind in {None, job.kind}
 
 
-def _jobs_of(entry: JournalEntry) -> set[object]:
+def _event_job_ids(entry: JournalEntry) -> set[object]:
     return {getattr(entry.event, name, None) for name in ("work_id", "job_id")}

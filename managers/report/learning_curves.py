@@ -31,10 +31,10 @@ class LearningCurves(StateRecord):
 def build_learning_curves(state: ClusterState, game: str, spending: SpendingHistory) -> LearningCurves:
     """May read all finished jobs, so call it in a thread."""
     history = state.learner(game).history or rebuild_history(state.jobs.finished.values(), game)
-    return LearningCurves(game=game, runs=tuple(_build_row(run, spending) for run in history))
+    return LearningCurves(game=game, runs=tuple(_build_run_row(run, spending) for run in history))
 
 
-def _build_row(run: RunRecord, spending: SpendingHistory) -> TrainingRunRow:
+def _build_run_row(run: RunRecord, spending: SpendingHistory) -> TrainingRunRow:
     points = []
     for sample in run.curve:
         steps_left = run.steps - sample.step

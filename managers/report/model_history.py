@@ -46,7 +46,7 @@ class GateReport(StateRecord):
     rows: tuple[GateMatchup, ...]
 
 
-class Ancestor(StateRecord):
+class NetAncestor(StateRecord):
     """A net and what it was trained on; None: not known to this node."""
 
     sha256: str
@@ -61,13 +61,13 @@ class Ancestor(StateRecord):
     at: float | None  # when it was trained
 
 
-def gate_of_state(state: ClusterState, game: str, sha256: str) -> GateReport | None:
+def gate_report_from_state(state: ClusterState, game: str, sha256: str) -> GateReport | None:
     """The latest gauntlet of a net whose job the state still has."""
     net = state.learner(game).nets.get(sha256)
     for job in reversed(state.jobs.finished.values()):
         task, outcome = job.task, job.outcome
         if isinstance(task, GauntletTask) and task.candidate == sha256 and isinstance(outcome, GauntletOutcome):
-            limits = thresholds_of(game, task.form)
+            limits = win_rate_thresholds(game, task.form)
             matchups = tuple(
                 GateMatchup(threshold=limits.get(matchup.opponent), **matchup.model_dump(exclude={"blocks"}))
                 for matchup in outcome.rows
@@ -84,7 +84,7 @@ def gate_of_state(state: ClusterState, game: str, sha256: str) -> GateReport | N
     return None
 
 
-def gate_of_file(folder: NodeFolder, game: str, stem: str) -> GateReport:
+def gate_report_from_file(folder: NodeFolder, game: str, stem: str) -> GateReport:
     """A stored gauntlet; StorageError if this node does not have it, or it is damaged."""
     found: GauntletResult = read_gauntlet(folder.gauntlet(game, stem))
     matchups = (
@@ -108,7 +108,7 @@ def gate_of_file(folder: NodeFolder, game: str, stem: str) -> GateReport:
     )
 
 
-def thresholds_of(game: str, gate: GateOptions) -> dict[str, float]:
+def win_rate_thresholds(game: str, gate: GateOptions) -> dict[str, float]:
     """The share of first places that a candidate must exceed, by opponent; {} for an invalid gate."""
     try:
         thresholds = Thresholds(random=gate.random, heuristic=gate.heuristic, champion=gate.champion)
@@ -118,38 +118,40 @@ def thresholds_of(game: str, gate: GateOptions) -> dict[str, float]:
     return {role.value: matchups[role].h0 for role in OpponentRole}
 
 
-def lineage(state: ClusterState, registry: ModelRegistry, game: str, sha256: str) -> tuple[Ancestor, ...]:
+def trace_lineage(state: ClusterState, registry: ModelRegistry, game: str, sha256: str) -> tuple[NetAncestor, ...]:
     """A net and its ancestors, the net first. Reads the registry's index; StorageError if that fails."""
     present = registry.files.root.exists()
     known = {it.sha256: it for it in registry.versions(ConfigKey.parse(game))} if present else {}
-    learner, found = state.learner(game), dict[str, Ancestor]()
+    learner, found = state.learner(game), dict[str, NetAncestor]()
     next_digest: str | None = sha256
     while next_digest is not None and next_digest not in found and len(found) < ANCESTORS_MAX:
         net, version = learner.nets.get(next_digest), known.get(next_digest)
-        found[next_digest] = _ancestor(game, next_digest, version, net, _training(state, net))
+        found[next_digest] = _build_ancestor(game, next_digest, version, net, _find_training_job(state, net))
         next_digest = net.parent if net is not None else version.parent if version is not None else None
     return tuple(found.values())
 
 
-def _training(state: ClusterState, net: NetRecord | None) -> Job | None:
+def _find_training_job(state: ClusterState, net: NetRecord | None) -> Job | None:
     return None if net is None or net.job is None else state.jobs.get(net.job)
 
 
-def _ancestor(game: str, sha256: str, version: ModelVersion | None, net: NetRecord | None, job: Job | None) -> Ancestor:
+def _build_ancestor(
+    game: str, sha256: str, version: ModelVersion | None, net: NetRecord | None, job: Job | None
+) -> NetAncestor:
     """What the checkpoint says, else what the state still knows."""
-    facts = dict(_facts_of(job)) if version is None else {**version.train, **version.data}
+    facts = dict(_training_metadata(job)) if version is None else {**version.train, **version.data}
     at = None if net is None else net.at
-    return Ancestor(
+    return NetAncestor(
         sha256=sha256,
         version=net.version if net is not None else None if version is None else version.label,
         game=game,
-        **{name: _count(facts.get(name)) for name in ("steps", "games", "rows", "shards", "seed")},
+        **{name: _int_or_none(facts.get(name)) for name in ("steps", "games", "rows", "shards", "seed")},
         rules=None if version is None else version.rules_digest,
-        at=_unix(version.trained_at) if at is None and version is not None else at,
+        at=_parse_iso_time(version.trained_at) if at is None and version is not None else at,
     )
 
 
-def _facts_of(job: Job | None) -> Iterator[tuple[str, object]]:
+def _training_metadata(job: Job | None) -> Iterator[tuple[str, object]]:
     if job is not None and isinstance(job.task, TrainingTask):
         yield "seed", job.task.seed
         if isinstance(job.outcome, TrainingOutcome):
@@ -157,12 +159,12 @@ def _facts_of(job: Job | None) -> Iterator[tuple[str, object]]:
             yield "rows", job.outcome.rows
 
 
-def _count(value: object) -> int | None:
+def _int_or_none(value: object) -> int | None:
     """A number in the metadata of a checkpoint, which may hold anything."""
     return value if type(value) is int else None
 
 
-def _unix(text: str) -> float | None:
+def _parse_iso_time(text: str) -> float | None:
     try:
         return datetime.fromisoformat(text).timestamp()
     except ValueError:

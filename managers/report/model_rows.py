@@ -1,4 +1,4 @@
-"""Nets and ratings as rows for people and scripts; pure except for `model_rows`, which reads the registry's index."""
+"""Nets and ratings as rows for people and scripts; pure except for `list_model_rows`, which reads the registry's index."""
 
 from collections.abc import Iterator
 from itertools import zip_longest
@@ -68,19 +68,19 @@ class EloRow(StateRecord):
     role: str | None
 
 
-def model_rows(state: ClusterState, registry: ModelRegistry, games: tuple[str, ...]) -> tuple[ModelRow, ...]:
+def list_model_rows(state: ClusterState, registry: ModelRegistry, games: tuple[str, ...]) -> tuple[ModelRow, ...]:
     """All nets of these configurations, the latest first. Reads the disk; StorageError when that fails."""
     rows: list[ModelRow] = []
     for game in games:
         learner = state.learner(game)
         numbers = VersionNumbers(learner, registry)
-        rows += [_row(learner, sha256, numbers) for sha256 in numbers.generations]
+        rows += [_build_model_row(learner, sha256, numbers) for sha256 in numbers.generations]
     return tuple(sorted(rows, key=lambda row: -row.at)[:MODELS_MAX])
 
 
-def elo_rows(state: ClusterState, game: str) -> tuple[EloRow, ...]:
+def list_elo_rows(state: ClusterState, game: str) -> tuple[EloRow, ...]:
     """The latest ratings of a configuration, best first."""
-    learner, games = state.learner(game), dict(_games_of(state, game))
+    learner, games = state.learner(game), dict(_count_games_by_agent(state, game))
     rows = [
         EloRow(
             sha256=it.sha256,
@@ -89,14 +89,14 @@ def elo_rows(state: ClusterState, game: str) -> tuple[EloRow, ...]:
             margin=it.margin,
             games=games.get(it.sha256, 0),
             version=learner.version_of(it.sha256),
-            role=role_of(learner, it.sha256),
+            role=net_role(learner, it.sha256),
         )
         for it in learner.ratings
     ]
     return tuple(sorted(rows, key=lambda row: -row.elo))
 
 
-def role_of(learner: Learner, sha256: str) -> str | None:
+def net_role(learner: Learner, sha256: str) -> str | None:
     """The role of a net in its configuration; None when it has none."""
     if sha256 == learner.champion:
         return "champion"
@@ -110,7 +110,7 @@ def role_of(learner: Learner, sha256: str) -> str | None:
     return "candidate" if net is not None and net.status in {"candidate", "passed"} else None
 
 
-def _row(learner: Learner, sha256: str, numbers: VersionNumbers) -> ModelRow:
+def _build_model_row(learner: Learner, sha256: str, numbers: VersionNumbers) -> ModelRow:
     known = numbers.stored.get(sha256)
     net, rating = learner.nets.get(sha256), learner.rating(sha256)
     assert net is not None or known is not None, "it comes from one of the two"
@@ -123,7 +123,7 @@ def _row(learner: Learner, sha256: str, numbers: VersionNumbers) -> ModelRow:
         registry_version=numbers.registered.get(sha256),
         sha256=sha256,
         status="registered" if net is None else net.status.value,
-        role=role_of(learner, sha256),
+        role=net_role(learner, sha256),
         elo=promotion_elo(learner, sha256) if rating is None else rating.elo,
         elo_margin=None if rating is None else rating.margin,
         at=at,
@@ -132,13 +132,13 @@ def _row(learner: Learner, sha256: str, numbers: VersionNumbers) -> ModelRow:
         parent=net.parent if net is not None else known.parent if known is not None else None,
         path=None if known is None else f"versions/{sha256}.pth",
         reason=learner.blocked.get(sha256, "" if net is None else net_reason(net)),
-        reigns=reigns_of(learner, sha256),
+        reigns=list_reigns(learner, sha256),
         name="" if net is None else net.name,
         note="" if net is None else net.note,
     )
 
 
-def reigns_of(learner: Learner, sha256: str) -> tuple[ReignRow, ...]:
+def list_reigns(learner: Learner, sha256: str) -> tuple[ReignRow, ...]:
     """When a net was champion, as far as the state remembers; each reign ends when the next one begins."""
     return tuple(
         ReignRow(since=reign.at, until=None if following is None else following.at)
@@ -147,7 +147,7 @@ def reigns_of(learner: Learner, sha256: str) -> tuple[ReignRow, ...]:
     )
 
 
-def _games_of(state: ClusterState, game: str) -> Iterator[tuple[str, int]]:
+def _count_games_by_agent(state: ClusterState, game: str) -> Iterator[tuple[str, int]]:
     """The number of games of each agent in the gauntlets and shadow tournaments that the state keeps."""
     found: dict[str, int] = {}
     for job in state.jobs.finished.values():
@@ -159,7 +159,7 @@ def _games_of(state: ClusterState, game: str) -> Iterator[tuple[str, int]]:
                 candidate = getattr(job.task, "candidate", "")
                 met.append((candidate, sum(matchup.games for matchup in outcome.rows)))
             case CanaryOutcome() as outcome:
-                met = [(it.opponent, _games(game, len(it.wins))) for it in outcome.blocks]
+                met = [(it.opponent, _games_in_blocks(game, len(it.wins))) for it in outcome.blocks]
                 met.append((getattr(job.task, "model", ""), sum(games for _, games in met)))
             case _:
                 continue
@@ -168,6 +168,6 @@ def _games_of(state: ClusterState, game: str) -> Iterator[tuple[str, int]]:
     yield from found.items()
 
 
-def _games(game: str, blocks: int) -> int:
+def _games_in_blocks(game: str, blocks: int) -> int:
     """A block has a game per seat rotation."""
     return blocks * ConfigKey.parse(game).players

@@ -12,9 +12,9 @@ from statistics import median_high
 
 from managers.cluster.machine_records import GpuReport, MachineReport
 from managers.cluster.sightings import NodesSnapshot
-from managers.report.condition_rows import CAUSE_KINDS, SlowdownCause, render_causes
+from managers.report.condition_rows import CAUSE_KINDS, SlowdownCause, render_slowdown_causes
 from managers.report.status_records import NodeRow
-from managers.report.words import counted, lasting, listed
+from managers.report.words import format_duration, join_names, pluralize
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.unschedulable import (
@@ -49,21 +49,24 @@ class SlowdownInputs:
     waits: Sequence[Condition] = ()  # of the deciders; only the leader has them
 
 
-def explained(rows: Iterable[NodeRow], inputs: SlowdownInputs) -> tuple[NodeRow, ...]:
+def add_slowdown_causes(rows: Iterable[NodeRow], inputs: SlowdownInputs) -> tuple[NodeRow, ...]:
     """The rows of all members with their hardware, the expected games per hour and the causes of a lack."""
     rows = tuple(rows)
-    finder = CauseFinder(inputs, {row.node_id for row in rows if row.alive})
+    finder = SlowdownAnalyzer(inputs, {row.node_id for row in rows if row.alive})
     known = [
         row.model_copy(
-            update={"hardware": finder.hardware(row), "causes": tuple(render_causes(finder.causes(row), row.node_id))}
+            update={
+                "hardware": finder.describe_hardware(row),
+                "causes": tuple(render_slowdown_causes(finder.find_causes(row), row.node_id)),
+            }
         )
         for row in rows
     ]
-    expected = expected_rates(known, finder.shares)
+    expected = expected_game_rates(known, finder.shares)
     return tuple(row.model_copy(update={"expected_per_h": expected[row.node_id]}) for row in known)
 
 
-class CauseFinder:
+class SlowdownAnalyzer:
     """Finds the causes of single machines; the constructor looks through the jobs of the cluster once."""
 
     def __init__(self, inputs: SlowdownInputs, alive: Collection[str]) -> None:
@@ -77,42 +80,42 @@ class CauseFinder:
                 self._queued += 1
             else:
                 self._jobs[job.node].append(job)
-        self._rests_since = {it.node: it.ended_at for it in state.jobs.finished.values() if it.node is not None}
+        self._idle_since = {it.node: it.ended_at for it in state.jobs.finished.values() if it.node is not None}
         machines = {node: machine for node, machine in inputs.seen.machines.items() if node in alive}
-        self._beside = neighbours(state.members, machines)
+        self._colocated = find_colocated_nodes(state.members, machines)
         self._callers: dict[str, list[tuple[str, str]]] = defaultdict(list)  # by node: who cannot call it, and why
         for caller, machine in machines.items():
             for node, detail in machine.unreached.items():
                 self._callers[node].append((caller, detail))
-        self.shares = {node: self._share(member) for node, member in state.members.items()}
+        self.shares = {node: self._selfplay_core_share(member) for node, member in state.members.items()}
 
-    def hardware(self, row: NodeRow) -> str:
+    def describe_hardware(self, row: NodeRow) -> str:
         """A short description of a machine; comparable machines have the same one."""
         machine = self._inputs.seen.machines.get(row.node_id)
         cores = f"{row.cores} core{'' if row.cores == 1 else 's'}" if row.cores else "no cores for jobs"
-        gpus = gpu_names(row.gpu_devices) or ([f"{row.gpus} GPUs"] if row.gpus else [])
+        gpus = summarize_gpu_models(row.gpu_devices) or ([f"{row.gpus} GPUs"] if row.gpus else [])
         return ", ".join([*([machine.processor] if machine is not None and machine.processor else []), cores, *gpus])
 
-    def causes(self, row: NodeRow) -> Iterator[Condition]:
+    def find_causes(self, row: NodeRow) -> Iterator[Condition]:
         """Why a machine plays less than it should; what stops it altogether comes first."""
         if not row.alive:
-            yield self._silent(row)
+            yield self._silent_condition(row)
             return
-        found = [*self._refused(row), *self._reported(row), *self._connection(row)]
+        found = [*self._unschedulable_causes(row), *self._self_reported_causes(row), *self._network_causes(row)]
         yield from found
         if not found and not row.unfit and not row.draining:
-            yield from self._without_work(row)
+            yield from self._idle_causes(row)
 
-    def _share(self, member: Member) -> float:
+    def _selfplay_core_share(self, member: Member) -> float:
         """The share of a machine's cores that may play: none in a drain, and not those with other jobs."""
         if member.draining or not member.cores:
             return 0.0
         others = sum(job.cores for job in self._jobs[member.node] if job.kind != "selfplay")
         return max(0.0, 1 - others / member.cores)
 
-    def _silent(self, row: NodeRow) -> Condition:
+    def _silent_condition(self, row: NodeRow) -> Condition:
         for_s, probed = row.heard_ago_s, self._inputs.seen.probed.get(row.node_id, "")
-        how = "no contact" if for_s is None else f"no contact for {lasting(for_s)}"
+        how = "no contact" if for_s is None else f"no contact for {format_duration(for_s)}"
         return Condition(
             type=ConditionType.NODE_UNSCHEDULABLE,
             reason=SILENT,
@@ -121,14 +124,17 @@ class CauseFinder:
             since=None if for_s is None else max(0.0, self._inputs.now - for_s),
         )
 
-    def _refused(self, row: NodeRow) -> Iterator[Condition]:
+    def _unschedulable_causes(self, row: NodeRow) -> Iterator[Condition]:
         """Why a machine gets no jobs, whatever it has room for."""
-        reason, crowd = resolve_reason(row.unfit_reason, row.unfit), self._beside.get(row.node_id, ())
+        reason, colocated = resolve_reason(row.unfit_reason, row.unfit), self._colocated.get(row.node_id, ())
         machine = self._inputs.seen.machines.get(row.node_id)
         if reason and not (reason in MEASURED and machine is not None):
             yield Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=row.unfit)
-        if crowd and machine is not None and reason != DUPLICATE_KEY:
-            offered, others = row.cores + sum(it.cores for it in crowd), listed(sorted(it.node for it in crowd))
+        if colocated and machine is not None and reason != DUPLICATE_KEY:
+            offered, others = (
+                row.cores + sum(it.cores for it in colocated),
+                join_names(sorted(it.node for it in colocated)),
+            )
             text = (
                 f"runs on the same machine as {others}: together they claim {offered} cores, but the machine has "
                 f"{machine.cores}; stop one of them, or set node.cores"
@@ -137,35 +143,35 @@ class CauseFinder:
         if row.clock_ahead_s is not None and abs(row.clock_ahead_s) > CLOCK_S:
             side = "ahead of" if row.clock_ahead_s > 0 else "behind"
             text = (
-                f"its clock is {lasting(abs(row.clock_ahead_s))} {side} the leader's: correct it (timedatectl "
+                f"its clock is {format_duration(abs(row.clock_ahead_s))} {side} the leader's: correct it (timedatectl "
                 "set-ntp true)"
             )
             yield Condition(type=ConditionType.CLOCK_SKEW, message=text, value=row.clock_ahead_s)
 
-    def _reported(self, row: NodeRow) -> Iterator[Condition]:
+    def _self_reported_causes(self, row: NodeRow) -> Iterator[Condition]:
         """What the machine itself has noticed."""
         machine = self._inputs.seen.machines.get(row.node_id)
         for condition in () if machine is None else machine.lacks:
             if condition.kind in CAUSE_KINDS.values():
                 yield condition.to_condition(self._inputs.now)
 
-    def _connection(self, row: NodeRow) -> Iterator[Condition]:
+    def _network_causes(self, row: NodeRow) -> Iterator[Condition]:
         if callers := self._callers.get(row.node_id):
-            text = f"{listed(sorted(caller for caller, _ in callers))} cannot reach it: {callers[0][1]}"
+            text = f"{join_names(sorted(caller for caller, _ in callers))} cannot reach it: {callers[0][1]}"
             yield Condition(type=ConditionType.NETWORK_DEGRADED, message=text, value=len(callers))
         elif row.round_trip_s is not None and row.round_trip_s > SLOW_S:
             text = f"its round trip to the leader takes {row.round_trip_s:.1f} s"
             yield Condition(type=ConditionType.NETWORK_DEGRADED, message=text, value=row.round_trip_s)
 
-    def _without_work(self, row: NodeRow) -> Iterator[Condition]:
+    def _idle_causes(self, row: NodeRow) -> Iterator[Condition]:
         state, now = self._inputs.state, self._inputs.now
         jobs, member = self._jobs.get(row.node_id, []), state.members[row.node_id]
         idle = row.cores - sum(job.cores for job in jobs)
         latest = [job.started_at or now for job in jobs]
-        since = max(self._rests_since.get(row.node_id) or 0.0, member.joined_at, *latest, 0.0)
+        since = max(self._idle_since.get(row.node_id) or 0.0, member.joined_at, *latest, 0.0)
         if idle <= IDLE_SHARE * row.cores or now - since < IDLE_S:
             return
-        had = f"{idle} of {counted(row.cores, 'core')} {'is' if idle == 1 else 'are'} idle"
+        had = f"{idle} of {pluralize(row.cores, 'core')} {'is' if idle == 1 else 'are'} idle"
         reason = "NoJobs"
         selfplay = next((it for it in self._inputs.waits if it.subject == "selfplay"), None)
         if state.halt is not None:
@@ -174,7 +180,7 @@ class CauseFinder:
         elif selfplay is not None:
             detail = f"selfplay of {selfplay.game} is paused: {selfplay.message}"
         elif self._queued:
-            detail = f"{counted(self._queued, 'job')} waiting, but none can run on this machine"
+            detail = f"{pluralize(self._queued, 'job')} waiting, but none can run on this machine"
         else:
             detail = "the queue is empty"
         yield Condition(
@@ -186,12 +192,12 @@ class CauseFinder:
         )
 
 
-def expected_rates(rows: Sequence[NodeRow], shares: Mapping[str, float]) -> dict[str, float | None]:
+def expected_game_rates(rows: Sequence[NodeRow], shares: Mapping[str, float]) -> dict[str, float | None]:
     """What each machine should play per hour; None where no other machine shows it.
 
     `shares` are the shares of their cores that may play now.
     """
-    free = [row for row in rows if row.games_per_h and shares.get(row.node_id) and is_free(row)]
+    free = [row for row in rows if row.games_per_h and shares.get(row.node_id) and is_unthrottled(row)]
     whole = {row.node_id: (row.games_per_h or 0.0) / shares[row.node_id] for row in free}  # with all cores
     alike = defaultdict[str, list[str]](list)
     for row in free:
@@ -212,12 +218,12 @@ def expected_rates(rows: Sequence[NodeRow], shares: Mapping[str, float]) -> dict
     return found
 
 
-def is_free(row: NodeRow) -> bool:
+def is_unthrottled(row: NodeRow) -> bool:
     """Whether nothing holds a machine back now; a disk that will be full later does not."""
     return not row.unfit and all(cause.kind not in SLOWING | {"work"} for cause in row.causes)
 
 
-def slowing(row: NodeRow) -> SlowdownCause | None:
+def main_slowdown_cause(row: NodeRow) -> SlowdownCause | None:
     """What holds back a machine that takes jobs; None for one that plays about what it should."""
     if not row.alive or row.unfit or row.draining:
         return None
@@ -226,7 +232,9 @@ def slowing(row: NodeRow) -> SlowdownCause | None:
     return next((it for it in row.causes if it.kind in SLOWING), None)
 
 
-def neighbours(members: Mapping[str, Member], machines: Mapping[str, MachineReport]) -> dict[str, tuple[Member, ...]]:
+def find_colocated_nodes(
+    members: Mapping[str, Member], machines: Mapping[str, MachineReport]
+) -> dict[str, tuple[Member, ...]]:
     """The other nodes on a node's machine, where all of them together offer more cores than it has."""
     together = defaultdict[str, list[Member]](list)
     for node, machine in machines.items():
@@ -240,7 +248,7 @@ def neighbours(members: Mapping[str, Member], machines: Mapping[str, MachineRepo
     }
 
 
-def gpu_names(devices: Iterable[GpuReport]) -> list[str]:
+def summarize_gpu_models(devices: Iterable[GpuReport]) -> list[str]:
     """GPUs in a few words, such as `2 x RTX 4090`."""
     counts = Counter(device.name for device in devices if device.name)
     found = []

@@ -9,7 +9,7 @@ from typing import Annotated, Literal, NamedTuple
 
 from pydantic import ConfigDict, Field
 
-from managers.report.incidents import IncidentChange, IncidentTracker, group_changes
+from managers.report.incidents import IncidentChange, IncidentTracker, summarize_changes
 from managers.runtime.condition import Condition, Severity, sort_by_severity
 from managers.state.line import one_line
 from managers.state.record import Name, StateRecord, Time
@@ -22,11 +22,11 @@ TEXT_MAX = 2000  # characters; chat services refuse long messages
 TOPICS_MAX = 500
 UNLOGGED = {"detail": "", "remedy": ""}  # a resolution does not repeat these
 
-Kind = Literal["trouble", "champion", "test"]
+NotificationKind = Literal["trouble", "champion", "test"]
 Delay = Callable[[Condition], float | None]  # for how long a condition must hold; None: it is never sent
 
 
-class LogEntry(StateRecord):
+class NotificationLogEntry(StateRecord):
     """What a receiver knows about one topic: a type of condition, or the champion of a game."""
 
     model_config = ConfigDict(extra="ignore")  # later releases may add fields
@@ -36,13 +36,13 @@ class LogEntry(StateRecord):
     sent_at: tuple[Time, ...] = ()  # the latest BURST messages
 
 
-NotificationLog = Annotated[dict[Name, LogEntry], Field(max_length=TOPICS_MAX)]  # by topic
+NotificationLog = Annotated[dict[Name, NotificationLogEntry], Field(max_length=TOPICS_MAX)]  # by topic
 
 
 class Notification(NamedTuple):
     """A message, and the log entries that record its delivery."""
 
-    kind: Kind
+    kind: NotificationKind
     text: str
     entries: NotificationLog
 
@@ -55,16 +55,21 @@ def merge_logs(own: NotificationLog, other: NotificationLog) -> NotificationLog:
 def plan_notifications(now: float, tracker: IncidentTracker, log: NotificationLog, delay: Delay) -> list[Notification]:
     """At most one message with all new incidents, and one with all resolved ones, to be sent in this order."""
     notifications = []
-    for changes in (_find_raised(now, tracker, log, delay), list(_find_closed(now, tracker, log))):
+    for changes in (
+        _find_unsent_incidents(now, tracker, log, delay),
+        list(_find_resolved_incidents(now, tracker, log)),
+    ):
         if changes:
-            text = one_line(" ".join(dict.fromkeys(text for _, text in group_changes(changes))), TEXT_MAX)
-            entries = _record(now, log, changes)
+            text = one_line(" ".join(dict.fromkeys(text for _, text in summarize_changes(changes))), TEXT_MAX)
+            entries = _build_log_entries(now, log, changes)
             notifications.append(Notification("trouble", text, entries))
             log = log | entries
     return notifications
 
 
-def _find_raised(now: float, tracker: IncidentTracker, log: NotificationLog, delay: Delay) -> list[IncidentChange]:
+def _find_unsent_incidents(
+    now: float, tracker: IncidentTracker, log: NotificationLog, delay: Delay
+) -> list[IncidentChange]:
     """Once one incident is due, younger ones join its message: they often have the same cause."""
     notified = {condition.key: condition.severity for entry in log.values() for condition in entry.firing}
     unsent, is_due = [], False
@@ -78,33 +83,33 @@ def _find_raised(now: float, tracker: IncidentTracker, log: NotificationLog, del
     return [IncidentChange("raised", condition) for condition in sort_by_severity(unsent)] if is_due else []
 
 
-def _find_closed(now: float, tracker: IncidentTracker, log: NotificationLog) -> Iterator[IncidentChange]:
+def _find_resolved_incidents(now: float, tracker: IncidentTracker, log: NotificationLog) -> Iterator[IncidentChange]:
     for entry in log.values():
         closed = [
             IncidentChange(outcome, condition)
             for condition in entry.firing
-            if (outcome := tracker.outcome(condition.key)) is not None and outcome != "handed_over"
+            if (outcome := tracker.resolution(condition.key)) is not None and outcome != "handed_over"
         ]
         if len(closed) == len(entry.firing) or not _is_throttled(now, entry):
             yield from closed
 
 
-def _is_throttled(now: float, entry: LogEntry | None) -> bool:
+def _is_throttled(now: float, entry: NotificationLogEntry | None) -> bool:
     if entry is None or len(entry.sent_at) < BURST:
         return False
     return now - entry.sent_at[0] < WINDOW_S and abs(now - entry.sent_at[-1]) < THROTTLED_S
 
 
-def _record(now: float, log: NotificationLog, changes: Iterable[IncidentChange]) -> NotificationLog:
+def _build_log_entries(now: float, log: NotificationLog, changes: Iterable[IncidentChange]) -> NotificationLog:
     by_topic: dict[str, list[IncidentChange]] = {}
     for change in changes:
         by_topic.setdefault(change.condition.type.value, []).append(change)
     entries = {}
     for topic, group in by_topic.items():
-        previous, changed = log.get(topic, LogEntry()), {condition.key for _, condition in group}
+        previous, changed = log.get(topic, NotificationLogEntry()), {condition.key for _, condition in group}
         firing = [condition for condition in previous.firing if condition.key not in changed]
         firing += [condition.model_copy(update=UNLOGGED) for change, condition in group if change == "raised"]
         sent_at = (*previous.sent_at, now)[-BURST:] if firing else previous.sent_at
         # The previous sender's clock may be ahead
-        entries[topic] = LogEntry(at=max(now, previous.at + 0.001), firing=tuple(firing), sent_at=sent_at)
+        entries[topic] = NotificationLogEntry(at=max(now, previous.at + 0.001), firing=tuple(firing), sent_at=sent_at)
     return entries

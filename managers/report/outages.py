@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import lru_cache
 
-from managers.report.words import listed
+from managers.report.words import join_names
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
@@ -22,7 +22,7 @@ SUSPENDED_S = 30.0  # a longer pause between two updates means that this machine
 MASS_FAILURE_MIN = 3  # fewer lost spot machines are normal, even in a small cluster
 
 
-class Absence(StrEnum):
+class AbsenceReason(StrEnum):
     """Why a node is down; the `reason` of its condition."""
 
     UNREACHABLE = "Unreachable"
@@ -69,72 +69,72 @@ class OutageDetector:
         lost = {*view.unreachable, *view.disconnected_voters} & members.keys()
         self._lost_at = {node: self._lost_at.get(node, now) for node in sorted(lost)}
         absent = {
-            node: self._classify(members[node], view, now - lost_at)
+            node: self._classify_absence(members[node], view, now - lost_at)
             for node, lost_at in self._lost_at.items()
             if now - lost_at >= DOWN_AFTER_S
         }
         absent = _escalate_mass_failure(view.state, absent)
-        if Absence.RESTARTING in absent.values():
+        if AbsenceReason.RESTARTING in absent.values():
             self._restarting_at = now
         down = {node: absence for node, absence in absent.items() if node in view.unreachable}
         conditions = [*_check_quorum(view.state, absent)]
         if now - self._awake_since >= STARTUP_S:
             conditions += _check_compute(view, down)
         return conditions + [
-            _node_down(node, absence)
+            _node_down_condition(node, absence)
             for node, absence in down.items()
-            if not (absence is Absence.PLANNED and members[node].is_rented)
+            if not (absence is AbsenceReason.PLANNED and members[node].is_rented)
         ]
 
-    def _classify(self, member: Member, view: Connectivity, absent_s: float) -> Absence:
+    def _classify_absence(self, member: Member, view: Connectivity, absent_s: float) -> AbsenceReason:
         node = member.node
         if member.draining or (node in view.paused and node not in view.state.acting_voters):
-            return Absence.PLANNED
+            return AbsenceReason.PLANNED
         if _is_ephemeral(member) and node in view.stopped:
-            return Absence.PLANNED
+            return AbsenceReason.PLANNED
         if absent_s < RESTART_S and (node in view.stopped or node not in self._contacted):
-            return Absence.RESTARTING
-        return Absence.PREEMPTED if _is_ephemeral(member) else Absence.UNREACHABLE
+            return AbsenceReason.RESTARTING
+        return AbsenceReason.PREEMPTED if _is_ephemeral(member) else AbsenceReason.UNREACHABLE
 
 
 def _is_ephemeral(member: Member) -> bool:
     return member.spot or member.is_guest
 
 
-def _escalate_mass_failure(state: ClusterState, absent: dict[str, Absence]) -> dict[str, Absence]:
+def _escalate_mass_failure(state: ClusterState, absent: dict[str, AbsenceReason]) -> dict[str, AbsenceReason]:
     """Spot machines come and go, but not half of them at once."""
-    preempted = [node for node, absence in absent.items() if absence is Absence.PREEMPTED]
+    preempted = [node for node, absence in absent.items() if absence is AbsenceReason.PREEMPTED]
     if len(preempted) < MASS_FAILURE_MIN or 2 * len(preempted) < sum(map(_is_ephemeral, state.members.values())):
         return absent
-    return absent | dict.fromkeys(preempted, Absence.UNREACHABLE)
+    return absent | dict.fromkeys(preempted, AbsenceReason.UNREACHABLE)
 
 
 @lru_cache(maxsize=MEMBERS_MAX)
-def _node_down(node: str, absence: Absence) -> Condition:
+def _node_down_condition(node: str, absence: AbsenceReason) -> Condition:
     remedy = {
-        Absence.UNREACHABLE: "Check the machine and its network and restart the node, or remove the node with "
+        AbsenceReason.UNREACHABLE: "Check the machine and its network and restart the node, or remove the node with "
         "`ringrift-p2p nodes remove`.",
-        Absence.RESTARTING: "It was stopped or has not started yet. Start it, unless it is already restarting.",
-        Absence.PLANNED: "It was taken out of service, so no action is needed.",
-        Absence.PREEMPTED: "It is a spot or guest machine, and its jobs move to other machines.",
+        AbsenceReason.RESTARTING: "It was stopped or has not started yet. Start it, unless it is already restarting.",
+        AbsenceReason.PLANNED: "It was taken out of service, so no action is needed.",
+        AbsenceReason.PREEMPTED: "It is a spot or guest machine, and its jobs move to other machines.",
     }[absence]
     return Condition(
         type=ConditionType.NODE_DOWN,
         reason=absence.value,
-        severity=Severity.WARNING if absence is Absence.UNREACHABLE else Severity.INFO,
+        severity=Severity.WARNING if absence is AbsenceReason.UNREACHABLE else Severity.INFO,
         message=f"{node} is down.",
         remedy=remedy,
         node=node,
     )
 
 
-def _check_quorum(state: ClusterState, absent: Mapping[str, Absence]) -> Iterator[Condition]:
+def _check_quorum(state: ClusterState, absent: Mapping[str, AbsenceReason]) -> Iterator[Condition]:
     voters = state.acting_voters
     missing = [node for node in voters if node in absent]
     responding, majority = len(voters) - len(missing), len(voters) // 2 + 1
     if not missing or responding > majority:
         return
-    count, remedy = f"{responding} of {len(voters)} voters responding", f"Restart {listed(missing)}"
+    count, remedy = f"{responding} of {len(voters)} voters responding", f"Restart {join_names(missing)}"
     if responding < majority:
         yield Condition(
             type=ConditionType.QUORUM_LOST,
@@ -145,7 +145,7 @@ def _check_quorum(state: ClusterState, absent: Mapping[str, Absence]) -> Iterato
             remedy=f"{remedy}, or fix the connection to this node.",
         )
         return
-    is_expected = all(absent[node] in {Absence.PLANNED, Absence.RESTARTING} for node in missing)
+    is_expected = all(absent[node] in {AbsenceReason.PLANNED, AbsenceReason.RESTARTING} for node in missing)
     yield Condition(
         type=ConditionType.QUORUM_AT_RISK,
         reason="VotersDown",
@@ -156,19 +156,19 @@ def _check_quorum(state: ClusterState, absent: Mapping[str, Absence]) -> Iterato
     )
 
 
-def _check_compute(view: Connectivity, down: Mapping[str, Absence]) -> Iterator[Condition]:
+def _check_compute(view: Connectivity, down: Mapping[str, AbsenceReason]) -> Iterator[Condition]:
     state, failed = view.state, {}
     workers = [member for member in state.members.values() if member.cores]
     for member in workers:
         node = member.node
-        if member.draining or node in view.paused or down.get(node) is Absence.PLANNED:
+        if member.draining or node in view.paused or down.get(node) is AbsenceReason.PLANNED:
             continue
         if node not in down and node not in view.unschedulable:
             return
         failed[node] = "down" if node in down else view.unschedulable[node]
     if failed:
         reason, severity = "WorkersFailed", Severity.CRITICAL
-        remedy = f"Check {listed([f'{node} ({cause})' for node, cause in failed.items()])}."
+        remedy = f"Check {join_names([f'{node} ({cause})' for node, cause in failed.items()])}."
     elif workers:
         reason, severity = "Drained", Severity.INFO
         remedy = "All workers are drained or paused. Run `ringrift-p2p nodes resume NODE`, or add a machine."

@@ -10,7 +10,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.tasks import ChildTask
 
 
-def pace_text(state: ClusterState, pace: LearningPace, game: str) -> str:
+def describe_learning_pace(state: ClusterState, pace: LearningPace, game: str) -> str:
     """What the loop has chosen for selfplay and training; "" before there is a net."""
     learner = state.learner(game)
     net = learner.nets.get(learner.player or "")
@@ -22,12 +22,12 @@ def pace_text(state: ClusterState, pace: LearningPace, game: str) -> str:
     if settings.selfplay.sims == "auto" and sims > SIMS_MIN:
         searches += ", because training could not keep up if games were played faster"
     if settings.training.steps == "auto":
-        return f"{searches}. Training uses each new position about twice.{_machines_text(state, settings, game)}"
+        return f"{searches}. Training uses each new position about twice.{_describe_shared_training(state, settings, game)}"
     steps = f"{run.steps} steps" if run.steps else "as many steps as the games allow"
-    return f"{searches}. Training runs have {steps}, as set in training.steps.{_machines_text(state, settings, game)}"
+    return f"{searches}. Training runs have {steps}, as set in training.steps.{_describe_shared_training(state, settings, game)}"
 
 
-def _machines_text(state: ClusterState, settings: Settings, game: str) -> str:
+def _describe_shared_training(state: ClusterState, settings: Settings, game: str) -> str:
     """Further sentences where more than one machine trains."""
     if state.schema_version < ChildTask.SINCE:
         return ""

@@ -1,4 +1,4 @@
-"""ResumeTimes: when the training of each game last resumed, so that a pause is not mistaken for a standstill."""
+"""GameResumeTracker: when the training of each game last resumed, so that a pause is not mistaken for a standstill."""
 
 from collections.abc import Iterable, Mapping
 
@@ -8,7 +8,7 @@ SUSPENDED_S = 600.0  # without an update; a running node rebuilds its status at 
 GAME_SETTINGS = frozenset({"games", "paused_games"})
 
 
-class ResumeTimes:
+class GameResumeTracker:
     """Notices pauses of games, halts of the cluster and sleep of this machine. Times are unix seconds."""
 
     def __init__(self) -> None:

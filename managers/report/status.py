@@ -1,4 +1,4 @@
-"""Builds the status of a node from a snapshot of its inputs: `status_of(sight)`; pure.
+"""Builds the status of a node from a snapshot of its inputs: `build_node_status(sight)`; pure.
 
 Takes a few milliseconds per configuration, so call it in a thread.
 """
@@ -26,16 +26,22 @@ from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.pipeline import PASS_S, Pipeline
 from managers.promotion.promotion_result import opponent_results
 from managers.promotion.promotion_ticket import PromotionTicket
-from managers.report.cluster_rows import champion_rows, distributions, elo_of, node_rows, promotion_status
-from managers.report.condition_rows import NOTE_TYPES, render_findings, render_wait
-from managers.report.diagnosis import diagnose, escalate
-from managers.report.efficiency_text import describe_efficiency
+from managers.report.cluster_rows import (
+    build_champion_rows,
+    build_elo_status,
+    build_node_rows,
+    build_promotion_status,
+    champion_distributions,
+)
+from managers.report.condition_rows import NOTE_TYPES, render_findings, render_wait_row
+from managers.report.diagnosis import derive_conditions, escalate_severity
+from managers.report.efficiency_text import describe_gpu_efficiency
 from managers.report.estimate import UNKNOWN
-from managers.report.first_guess import FirstGuess
-from managers.report.gpu_conditions import gpu_conditions
-from managers.report.milestones import GamesRate, Outlook, milestones_of
-from managers.report.next_champion import step_of
-from managers.report.pace_text import pace_text
+from managers.report.first_guess import DefaultTimeModel
+from managers.report.gpu_conditions import find_gpu_conditions
+from managers.report.milestones import EtaEstimator, SelfplayRate, predict_milestones
+from managers.report.next_champion import candidate_stage
+from managers.report.pace_text import describe_learning_pace
 from managers.report.status_records import (
     CANDIDATES_MAX,
     CONDITIONS_MAX,
@@ -53,8 +59,8 @@ from managers.report.status_records import (
     JobStatusRow,
     LoopRow,
     NodeRow,
+    NodeStatus,
     SelfStatus,
-    Status,
     WorkQueue,
 )
 from managers.runtime.condition import Condition, ConditionKey, merge_conditions, select_conditions
@@ -83,7 +89,7 @@ from managers.state.tasks import (
 )
 from managers.state.wording import job_reason, net_reason
 
-WELL = Health(status="ok")
+HEALTHY = Health(status="ok")
 LOOPS = {  # documented loop: the service that does its work; EloSyncLoop needs none
     "JobReaperLoop": "JOB_REAPER",
     "QueuePopulatorLoop": "QUEUE_POPULATOR",
@@ -116,7 +122,7 @@ class StatusInputs:
     running: bool = False
     pid: int | None = None
     uptime_s: float = 0.0
-    health: Health = WELL
+    health: Health = HEALTHY
     clock_apart_s: float = 0.0
     services: tuple[ServiceStatus, ...] = ()
     waits: tuple[Condition, ...] = ()
@@ -148,7 +154,7 @@ class StatusInputs:
     duties: tuple[DutyStatus, ...] = ()
 
 
-def work_of(pipeline: Pipeline) -> Mapping[str, JobActivity]:
+def collect_job_activity(pipeline: Pipeline) -> Mapping[str, JobActivity]:
     """The running jobs of all nodes, as far as this node knows."""
     usage, running = pipeline.node.jobs.usage(), pipeline.node.jobs.running
     return {
@@ -159,25 +165,30 @@ def work_of(pipeline: Pipeline) -> Mapping[str, JobActivity]:
     }
 
 
-def outlook_of(state: ClusterState, settings: Settings, now: float, work: Mapping[str, JobActivity]) -> Outlook:
+def build_eta_estimator(
+    state: ClusterState, settings: Settings, now: float, work: Mapping[str, JobActivity]
+) -> EtaEstimator:
     """What the forecasts of a node are made from."""
     gauges = {name: it.job_progress.gauge for name, it in work.items() if it.job_progress.gauge is not None}
-    return Outlook(state, now, gauges, FirstGuess(state, settings))
+    return EtaEstimator(state, now, gauges, DefaultTimeModel(state, settings))
 
 
-def status_of(sight: StatusInputs) -> Status:
+def build_node_status(sight: StatusInputs) -> NodeStatus:
     """The status of a node."""
-    return build_status(sight)[0]
+    return build_status_and_conditions(sight)[0]
 
 
-def build_status(inputs: StatusInputs) -> tuple[Status, tuple[Condition, ...]]:
+def build_status_and_conditions(inputs: StatusInputs) -> tuple[NodeStatus, tuple[Condition, ...]]:
     """The status of a node, and the conditions that were derived while building it."""
     status, seen = _status_without_conditions(inputs), inputs.known_nodes
     dated = (
         condition.model_copy(update={"since": condition.since or inputs.condition_since.get(condition.key, inputs.now)})
-        for condition in (*diagnose(status), *gpu_conditions(inputs.state, inputs.now, seen.gpus, seen.machines))
+        for condition in (
+            *derive_conditions(status),
+            *find_gpu_conditions(inputs.state, inputs.now, seen.gpus, seen.machines),
+        )
     )
-    derived = tuple(escalate(condition, status) for condition in dated)
+    derived = tuple(escalate_severity(condition, status) for condition in dated)
     conditions = merge_conditions((*derived, *inputs.conditions))
     own = [condition for condition in conditions if not condition.forwarded]
     update: dict[str, object] = {
@@ -190,17 +201,17 @@ def build_status(inputs: StatusInputs) -> tuple[Status, tuple[Condition, ...]]:
     return status.model_copy(update=update), derived
 
 
-def _status_without_conditions(inputs: StatusInputs) -> Status:
+def _status_without_conditions(inputs: StatusInputs) -> NodeStatus:
     state, node, seen = inputs.state, inputs.settings.node.node_id, inputs.known_nodes
     games = _GameStatusBuilder(inputs)
-    rows = tuple(games.game(game) for game in inputs.games)
-    others = tuple(it for it in node_rows(state, node, inputs.silent, inputs.versions, seen) if not it.self)
+    rows = tuple(games.build_game_status(game) for game in inputs.games)
+    others = tuple(it for it in build_node_rows(state, node, inputs.silent, inputs.versions, seen) if not it.self)
     alive = tuple(it for it in others if it.alive)
     leader = state.roles.get(LEADER)
-    return Status(
+    return NodeStatus(
         running=inputs.running,
         node_id=node,
-        role=_role(inputs, leader),
+        role=_consensus_role(inputs, leader),
         leader_id=None if leader is None or not inputs.running else leader.node,
         term=leader.term if leader is not None and state.voters else None,
         epoch=0 if leader is None else leader.seq,
@@ -212,8 +223,8 @@ def _status_without_conditions(inputs: StatusInputs) -> Status:
         alive_peers=tuple(it.node_id for it in alive),
         alive_hosts=tuple(it.addresses[0] for it in alive if it.addresses),
         alive_peer_count=len(alive),
-        peers=chosen(others),
-        self=_own(inputs),
+        peers=select_listed_peers(others),
+        self=_build_self_status(inputs),
         versions=inputs.versions,
         session=inputs.session,
         pid=inputs.pid,
@@ -225,20 +236,20 @@ def _status_without_conditions(inputs: StatusInputs) -> Status:
         halt=state.halt,
         clock_apart_s=inputs.clock_apart_s,
         games=rows,
-        champions=champion_rows(rows),
+        champions=build_champion_rows(rows),
         current_net={row.game: row.current for row in rows if row.current is not None},
-        elo={game: elo_of(state.learner(game)) for game in inputs.games},
-        jobs=tuple(games.job(job) for job in running_first(state)[:JOBS_MAX]),
+        elo={game: build_elo_status(state.learner(game)) for game in inputs.games},
+        jobs=tuple(games.build_job_status(job) for job in sort_active_jobs(state)[:JOBS_MAX]),
         jobs_total=len(state.jobs.active),
-        work_queue=_queue(state),
-        gpu_efficiency=None if inputs.gpu_efficiency is None else describe_efficiency(inputs.gpu_efficiency),
+        work_queue=_summarize_work_queue(state),
+        gpu_efficiency=None if inputs.gpu_efficiency is None else describe_gpu_efficiency(inputs.gpu_efficiency),
         duties=inputs.duties,
-        promotion_status=promotion_status(state, inputs.settings, inputs.games, inputs.promotions),
-        model_distribution=distributions(state, inputs.nets, inputs.settings),
+        promotion_status=build_promotion_status(state, inputs.settings, inputs.games, inputs.promotions),
+        model_distribution=champion_distributions(state, inputs.nets, inputs.settings),
         sync_strategy=inputs.settings.exchange.strategy,
-        daemons={it.name: daemon_row(it) for it in inputs.services[:DAEMONS_MAX]},
-        loops=dict(_loops(inputs)),
-        waits=tuple(map(render_wait, inputs.waits[:WAITS_MAX])),
+        daemons={it.name: build_daemon_row(it) for it in inputs.services[:DAEMONS_MAX]},
+        loops=dict(_build_loop_rows(inputs)),
+        waits=tuple(map(render_wait_row, inputs.waits[:WAITS_MAX])),
         findings=(),
         missing=inputs.missing,
         recent=inputs.recent[-OUTCOMES_MAX:],
@@ -247,7 +258,7 @@ def _status_without_conditions(inputs: StatusInputs) -> Status:
     )
 
 
-def chosen(others: tuple[NodeRow, ...]) -> tuple[NodeRow, ...]:
+def select_listed_peers(others: tuple[NodeRow, ...]) -> tuple[NodeRow, ...]:
     """The other nodes that a status has room for: those in trouble, then those that joined first."""
     in_trouble_first = sorted(others, key=lambda it: it.alive and not it.unfit)[:PEERS_MAX]
     names = {it.node_id for it in in_trouble_first}
@@ -268,36 +279,41 @@ class _GameStatusBuilder:
         for name, job in inputs.state.jobs.finished.items():
             if job.kind != "selfplay" and job.game in self._ended:
                 self._ended[job.game][name] = job
-        self._outlooks = {
-            game: outlook_of(self._slim(game), inputs.settings, inputs.now, inputs.work) for game in inputs.games
+        self._estimators = {
+            game: build_eta_estimator(self._state_for_game(game), inputs.settings, inputs.now, inputs.work)
+            for game in inputs.games
         }
 
-    def job(self, job: Job) -> JobStatusRow:
+    def build_job_status(self, job: Job) -> JobStatusRow:
         """The row of an active job."""
         inputs = self._inputs
-        return job_row(job, inputs.work.get(job.id), self._outlooks.get(job.game) or Outlook(inputs.state, inputs.now))
+        return build_job_row(
+            job, inputs.work.get(job.id), self._estimators.get(job.game) or EtaEstimator(inputs.state, inputs.now)
+        )
 
-    def game(self, game: str) -> GameStatus:
+    def build_game_status(self, game: str) -> GameStatus:
         """The record of one configuration."""
-        inputs, outlook = self._inputs, self._outlooks[game]
-        state, learner = outlook.state, outlook.state.learner(game)
-        playing = [outlook.gauge(job) for job in state.jobs.of_game(game, "selfplay")]
+        inputs, eta = self._inputs, self._estimators[game]
+        state, learner = eta.state, eta.state.learner(game)
+        playing = [eta.job_gauge(job) for job in state.jobs.of_game(game, "selfplay")]
         signals = self._signals.compute_signals(state, game, inputs.now)
         counted_per_h, total = inputs.games_per_h.get(game), learner.total_without(inputs.withdrawn)
         # The first counts include the wait for the compiler
-        per_h = counted_per_h if counted_per_h and learner.has_started else _per_h(playing) or counted_per_h
-        unsaved = self._unsaved(game, total.games, playing)
+        per_h = (
+            counted_per_h if counted_per_h and learner.has_started else _reported_games_per_h(playing) or counted_per_h
+        )
+        unsaved = self._uncounted_games(game, total.games, playing)
         missing = signals.games_wanted - signals.new_games
         missing = max(1, missing - unsaved) if missing > 0 else missing
         known, paused = game in inputs.settings.active_games, game in inputs.settings.paused_games
-        rate = GamesRate(per_h, inputs.games_spread.get(game))
+        rate = SelfplayRate(per_h, inputs.games_spread.get(game))
         return GameStatus(
             game=game,
             phase="learning" if learner.has_started else "bootstrap",
-            champion=_champion(state, learner),
+            champion=_build_champion_status(state, learner),
             current=learner.current,
             selfplay_with=self._scheduler.choose_model(state, game),
-            candidates=_candidates(learner),
+            candidates=_recent_candidates(learner),
             nets=len(learner.nets),
             champions=promotions_of(learner),
             games=total.games,
@@ -313,25 +329,25 @@ class _GameStatusBuilder:
             urgency=signals.urgency.value,
             stuck=signals.stuck,
             regression=signals.regression,
-            losses=_losses(state, game),
+            losses=_latest_training_losses(state, game),
             training=signals.reason,
             selfplay_share=0.0 if paused else self._shares.get(game),
             share_parts=dict(self._scheduler.score_components(inputs.state, game, inputs.now)) if known else {},
-            pace=pace_text(inputs.state, self._pace, game) if known else "",
+            pace=describe_learning_pace(inputs.state, self._pace, game) if known else "",
             held=learner.held,
             blocked=len(learner.blocked),
-            milestones=milestones_of(outlook, game, missing, rate, held=not signals.should_train)
+            milestones=predict_milestones(eta, game, missing, rate, held=not signals.should_train)
             if inputs.running and not paused
             else (),
             paused=paused,
             resumed_at=inputs.resumed_at.get(game),
             step=None
             if paused
-            else step_of(outlook, game, signals.new_games + unsaved, signals.games_wanted, self._progress),
+            else candidate_stage(eta, game, signals.new_games + unsaved, signals.games_wanted, self._progress),
             tally=dict(learner.tally),
         )
 
-    def _unsaved(self, game: str, counted: int, playing: list[ProgressMetrics]) -> int:
+    def _uncounted_games(self, game: str, counted: int, playing: list[ProgressMetrics]) -> int:
         """The games that running jobs have finished and the state has not counted.
 
         A shard is counted some seconds after it was saved. Meanwhile the sum of both stays what it was.
@@ -340,18 +356,18 @@ class _GameStatusBuilder:
         shown = before.games + before.unsaved_games if before is not None and playing and before.games <= counted else 0
         return max(sum(it.unsaved_games for it in playing), shown - counted)
 
-    def _slim(self, game: str) -> ClusterState:
+    def _state_for_game(self, game: str) -> ClusterState:
         """The state without ended jobs of selfplay and of other configurations, which are most of up to 10,000."""
         state = self._inputs.state
         return state.model_copy(update={"jobs": state.jobs.model_copy(update={"finished": self._ended[game]})})
 
 
-def _per_h(playing: list[ProgressMetrics]) -> float | None:
+def _reported_games_per_h(playing: list[ProgressMetrics]) -> float | None:
     """Games per hour as the jobs report them, long before their first shards are counted."""
     return 3600 * sum(it.per_s or 0.0 for it in playing) or None
 
 
-def _champion(state: ClusterState, learner: Learner) -> ChampionStatus | None:
+def _build_champion_status(state: ClusterState, learner: Learner) -> ChampionStatus | None:
     reign = learner.reign
     if reign is None:
         return None
@@ -365,12 +381,12 @@ def _champion(state: ClusterState, learner: Learner) -> ChampionStatus | None:
         elo=promotion_elo(learner, reign.sha256) if rating is None else rating.elo,
         elo_margin=None if rating is None else rating.margin,
         elo_at_start=reign.elo if learner.is_comparable(reign.search) else None,
-        win_rates=_win_rates(state, learner.game, reign),
+        win_rates=_promotion_win_rates(state, learner.game, reign),
         previous=learner.rollback_target,
     )
 
 
-def _win_rates(state: ClusterState, game: str, reign: Reign) -> tuple[OpponentResult, ...]:
+def _promotion_win_rates(state: ClusterState, game: str, reign: Reign) -> tuple[OpponentResult, ...]:
     """The results of the gauntlet by which the champion was promoted, while the state keeps that job."""
     for job in reversed(state.jobs.finished.values()):
         outcome = job.outcome
@@ -379,14 +395,14 @@ def _win_rates(state: ClusterState, game: str, reign: Reign) -> tuple[OpponentRe
     return ()
 
 
-def _losses(state: ClusterState, game: str) -> dict[str, float]:
+def _latest_training_losses(state: ClusterState, game: str) -> dict[str, float]:
     for job in reversed(state.jobs.finished.values()):
         if job.game == game and isinstance(job.outcome, TrainingOutcome):
             return {name: value for name, value in job.outcome.losses.items() if math.isfinite(value)}
     return {}
 
 
-def _candidates(learner: Learner) -> tuple[CandidateStatus, ...]:
+def _recent_candidates(learner: Learner) -> tuple[CandidateStatus, ...]:
     latest = list(learner.nets.values())[: -CANDIDATES_MAX - 1 : -1]
     ratings = {net.sha256: learner.rating(net.sha256) for net in latest}
     return tuple(
@@ -402,17 +418,17 @@ def _candidates(learner: Learner) -> tuple[CandidateStatus, ...]:
     )
 
 
-def running_first(state: ClusterState) -> list[Job]:
+def sort_active_jobs(state: ClusterState) -> list[Job]:
     """The active jobs: running ones first, and selfplay after the others, because lists are cut."""
     return sorted(
         state.jobs.active.values(), key=lambda job: (job.started_at is None, job.kind == "selfplay", job.queued_at)
     )
 
 
-def job_row(job: Job, work: JobActivity | None, outlook: Outlook) -> JobStatusRow:
+def build_job_row(job: Job, work: JobActivity | None, eta: EtaEstimator) -> JobStatusRow:
     """The row of a job in a list."""
-    usage, gauge = None if work is None else work.usage, outlook.gauge(job)
-    left = outlook.left(job) if job.status is JobStatus.RUNNING else UNKNOWN
+    usage, gauge = None if work is None else work.usage, eta.job_gauge(job)
+    left = eta.time_left(job) if job.status is JobStatus.RUNNING else UNKNOWN
     return JobStatusRow(
         id=job.id,
         kind=job.kind,
@@ -430,7 +446,7 @@ def job_row(job: Job, work: JobActivity | None, outlook: Outlook) -> JobStatusRo
         gpu=next(iter(work.gpus), None) if work is not None else None,
         device="" if work is None else work.device,
         ended_at=job.ended_at,
-        net=net_of(job),
+        net=job_net_digest(job),
         share=gauge.share,
         left_s=left.likely_s,
         left_s_low=left.low_s,
@@ -441,7 +457,7 @@ def job_row(job: Job, work: JobActivity | None, outlook: Outlook) -> JobStatusRo
     )
 
 
-def net_of(job: Job) -> str | None:
+def job_net_digest(job: Job) -> str | None:
     """The digest of the net that a job has trained, or tests, or began to play with."""
     match job.task:
         case GauntletTask(candidate=net) | PartTask(of=GauntletTask(candidate=net)) | CanaryTask(model=net):
@@ -452,7 +468,7 @@ def net_of(job: Job) -> str | None:
             return job.outcome.candidate if isinstance(job.outcome, TrainingOutcome) else None
 
 
-def daemon_row(service: ServiceStatus) -> DaemonRow:
+def build_daemon_row(service: ServiceStatus) -> DaemonRow:
     """The row of a service in `daemons`."""
     return DaemonRow(
         state=service.state.value,
@@ -463,14 +479,14 @@ def daemon_row(service: ServiceStatus) -> DaemonRow:
     )
 
 
-def _role(inputs: StatusInputs, leader: RoleLease | None) -> str:
+def _consensus_role(inputs: StatusInputs, leader: RoleLease | None) -> str:
     if not inputs.running or leader is None:
         return "none"
     mine = (leader.node, leader.session) == (inputs.settings.node.node_id, inputs.session)
     return "leader" if mine else "follower"
 
 
-def _queue(state: ClusterState) -> WorkQueue:
+def _summarize_work_queue(state: ClusterState) -> WorkQueue:
     jobs = state.jobs.active.values()
     found = Counter(job.status for job in jobs)
     return WorkQueue(
@@ -481,7 +497,7 @@ def _queue(state: ClusterState) -> WorkQueue:
     )
 
 
-def _loops(inputs: StatusInputs) -> Iterator[tuple[str, LoopRow]]:
+def _build_loop_rows(inputs: StatusInputs) -> Iterator[tuple[str, LoopRow]]:
     """The rows of the documented loops whose service runs on this node."""
     services = {service.name: service for service in inputs.services}
     for name, daemon in LOOPS.items():
@@ -493,7 +509,7 @@ def _loops(inputs: StatusInputs) -> Iterator[tuple[str, LoopRow]]:
             yield name, LoopRow(daemon=daemon, interval_s=interval_s, last_run_at=last, state=service.state.value)
 
 
-def _own(inputs: StatusInputs) -> SelfStatus:
+def _build_self_status(inputs: StatusInputs) -> SelfStatus:
     member, found = inputs.state.members.get(inputs.settings.node.node_id), inputs.resources
     cores, addresses = 0 if member is None else member.cores, inputs.addresses
     if found is None:

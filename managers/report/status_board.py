@@ -1,4 +1,4 @@
-"""StatusBoard: keeps the latest status of a running pipeline, and recent outcomes.
+"""StatusCache: keeps the latest status of a running pipeline, and recent outcomes.
 
 It is rebuilt at regular intervals, and for requests at most once a second, however many there are.
 """
@@ -20,10 +20,17 @@ from managers.cluster.sightings import NodesSnapshot
 from managers.cluster.size import is_large_cluster
 from managers.events.outcomes import ActivityLine, describe_transitions
 from managers.pipeline import Pipeline
-from managers.report.curves import Sample, Sampler
-from managers.report.resume_times import ResumeTimes
-from managers.report.status import StatusInputs, build_status, work_of
-from managers.report.status_records import CONDITIONS_MAX, EVENTS_MAX, OUTCOMES_MAX, REQUESTS_MAX, Status, encode_status
+from managers.report.curves import CurveSample, CurveSampler
+from managers.report.resume_times import GameResumeTracker
+from managers.report.status import StatusInputs, build_status_and_conditions, collect_job_activity
+from managers.report.status_records import (
+    CONDITIONS_MAX,
+    EVENTS_MAX,
+    OUTCOMES_MAX,
+    REQUESTS_MAX,
+    NodeStatus,
+    encode_status,
+)
 from managers.runtime.condition import Condition, merge_conditions, select_conditions
 from managers.runtime.health import Health, degrades, health_of
 from managers.runtime.service import ServiceStatus
@@ -32,15 +39,15 @@ from managers.state.cluster_state import ClusterState, Result
 
 SETTLED_S = 120.0  # after the start; until then other nodes may join, and make their copies of the state
 HEALTH_CONDITIONS_MAX = 12  # other nodes read at most 64 KiB of `/health`
-AILING_MAX = 20  # nodes that `/health` names
+UNHEALTHY_NODES_MAX = 20  # nodes that `/health` names
 FRESH_S = 1.0  # requests get a status that is as old as this
 NODE_S = 0.5  # of age that each member adds to a status that nobody asks for, in a large cluster
-UNASKED_MAX_S = 60.0
-PATIENCE_S = 1.0  # for a new one; then requests get the latest
+IDLE_AGE_MAX_S = 60.0
+REFRESH_TIMEOUT_S = 1.0  # for a new one; then requests get the latest
 Monotonic = Callable[[], float]
 
 
-class Voters(Protocol):
+class VoterSource(Protocol):
     """The voters as this node sees them (p2p/membership/voter_view.py)."""
 
     @property
@@ -52,19 +59,23 @@ class Voters(Protocol):
         """Those of them that do not answer this node."""
 
 
-class Networked(Protocol):
+class NetworkSource(Protocol):
     """What the parts of a node that talk to other nodes have found out (p2p/node/orchestrator.py)."""
 
     @property
-    def voters(self) -> Voters:
+    def voters(self) -> VoterSource:
         """The voters."""
 
 
-class StatusBoard:
+class StatusCache:
     """Holds the status of a node; every method but `refresh` returns at once."""
 
     def __init__(
-        self, pipeline: Pipeline, network: Networked, on_outcome: Callable[[ActivityLine], None], monotonic: Monotonic
+        self,
+        pipeline: Pipeline,
+        network: NetworkSource,
+        on_outcome: Callable[[ActivityLine], None],
+        monotonic: Monotonic,
     ) -> None:
         """`on_outcome` is called with each new line for people."""
         self._pipeline, self._node = pipeline, pipeline.node
@@ -73,23 +84,23 @@ class StatusBoard:
         self._monotonic = monotonic
         self._began = monotonic()
         self._rates = defaultdict[str, GameRate](GameRate)
-        self._samplers = defaultdict[str, Sampler](Sampler)
+        self._samplers = defaultdict[str, CurveSampler](CurveSampler)
         self._meter = ThroughputMeter()
         self._efficiency = EfficiencyMeter()
         self._recent: deque[ActivityLine] = deque(maxlen=OUTCOMES_MAX)
         self._notes: tuple[str, ...] = ()
         self.addresses: tuple[str, ...] = ()  # where the node listens
-        self._ailing: tuple[str, ...] = ()
-        self._maker = ThreadPoolExecutor(1, "status")
-        self._making = asyncio.Lock()
+        self._unhealthy: tuple[str, ...] = ()
+        self._executor = ThreadPoolExecutor(1, "status")
+        self._refresh_lock = asyncio.Lock()
         self._made_at = self._began
-        self._resume_times = ResumeTimes()
+        self._resume_times = GameResumeTracker()
         self._sampled: tuple[Condition, ...] = ()  # too costly to poll every second
         self._derived: tuple[Condition, ...] = ()  # from the latest status
         self._forwarded: tuple[Condition, ...] = ()  # by the other members
         self._node.conditions.add_source(lambda: (*self._sampled, *self._derived))
-        self.status, self.content, _ = _made(self._collect())
-        pipeline.consensus.on_applied(self._applied)
+        self.status, self.content, _ = _build_and_encode(self._collect_inputs())
+        pipeline.consensus.on_applied(self._on_applied)
 
     @property
     def state(self) -> ClusterState:
@@ -124,7 +135,7 @@ class StatusBoard:
         problem = self._pipeline.consensus.write_problem
         own = filter(degrades, self._component_conditions())
         warnings = (condition.summary for condition in select_conditions(own, HEALTH_CONDITIONS_MAX))
-        return health_of(services, problem, warnings, halted=self.state.halt is not None, nodes=self._ailing)
+        return health_of(services, problem, warnings, halted=self.state.halt is not None, nodes=self._unhealthy)
 
     def health_conditions(self) -> tuple[Condition, ...]:
         """The most important conditions of this node and, on the leader, of the other members."""
@@ -146,40 +157,42 @@ class StatusBoard:
             if condition.type not in LEADER_TYPES:  # the status derives those for all nodes
                 yield condition.model_copy(update={"node": node.name})
 
-    def note(self, text: str) -> None:
+    def add_note(self, text: str) -> None:
         """Add a note that stays in the status until the node stops."""
         self._notes = (*self._notes, text)
 
     async def refresh(self, older_than_s: float = 0.0) -> None:
         """Rebuild the status in a thread if it is old."""
-        async with self._making:
+        async with self._refresh_lock:
             began = self._monotonic()
             if began - self._made_at < older_than_s:
                 return
-            inputs = replace(self._collect(), before=self.status.games)
+            inputs = replace(self._collect_inputs(), before=self.status.games)
             loop = asyncio.get_running_loop()
-            self.status, self.content, self._derived = await loop.run_in_executor(self._maker, _made, inputs)
+            self.status, self.content, self._derived = await loop.run_in_executor(
+                self._executor, _build_and_encode, inputs
+            )
             self._made_at = began
             self._node.conditions.refresh()
             for game in self.status.games:
                 self._samplers[game.game].record(self.status.at, game, self.status.jobs)
 
-    def samples(self, game: str) -> tuple[Sample, ...]:
+    def curve_samples(self, game: str) -> tuple[CurveSample, ...]:
         """How a configuration has developed since this node started."""
         return self._samplers[game].samples if game in self._samplers else ()
 
     @property
-    def unasked_s(self) -> float:
+    def idle_refresh_s(self) -> float:
         """How old the status may get without a request: its cost grows with the cluster. The leader's stays fresh."""
         is_spared = is_large_cluster(self.state) and not self._node.is_leader
-        return min(UNASKED_MAX_S, NODE_S * len(self.state.members)) if is_spared else 0.0
+        return min(IDLE_AGE_MAX_S, NODE_S * len(self.state.members)) if is_spared else 0.0
 
-    async def freshen(self) -> None:
+    async def refresh_if_stale(self) -> None:
         """Rebuild the status for a request, unless it is new or that takes too long."""
         if self._monotonic() - self._made_at < FRESH_S:
             return
         with suppress(TimeoutError):
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(REFRESH_TIMEOUT_S):
                 await self.refresh(FRESH_S)
 
     @property
@@ -189,17 +202,17 @@ class StatusBoard:
 
     def close(self) -> None:
         """Stop the thread that builds the status."""
-        self._maker.shutdown(wait=False, cancel_futures=True)
+        self._executor.shutdown(wait=False, cancel_futures=True)
 
-    def _collect(self) -> StatusInputs:
+    def _collect_inputs(self) -> StatusInputs:
         pipeline, now = self._pipeline, self._node.clock()
-        self._count(now)
+        self._record_game_rates(now)
         self._sampled = tuple(self._sample_conditions())
         self._forwarded = select_conditions(self._node.member_conditions, CONDITIONS_MAX)
         active = self._node.conditions.refresh()
         services = tuple(self._node.services.values())
         silent, known_nodes = self._node.silent_nodes, self._known_nodes(self._health(services))
-        self._ailing = ailing_nodes(silent, known_nodes.unfit)
+        self._unhealthy = describe_unhealthy_nodes(silent, known_nodes.unfit)
         schemas, at = self._node.membership.schemas, self._monotonic()
         lease_start = at - self._node.settings.jobs.lease_seconds
         return StatusInputs(
@@ -219,7 +232,7 @@ class StatusBoard:
             condition_since={condition.key: condition.since for condition in active},
             resumed_at=self._resume_times.update(self.state, self._node.settings.active_games, now),
             resources=self._node.machine.resources,
-            work=work_of(pipeline),
+            work=collect_job_activity(pipeline),
             games_per_h={game: rate.games_per_h(now) for game, rate in self._rates.items()},
             games_spread={game: rate.range_per_h(now) for game, rate in self._rates.items()},
             recent=tuple(self._recent),
@@ -249,7 +262,7 @@ class StatusBoard:
         self._node.status.gpu_efficiency = self._efficiency.efficiency
         return self._efficiency.efficiency
 
-    def _count(self, now: float) -> None:
+    def _record_game_rates(self, now: float) -> None:
         """Measure how fast the games of each configuration and of each node increase."""
         state = self.state
         games = {it.game for it in state.jobs.active.values() if it.kind == "selfplay" and it.node is not None}
@@ -257,24 +270,24 @@ class StatusBoard:
             self._rates[game].record(now, state.learner(game).total.games, is_playing=game in games)
         self._meter.record(now, state)
 
-    def _applied(self, _before: ClusterState, after: ClusterState, result: Result) -> None:
+    def _on_applied(self, _before: ClusterState, after: ClusterState, result: Result) -> None:
         for outcome in describe_transitions(after, result):
-            self.add_outcome(outcome)
+            self.add_activity(outcome)
 
-    def add_outcome(self, outcome: ActivityLine) -> None:
+    def add_activity(self, outcome: ActivityLine) -> None:
         """Show a line in the terminal, the log and the status."""
         if outcome.weight != "step":
             self._recent.append(outcome)
         self._on_outcome(outcome)
 
 
-def ailing_nodes(silent: Mapping[str, str], unfit: Mapping[str, str]) -> tuple[str, ...]:
+def describe_unhealthy_nodes(silent: Mapping[str, str], unfit: Mapping[str, str]) -> tuple[str, ...]:
     """The nodes that are silent or get no jobs, each with the reason and what to do."""
     remedy = "restart it, or remove it from the cluster (ringrift-p2p nodes remove)"
     found = {**{node: f"{how}: {remedy}" for node, how in silent.items()}, **unfit}
-    return tuple(f"{node}: {reason}" for node, reason in sorted(found.items())[:AILING_MAX])
+    return tuple(f"{node}: {reason}" for node, reason in sorted(found.items())[:UNHEALTHY_NODES_MAX])
 
 
-def _made(inputs: StatusInputs) -> tuple[Status, bytes, tuple[Condition, ...]]:
-    status, derived = build_status(inputs)
+def _build_and_encode(inputs: StatusInputs) -> tuple[NodeStatus, bytes, tuple[Condition, ...]]:
+    status, derived = build_status_and_conditions(inputs)
     return status, encode_status(status), derived

@@ -75,7 +75,7 @@ class Milestone(StateRecord):
     text: Line
 
 
-class Step(StateRecord):
+class CandidateStage(StateRecord):
     """Where the next champion of a configuration is."""
 
     number: Literal[0, 1, 2, 3]  # its games are played, it is trained, it is in the gauntlet, it may become champion
@@ -116,7 +116,7 @@ class GameStatus(StateRecord):
     held: Line  # why automatic rollbacks are suspended; "" when they are not
     blocked: int
     milestones: tuple[Milestone, ...]
-    step: Step | None = None
+    step: CandidateStage | None = None
     paused: bool = False
     resumed_at: float | None = None  # when it was last added or resumed, as far as this node knows
     tally: dict[str, int]  # all trainings, verdicts, promotions and rollbacks so far, counted (managers/state/tally.py)
@@ -179,7 +179,7 @@ class WorkQueue(StateRecord):
     by_kind: dict[str, int]
 
 
-class PromotionGame(StateRecord):
+class PendingPromotion(StateRecord):
     """The net of a configuration that may be promoted next, and what a candidate needs for that."""
 
     waiting: str | None  # a net that has passed, else one whose gauntlet is not over
@@ -191,10 +191,10 @@ class PromotionStatus(StateRecord):
 
     last_evaluation: PromotionResult | None
     requests: tuple[PromotionTicket, ...]  # the latest first
-    games: dict[str, PromotionGame]
+    games: dict[str, PendingPromotion]
 
 
-class Distribution(StateRecord):
+class NetDistribution(StateRecord):
     """Which nodes have installed a champion's net."""
 
     nodes: tuple[str, ...]  # whose canonical file has its digest
@@ -280,7 +280,7 @@ class GpuEfficiencyStatus(GpuEfficiency):
     remedy: Line  # "" unless it needs attention
 
 
-class Status(StateRecord):
+class NodeStatus(StateRecord):
     """The whole status of a node."""
 
     form: str = STATUS_FORMAT
@@ -320,7 +320,7 @@ class Status(StateRecord):
     gpu_efficiency: GpuEfficiencyStatus | None = None  # only on the leader, and if machines were rented recently
     duties: tuple[DutyStatus, ...] = ()  # the recurring work that this node monitors
     promotion_status: PromotionStatus
-    model_distribution: dict[str, Distribution]  # by digest of a champion
+    model_distribution: dict[str, NetDistribution]  # by digest of a champion
     sync_strategy: str = "hybrid"  # `exchange.strategy`
     daemons: dict[str, DaemonRow]
     loops: dict[str, LoopRow]
@@ -333,7 +333,7 @@ class Status(StateRecord):
     notes: tuple[Line, ...] = ()  # what was found at the start, such as a port that was taken
 
 
-def encode_status(status: Status) -> bytes:
+def encode_status(status: NodeStatus) -> bytes:
     """As JSON of at most STATUS_BYTES_MAX; where texts are too large for that, lists are cut to their first part."""
     content = status.model_dump_json().encode()
     share = 2

@@ -8,7 +8,7 @@ POST /admin/daemons/NAME/ACTION      start, stop or restart
 
 from aiohttp import web
 
-from managers.report.status import daemon_row
+from managers.report.status import build_daemon_row
 from managers.state.cluster_state import Result
 from managers.state.commands import HaltAll, ResumeAll
 from p2p.api.answers import CommandResponse, DaemonResponse, DaemonsResponse
@@ -35,7 +35,7 @@ def admin_handlers(node: NodeFacade) -> Handlers:
 
     async def daemons(_request: web.Request) -> web.Response:
         return json_response(
-            DaemonsResponse(daemons={name: daemon_row(it) for name, it in node.local.services.items()})
+            DaemonsResponse(daemons={name: build_daemon_row(it) for name, it in node.local.services.items()})
         )
 
     async def control_daemon(request: web.Request) -> web.Response:
@@ -49,7 +49,7 @@ def admin_handlers(node: NodeFacade) -> Handlers:
             await node.stop(name)
         if action != "stop":
             await node.start(name)
-        return json_response(DaemonResponse(name=name, **dict(daemon_row(node.local.services[name]))))
+        return json_response(DaemonResponse(name=name, **dict(build_daemon_row(node.local.services[name]))))
 
     return {
         "POST /admin/halt": halt,

@@ -12,9 +12,9 @@ from aiohttp import web
 from pydantic import ValidationError
 
 from managers.cluster.member_conditions import OBSERVED_TYPES
-from managers.report.advice import MEMBER_ROW, advice
+from managers.report.advice import MEMBER_ROW, build_advice
 from managers.report.advice_records import Advice, AdviceRow
-from managers.report.status_records import NodeRow, Status
+from managers.report.status_records import NodeRow, NodeStatus
 from managers.runtime.condition_type import ConditionType
 from p2p.api.node_facade import NodeFacade
 from p2p.api.routes import route_of
@@ -33,14 +33,14 @@ Machines = Callable[[], Awaitable[Sequence[NodeRow]]]  # the rows of `/nodes`
 def advice_handlers(source: NodeFacade, by_leader: Wrap, machines: Machines) -> Handlers:
     """The handler, by route; `by_leader` returns a handler that forwards its requests to the leader."""
 
-    made: tuple[Status, Sequence[NodeRow], bytes] | None = None  # the latest, and what it was made of
+    made: tuple[NodeStatus, Sequence[NodeRow], bytes] | None = None  # the latest, and what it was made of
 
     async def own(_request: web.Request) -> web.Response:
         nonlocal made
-        await source.board.freshen()
+        await source.board.refresh_if_stale()
         status, rows = source.board.status, await machines()
         if made is None or made[0] is not status or made[1] is not rows:
-            made = status, rows, advice(status, rows).model_dump_json().encode()  # bytes, as from the leader
+            made = status, rows, build_advice(status, rows).model_dump_json().encode()  # bytes, as from the leader
         return raw_json_response(made[2])
 
     query_leader = by_leader(own)
@@ -48,12 +48,14 @@ def advice_handlers(source: NodeFacade, by_leader: Wrap, machines: Machines) -> 
     async def best(request: web.Request) -> web.StreamResponse:
         with suppress(RequestError, TimeoutError, ValidationError):  # an older version has no advice, or another form
             async with asyncio.timeout(LEADER_S):
-                response, _ = await asyncio.gather(query_leader(request), source.board.freshen())
+                response, _ = await asyncio.gather(query_leader(request), source.board.refresh_if_stale())
             if isinstance(response, web.Response) and response.status == 200 and isinstance(response.body, bytes):
                 if made is not None and response.body is made[2]:
                     return response  # this node leads
                 from_leader = Advice.model_validate_json(response.body)
-                return json_response(merged(from_leader, advice(source.board.status), source.board.status.node_id))
+                return json_response(
+                    merged(from_leader, build_advice(source.board.status), source.board.status.node_id)
+                )
         return await own(request)
 
     return {"GET /advice": best}

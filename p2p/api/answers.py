@@ -8,9 +8,9 @@ from managers.jobs.log_tail_store import LogTail
 from managers.promotion.promotion_result import GauntletPlan, PromotionResult
 from managers.promotion.promotion_ticket import PromotionTicket
 from managers.report.job_view import JobDetail
-from managers.report.model_history import Ancestor, GateReport
+from managers.report.model_history import GateReport, NetAncestor
 from managers.report.model_rows import EloRow, ModelRow
-from managers.report.status_records import DaemonRow, Distribution, JobStatusRow, NodeRow
+from managers.report.status_records import DaemonRow, JobStatusRow, NetDistribution, NodeRow
 from managers.runtime.condition import Condition
 from managers.runtime.health import Health
 from managers.state.line import Line
@@ -153,7 +153,7 @@ class GateResponse(GateReport):
 class LineageResponse(StateRecord):
     """A net and its ancestors, the net first."""
 
-    nets: tuple[Ancestor, ...]
+    nets: tuple[NetAncestor, ...]
 
 
 # ---- ratings, settings, orders ----
@@ -239,7 +239,7 @@ class BaselineResponse(StateRecord):
     metrics: dict[str, object]
 
 
-class DistributionResponse(Distribution):
+class DistributionResponse(NetDistribution):
     """Which nodes have installed the champion's net."""
 
     game: str

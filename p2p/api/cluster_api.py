@@ -11,7 +11,7 @@ from aiohttp import web
 from pydantic import BaseModel
 
 from config.lenient import match_choice
-from managers.report.model_rows import elo_rows
+from managers.report.model_rows import list_elo_rows
 from managers.runtime.live_settings import list_cluster_games
 from p2p.api.answers import ConfigResponse, EloResponse
 from p2p.api.node_facade import NodeFacade
@@ -35,7 +35,7 @@ def cluster_handlers(source: NodeFacade, monotonic: Callable[[], float]) -> Hand
         state, wanted = source.state, game_of(request)
         trained = list_cluster_games(state, source.settings)
         games = (wanted,) if wanted is not None else tuple(dict.fromkeys((*trained, *state.learners)))
-        found = await cache.get(f"elo {wanted}", lambda: {game: elo_rows(state, game) for game in games})
+        found = await cache.get(f"elo {wanted}", lambda: {game: list_elo_rows(state, game) for game in games})
         return await made(lambda: EloResponse(games=found))
 
     async def config(_request: web.Request) -> web.Response:

@@ -8,7 +8,7 @@ from aiohttp import web
 from managers.deciders.training_coordinator import gate_options
 from managers.rental.spending import read_spending
 from managers.report.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
-from managers.report.curves import curves_of
+from managers.report.curves import build_live_curves
 from managers.report.learning_curves import LearningCurves, build_learning_curves
 from managers.runtime.live_settings import list_cluster_games
 from p2p.api.cluster_api import game_of, made
@@ -22,8 +22,8 @@ def curves_handlers(source: NodeFacade) -> Handlers:
 
     async def curves(request: web.Request) -> web.Response:
         game = game_of(request) or list_cluster_games(source.state, source.settings)[0]
-        samples = source.board.samples(game)
-        return await made(partial(curves_of, source.state, game, samples, gate_options(source.settings)))
+        samples = source.board.curve_samples(game)
+        return await made(partial(build_live_curves, source.state, game, samples, gate_options(source.settings)))
 
     def load(request: web.Request) -> LearningCurves:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))

@@ -15,7 +15,7 @@ from pathlib import Path
 from aiohttp import web
 
 from managers.promotion.promotion_ticket import PromotionRequest
-from managers.report.cluster_rows import distribution
+from managers.report.cluster_rows import champion_distribution
 from managers.state.commands import SetSyncStrategy
 from managers.state.learners import Learner, SyncOverride
 from managers.state.schema import require_schema
@@ -123,5 +123,5 @@ def _refusal(learner: Learner, path: Path, sha256: str) -> str:
 def _where(node: NodeFacade, learner: Learner) -> web.Response:
     champion = learner.champion
     assert champion is not None, "it was compared with the file"
-    found = distribution(node.state, learner, champion, node.net_reports, node.settings)
+    found = champion_distribution(node.state, learner, champion, node.net_reports, node.settings)
     return json_response(DistributionResponse(game=learner.game, sha256=champion, **dict(found)))

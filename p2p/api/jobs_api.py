@@ -10,8 +10,15 @@ from functools import partial
 from aiohttp import web
 
 from managers.events.event_journal import EVENTS_KEPT_MAX
-from managers.report.job_view import JobFilter, Surroundings, after_cancelling, find_job_node, job_detail, job_rows
-from managers.report.status import JobActivity, outlook_of
+from managers.report.job_view import (
+    DispatchContext,
+    JobFilter,
+    build_job_detail,
+    describe_cancel_effect,
+    find_job_node,
+    list_job_rows,
+)
+from managers.report.status import JobActivity, build_eta_estimator
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Cancel
 from managers.state.jobs import Job, JobStatus
@@ -38,7 +45,11 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere) -> Handlers:
     async def jobs(request: web.Request) -> web.Response:
         state, work, limit = source.state, source.work, limit_of(request)
         rows = partial(
-            job_rows, outlook_of(state, source.settings, source.clock(), work), work, _parse_job_filter(request), limit
+            list_job_rows,
+            build_eta_estimator(state, source.settings, source.clock(), work),
+            work,
+            _parse_job_filter(request),
+            limit,
         )
 
         def make() -> JobsResponse:
@@ -71,7 +82,7 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere) -> Handlers:
             raise RequestError(result.reason, 409)
         ended = source.state.jobs.get(found.id) or found
         response = await in_thread(_detail(source, ended))
-        return json_response(response.model_copy(update={"why": f"{response.why}; {after_cancelling(ended)}"}))
+        return json_response(response.model_copy(update={"why": f"{response.why}; {describe_cancel_effect(ended)}"}))
 
     return {
         "GET /jobs": jobs,
@@ -109,9 +120,9 @@ def require_job_node(source: NodeFacade, job: Job) -> str:
 def _detail(source: NodeFacade, job: Job) -> Callable[[], JobResponse]:
     """A function for a thread that makes the answer from what is known now."""
     local, doubted = source.local, source.local.membership.reliability.quarantined
-    around = Surroundings(source.state, source.clock(), local.unfit_nodes, local.machines, source.settings, doubted)
+    around = DispatchContext(source.state, source.clock(), local.unfit_nodes, local.machines, source.settings, doubted)
     work, entries = source.work.get(job.id), source.journal.latest(EVENTS_KEPT_MAX)
-    return lambda: JobResponse(**dict(job_detail(job, work, around, entries)))
+    return lambda: JobResponse(**dict(build_job_detail(job, work, around, entries)))
 
 
 def _curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> LossCurveResponse:

@@ -16,8 +16,8 @@ from config.schema import BOARD_TYPES
 from managers.cluster.gpu_time import WasteCause
 from managers.report.advice import MEMBER_ROW, build_advice_rows
 from managers.report.condition_rows import CANONICAL
-from managers.report.diagnosis import has_majority, idle_machines
-from managers.report.status_records import GameStatus, Status
+from managers.report.diagnosis import has_majority, unschedulable_nodes
+from managers.report.status_records import GameStatus, NodeStatus
 from managers.runtime.health import WELL
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import JobStatus
@@ -42,7 +42,7 @@ class NodeCollector:
     """Collects the metrics for one scrape."""
 
     def __init__(
-        self, status: Status, state: ClusterState, counts: RequestCounts, baselines: Mapping[str, float]
+        self, status: NodeStatus, state: ClusterState, counts: RequestCounts, baselines: Mapping[str, float]
     ) -> None:
         self._status = status
         self._state = state
@@ -142,7 +142,7 @@ class NodeCollector:
 
     def _of_machines(self) -> Iterator[Metric]:
         """What this node knows of all members."""
-        status, idle = self._status, idle_machines(self._status)
+        status, idle = self._status, unschedulable_nodes(self._status)
         members = self._state.members.values()
         alive = {status.node_id, *status.alive_peers}
         silent = ((it.node, it.node not in alive and not it.draining) for it in members)
@@ -216,7 +216,10 @@ class NodeCollector:
 
 
 def metrics_text(
-    status: Status, state: ClusterState, counts: RequestCounts = NOTHING, baselines: Mapping[str, float] | None = None
+    status: NodeStatus,
+    state: ClusterState,
+    counts: RequestCounts = NOTHING,
+    baselines: Mapping[str, float] | None = None,
 ) -> bytes:
     """The answer to a scrape, in Prometheus' text format; `baselines`: the Elo that people have set, by game."""
     registry = CollectorRegistry(auto_describe=False)

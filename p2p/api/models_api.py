@@ -11,8 +11,14 @@ from typing import Protocol
 from aiohttp import web
 
 from managers.files.ref import FileKind, FileRef
-from managers.report.model_history import Ancestor, GateReport, gate_of_file, gate_of_state, lineage
-from managers.report.model_rows import ModelRow, model_rows
+from managers.report.model_history import (
+    GateReport,
+    NetAncestor,
+    gate_report_from_file,
+    gate_report_from_state,
+    trace_lineage,
+)
+from managers.report.model_rows import ModelRow, list_model_rows
 from managers.runtime.live_settings import list_cluster_games
 from managers.state.learners import NetStatus
 from p2p.api.answers import GateResponse, LineageResponse, ModelsResponse
@@ -77,7 +83,7 @@ def list_models(node: NodeFacade) -> tuple[ModelRow, ...]:
     """The nets of all games; reads the disk."""
     state = node.state
     games = tuple(dict.fromkeys((*list_cluster_games(state, node.settings), *state.learners)))
-    return model_rows(state, node.registry, games)
+    return list_model_rows(state, node.registry, games)
 
 
 class ModelHistory:
@@ -91,7 +97,7 @@ class ModelHistory:
     async def gate(self, row: ModelRow, *, may_ask: bool) -> GateReport:
         """The latest gauntlet of a net; RequestError with the reason if there is none, or it is not kept."""
         state, game = self._source.state, row.game
-        found = await in_thread(lambda: gate_of_state(state, game, row.sha256))
+        found = await in_thread(lambda: gate_report_from_state(state, game, row.sha256))
         if found is not None:
             return found
         net = state.learner(game).nets.get(row.sha256)
@@ -99,7 +105,7 @@ class ModelHistory:
         if stem is None:
             raise RequestError(explain_missing_gauntlet(row), 404)
         with suppress(StorageError):
-            return await in_thread(lambda: gate_of_file(self._source.folder, game, stem))
+            return await in_thread(lambda: gate_report_from_file(self._source.folder, game, stem))
         found_file = self._files.find_by_stem("gauntlet", game, stem) if may_ask else None
         for node in () if found_file is None else found_file[1][:HOLDERS_MAX]:
             with suppress(RequestError):
@@ -110,10 +116,10 @@ class ModelHistory:
             404,
         )
 
-    async def lineage(self, row: ModelRow, *, may_query: bool) -> tuple[Ancestor, ...]:
+    async def lineage(self, row: ModelRow, *, may_query: bool) -> tuple[NetAncestor, ...]:
         """A net and its ancestors; nodes that hold a checkpoint are asked for what is not known here."""
         state, registry = self._source.state, self._source.registry
-        chain = await in_thread(lambda: lineage(state, registry, row.game, row.sha256))
+        chain = await in_thread(lambda: trace_lineage(state, registry, row.game, row.sha256))
         found = {net.sha256: net for net in chain}
         gaps = [net.sha256 for net in chain if net.rules is None] if may_query else []
         for gap in gaps[:GAPS_MAX]:
@@ -121,7 +127,7 @@ class ModelHistory:
                 found.update(await self._ancestors_elsewhere(gap))
         return tuple(found.values())
 
-    async def _ancestors_elsewhere(self, sha256: str) -> dict[str, Ancestor]:
+    async def _ancestors_elsewhere(self, sha256: str) -> dict[str, NetAncestor]:
         """What the first holder of a checkpoint that answers knows from checkpoints: of this net and its ancestors."""
         for node in self._files.holders(sha256)[:HOLDERS_MAX]:
             with suppress(RequestError):

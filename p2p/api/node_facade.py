@@ -10,8 +10,8 @@ from config.schema import Settings
 from managers.cluster.net_reports import NetReports
 from managers.deciders.room import usable_gpus
 from managers.pipeline import Pipeline
-from managers.report.status import JobActivity, work_of
-from managers.report.status_board import StatusBoard
+from managers.report.status import JobActivity, collect_job_activity
+from managers.report.status_board import StatusCache
 from managers.runtime.supervisor import Supervisor
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
@@ -24,7 +24,7 @@ SERVICE_S = 30.0  # for a service, and those that need it, to stop
 class NodeFacade:
     """A node as the handlers see it."""
 
-    def __init__(self, pipeline: Pipeline, board: StatusBoard, provenance: Mapping[str, str]) -> None:
+    def __init__(self, pipeline: Pipeline, board: StatusCache, provenance: Mapping[str, str]) -> None:
         self._pipeline = pipeline
         self.local = local = pipeline.node  # what it knows now of machines and jobs; writes orders to the state
         self.board = board  # its status and health
@@ -61,7 +61,7 @@ class NodeFacade:
     @property
     def work(self) -> Mapping[str, JobActivity]:
         """The jobs that run, as far as this node knows."""
-        return work_of(self._pipeline)
+        return collect_job_activity(self._pipeline)
 
     def build_training(self, game: str, size: str | None = None, target: str | None = None) -> Enqueue:
         """The command for a training run now, sized for the `target` node if any; the net grows to `size`."""

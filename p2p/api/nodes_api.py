@@ -15,9 +15,9 @@ from typing import get_args
 from aiohttp import web
 
 from managers.cluster.versions import OWN_VERSIONS
-from managers.report.cluster_rows import node_rows
+from managers.report.cluster_rows import build_node_rows
 from managers.report.condition_rows import CauseKind
-from managers.report.node_causes import SlowdownInputs, explained
+from managers.report.node_causes import SlowdownInputs, add_slowdown_causes
 from managers.report.status_records import NodeRow
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER, Member
@@ -77,7 +77,7 @@ class NodeTable:
         source = self._source
         own, silent = source.settings.node.node_id, source.local.silent_nodes
         place = SlowdownInputs(state, source.board.known_nodes(), source.clock(), source.local.wait_conditions)
-        return lambda: explained(node_rows(state, own, silent, OWN_VERSIONS, place.seen), place)
+        return lambda: add_slowdown_causes(build_node_rows(state, own, silent, OWN_VERSIONS, place.seen), place)
 
 
 def nodes_handlers(source: NodeFacade, elsewhere: Elsewhere, table: NodeTable) -> Handlers:

@@ -11,7 +11,7 @@ import orjson
 from aiohttp import web
 
 from managers.jobs.play_process import PlayProcessClient
-from managers.report.model_rows import ModelRow, model_rows
+from managers.report.model_rows import ModelRow, list_model_rows
 from p2p.api.cluster_api import game_of, in_thread
 from p2p.api.forms import EmptyBody
 from p2p.api.games_api import Games, first_of, found_in
@@ -123,7 +123,7 @@ class PlayApi:
 
     async def _nets(self, key: ConfigKey) -> tuple[ModelRow, ...]:
         state, registry = self._node.state, self._node.registry
-        return await in_thread(lambda: model_rows(state, registry, (str(key),)))
+        return await in_thread(lambda: list_model_rows(state, registry, (str(key),)))
 
     async def _players(self, request: web.Request) -> web.Response:
         game = game_of(request)

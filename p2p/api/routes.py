@@ -24,10 +24,10 @@ from managers.rental.ledger import Ledger
 from managers.rental.spending import SpendingHistory
 from managers.rental.traffic import TrafficCounters
 from managers.report.advice_records import Advice
-from managers.report.curves import Curves
+from managers.report.curves import LiveCurves
 from managers.report.learning_curves import LearningCurves
 from managers.report.model_rows import ModelRow
-from managers.report.status_records import Status
+from managers.report.status_records import NodeStatus
 from managers.state.commands import Command
 from p2p.api import answers, forms, scheduling_records, settings_records
 from p2p.api.nets import records as nets
@@ -292,7 +292,7 @@ ROUTES = (
     get("/health/", "same as /health, for monitors that add a "
     "trailing slash", answers.HealthResponse, EVERYBODY, aliased=True),
     *PROBE_ROUTES,
-    get("/status", "the status of the node, updated once a second", Status, queries=FULL, aliased=True),
+    get("/status", "the status of the node, updated once a second", NodeStatus, queries=FULL, aliased=True),
     get("/metrics", "for Prometheus, as text", None, aliased=True),
     get("/events", "recent events; a live stream with `Accept: "
     "text/event-stream`", answers.EventsResponse, queries=EVENTS),
@@ -347,7 +347,7 @@ ROUTES = (
           forms.LoginRequest),
     Route("DELETE", "/session", EVERYBODY, "end the session", answers.LogoutResponse),
     get("/session", "the caller's identity and permissions", answers.WhoAmIResponse, EVERYBODY),
-    get("/curves", "games, loss and win rate against the heuristic over time", Curves,
+    get("/curves", "games, loss and win rate against the heuristic over time", LiveCurves,
         queries=(Query("game", "a configuration; default: the first one"),)),
     without_guests(get("/curves/{game}", "losses, Elo, cost and hyperparameters of all training runs", LearningCurves)),
     without_guests(get("/curves/{game}/csv", "the learning curves as CSV", None)),

@@ -10,8 +10,8 @@ from contextlib import suppress
 
 from aiohttp import web
 
-from managers.report.cluster_rows import node_rows
-from managers.report.status_records import Status, encode_status
+from managers.report.cluster_rows import build_node_rows
+from managers.report.status_records import NodeStatus, encode_status
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
 from p2p.api.answers import HealthResponse
@@ -28,7 +28,7 @@ THREAD_S = 10.0  # for a thread to be free
 def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
     """The handlers, by route."""
 
-    def metrics_of(status: Status, state: ClusterState, counts: RequestCounts) -> bytes:
+    def metrics_of(status: NodeStatus, state: ClusterState, counts: RequestCounts) -> bytes:
         baselines = {}
         with suppress(StorageError):  # a damaged registry is reported elsewhere
             stored = {game: source.rollback.baseline_elo(game) for game in status.champions}
@@ -47,7 +47,7 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
 
     async def status(request: web.Request) -> web.Response:
         peers = one_of(request, "peers", ("full",))
-        await source.board.freshen()
+        await source.board.refresh_if_stale()
         if peers is None:
             return raw_json_response(source.board.content)
         async with asyncio.timeout(THREAD_S):
@@ -56,7 +56,7 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
             )
 
     async def scrape(_request: web.Request) -> web.Response:
-        await source.board.freshen()
+        await source.board.refresh_if_stale()
         counts = metrics.snapshot(len(asyncio.all_tasks()))
         async with asyncio.timeout(THREAD_S):
             text = await asyncio.to_thread(metrics_of, source.board.status, source.state, counts)
@@ -75,9 +75,9 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
     }
 
 
-def with_all_peers(status: Status, state: ClusterState, silent: Mapping[str, str]) -> bytes:
+def with_all_peers(status: NodeStatus, state: ClusterState, silent: Mapping[str, str]) -> bytes:
     """The status as JSON, with all other nodes that fit into it; `silent` has those whose heartbeats are missing."""
     known = {row.node_id: row for row in status.peers}  # these rows have data from heartbeats
-    others = [row for row in node_rows(state, status.node_id, silent, status.versions) if not row.self]
+    others = [row for row in build_node_rows(state, status.node_id, silent, status.versions) if not row.self]
     rows = tuple(known.get(it.node_id, it).model_copy(update={"alive": it.alive}) for it in others)
     return encode_status(status.model_copy(update={"peers": rows}))

@@ -24,14 +24,14 @@ def curves(
 ) -> None:
     """Show or export the losses, Elo, cost and hyperparameters of all training runs."""
     from managers.report.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
-    from managers.report.curves import Curves
+    from managers.report.curves import LiveCurves
     from managers.report.learning_curves import LearningCurves
     from ringrift_core.game.config_key import ConfigKey
 
     if as_json and csv == Path("-"):
         raise typer.BadParameter("--json and --csv - both use standard output; choose one")
     node = choose_node(url, data_dir)
-    game = str(ConfigKey.parse_typed(game or read(Curves, call_node(node, "/curves")).game))
+    game = str(ConfigKey.parse_typed(game or read(LiveCurves, call_node(node, "/curves")).game))
     content = call_node(node, f"/curves/{game}")
     history = read(LearningCurves, content)
     if not history.runs:

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 
 from managers.jobs.log_tail_store import LogTail
 from managers.report.job_view import JobDetail
-from managers.report.milestones import span
+from managers.report.milestones import format_short_duration
 from managers.state.line import one_line
 from p2p.cli.node_view import DIGEST_CHARS, LINE_CHARS_MAX, MIB, format_time
 
@@ -51,19 +51,19 @@ def _summarize(job: JobDetail) -> dict[str, object]:
         "Net": job.net,
         "Progress": job.progress,
         "Done": None if job.share is None else f"{job.share:.0%}",
-        "Time left": None if job.left_s is None else f"about {span(job.left_s)}",
+        "Time left": None if job.left_s is None else f"about {format_short_duration(job.left_s)}",
         "Speed": speed,
         "Queued": format_time(job.queued_at),
         "Started": job.started_at and format_time(job.started_at),
         "Ended": job.ended_at and format_time(job.ended_at),
-        "Ran for": job.ended_at and job.started_at and span(job.ended_at - job.started_at),
-        "Last activity": None if job.silent_s is None else f"{span(job.silent_s)} ago",
+        "Ran for": job.ended_at and job.started_at and format_short_duration(job.ended_at - job.started_at),
+        "Last activity": None if job.silent_s is None else f"{format_short_duration(job.silent_s)} ago",
         "Failed attempts": f"{job.attempts} of {job.attempts_max}" if job.attempts else None,
         "Machines lost": job.losses or None,
         "Priority": job.priority,
         "Cores": job.cores,
         "Device": job.device,
-        "CPU time": None if job.cpu_s is None else span(job.cpu_s),
+        "CPU time": None if job.cpu_s is None else format_short_duration(job.cpu_s),
         "Memory": None if job.rss_bytes is None else f"{job.rss_bytes / MIB:,.0f} MiB",
     }
 

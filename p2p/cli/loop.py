@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from config.loading import LoadedSettings
     from config.schema import Settings
     from config.yaml_file import Plain
-    from managers.report.status_records import Status
+    from managers.report.status_records import NodeStatus
     from managers.state.cluster_state import Result
     from managers.state.commands import CommandPayload
     from p2p.node.running import NodeRunOptions
@@ -183,14 +183,14 @@ def refuse_second(settings: "Settings") -> None:
 
 def show_status(settings: "Settings", *, as_json: bool) -> None:
     """Print the status of the loop; if none runs, from the state in its folder."""
-    from managers.report.status_records import Status
+    from managers.report.status_records import NodeStatus
     from p2p.cli.loop_view import view_of
     from p2p.cli.node_questions import console
     from p2p.cli.node_target import NodeTarget, call_node, read
     from p2p.net.node_errors import NodeUnreachable
 
     try:
-        status = read(Status, call_node(NodeTarget(data_dir=settings.node.data_dir), "/status"))
+        status = read(NodeStatus, call_node(NodeTarget(data_dir=settings.node.data_dir), "/status"))
     except NodeUnreachable:
         refuse_stranger(settings)
         status = run_coroutine(stored_status(settings))
@@ -202,7 +202,7 @@ def show_status(settings: "Settings", *, as_json: bool) -> None:
 
 def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
     """Show the loop until it ends or Ctrl-C; returns the exit code."""
-    from managers.report.status_records import Status
+    from managers.report.status_records import NodeStatus
     from p2p.cli.loop_view import view_of
     from p2p.cli.node_questions import show_live
     from p2p.cli.node_target import NodeTarget, read
@@ -210,16 +210,16 @@ def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
 
     node, pause_s = NodeTarget(data_dir=settings.node.data_dir), settings.monitoring.refresh_seconds
     try:
-        show_live(node, lambda content: view_of(read(Status, content)), pause_s, as_json=as_json, plain=plain)
+        show_live(node, lambda content: view_of(read(NodeStatus, content)), pause_s, as_json=as_json, plain=plain)
     except NodeUnreachable as error:
         typer.echo(f"{error}; to see the last known state, run: ringrift loop --status", err=True)
         return NO_NODE
     return 0
 
 
-async def stored_status(settings: "Settings") -> "Status":
+async def stored_status(settings: "Settings") -> "NodeStatus":
     """The status from the state in the folder of a loop that does not run."""
-    from managers.report.status import StatusInputs, status_of
+    from managers.report.status import StatusInputs, build_node_status
     from managers.runtime.live_settings import resolve_settings
     from managers.runtime.steady_clock import SteadyClock
     from p2p.node.data_folder import named_as_before, opened_state
@@ -235,7 +235,7 @@ async def stored_status(settings: "Settings") -> "Status":
             games=tuple(sorted(state.learners)) or settings.games,
             session=0 if member is None else member.session,
         )
-        return status_of(sight)
+        return build_node_status(sight)
 
 
 def print_halt_or_resume(

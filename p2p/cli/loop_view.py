@@ -11,9 +11,9 @@ from rich.table import Table as Grid
 from rich.text import Text
 
 from managers.events.outcomes import ActivityLine, short_digest
-from managers.report.advice import advice
-from managers.report.milestones import span
-from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, Status
+from managers.report.advice import build_advice
+from managers.report.milestones import format_short_duration
+from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
 from managers.state.line import one_line
 from p2p.cli.table import NOTHING, Table
 from p2p.local_cluster.cluster_view import LocalClusterView
@@ -25,7 +25,7 @@ ADVICE_SHOWN_MAX = 5
 STYLES = {"bad": "bold red", "warn": "yellow", "news": "bold", "quiet": "bold"}
 PROGRESS_LINES = 5  # for each step to the next champion
 MIB = 1 << 20
-Shown = TypeVar("Shown", Status, LocalClusterView)
+Shown = TypeVar("Shown", NodeStatus, LocalClusterView)
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,12 +37,12 @@ class Display(Generic[Shown]):
     summary_s: float  # between two checks for changes
 
 
-def view_of(status: Status) -> RenderableType:
+def view_of(status: NodeStatus) -> RenderableType:
     """Render a whole status."""
     return Group(first_line(status), *sentences(status), details(status))
 
 
-def details(status: Status) -> RenderableType:
+def details(status: NodeStatus) -> RenderableType:
     """Render the champions, what is expected and what waits, the jobs and the latest outcomes."""
     parts: list[RenderableType] = [games_table(status)]
     if (efficiency := status.gpu_efficiency) is not None:
@@ -64,7 +64,7 @@ def clock_line(outcome: ActivityLine) -> str:
     return f"{at} {subject}{outcome.text}"
 
 
-def summary_lines(status: Status) -> dict[Hashable, str]:
+def summary_lines(status: NodeStatus) -> dict[Hashable, str]:
     """Summarise each configuration in one line, keyed by how far it has come."""
     return {_stage(game): _summary(game) for game in status.games}
 
@@ -96,11 +96,11 @@ def elo_text(champion: ChampionStatus) -> str:
     return f"{champion.elo:.0f}{margin}"
 
 
-def first_line(status: Status) -> Text:
+def first_line(status: NodeStatus) -> Text:
     """The node and how long it has run, and who has halted it."""
     header = Text(f"RingRift loop {one_line(status.node_id)}", "bold")
     if status.running:
-        header.append(f"  process {status.pid}, up {span(status.uptime_s)}, seq {status.seq}", "dim")
+        header.append(f"  process {status.pid}, up {format_short_duration(status.uptime_s)}, seq {status.seq}", "dim")
     else:
         header.append(f"  not running; last state of {one_line(status.data_dir)}, seq {status.seq}", "yellow")
     if status.halt is not None:
@@ -109,9 +109,9 @@ def first_line(status: Status) -> Text:
     return header
 
 
-def sentences(status: Status) -> Iterator[Text]:
+def sentences(status: NodeStatus) -> Iterator[Text]:
     """How the cluster is doing, then what is wrong and what it costs, as in `/advice`."""
-    found = advice(status)
+    found = build_advice(status)
     headline, others = found.headline, [it for it in found.advice if it.id != found.headline.id]
     if status.running:
         yield Text(one_line(f"{headline.text} {headline.second}"), STYLES[headline.level])
@@ -123,7 +123,7 @@ def sentences(status: Status) -> Iterator[Text]:
         yield Text(f"More advice ({more} not shown): see the dashboard, or /advice.", "dim")
 
 
-def games_table(status: Status) -> Table:
+def games_table(status: NodeStatus) -> Table:
     """A table with a row per configuration."""
     table = Table("game", "champion", "Elo", "won against", "games", "per h", "newest", "reuse")
     for game in status.games:
@@ -135,7 +135,7 @@ def games_table(status: Status) -> Table:
             NOTHING if champion is None else _win_rates(champion),
             f"{game.games + game.unsaved_games}",
             NOTHING if game.games_per_h is None else f"{game.games_per_h:.0f}",
-            NOTHING if game.freshness_h is None else f"{span(3600 * game.freshness_h)} ago",
+            NOTHING if game.freshness_h is None else f"{format_short_duration(3600 * game.freshness_h)} ago",
             f"{game.rows_per_new_row:.1f}",
         )
     return table
@@ -155,12 +155,12 @@ def _win_rates(champion: ChampionStatus) -> list[str]:
     ]
 
 
-def expected_lines(status: Status) -> list[str]:
+def expected_lines(status: NodeStatus) -> list[str]:
     """What comes next, a line per configuration."""
     return [f"{game.game}: " + "; ".join(it.text for it in game.milestones) for game in status.games if game.milestones]
 
 
-def wait_lines(status: Status) -> list[str]:
+def wait_lines(status: NodeStatus) -> list[str]:
     """What waits, and why."""
     counts = {game.game: game.step.text for game in status.games if game.step and game.step.number == 0}
     lines = []
@@ -182,7 +182,7 @@ def section(title: str, lines: list[str]) -> RenderableType:
     return table
 
 
-def _jobs(status: Status) -> Table:
+def _jobs(status: NodeStatus) -> Table:
     table = Table("job", "status", "progress", "CPU s", "MiB", right={"CPU s", "MiB"})
     for job in status.jobs[:JOBS_SHOWN_MAX]:
         table.add(*_job(job))

@@ -38,11 +38,11 @@ def status_view(content: bytes) -> "RenderableType":
     from rich.console import Group
     from rich.text import Text
 
-    from managers.report.status_records import Status
+    from managers.report.status_records import NodeStatus
     from p2p.cli.loop_view import details, first_line, sentences
     from p2p.cli.node_view import format_node_role
 
-    status = read(Status, content)
+    status = read(NodeStatus, content)
     return Group(*sentences(status), Text(format_node_role(status)), first_line(status), details(status))
 
 

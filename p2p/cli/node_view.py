@@ -8,9 +8,9 @@ from statistics import fmean
 from managers.cluster.usage_history import RESOURCES
 from managers.events.event_journal import EventRow
 from managers.events.events import INCIDENT_TYPES
-from managers.report.milestones import span
+from managers.report.milestones import format_short_duration
 from managers.report.model_rows import ModelRow
-from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, Status
+from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, NodeStatus
 from managers.state.line import one_line
 from p2p.api.answers import NodeUsageRow
 from p2p.cli.table import Table
@@ -28,7 +28,7 @@ USAGE_HEADINGS = ("CPU", "memory", "disk", "GPU")
 NUMBERS = ("cores", *USAGE_HEADINGS)
 
 
-def format_node_role(status: Status) -> str:
+def format_node_role(status: NodeStatus) -> str:
     """Describe the role of a node in its cluster."""
     parts = [f"role {status.role}"]
     if status.leader_id is not None and status.role != "leader":
@@ -45,7 +45,7 @@ def jobs_table(jobs: Iterable[JobStatusRow], total: int) -> Table:
     """Jobs, a line each, and how many more there are."""
     table = Table("job", "game", "status", "node", "attempts", "left", "details")
     for job in jobs:
-        left = None if job.left_s is None else span(job.left_s)
+        left = None if job.left_s is None else format_short_duration(job.left_s)
         table.add(job.id, job.game, job.status, job.node, job.attempts, left, job.progress or job.reason)
     if total > len(table.rows):
         table.add(f"and {total - len(table.rows)} more")
@@ -73,7 +73,7 @@ def nodes_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> 
 
 def _describe_state(node: NodeRow) -> str:
     if not node.alive:
-        return "down" if node.heard_ago_s is None else f"down for {span(node.heard_ago_s)}"
+        return "down" if node.heard_ago_s is None else f"down for {format_short_duration(node.heard_ago_s)}"
     state = "draining" if node.draining else "up"
     return f"{state}, no new jobs: {node.unfit}" if node.unfit else state
 

@@ -23,7 +23,7 @@ def report(
 
     If no node is running in --data-dir, the page shows what that folder contains.
     """
-    from managers.report.status_records import Status
+    from managers.report.status_records import NodeStatus
     from p2p.cli.report_answers import Recorder, record_views
     from p2p.cli.report_page import page_of
     from ringrift_core.storage import write_whole
@@ -31,7 +31,7 @@ def report(
     refuse_file(file, force=force)
     fetch = choose_data_source(choose_node(url, data_dir))
     first = fetch("/status")
-    status = read(Status, first)
+    status = read(NodeStatus, first)
     recorder = Recorder(fetch, BYTES_MAX - len(page_of(status.at, {})))
     recorder.store_if_fits("status", first)
     record_views(recorder, status)

@@ -14,10 +14,10 @@ from pydantic import BaseModel
 
 from managers.rental.costs import CostReport
 from managers.report.advice_records import Advice
-from managers.report.curves import Curves
+from managers.report.curves import LiveCurves
 from managers.report.learning_curves import LearningCurves
 from managers.report.model_rows import ModelRow
-from managers.report.status_records import JobStatusRow, Status
+from managers.report.status_records import JobStatusRow, NodeStatus
 from p2p.api.answers import (
     ClusterUsageResponse,
     EventsResponse,
@@ -89,7 +89,7 @@ class Recorder:
         return True
 
 
-def record_views(recorder: Recorder, status: Status) -> None:
+def record_views(recorder: Recorder, status: NodeStatus) -> None:
     """Ask for all that the views show besides the status."""
     games = [game.game for game in status.games]
     recorder.take(Advice, "advice")
@@ -100,7 +100,7 @@ def record_views(recorder: Recorder, status: Status) -> None:
     record_events(recorder)
     recorder.take(CostReport, "costs")
     for game in games:
-        recorder.take(Curves, f"curves?game={game}")
+        recorder.take(LiveCurves, f"curves?game={game}")
     decisive = [] if models is None else list(record_nets(recorder, models.models, games))
     for game in games:
         recorder.take(LearningCurves, f"curves/{game}")

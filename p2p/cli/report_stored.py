@@ -9,15 +9,15 @@ from pydantic import BaseModel
 from config.schema import Settings
 from managers.deciders.training_coordinator import gate_options
 from managers.rental.spending import SpendingHistory, read_spending
-from managers.report.advice import advice
-from managers.report.curves import curves_of
-from managers.report.job_view import JobFilter, job_rows
+from managers.report.advice import build_advice
+from managers.report.curves import build_live_curves
+from managers.report.job_view import JobFilter, list_job_rows
 from managers.report.learning_curves import build_learning_curves
-from managers.report.milestones import Outlook
-from managers.report.model_history import gate_of_state, lineage
-from managers.report.model_rows import ModelRow, model_rows
-from managers.report.status import StatusInputs, status_of
-from managers.report.status_records import Status
+from managers.report.milestones import EtaEstimator
+from managers.report.model_history import gate_report_from_state, trace_lineage
+from managers.report.model_rows import ModelRow, list_model_rows
+from managers.report.status import StatusInputs, build_node_status
+from managers.report.status_records import NodeStatus
 from managers.runtime.live_settings import resolve_settings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
@@ -40,7 +40,7 @@ class StoredNode:
     """What the folder of a node holds."""
 
     state: ClusterState
-    status: Status
+    status: NodeStatus
     models: tuple[ModelRow, ...]
     registry: ModelRegistry
     games: GameArchive
@@ -59,22 +59,24 @@ class StoredNode:
             case ["status"]:
                 return self.status
             case ["advice"]:
-                return advice(self.status)
+                return build_advice(self.status)
             case ["curves", *game_in_path]:
                 return (
                     build_learning_curves(self.state, game_in_path[0], self.spending)
                     if game_in_path
-                    else curves_of(self.state, query["game"], (), gate_options(self.settings))
+                    else build_live_curves(self.state, query["game"], (), gate_options(self.settings))
                 )
             case ["models"]:
                 return ModelsResponse(models=self.models)
             case ["models", sha256, "lineage"]:
-                return LineageResponse(nets=lineage(self.state, self.registry, games[sha256], sha256))
+                return LineageResponse(nets=trace_lineage(self.state, self.registry, games[sha256], sha256))
             case ["models", sha256, "gate"]:
-                if (gate := gate_of_state(self.state, games[sha256], sha256)) is not None:
+                if (gate := gate_report_from_state(self.state, games[sha256], sha256)) is not None:
                     return gate
             case ["jobs"]:
-                jobs, total = job_rows(Outlook(self.state, self.status.at), {}, JobFilter(), int(query["limit"]))
+                jobs, total = list_job_rows(
+                    EtaEstimator(self.state, self.status.at), {}, JobFilter(), int(query["limit"])
+                )
                 return JobsResponse(jobs=jobs, total=total)
             case ["games"]:
                 return self.games.page(GamesQuery(game=query["game"], limit=int(query["limit"])))
@@ -95,19 +97,21 @@ def stored_node(data_dir: Path) -> StoredNode:
     prepare()
     folders = Folders(status.node_id, folder.games, folder.results(""), folder.shards(""), folder.fetched)
     registry = ModelRegistry(folder.models)
-    models = model_rows(state, registry, tuple(game.game for game in status.games))
+    models = list_model_rows(state, registry, tuple(game.game for game in status.games))
     return StoredNode(state, status, models, registry, GameArchive(folders, now_s), settings, read_spending(folder))
 
 
-async def _of_single_node(settings: Settings) -> tuple[ClusterState, Status]:
+async def _of_single_node(settings: Settings) -> tuple[ClusterState, NodeStatus]:
     async with opened_state(settings) as consensus:
         state = consensus.state
     return state, await stored_status(settings)
 
 
-def _of_member(settings: Settings, folder: NodeFolder) -> tuple[ClusterState, Status]:
+def _of_member(settings: Settings, folder: NodeFolder) -> tuple[ClusterState, NodeStatus]:
     """The state as a node of a larger cluster last had it; its log is only read."""
     with recoverable(folder.root) as found:
         state, settings = found.state, resolve_settings(named_as_before(settings, found.node), found.state)
     games = tuple(sorted(state.learners)) or settings.games
-    return state, status_of(StatusInputs(state=state, settings=settings, now=max(now_s(), state.now), games=games))
+    return state, build_node_status(
+        StatusInputs(state=state, settings=settings, now=max(now_s(), state.now), games=games)
+    )

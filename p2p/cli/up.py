@@ -249,9 +249,11 @@ def canonical_files(spec: "LocalClusterSpec", ending: "ClusterResult") -> dict[s
 
 def format_final_summary(ending: "ClusterResult", cpu_s: float, files: Mapping[str, tuple[str, ...]]) -> list[str]:
     """The final lines: how long it took, where the champions are, and how to play against one."""
-    from managers.report.milestones import span
+    from managers.report.milestones import format_short_duration
 
-    lines = [f"took {span(ending.seconds)}, and {span(cpu_s)} of CPU time across all processes"]
+    lines = [
+        f"took {format_short_duration(ending.seconds)}, and {format_short_duration(cpu_s)} of CPU time across all processes"
+    ]
     for game, paths in files.items():
         lines += [f"champion of {game}: {path}" for path in paths]
     for game, paths in files.items():

@@ -6,8 +6,8 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from managers.events.outcomes import short_digest
-from managers.report.milestones import span
-from managers.report.status_records import Status
+from managers.report.milestones import format_short_duration
+from managers.report.status_records import NodeStatus
 from managers.state.line import one_line
 from p2p.cli.loop_view import (
     RECENT_MAX,
@@ -91,7 +91,7 @@ def _render_header(view: LocalClusterView) -> Text:
     header = Text(f"RingRift local cluster of {len(view.nodes)}", "bold")
     rate = "" if view.games_per_s is None else f", {view.games_per_s:.2f} games/s"
     aim = f", until there is {view.goal}" if view.goal else ""
-    header.append(f"  up {span(view.uptime_s)}{rate}{aim}", "dim")
+    header.append(f"  up {format_short_duration(view.uptime_s)}{rate}{aim}", "dim")
     if view.ready:
         header.append(f"\n{view.ready}", "bold magenta")
     leading = view.leading
@@ -108,7 +108,7 @@ def _busy(view: LocalClusterView) -> Iterator[str]:
     yield from (f"{name}: {job.kind} of {job.game}: {job.progress or 'starting'}" for name, job in found[:BUSY_MAX])
 
 
-def _waits(view: LocalClusterView, leading: Status | None) -> list[str]:
+def _waits(view: LocalClusterView, leading: NodeStatus | None) -> list[str]:
     lines = list(missing_champions(view)) if view.goal else []
     if leading is not None:
         lines += wait_lines(leading)

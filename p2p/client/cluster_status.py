@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from managers.cluster.net_reports import PendingNetDownload
-from managers.report.status_records import Status
+from managers.report.status_records import NodeStatus
 from p2p.client.node_http import node_http
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError
 from ringrift_core.game.config_key import ConfigKey
@@ -75,7 +75,7 @@ def game_of(model: str) -> ConfigKey:
 
 def _availability(model: str) -> Availability:
     key = game_of(model)
-    found = node_http().get(STATUS, Status)
+    found = node_http().get(STATUS, NodeStatus)
     champion = found.champions.get(str(key))
     if champion is None:
         raise PreconditionError(f"{key} has no champion")

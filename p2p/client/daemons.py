@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping
 from enum import StrEnum
 
-from managers.report.status_records import DaemonRow, LoopRow, Status
+from managers.report.status_records import DaemonRow, LoopRow, NodeStatus
 from managers.runtime.service import State
 from p2p.api.answers import DaemonResponse
 from p2p.client.attached import node_on_this_thread
@@ -84,10 +84,10 @@ class DaemonManager:
     def get_all_daemon_status(self) -> Mapping[str, DaemonRow]:
         """The status of every daemon, by name."""
         if (pipeline := node_on_this_thread()) is not None:
-            from managers.report.status import daemon_row  # noqa: PLC0415 - only a process with a node needs it
+            from managers.report.status import build_daemon_row  # noqa: PLC0415 - only a process with a node needs it
 
-            return {name: daemon_row(service) for name, service in pipeline.node.services.items()}
-        return node_http().get(STATUS, Status).daemons
+            return {name: build_daemon_row(service) for name, service in pipeline.node.services.items()}
+        return node_http().get(STATUS, NodeStatus).daemons
 
 
 class LoopManager:
@@ -105,7 +105,7 @@ class LoopManager:
 
     def get_all_loop_status(self) -> Mapping[str, LoopRow]:
         """The status of every loop, by name."""
-        return node_http().get(STATUS, Status).loops
+        return node_http().get(STATUS, NodeStatus).loops
 
 
 def get_daemon_manager() -> DaemonManager:

@@ -20,7 +20,7 @@ from managers.events.events import TrainingCompleted
 from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import PromotionTicket, ticket_number
-from managers.report.status_records import Status
+from managers.report.status_records import NodeStatus
 from p2p.api.answers import JobResponse, QueuedJobResponse
 from p2p.api.scheduling_records import CleanupResponse, NodeSchedule, SchedulingResponse
 from p2p.client.node_http import node_http, segment
@@ -124,7 +124,7 @@ class StateManager:
 
     def get_cluster_epoch(self) -> int:
         """A number that grows with every new leader."""
-        return node_http().get("/status", Status).epoch
+        return node_http().get("/status", NodeStatus).epoch
 
     def load_state(self) -> dict[str, object]:
         """The current state, for inspection: its fields may change between releases."""

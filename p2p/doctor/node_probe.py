@@ -18,7 +18,7 @@ from config.schema import Settings
 from managers.log.log_files import LOCK
 from managers.report.condition_rows import FINDING_KINDS
 from managers.report.gpu_conditions import describe_gpu
-from managers.report.status_records import Status
+from managers.report.status_records import NodeStatus
 from managers.runtime.condition_type import ConditionType
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.doctor.facts import ListeningFacts, PortFacts, PortState, RunningFacts, TokenFacts
@@ -102,7 +102,7 @@ def _describe_upgrade(folder: Path, schema_version: object) -> str:
 def gpu_use(status: Mapping[str, object]) -> Mapping[str, object]:
     """The facts about GPUs in a status; none if another version wrote it."""
     try:
-        known = Status.model_validate(status)
+        known = NodeStatus.model_validate(status)
     except ValidationError:
         return {}
     devices = {known.node_id: known.self.gpus, **{it.node_id: it.gpu_devices for it in known.peers}}

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from managers.events.outcomes import ActivityLine, short_digest
-from managers.report.status_records import JobStatusRow, Status
+from managers.report.status_records import JobStatusRow, NodeStatus
 from p2p.local_cluster.plan import NodePlan
 
 STARTUP_S = 60.0  # for all nodes to start and elect a leader, on a busy machine
@@ -22,7 +22,7 @@ class NodeView:
     process: str  # state of its process: starting, running, starts again, ...
     pid: int | None
     restarts: int
-    status: Status | None  # its latest response; None: it is not responding
+    status: NodeStatus | None  # its latest response; None: it is not responding
     silence_reason: str = ""  # why it is not responding
 
     @property
@@ -50,7 +50,7 @@ class LocalClusterView:
         return not is_up and self.uptime_s < STARTUP_S and not any(node.restarts for node in self.nodes)
 
     @property
-    def leading(self) -> Status | None:
+    def leading(self) -> NodeStatus | None:
         """The status of the leader, or without one of any node that answers; None if none does."""
         statuses = [node.status for node in self.nodes if node.status is not None]
         return max(statuses, key=lambda it: (it.role == "leader", it.epoch), default=None)
@@ -83,7 +83,7 @@ class NewOutcomes:
     def __init__(self) -> None:
         self._shown: tuple[ActivityLine, ...] = ()
 
-    def of(self, status: Status | None) -> list[ActivityLine]:
+    def of(self, status: NodeStatus | None) -> list[ActivityLine]:
         """The outcomes that are new since the last status."""
         if status is None:
             return []

@@ -5,7 +5,7 @@ import asyncio
 import aiohttp
 from pydantic import ValidationError
 
-from managers.report.status_records import Status
+from managers.report.status_records import NodeStatus
 from p2p.local_cluster.plan import NodePlan
 from p2p.net.http_client import HttpClient, TooLargeError
 from p2p.net.unreached import describe_client_error
@@ -23,14 +23,14 @@ class StatusPoller:
         self._address = plan.address
         self._name = plan.name
         self._http = http
-        self.status: Status | None = None
+        self.status: NodeStatus | None = None
         self.silence_reason = "not asked yet"
 
     async def poll(self) -> None:
         """Poll the node; a missing or bad answer is noted in `silence_reason` and raises nothing."""
         try:
             async with asyncio.timeout(TIMEOUT_S):
-                status = Status.model_validate_json(await self._get())
+                status = NodeStatus.model_validate_json(await self._get())
         except TimeoutError:
             self.status, self.silence_reason = None, f"no answer in {TIMEOUT_S:g} s"
         except (aiohttp.ClientError, OSError) as error:

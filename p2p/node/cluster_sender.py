@@ -12,10 +12,10 @@ from http import HTTPStatus
 from pydantic import ValidationError
 
 from managers.local_node import LocalNode
-from managers.report.headline import new_champion
-from managers.report.notifications import NOTIFY_AFTER_S, LogEntry, Notification
+from managers.report.headline import describe_new_champion
+from managers.report.notifications import NOTIFY_AFTER_S, Notification, NotificationLogEntry
 from managers.report.outages import RESTART_S, OutageDetector
-from managers.report.status_board import StatusBoard
+from managers.report.status_board import StatusCache
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
@@ -36,7 +36,7 @@ class ClusterSender(Sender):
     """A node as one of the possible senders of its cluster."""
 
     def __init__(
-        self, node: LocalNode, calls: Calls, board: StatusBoard, outages: OutageDetector, link: Callable[[], str]
+        self, node: LocalNode, calls: Calls, board: StatusCache, outages: OutageDetector, link: Callable[[], str]
     ) -> None:
         super().__init__(node.name, link)
         self._node, self._calls, self._board, self._outages = node, calls, board, outages
@@ -63,8 +63,8 @@ class ClusterSender(Sender):
         for game in self._board.status.games:
             champion = game.champion
             if champion is not None and champion.kind != "rollback" and champion.since > self._announced_until:
-                entries = {f"champion {game.game}": LogEntry(at=champion.since)}
-                yield Notification("champion", new_champion(game.game, champion), entries)
+                entries = {f"champion {game.game}": NotificationLogEntry(at=champion.since)}
+                yield Notification("champion", describe_new_champion(game.game, champion), entries)
 
     async def synchronize(self, notifier: Notifier, /) -> Collection[str]:
         """Exchange logs with the other senders; returns the receivers of those with a higher rank."""

@@ -12,9 +12,9 @@ from managers.cluster.reachability import Reachability
 from managers.events.events import ConditionCleared, ConditionRaised, LeaderChanged, NodeRestarted
 from managers.events.incident_history import IncidentHistory
 from managers.events.outcomes import ActivityLine
-from managers.report.incidents import IncidentChange, IncidentTracker, Observer, group_changes
+from managers.report.incidents import IncidentChange, IncidentTracker, TrackerContext, summarize_changes
 from managers.report.outages import Connectivity, OutageDetector
-from managers.report.status_board import StatusBoard
+from managers.report.status_board import StatusCache
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import OUTAGE_TYPES, ConditionType
 from managers.runtime.every import periodic
@@ -44,7 +44,7 @@ class _SavedState(BaseModel):
 class IncidentMonitor:
     """The incidents of one node. Run `services` inside `recording`."""
 
-    def __init__(self, node: Node, board: StatusBoard, link: Callable[[], str]) -> None:
+    def __init__(self, node: Node, board: StatusCache, link: Callable[[], str]) -> None:
         """`link` returns the URL at which people reach this node, or ""."""
         self._local = local = node.local
         self._voters, self._board, self._store = node.voters, board, node.link.basics.store
@@ -109,15 +109,15 @@ class IncidentMonitor:
         self._record_leader()
         has_quorum = not self._voters.cluster_write_problem
         members, unreachable = local.state.members, self._reachability.unreachable
-        observer = Observer(local.name, local.is_leader, has_quorum, members, unreachable, local.duties.statuses)
+        observer = TrackerContext(local.name, local.is_leader, has_quorum, members, unreachable, local.duties.statuses)
         changes = self._tracker.update(now, self._collect(), observer)
         for change in changes:
             self._record(change)
-        for kind, text in group_changes(filter(_is_shown, changes)):
+        for kind, text in summarize_changes(filter(_is_shown, changes)):
             if kind == "raised":
-                self._board.add_outcome(ActivityLine(at=now, event="trouble", weight="trouble", text=text))
+                self._board.add_activity(ActivityLine(at=now, event="trouble", weight="trouble", text=text))
             else:
-                self._board.add_outcome(ActivityLine(at=now, event="recovered", weight="outcome", text=text))
+                self._board.add_activity(ActivityLine(at=now, event="recovered", weight="outcome", text=text))
 
     def _collect(self) -> list[Condition]:
         """Informational conditions are routine and are left out, except for outages."""
@@ -151,7 +151,7 @@ class IncidentMonitor:
             self._leader = lease.node
 
     def _record(self, incident: IncidentChange) -> None:
-        ((change, text),) = group_changes([incident])
+        ((change, text),) = summarize_changes([incident])
         payload = {**ConditionRaised.build_payload(incident.condition), "summary": text}
         if change == "raised":
             self._history.record(ConditionRaised, payload)

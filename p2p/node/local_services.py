@@ -2,7 +2,7 @@
 
 from managers.cluster.health_check_orchestrator import HealthCheckOrchestrator, LocalHealthInputs
 from managers.local_node import LocalNode
-from managers.report.status_board import StatusBoard
+from managers.report.status_board import StatusCache
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.every import every
 from managers.runtime.node_keeper import SAVE_S, LocalStateSaver
@@ -14,7 +14,7 @@ PROBE_S = 10.0  # between two rounds of questions to silent nodes
 PROBE_TIMEOUT_S = 60.0
 
 
-async def local_services(node: LocalNode, link: ClusterLink, board: StatusBoard) -> tuple[Service, ...]:
+async def local_services(node: LocalNode, link: ClusterLink, board: StatusCache) -> tuple[Service, ...]:
     """The services that store facts of the node and ask silent nodes; StorageError if reading the facts fails."""
     breaker = CircuitBreaker()
     recorder = LocalStateSaver(link.basics.store, node.clock, node, node.machine, breaker)

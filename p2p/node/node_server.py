@@ -12,7 +12,7 @@ from managers.events.outcomes import ActivityLine
 from managers.jobs.log_tail_store import LogTailStore
 from managers.jobs.move_workers import MoveWorkerPool
 from managers.jobs.play_process import create_play_client
-from managers.report.status_board import StatusBoard
+from managers.report.status_board import StatusCache
 from managers.runtime.every import every
 from managers.runtime.redaction import find_secrets
 from managers.runtime.service import Beat, Service
@@ -109,7 +109,7 @@ class NodeServer:
         """`provenance` says where each setting comes from, by path."""
         self.node, self._access, self._display = node, access, display
         self._local = local = node.local
-        self.board = StatusBoard(node.pipeline, node, self._on_outcome, time.monotonic)
+        self.board = StatusCache(node.pipeline, node, self._on_outcome, time.monotonic)
         self.incidents = IncidentMonitor(node, self.board, self._url)
         self._facade = NodeFacade(node.pipeline, self.board, provenance)
         self._tokens = ClusterTokens(access.credentials, local.name, local, wall)
@@ -280,7 +280,7 @@ class NodeServer:
 
     async def _refresh_status_loop(self, beat: Beat) -> None:
         async def refresh_status() -> None:
-            await self.board.refresh(0.0 if self._display.live else self.board.unasked_s)
+            await self.board.refresh(0.0 if self._display.live else self.board.idle_refresh_s)
             self._display.show(self.board.status)
 
         interval_s = LIVE_REFRESH_S if self._display.live else REFRESH_S
@@ -309,7 +309,7 @@ class NodeServer:
         self._display.show_outcome(outcome)
 
     def _note(self, text: str) -> None:
-        self.board.note(text)
+        self.board.add_note(text)
         self._display.show_message(text)
 
 

@@ -23,7 +23,7 @@ from config.changes import (
 )
 from config.loading import DEFAULT
 from managers.local_node import LocalNode
-from managers.report.words import listed
+from managers.report.words import join_names
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import periodic
@@ -140,7 +140,7 @@ class SettingsConflicts:
             if differences := find_differences(relevant, in_force):
                 groups[describe_differences(differences, in_force, owner)].append(node)
         for details, nodes in groups.items():
-            text = f"the settings of {listed(nodes)} differ from the {owner}'s: {details}"
+            text = f"the settings of {join_names(nodes)} differ from the {owner}'s: {details}"
             yield Condition(type=ConditionType.SETTINGS_CONFLICT, message=text, remedy=remedy, node=nodes[0])
 
 

@@ -12,8 +12,8 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 
 from managers.events.outcomes import ActivityLine
-from managers.report.advice import advice
-from managers.report.status_records import Status
+from managers.report.advice import build_advice
+from managers.report.status_records import NodeStatus
 from managers.state.line import one_line
 from p2p.node.screen import NodeDisplay
 
@@ -58,9 +58,9 @@ class SystemdDisplay:
         """Pass on an outcome."""
         self._display.show_outcome(outcome)
 
-    def show(self, status: Status) -> None:
+    def show(self, status: NodeStatus) -> None:
         """Pass on a status, and report its first sentence."""
-        self._systemd.say(advice(status).headline.text)
+        self._systemd.say(build_advice(status).headline.text)
         self._display.show(status)
 
     def show_message(self, text: str) -> None:

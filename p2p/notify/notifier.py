@@ -9,11 +9,11 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
-from managers.report.incidents import IncidentTracker, Observer
+from managers.report.incidents import IncidentTracker, TrackerContext
 from managers.report.notifications import (
     NOTIFY_AFTER_S,
-    Kind,
     Notification,
+    NotificationKind,
     NotificationLog,
     merge_logs,
     plan_notifications,
@@ -171,7 +171,7 @@ class Notifier:
         receiver.failures, receiver.error = receiver.failures + 1, delivery.detail
         return False
 
-    async def _post(self, receiver: _Receiver, kind: Kind, text: str) -> Delivery:
+    async def _post(self, receiver: _Receiver, kind: NotificationKind, text: str) -> Delivery:
         sender = self._sender
         origin = {"cluster": sender.cluster_id(), "node": sender.name, "link": sender.link()}
         return await receiver.webhook.post({"at": self._clock(), "kind": kind, "text": text, **origin})
@@ -186,7 +186,7 @@ def standalone_service(
     registry.add_source(notifier.conditions)
 
     async def track() -> None:
-        tracker.update(clock(), registry.active, Observer(sender.name))
+        tracker.update(clock(), registry.active, TrackerContext(sender.name))
 
     async def run(beat: Beat) -> None:
         async with asyncio.TaskGroup() as tasks:

@@ -17,22 +17,22 @@ from managers.events.outcomes import ActivityLine, Importance
 from managers.jobs.log_tail_store import LogTail
 from managers.rental.costs import CostReport, MachineCosts, MachineTypeCosts
 from managers.rental.ledger import RentalPhase
-from managers.report.advice_records import Advice, AdviceRow, Headline, Remedy
-from managers.report.advice_records import Remedy as Button
+from managers.report.advice_records import Advice, AdviceRow, Headline, RemedyButton
+from managers.report.advice_records import RemedyButton as Button
 from managers.report.condition_rows import SlowdownCause, WaitRow
-from managers.report.curves import Curves, Sample, TestedNet, TrainedNet
-from managers.report.efficiency_text import describe_efficiency
-from managers.report.model_history import Ancestor, GateMatchup
+from managers.report.curves import CurveSample, GauntletPoint, LiveCurves, TrainingPoint
+from managers.report.efficiency_text import describe_gpu_efficiency
+from managers.report.model_history import GateMatchup, NetAncestor
 from managers.report.model_rows import ModelRow, ReignRow
 from managers.report.status_records import (
+    CandidateStage,
     ChampionStatus,
-    Distribution,
     GameStatus,
     JobStatusRow,
     Milestone,
+    NetDistribution,
     NodeRow,
-    Status,
-    Step,
+    NodeStatus,
 )  # fmt: skip
 from p2p.api.answers import (
     ClusterUsageResponse,
@@ -89,9 +89,9 @@ FAILED = {  # candidates that did not pass
     "square19_2p": ((13.8, 1226, 37), (7.6, 1251, 35), (6.0, 1270, 36), (4.3, 1240, 34), (2.6, 1259, 33)),
 }
 STEPS = {
-    "hex8_2p": Step(number=0, share=0.39, text="3,120 of 8,000 new games."),
-    "square8_2p": Step(number=2, share=0.52, text="Testing v5: won 222 of 412 games against champion"),
-    "square19_2p": Step(number=1, share=0.61, text="Training a candidate: step 3660 of 6000"),
+    "hex8_2p": CandidateStage(number=0, share=0.39, text="3,120 of 8,000 new games."),
+    "square8_2p": CandidateStage(number=2, share=0.52, text="Testing v5: won 222 of 412 games against champion"),
+    "square19_2p": CandidateStage(number=1, share=0.61, text="Training a candidate: step 3660 of 6000"),
 }
 VERDICTS = {"hex8_2p": (1.1, 1.9, 0.58), "square8_2p": (0.2, 0.7, 0.71)}  # hours from now, chance to pass
 GATE = (  # opponent, share, its 95 %, what it must exceed, games
@@ -196,7 +196,7 @@ class Cluster:
         status = plain_status()
         nodes = tuple(name_of(number) for number in range(min(self.machines, 60)))
         awaited = {node: PendingNetDownload(share=0.4) for node in nodes[:1]}
-        where = Distribution(nodes=nodes[1:], missing=nodes[:1], awaited=awaited)
+        where = NetDistribution(nodes=nodes[1:], missing=nodes[:1], awaited=awaited)
         spread = {digest(game, len(CHAMPIONS[game])): where for game in GAMES}
         recent = [self._outcome(number) for number in range(0 if self.is_empty else 9)]
         found = {
@@ -207,9 +207,9 @@ class Cluster:
             "model_distribution": {} if self.is_empty else spread,
             "waits": (WaitRow(game="hex8_2p", what="training", why="3,120 of 8,000 new games"),),
             "recent": tuple(recent),
-            "gpu_efficiency": None if self.is_empty else describe_efficiency(EFFICIENCY),
+            "gpu_efficiency": None if self.is_empty else describe_gpu_efficiency(EFFICIENCY),
         }
-        return Status.model_validate({**dict(status), **found, **self.status_fields})
+        return NodeStatus.model_validate({**dict(status), **found, **self.status_fields})
 
     def _game(self, game: str, base: GameStatus) -> GameStatus:
         like = GAMES[self.games.index(game) % len(GAMES)]
@@ -247,15 +247,15 @@ class Cluster:
         self.began = self.began or int(self.now) - 600
         began, count = self.began, 10 if self.is_empty else 60
         samples = tuple(
-            Sample(
+            CurveSample(
                 at=began + 10 * it, games=35 * it, games_per_h=12_600 + it % 7 * 100 if it else None,
                 loss=2 + 9 / (it - 15) if 20 <= it < 45 else None, heuristic_share=0.8 if 50 <= it < 56 else None,
             )
             for it in range(count)
         )  # fmt: skip
-        trained = TrainedNet(at=began + 450, version=6, games=700, queued_at=began + 190, loss=2.4)
-        tested = TestedNet(at=began + 560, version=6, share=0.792, low=0.741, high=0.836)
-        return Curves(
+        trained = TrainingPoint(at=began + 450, version=6, games=700, queued_at=began + 190, loss=2.4)
+        tested = GauntletPoint(at=began + 560, version=6, share=0.792, low=0.741, high=0.836)
+        return LiveCurves(
             game=query["game"], samples=samples, trainings=() if self.is_empty else (trained,),
             gauntlets=() if self.is_empty else (tested,), heuristic_needed=0.6,
         )  # fmt: skip
@@ -303,13 +303,13 @@ class Cluster:
         cause = CAUSES.get(number % 50) if self.machines > 3 else HEAT if number == 2 else None
         share = cause[2] if cause else 0.95 + number * 7 % 9 / 100
         name = name_of(number)
-        remove = Remedy(label="Remove", method="POST", path=f"/admin/nodes/{name}/remove", body={})
+        remove = RemedyButton(label="Remove", method="POST", path=f"/admin/nodes/{name}/remove", body={})
         causes = ()
         if cause:
             remedy = remove if cause[0] == "silent" else None
             causes = (SlowdownCause(kind=cause[0], text=cause[1] + self.stranger, value=1.0, remedy=remedy),)
         elif number == PAUSED:
-            resume = Remedy(label="Resume", method="POST", path=f"/admin/nodes/{name}/resume", body={})
+            resume = RemedyButton(label="Resume", method="POST", path=f"/admin/nodes/{name}/resume", body={})
             causes = (SlowdownCause(kind="work", text="paused for its owner", remedy=resume),)
         return NodeRow(
             node_id=name, self=number == 3, session=1, cores=16, gpus=1, memory_bytes=1 << 36, alive=share > 0,
@@ -450,7 +450,7 @@ class Cluster:
             return None
         return LineageResponse(
             nets=tuple(
-                Ancestor(
+                NetAncestor(
                     sha256=digest(found.game, it), version=it, game=found.game, steps=6000, games=48210, rows=1_904_000,
                     shards=96, seed=SEED, rules="afb2fb8b" * 8, at=self.now - (9 - it) * HOUR_S,
                 )
@@ -483,7 +483,7 @@ class Cluster:
 
 
 @cache
-def plain_status() -> Status:
+def plain_status() -> NodeStatus:
     """The status of a node that has just begun."""
     return FakeFacade().status
 

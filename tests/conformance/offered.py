@@ -24,7 +24,7 @@ from config.environment import VARIABLES
 from config.loading import load_settings
 from managers.events.event import DataEventType
 from managers.events.events import EVENTS
-from managers.report.status import StatusInputs, status_of
+from managers.report.status import StatusInputs, build_node_status
 from managers.state.machine import StateMachine
 from p2p import client
 from p2p.api.metrics import metrics_text
@@ -138,7 +138,7 @@ def joined(trees: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
 def metrics() -> Tree:
     """Metrics of a node that has done nothing yet."""
     settings, state = load_settings(environment={}).settings, StateMachine().initial()
-    text = metrics_text(status_of(StatusInputs(state, settings, 0.0, settings.games)), state).decode()
+    text = metrics_text(build_node_status(StatusInputs(state, settings, 0.0, settings.games)), state).decode()
     return names(re.findall(r"(?m)^# TYPE (\S+)", text))
 
 

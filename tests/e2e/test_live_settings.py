@@ -88,7 +88,7 @@ def test_no_part_of_a_node_keeps_old_settings(tmp_path, monkeypatch, planted):
             )
             gc.collect()
             # The status board reads the settings for its first status, which it replaces every second
-            parts = {type(part).__name__ for part in constructed} - {"StatusBoard"}
+            parts = {type(part).__name__ for part in constructed} - {"StatusCache"}
             return parts | tracer.stale_readers | ({"Settings"} if previous() else set())
 
     assert (

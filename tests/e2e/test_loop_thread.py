@@ -18,7 +18,7 @@ import pytest
 from config.loading import load_settings
 from config.schema import Settings
 from config.yaml_file import Plain
-from managers.report.status_board import StatusBoard
+from managers.report.status_board import StatusCache
 from p2p.api.access import Access
 from p2p.api.routes import ROUTES
 from p2p.net.credentials import Credentials
@@ -155,8 +155,8 @@ def test_no_question_order_or_service_of_a_node_blocks_its_loop(tmp_path: Path, 
             watch.end()
             calls, watch.calls = watch.calls, []
             assert calls == []
-            health = StatusBoard.health
-            monkeypatch.setattr(StatusBoard, "health", lambda door: (Path(__file__).read_text(), health(door))[1])
+            health = StatusCache.health
+            monkeypatch.setattr(StatusCache, "health", lambda door: (Path(__file__).read_text(), health(door))[1])
             watch.begin()
             await asyncio.to_thread(asked, port, "GET", "/health")
             watch.end()

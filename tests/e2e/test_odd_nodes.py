@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from managers.cluster.versions import PROTOCOL_OLDEST
-from managers.report.status_records import Status
+from managers.report.status_records import NodeStatus
 from managers.runtime.node_folder import NodeFolder
 from p2p.client.node_http import NodeHttp
 from ringrift_core.registry.model_files import digest_of
@@ -64,7 +64,7 @@ def ask_over_https(cluster: Cluster, found: Sequence[JsonResponse], monkeypatch:
     url = f"https://127.0.0.1:{cluster.ports['a']}"
     with monkeypatch.context() as environment:
         environment.setenv("SSL_CERT_FILE", str(cluster.folder / "cluster.pem"))
-        assert NodeHttp(url).get("/status", Status).node_id == "a"
+        assert NodeHttp(url).get("/status", NodeStatus).node_id == "a"
         assert cluster.command("status", "--url", url).returncode == 0
 
 

@@ -32,7 +32,7 @@ from managers.events.event_router import EventRouter
 from managers.events.node_events import NodeEventPublisher
 from managers.events.outcomes import describe_transitions
 from managers.jobs.job_manager import NodeIdentity
-from managers.report.status import StatusInputs, status_of
+from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import encode_status
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, Result
@@ -252,7 +252,7 @@ class Leader:
             state, self.settings, self.at, (GAME,), running=True, known_nodes=self.membership.nodes_snapshot(state, self.at),
             silent=self.membership.silent_reasons(state, self.at),
         )  # fmt: skip
-        status = status_of(sight)
+        status = build_node_status(sight)
         assert list(NodeCollector(status, state, NOTHING, {}).collect())
         return encode_status(status)
 

@@ -13,7 +13,7 @@ from managers.deciders.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.queue_populator import QueuePopulator
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_coordinator import TrainingCoordinator
-from managers.report.status import StatusInputs, status_of
+from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import encode_status
 from managers.state.apply import CLIENTS_MAX
 from managers.state.cluster_state import ClusterState, LatestResponse, Result
@@ -102,7 +102,7 @@ def main() -> None:
         "load": lambda: machine.load(snapshot),
         "dump": lambda: machine.dump(state),
         "cancel": lambda: machine.apply(state, command),
-        "status": lambda: encode_status(status_of(StatusInputs(state, settings, NOW, (GAME,), running=True))),
+        "status": lambda: encode_status(build_node_status(StatusInputs(state, settings, NOW, (GAME,), running=True))),
         "populator": lambda: QueuePopulator(settings, scheduler).decide(state, NOW),
         "training": lambda: training.decide(state, NOW),
         "feedback": lambda: FeedbackLoopController(settings).decide(state, NOW),

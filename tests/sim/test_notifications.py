@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.report.incidents import IncidentTracker, Observer
+from managers.report.incidents import IncidentTracker, TrackerContext
 from managers.report.outages import Connectivity, OutageDetector
 from managers.runtime.condition import Condition, ConditionRegistry, Severity
 from managers.runtime.condition_type import ConditionType
@@ -54,7 +54,9 @@ class SimNode:
             view = Connectivity(self.state, self.state.members.keys() - world.down, world.down, world.stopped)
             conditions = [*self.detector.update(clock(), view), *self.notifier.conditions()]
             conditions += world.leader_conditions if self.leads else ()
-            observer = Observer(self.name, self.leads, world.has_quorum, self.state.members, world.down, world.duties)
+            observer = TrackerContext(
+                self.name, self.leads, world.has_quorum, self.state.members, world.down, world.duties
+            )
             self.changes += self.tracker.update(clock(), conditions, observer)
             await sleep(1)
 
@@ -366,6 +368,6 @@ def test_a_slow_first_election_opens_no_incident_but_a_missing_quorum_does():
     lost = Condition(type=ConditionType.QUORUM_LOST, message="No majority.")
     slow, alone = IncidentTracker(), IncidentTracker()
     for now in range(100):
-        assert slow.update(now, [failing], Observer("a", has_quorum=now >= 90)) == []
-        alone.update(now, [failing, lost], Observer("a", has_quorum=False))
+        assert slow.update(now, [failing], TrackerContext("a", has_quorum=now >= 90)) == []
+        alone.update(now, [failing, lost], TrackerContext("a", has_quorum=False))
     assert list(alone.open.values()) == [lost]

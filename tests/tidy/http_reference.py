@@ -6,9 +6,9 @@ from typing import Any
 from pydantic import BaseModel
 
 from managers.events.event_journal import EventRow
-from managers.report.advice_records import AdviceRow, Headline, Remedy
+from managers.report.advice_records import AdviceRow, Headline, RemedyButton
 from managers.report.condition_rows import SlowdownCause
-from managers.report.model_history import Ancestor, GateMatchup
+from managers.report.model_history import GateMatchup, NetAncestor
 from managers.report.model_rows import EloRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow
 from managers.runtime.condition import Condition
@@ -120,7 +120,7 @@ ROWS = (
     Headline,
     AdviceRow,
     Condition,
-    Remedy,
+    RemedyButton,
     EventRow,
     JobStatusRow,
     NodeRow,
@@ -129,7 +129,7 @@ ROWS = (
     RollbackEvent,
     SlowdownCause,
     GateMatchup,
-    Ancestor,
+    NetAncestor,
     *PLAY_ROWS,
     *MOVE_ROWS,
 )  # of lists in answers
@@ -177,7 +177,7 @@ def _answers() -> Iterator[str]:
     for model in dict.fromkeys([*told, *ROWS]):
         if model is None or model is OpenApiResponse:
             continue
-        if model.__name__ == "Status":
+        if model.__name__ == "NodeStatus":
             yield "* `Status`: [its page](../formats/status.md)"
             continue
         parts = (f"`{name}` {_kind(schema)}" for name, schema in _schema(model)["properties"].items())

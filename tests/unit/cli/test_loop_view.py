@@ -12,8 +12,8 @@ from managers.deciders.decision import build_wait
 from managers.events.outcomes import ActivityLine
 from managers.jobs.job_progress import JobProgress
 from managers.promotion.model_installer import file_condition
-from managers.report.status import JobActivity, StatusInputs, status_of
-from managers.report.status_records import Status
+from managers.report.status import JobActivity, StatusInputs, build_node_status
+from managers.report.status_records import NodeStatus
 from managers.state.commands import HaltAll
 from managers.state.ports import Usage
 from p2p.cli.loop_screen import WAITING_MAX, BackgroundWriter, JsonLinesDisplay, LiveDisplay, PlainTextDisplay
@@ -23,7 +23,7 @@ from tests.commanded import GAME, Commanded, alone, digest
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
 
 
-def shown(status: Status) -> str:
+def shown(status: NodeStatus) -> str:
     console = Console(file=io.StringIO(), width=120, color_system=None)
     console.print(view_of(status))
     assert isinstance(console.file, io.StringIO)
@@ -39,8 +39,8 @@ def learning() -> Commanded:
     return loop
 
 
-def status(loop: Commanded, **more: object) -> Status:
-    return status_of(StatusInputs(loop.state, SETTINGS, loop.now + 360, (GAME,), running=True, pid=77, **more))  # type: ignore[arg-type]
+def status(loop: Commanded, **more: object) -> NodeStatus:
+    return build_node_status(StatusInputs(loop.state, SETTINGS, loop.now + 360, (GAME,), running=True, pid=77, **more))  # type: ignore[arg-type]
 
 
 def test_outcomes_stand_first():

@@ -14,7 +14,7 @@ from config.schema import Settings
 from managers.cluster.machine_records import GpuReport, NodeVersions
 from managers.report.condition_rows import SlowdownCause
 from managers.report.model_rows import ModelRow
-from managers.report.status import StatusInputs, status_of
+from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, encode_status
 from p2p.api.answers import ConfigResponse, DaemonResponse, DaemonsResponse, JobsResponse, ModelsResponse, NodesResponse
 from p2p.cli.config_view import setting_lines
@@ -31,7 +31,7 @@ from tests.commanded import GAME, alone
 from tests.recorded_node import RecordedNode
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
-STATUS = encode_status(status_of(StatusInputs(alone().state, SETTINGS, 1.0, (GAME,))))
+STATUS = encode_status(build_node_status(StatusInputs(alone().state, SETTINGS, 1.0, (GAME,))))
 JOB = {
     "id": "training-2", "kind": "training", "game": GAME, "status": "queued", "why": "waits for 20 games", "node": None,
     "queued_at": 1_000_030_000.4283845, "started_at": None, "attempts": 1, "attempts_max": 3, "losses": 0, "fence": 82,

@@ -12,8 +12,8 @@ from config.schema import Settings
 from managers.cluster.node_output import NodeThroughput
 from managers.cluster.sightings import NodesSnapshot
 from managers.events.outcomes import ActivityLine, describe_transitions
-from managers.report.status import StatusInputs, status_of
-from managers.report.status_records import Distribution, JobStatusRow, Status, Step
+from managers.report.status import StatusInputs, build_node_status
+from managers.report.status_records import CandidateStage, JobStatusRow, NetDistribution, NodeStatus
 from managers.state.commands import Join
 from p2p.cli.loop_screen import BackgroundWriter, PlainTextDisplay
 from p2p.cli.up_screen import JsonClusterDisplay
@@ -26,7 +26,7 @@ PLANS = plan_of(NodeSettings(data_dir=Path("/data/c")), 3, 4, many_hosts=True)
 CHAMPION = digest(1)
 
 
-def said(name: str, *, has: bool = True, **more: object) -> Status:
+def said(name: str, *, has: bool = True, **more: object) -> NodeStatus:
     """What a node says of a cluster with a champion."""
     loop = alone()
     loop.counted(1000, 12_800)
@@ -36,8 +36,8 @@ def said(name: str, *, has: bool = True, **more: object) -> Status:
         loop.do(Join(node=plan.name, session=1, cores=plan.cores))
     seen = NodesSnapshot(outputs={plan.name: NodeThroughput(360.0) for plan in PLANS})
     known = StatusInputs(loop.state, settings, loop.now + 60, (GAME,), games_per_h={GAME: 1080.0}, known_nodes=seen)
-    status = status_of(replace(known, running=True, pid=7))
-    where = Distribution(nodes=(name,) if has else (), missing=() if has else (name,))
+    status = build_node_status(replace(known, running=True, pid=7))
+    where = NetDistribution(nodes=(name,) if has else (), missing=() if has else (name,))
     update = {"role": "follower", "leader_id": "node-2", "cluster_id": "ab" * 16, "epoch": 5}
     return status.model_copy(update={**update, "model_distribution": {CHAMPION: where}, **more})
 
@@ -49,7 +49,7 @@ def training(node: str, progress: str) -> JobStatusRow:
     )  # fmt: skip
 
 
-def sight(*statuses: Status | None, aim: str = "a champion on every node", **more: object) -> LocalClusterView:
+def sight(*statuses: NodeStatus | None, aim: str = "a champion on every node", **more: object) -> LocalClusterView:
     nodes = tuple(
         NodeView(plan, "running" if status else "starts again", 7, 0 if status else 2, status, "no answer in 2 s")
         for plan, status in zip(PLANS, statuses, strict=True)
@@ -158,7 +158,7 @@ def test_plain_lines_report_progress_in_fifths():
     with BackgroundWriter() as writer:
         screen = PlainTextDisplay(writer, out, CLUSTER)
         for count in range(100):
-            step = Step(number=0, share=count / 100, text=f"{count} new games")
+            step = CandidateStage(number=0, share=count / 100, text=f"{count} new games")
             game = status.games[0].model_copy(update={"step": step, "games_per_h": 1000 + count})
             view = sight(*[status.model_copy(update={"games": (game,)})] * 3, aim="")
             screen.show(replace(view, uptime_s=30.0 * count))

@@ -6,7 +6,7 @@ from managers.cluster.machine_records import GpuReport, NodeGpus, NodeResources
 from managers.cluster.sightings import HeartbeatTable, NodeReport, NodesSnapshot, RunningJob, reported_capacities
 from managers.cluster.versions import OWN_VERSIONS
 from managers.deciders.room import ReportedCapacity
-from managers.report.cluster_rows import node_rows
+from managers.report.cluster_rows import build_node_rows
 from managers.state.commands import Invite, Join
 from tests.commanded import Commanded
 from tests.unit.managers.splitting import Splitting, ahead
@@ -86,7 +86,7 @@ def test_rows_show_what_was_heard():
         heard_ago_s={"a": 2.5},
         health={"a": "degraded: disk"},
     )
-    rows = {row.node_id: row for row in node_rows(cluster.state, "me", {}, OWN_VERSIONS, known)}
+    rows = {row.node_id: row for row in build_node_rows(cluster.state, "me", {}, OWN_VERSIONS, known)}
     assert rows["a"].health == "degraded: disk"
     assert (rows["a"].heard_ago_s, rows["a"].unfit, rows["a"].versions) == (2.5, "disk", OWN_VERSIONS)
     assert rows["a"].resources == MACHINE.model_copy(update={"unfit": "disk"})
@@ -96,7 +96,9 @@ def test_rows_show_what_was_heard():
 def test_a_guest_that_has_not_come_yet_has_no_row():
     guest = Invite(node="guest.0123abcd", origin="invited", public_key="", expires_at=2_000_000_000)
     cluster = members(Join(node="me", session=1, cores=1), guest)
-    assert [row.node_id for row in node_rows(cluster.state, "me", {"guest.0123abcd": "silent"}, OWN_VERSIONS)] == ["me"]
+    assert [
+        row.node_id for row in build_node_rows(cluster.state, "me", {"guest.0123abcd": "silent"}, OWN_VERSIONS)
+    ] == ["me"]
 
 
 def test_a_machine_is_what_its_node_said_last():

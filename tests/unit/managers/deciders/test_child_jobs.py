@@ -7,8 +7,8 @@ from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.group_status import group_conditions
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_groups import HELPERS_MAX, decide_helpers
-from managers.report.condition_rows import render_wait
-from managers.report.job_view import Surroundings, explain_job_status
+from managers.report.condition_rows import render_wait_row
+from managers.report.job_view import DispatchContext, explain_job_status
 from managers.state.commands import Cancel, Complete, Drain, Enqueue, Expire, Fail, HaltAll, Release, ReportPace
 from managers.state.jobs import TrainingPace
 from managers.state.schema import NotFinalizedError
@@ -77,8 +77,8 @@ def test_a_helper_without_a_node_says_why_and_is_no_trouble(problem):
     unfit, doubted = ({"b": problem} if problem == cause else {} for cause in ("silent", "bad results"))
     (helper,) = cluster.decide(unfit, doubted)
     (wait,) = cluster.decision.waits
-    assert (helper.status, wait.subject, render_wait(wait).is_trouble) == ("queued", "helper", False)
-    why = explain_job_status(helper, Surroundings(cluster.state, cluster.now, unfit, {}, cluster.settings, doubted))
+    assert (helper.status, wait.subject, render_wait_row(wait).is_trouble) == ("queued", "helper", False)
+    why = explain_job_status(helper, DispatchContext(cluster.state, cluster.now, unfit, {}, cluster.settings, doubted))
     assert problem in why.partition("b: ")[2].partition("a: ")[0]
     assert why in wait.message
 

@@ -9,7 +9,7 @@ from managers.deciders.decision import Decision
 from managers.deciders.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.promotion_controller import DAY_S, FETCH_S, PromotionController
 from managers.deciders.training_coordinator import gate_options
-from managers.report.condition_rows import render_wait
+from managers.report.condition_rows import render_wait_row
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, QueueGauntlet, RollBack
 from managers.state.learners import NetStatus
@@ -107,7 +107,7 @@ def test_a_gauntlet_that_cannot_be_read_promotes_nobody():
     for later_s, is_trouble in ((0.0, False), (FETCH_S, True)):  # at first it may be on its way from another node
         decision = controller.decide(world.state, world.now + later_s)
         assert why(decision) == f"the gauntlet result cannot be read: there is no gauntlet {stem}"
-        assert render_wait(decision.waits[0]).is_trouble is is_trouble
+        assert render_wait_row(decision.waits[0]).is_trouble is is_trouble
 
 
 def test_the_stored_gauntlet_decides_and_not_what_the_job_said_of_it():

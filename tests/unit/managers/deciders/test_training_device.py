@@ -8,7 +8,7 @@ from managers.deciders.room import ReportedCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.deciders.training_device import RESIZED, has_usable_gpu
-from managers.report.condition_rows import render_wait
+from managers.report.condition_rows import render_wait_row
 from managers.state.commands import Fail, Release
 from managers.state.jobs import JobCause
 from tests.commanded import GAME, training
@@ -46,7 +46,7 @@ def test_a_gpu_run_waits_with_a_warning_and_is_then_replaced_by_a_shorter_one(cl
     assert assigned(cluster, BROKEN) == assigned(cluster, {}, unfit=["gpu"]) == []
     waiting = coordinate(cluster, BROKEN)
     assert not waiting.commands
-    assert any(render_wait(wait).is_trouble and "doctor --gpu" in wait.message for wait in waiting.waits)
+    assert any(render_wait_row(wait).is_trouble and "doctor --gpu" in wait.message for wait in waiting.waits)
     cluster.later(GPU_WAIT_S)
     assert assigned(cluster, BROKEN) == []
     cluster.follow(coordinate(cluster, BROKEN))

@@ -6,7 +6,7 @@ from managers.deciders.group_status import REPORT_S, group_conditions
 from managers.deciders.learning_pace import RUN_OVERHEAD_S, LearningPace
 from managers.deciders.training_groups import decide_helpers
 from managers.deciders.trusted_network import SLOW_PAUSE_S
-from managers.report.job_view import Surroundings, explain_job_status
+from managers.report.job_view import DispatchContext, explain_job_status
 from managers.state.commands import Cancel, Complete, CountData, Expire, Fail, ReportNetwork, ReportPace
 from managers.state.jobs import JobCause, TrainingPace
 from managers.state.members import CLOCK_SESSION_MIN
@@ -45,7 +45,7 @@ class Lan(Commanded):
         return self.decide()
 
     def why(self):
-        return explain_job_status(self.job(self.run), Surroundings(self.state, self.now, settings=self.settings))
+        return explain_job_status(self.job(self.run), DispatchContext(self.state, self.now, settings=self.settings))
 
     def findings(self):
         return " ".join(finding.summary for finding in group_conditions(self.state, self.settings, self.now))

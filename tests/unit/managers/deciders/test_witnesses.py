@@ -6,7 +6,7 @@ from managers.deciders.decision import Decision
 from managers.deciders.node_selector import NodeSelector
 from managers.deciders.rollback_manager import RollbackManager
 from managers.deciders.shadow_tournament import ShadowTournament
-from managers.report.condition_rows import render_wait
+from managers.report.condition_rows import render_wait_row
 from managers.state.commands import Complete, Enqueue, Fail, TakeRole
 from managers.state.members import RENTER
 from managers.state.tasks import CanaryTask
@@ -59,7 +59,7 @@ def test_games_of_one_guest_cause_a_rollback_only_when_another_machine_confirms_
     for _ in range(3):
         plays(cluster, RENTED, LOST)
     (wait,) = decided(cluster).waits
-    assert (render_wait(wait).is_trouble, RENTED in wait.message, rolls_back(cluster)) == (True, True, False)
+    assert (render_wait_row(wait).is_trouble, RENTED in wait.message, rolls_back(cluster)) == (True, True, False)
     plays(cluster, witness, LOST)
     assert rolls_back(cluster)
 

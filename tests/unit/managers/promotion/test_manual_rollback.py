@@ -13,8 +13,8 @@ from config.schema import Settings
 from managers.log.local_consensus import LocalConsensus
 from managers.promotion.manual_rollback import ManualRollback
 from managers.promotion.model_installer import ModelInstaller
-from managers.report.model_rows import model_rows
-from managers.report.status import StatusInputs, status_of
+from managers.report.model_rows import list_model_rows
+from managers.report.status import StatusInputs, build_node_status
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
@@ -92,8 +92,8 @@ def test_a_number_means_the_same_net_on_every_node_and_page(tmp_path, nets):
 
     async def ask(rollback: ManualRollback) -> object:
         state = rollback._consensus.state
-        status = status_of(StatusInputs(state=state, settings=Settings(), now=START, games=(GAME,)))
-        rows = model_rows(state, rollback._installer.registry, (GAME,))
+        status = build_node_status(StatusInputs(state=state, settings=Settings(), now=START, games=(GAME,)))
+        rows = list_model_rows(state, rollback._installer.registry, (GAME,))
         shown = {it.sha256: it.version for it in status.games[0].candidates}
         assert {row.sha256: row.version for row in rows} == shown
         result = await rollback.rollback_model(GAME, to_version=shown[nets[0].sha256], reason="back to the start")

@@ -4,7 +4,7 @@ import pytest
 
 from config.schema import Settings
 from managers.promotion.model_installer import ModelInstaller
-from managers.report.model_rows import model_rows
+from managers.report.model_rows import list_model_rows
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.registry import ModelRegistry, read_history, write_history
@@ -39,7 +39,7 @@ def roll_back(root, nets, generations=GENERATIONS, **target):
 
 
 def listed_numbers(node):
-    rows = model_rows(node._consensus.state, node._installer.registry, (GAME,))
+    rows = list_model_rows(node._consensus.state, node._installer.registry, (GAME,))
     return sorted((row.version, row.generation, row.registry_version) for row in rows)
 
 

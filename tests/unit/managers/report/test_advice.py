@@ -2,11 +2,11 @@
 
 from managers.deciders.signal_computer import CANDIDATES_STUCK
 from managers.files.shard_table import MissingShards
-from managers.report.advice import ADVICE_MAX, advice, build_advice_rows
+from managers.report.advice import ADVICE_MAX, build_advice, build_advice_rows
 from managers.report.advice_records import AdviceRow
 from managers.report.condition_rows import FindingRow, WaitRow, parse_findings
 from managers.report.diagnosis import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
-from managers.report.status_records import DaemonRow, Status
+from managers.report.status_records import DaemonRow, NodeStatus
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.health import Health
@@ -18,7 +18,7 @@ from tests.prepared_status import NOW, board, machine, status
 VIEWS = {"overview", "machines", "jobs", "models", "games", "events"}  # of the dashboard
 
 
-def only(found: Status) -> AdviceRow:
+def only(found: NodeStatus) -> AdviceRow:
     (line,) = build_advice_rows(found)
     return line
 
@@ -33,7 +33,7 @@ def stalled(condition_type: ConditionType, game: str) -> Condition:
     return Condition(type=condition_type, reason="Overdue", severity="critical", message="No progress.", game=game)
 
 
-def everything() -> Status:
+def everything() -> NodeStatus:
     """A status with every trouble that there is."""
     troubled = status(
         board(hours=1, games=40, stuck=CANDIDATES_STUCK, held="two rollbacks in a day", selfplay_share=0.3),
@@ -62,7 +62,9 @@ def everything() -> Status:
 
 
 def test_a_cluster_that_works_gets_no_advice():
-    found = advice(status(board(hours=1), peers=(machine("b"),), waits=(WaitRow(game=GAME, what="data", why="x"),)))
+    found = build_advice(
+        status(board(hours=1), peers=(machine("b"),), waits=(WaitRow(game=GAME, what="data", why="x"),))
+    )
     assert (found.advice, found.more, found.at) == ((), 0, NOW)
 
 
@@ -178,7 +180,7 @@ def test_a_wait_is_trouble_only_when_it_does_not_end_by_itself():
 
 def test_a_stalled_duty_is_the_headline_and_shares_its_row_with_the_cause():
     overdue = status(board(hours=1), conditions=(stalled(ConditionType.TRAINING_STALLED, GAME),))
-    assert advice(overdue).headline.id == "stopped waits training"
+    assert build_advice(overdue).headline.id == "stopped waits training"
     waits = (WaitRow(game=GAME, what="training", why="no machine has enough memory", is_trouble=True),)
     line = only(overdue.model_copy(update={"waits": waits}))
     assert (line.id, line.text, line.why) == ("waits training", "No progress.", "No machine has enough memory.")
@@ -201,5 +203,5 @@ def test_a_trouble_keeps_its_id_while_its_words_change():
 
 def test_more_than_fits_is_counted():
     names = [f"hex8_{number}p" for number in range(ADVICE_MAX + 3)]
-    found = advice(status(*(board(name, 1, held="x") for name in names)))
+    found = build_advice(status(*(board(name, 1, held="x") for name in names)))
     assert (len(found.advice), found.more) == (ADVICE_MAX, 3)

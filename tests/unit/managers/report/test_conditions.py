@@ -6,10 +6,10 @@ from config.schema import Settings
 from managers.cluster.member_conditions import LEADER_TYPES, collect_member_conditions, select_forwarded
 from managers.cluster.sightings import NodeReport
 from managers.cluster.versions import OWN_VERSIONS
-from managers.report.advice import advice
-from managers.report.diagnosis import diagnose, escalate
-from managers.report.resume_times import SUSPENDED_S, ResumeTimes
-from managers.report.status import StatusInputs, status_of
+from managers.report.advice import build_advice
+from managers.report.diagnosis import derive_conditions, escalate_severity
+from managers.report.resume_times import SUSPENDED_S, GameResumeTracker
+from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import CONDITIONS_MAX
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
@@ -39,13 +39,13 @@ def forwarded(*conditions, silent=(), session=1):
 
 
 def test_a_critical_condition_is_the_headline_and_a_long_cause_does_not_cut_off_its_remedy():
-    headline = advice(status(conditions=(on("gpu-1", detail="x" * 300),))).headline
+    headline = build_advice(status(conditions=(on("gpu-1", detail="x" * 300),))).headline
     assert (headline.level, headline.text) == ("bad", "gpu-1: The backup failed.")
     assert headline.second.endswith("Mount it.")
 
 
 def test_every_diagnosed_condition_has_a_remedy():
-    conditions = diagnose(everything())
+    conditions = derive_conditions(everything())
     assert conditions
     assert [condition.type for condition in conditions if not condition.remedy] == []
 
@@ -63,7 +63,7 @@ def test_conditions_of_a_silent_member_or_an_earlier_session_are_dropped():
 def test_a_member_chooses_no_headline_no_request_and_no_other_node(condition_type):
     conditions = forwarded(on("a", type=condition_type, game=GAME, subject="../halt", reason="Missing"))
     assert bool(conditions) is (condition_type not in LEADER_TYPES)
-    shown = advice(status(board(hours=1), conditions=conditions))
+    shown = build_advice(status(board(hours=1), conditions=conditions))
     assert (shown.headline.id, shown.hints) == ("training", ())
     assert all((row.node, row.text[:2], row.remedy.path) == ("b", "b:", None) for row in shown.advice)
 
@@ -71,13 +71,13 @@ def test_a_member_chooses_no_headline_no_request_and_no_other_node(condition_typ
 def test_a_thousand_members_with_one_problem_are_one_row_and_hide_no_other():
     many = tuple(on(f"w{number}", forwarded=True) for number in range(1000))
     rare = on("x", type=ConditionType.DISK_FILLING, severity=Severity.WARNING, forwarded=True)
-    shown = status_of(StatusInputs(alone().state, Settings(), NOW, (GAME,), conditions=(*many, rare)))
+    shown = build_node_status(StatusInputs(alone().state, Settings(), NOW, (GAME,), conditions=(*many, rare)))
     assert len(shown.conditions) == CONDITIONS_MAX
-    assert [row.id for row in advice(shown).advice] == ["member BackupStalled", "member DiskFilling"]
+    assert [row.id for row in build_advice(shown).advice] == ["member BackupStalled", "member DiskFilling"]
 
 
 def test_a_member_shows_its_own_condition_once():
-    leader, own = advice(status(conditions=forwarded(BACKUP))), advice(status(conditions=(on("b"),)))
+    leader, own = build_advice(status(conditions=forwarded(BACKUP))), build_advice(status(conditions=(on("b"),)))
     assert [row.text for row in merged(leader, own, "b").advice] == ["b: The backup failed."]
 
 
@@ -86,18 +86,18 @@ def test_no_training_time_is_promised_while_no_machine_accepts_jobs(conditions):
     sight = StatusInputs(
         alone().state, Settings(), NOW, (GAME,), running=True, games_per_h={GAME: 900}, conditions=conditions
     )
-    assert any(milestone.in_s for milestone in status_of(sight).games[0].milestones) is not bool(conditions)
+    assert any(milestone.in_s for milestone in build_node_status(sight).games[0].milestones) is not bool(conditions)
 
 
 @pytest.mark.parametrize(("resumed_h", "headline"), [(1, "training"), (7, "standstill")])
 def test_the_time_before_a_game_was_resumed_is_no_standstill(resumed_h, headline):
-    shown = advice(status(board(hours=50, nets=2, freshness_h=49.0, resumed_at=NOW - resumed_h * HOUR_S)))
+    shown = build_advice(status(board(hours=50, nets=2, freshness_h=49.0, resumed_at=NOW - resumed_h * HOUR_S)))
     assert shown.headline.id == headline
     assert resumed_h > 1 or not shown.advice
 
 
 def test_a_game_resumes_after_a_pause_a_halt_and_a_sleep():
-    times, state = ResumeTimes(), alone().state
+    times, state = GameResumeTracker(), alone().state
     assert times.update(state, [GAME], 10) == times.update(state, [], 20) == {}
     assert times.update(state, [GAME], 30) == times.update(state, [GAME], 40) == {GAME: 30}
     times.update(state.model_copy(update={"halt": Halt(by="a", reason="x", at=45)}), [GAME], 50)
@@ -108,7 +108,7 @@ def test_a_game_resumes_after_a_pause_a_halt_and_a_sleep():
 def test_a_restarted_node_finds_the_resume_in_the_history_of_settings():
     cluster = alone()
     cluster.do(ChangeSettings(expected=0, values={"paused_games": []}, by="a", source=ChangeSource.SET))
-    assert ResumeTimes().update(cluster.state, [GAME], cluster.now + HOUR_S) == {GAME: cluster.state.now}
+    assert GameResumeTracker().update(cluster.state, [GAME], cluster.now + HOUR_S) == {GAME: cluster.state.now}
 
 
 @pytest.mark.parametrize(("uptime_s", "for_s", "severity"), [(60, 60, "info"), (900, 2, "info"), (900, 30, "critical")])
@@ -116,7 +116,7 @@ def test_a_start_or_an_election_raises_no_alarm_about_a_failing_node(uptime_s, f
     settings, health = Settings(), Health(status="failing", reasons=("no leader",))
     since = {(ConditionType.NODE_FAILING, settings.node.node_id, "", ""): NOW - for_s}
     sight = StatusInputs(alone().state, settings, NOW, (GAME,), uptime_s=uptime_s, health=health, condition_since=since)
-    assert [condition.severity for condition in status_of(sight).conditions] == [severity]
+    assert [condition.severity for condition in build_node_status(sight).conditions] == [severity]
 
 
 @pytest.mark.parametrize(
@@ -125,5 +125,5 @@ def test_a_start_or_an_election_raises_no_alarm_about_a_failing_node(uptime_s, f
 )
 def test_a_heartbeat_that_fails_during_an_election_raises_no_alarm(unfit, for_s, severity):
     snapshot = status(self=status().self.model_copy(update={"unfit": unfit}))
-    (condition,) = (row for row in diagnose(snapshot) if row.type is ConditionType.NODE_UNSCHEDULABLE)
-    assert escalate(condition.model_copy(update={"since": snapshot.at - for_s}), snapshot).severity == severity
+    (condition,) = (row for row in derive_conditions(snapshot) if row.type is ConditionType.NODE_UNSCHEDULABLE)
+    assert escalate_severity(condition.model_copy(update={"since": snapshot.at - for_s}), snapshot).severity == severity

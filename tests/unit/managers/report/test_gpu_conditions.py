@@ -3,7 +3,7 @@
 import pytest
 
 from managers.cluster.machine_records import GpuReport, MachineCondition, MachineReport, NodeGpus
-from managers.report.gpu_conditions import IDLE_S, gpu_conditions
+from managers.report.gpu_conditions import IDLE_S, find_gpu_conditions
 from managers.state.commands import Drain
 from tests.commanded import A, Commanded, selfplay, training
 
@@ -19,7 +19,8 @@ def gpu(index: int = 0, *jobs: str, free_bytes: int | None = 70 * GIB, trouble: 
 
 def found(cluster: Commanded, *devices: GpuReport, astray: str = "") -> list[str]:
     return [
-        it.message for it in gpu_conditions(cluster.state, cluster.now, {"a": NodeGpus(devices=devices, astray=astray)})
+        it.message
+        for it in find_gpu_conditions(cluster.state, cluster.now, {"a": NodeGpus(devices=devices, astray=astray)})
     ]
 
 
@@ -88,5 +89,5 @@ def test_what_a_node_has_noticed_of_its_gpus_is_passed_on(cluster: Commanded):
         MachineCondition(kind="heat", text="hot"),
         MachineCondition(kind="gpu", text="the driver was upgraded; restart"),
     )
-    rows = gpu_conditions(cluster.state, cluster.now, {}, {"a": MachineReport(lacks=lacks)})
+    rows = find_gpu_conditions(cluster.state, cluster.now, {}, {"a": MachineReport(lacks=lacks)})
     assert [it.message for it in rows] == ["a: the driver was upgraded; restart"]

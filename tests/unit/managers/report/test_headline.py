@@ -2,12 +2,12 @@
 
 import pytest
 
-from managers.report.advice import advice
+from managers.report.advice import build_advice
 from managers.report.advice_records import Headline
 from managers.report.condition_rows import WaitRow
 from managers.report.diagnosis import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
 from managers.report.headline import RULES
-from managers.report.status_records import CandidateStatus, Distribution, Milestone, Status, Step
+from managers.report.status_records import CandidateStage, CandidateStatus, Milestone, NetDistribution, NodeStatus
 from managers.runtime.health import Health
 from managers.state.members import Halt
 from tests.commanded import GAME, digest
@@ -23,11 +23,11 @@ MEMORY = "training-1 needs 0.70 GB of memory; b has the most for jobs, 0.30: sta
 FAILING = Health(status="failing", reasons=("the cluster's state cannot be saved: disk full",))
 
 
-def headline(found: Status) -> Headline:
-    return advice(found).headline
+def headline(found: NodeStatus) -> Headline:
+    return build_advice(found).headline
 
 
-def words(found: Status) -> str:
+def words(found: NodeStatus) -> str:
     line = headline(found)
     return f"{line.text} {line.second}".strip()
 
@@ -87,7 +87,7 @@ def test_what_stops_all_learning_is_named_at_once_with_its_cause(age_h: float | 
 
 def test_what_stops_one_board_of_several_is_advice_and_not_the_headline():
     waits = (WaitRow(game=GAME, what="training", why=CRASHES, is_trouble=True),)
-    found = advice(status(board(hours=1), board("hex8_3p", 2), waits=waits))
+    found = build_advice(status(board(hours=1), board("hex8_3p", 2), waits=waits))
     assert (found.headline.id, found.advice[0].text) == ("stronger", "Training of hex8_2p is stuck.")
 
 
@@ -135,7 +135,7 @@ def test_who_got_stronger_and_who_did_not():
 
 
 def test_one_board_is_told_with_its_champion():
-    spread = {digest(4): Distribution(nodes=("a", "b"), missing=("c",))}
+    spread = {digest(4): NetDistribution(nodes=("a", "b"), missing=("c",))}
     found = status(board(hours=1 / 3), model_distribution=spread)
     assert words(found) == "Training hex8_2p: champion v4, Elo 1312 ± 24, 20 minutes old, on 2 of 3 machines."
     assert headline(found).level == "news"
@@ -152,7 +152,7 @@ def test_several_boards_after_a_start_name_the_latest_champion():
 
 
 def test_before_the_first_champion_it_says_what_happens_and_when_one_can_be_there():
-    step = Step(number=0, share=0.39, text="3,120 of 8,000 new games")
+    step = CandidateStage(number=0, share=0.39, text="3,120 of 8,000 new games")
     verdict = Milestone(what="verdict", in_s=5000, in_s_low=3700, in_s_high=7300, text="its verdict")
     found = status(board(step=step, milestones=(verdict,)))
     assert (
@@ -165,7 +165,7 @@ def test_before_the_first_champion_it_says_what_happens_and_when_one_can_be_ther
     )
     unknown = status(board(step=step, milestones=()))
     assert headline(unknown).second == "It is too early to say when the first champion will be ready."
-    ahead = board("square8_2p", step=Step(number=1, share=None, text="Training a candidate"))
+    ahead = board("square8_2p", step=CandidateStage(number=1, share=None, text="Training a candidate"))
     assert "square8_2p. Training a candidate." in words(status(board(step=step), ahead))
 
 
@@ -192,7 +192,7 @@ def test_of_several_sentences_the_first_of_the_list_wins():
 def test_a_paused_game_is_not_expected_to_improve():
     stale = board("hex8_3p", 30, stuck=9, nets=10, freshness_h=30.0)
     paused = stale.model_copy(update={"paused": True})
-    assert {line.id for line in advice(status(stale)).advice} == {"stuck"}
-    assert advice(status(paused)).advice == ()
+    assert {line.id for line in build_advice(status(stale)).advice} == {"stuck"}
+    assert build_advice(status(paused)).advice == ()
     assert headline(status(paused)).text == "Training is paused for hex8_3p."
     assert "hex8_3p" not in words(status(board(hours=1), paused))

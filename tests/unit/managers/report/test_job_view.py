@@ -7,7 +7,7 @@ from managers.deciders.job_memory import GB, NET_BYTES
 from managers.deciders.room import ReportedCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_coordinator import TrainingCoordinator
-from managers.report.job_view import Surroundings, explain_job_status
+from managers.report.job_view import DispatchContext, explain_job_status
 from managers.state.commands import Assign, Cancel, Complete, Drain, Fail
 from managers.state.jobs import Job
 from tests.commanded import GAME, NODE, OTHER_GAME, A, Commanded, alone, digest, selfplay, training
@@ -18,7 +18,7 @@ from tests.unit.managers.splitting import PLAYED, Splitting
 def why(loop: Commanded, job: str, unfit: dict[str, str] | None = None) -> str:
     found = loop.state.jobs.get(job)
     assert isinstance(found, Job)
-    return explain_job_status(found, Surroundings(loop.state, loop.now, unfit or {}))
+    return explain_job_status(found, DispatchContext(loop.state, loop.now, unfit or {}))
 
 
 def test_a_job_that_waits_for_memory_says_how_much_each_node_has_left():
@@ -29,7 +29,7 @@ def test_a_job_that_waits_for_memory_says_how_much_each_node_has_left():
     cluster.running(cluster.queued(selfplay(model=A)), "b")
     player, other = cluster.queued(selfplay(model=A)), cluster.queued(training())
     machines = {"a": ReportedCapacity(GB // 10, 0, frozenset(), frozenset())}
-    around = Surroundings(cluster.state, cluster.now, machines=machines)
+    around = DispatchContext(cluster.state, cluster.now, machines=machines)
     room = "has capacity; the job will start within a second"
     small = f"a: has 0.10 GB of memory left for jobs; the job needs {NET_BYTES / GB:.2f} GB"
     assert explain_job_status(cluster.state.jobs.active[player], around) == (
@@ -70,7 +70,7 @@ def test_the_status_and_the_job_give_the_same_reason(cores: int, reason: str):
         if wait.game == GAME
     }
     why = explain_job_status(
-        cluster.state.jobs.active[job], Surroundings(cluster.state, cluster.now, settings=settings)
+        cluster.state.jobs.active[job], DispatchContext(cluster.state, cluster.now, settings=settings)
     )
     assert why == f"waiting for a node (a: {reason})"
     assert told == {f"{job} {why}", f"{job} is queued"}
@@ -83,7 +83,7 @@ def test_a_job_that_is_tried_again_later_says_so_in_both_places():
     cluster.do(Fail(job=job, fence=cluster.running(job), reason="it broke", retry_after_s=10))
     settings = settings_of()
     (wait,) = Dispatcher(settings, SelfplayScheduler(settings)).decide(cluster.state, cluster.now).waits
-    why = explain_job_status(cluster.state.jobs.active[job], Surroundings(cluster.state, cluster.now))
+    why = explain_job_status(cluster.state.jobs.active[job], DispatchContext(cluster.state, cluster.now))
     assert why == "next attempt in 10 s; attempt 1 failed: it broke"
     assert wait.message == f"{job} is {why}"
 
@@ -120,16 +120,16 @@ def test_a_gauntlet_that_has_ended_says_its_verdict():
 def test_a_part_says_what_it_plays_and_its_gauntlet_who_has_played():
     cluster = Splitting("b")
     gauntlet, part = cluster.gauntlet(), cluster.part()
-    around = Surroundings(cluster.state, cluster.now)
+    around = DispatchContext(cluster.state, cluster.now)
     assert explain_job_status(cluster.job(part), around) == (
         "waiting for a node (a: is running that gauntlet itself; b: has capacity; the job will start within a second)"
     )
     fence = cluster.running(part, "b")
-    around = Surroundings(cluster.state, cluster.now)
+    around = DispatchContext(cluster.state, cluster.now)
     assert (
         explain_job_status(cluster.job(part), around)
         == f"running on b: part of {gauntlet.id}, played here so that the gauntlet finishes sooner"
     )
     cluster.do(Complete(job=part, fence=fence, outcome=PLAYED))
-    around = Surroundings(cluster.state, cluster.now)
+    around = DispatchContext(cluster.state, cluster.now)
     assert explain_job_status(cluster.gauntlet(), around).endswith("champion; parts played by other nodes: 1 by b")

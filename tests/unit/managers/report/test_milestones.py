@@ -5,9 +5,16 @@ import pytest
 from config.schema import Settings
 from managers.cluster.game_rate import IDLE_S, PARTS, SHARD_S, WINDOW_S, GameRate
 from managers.jobs.job_progress import ProgressMetrics, RunTimeEstimate, format_progress
-from managers.report.estimate import UNKNOWN, Estimate
-from managers.report.first_guess import FirstGuess
-from managers.report.milestones import VERDICTS_LEAST, GamesRate, Outlook, milestones_of, pass_probability, span
+from managers.report.estimate import UNKNOWN, TimeEstimate
+from managers.report.first_guess import DefaultTimeModel
+from managers.report.milestones import (
+    VERDICTS_MIN,
+    EtaEstimator,
+    SelfplayRate,
+    format_short_duration,
+    pass_probability,
+    predict_milestones,
+)
 from managers.state.commands import HaltAll, Join
 from tests.commanded import GAME, Commanded, alone, digest
 
@@ -15,12 +22,12 @@ from tests.commanded import GAME, Commanded, alone, digest
 def expected(
     loop: Commanded, missing: int, per_h: float | None, **gauges: ProgressMetrics
 ) -> list[tuple[str, float | None]]:
-    outlook = Outlook(loop.state, loop.now, gauges)
-    return [(it.what, it.in_s) for it in milestones_of(outlook, GAME, missing, GamesRate(per_h))]
+    outlook = EtaEstimator(loop.state, loop.now, gauges)
+    return [(it.what, it.in_s) for it in predict_milestones(outlook, GAME, missing, SelfplayRate(per_h))]
 
 
 def test_without_a_measurement_everything_is_unknown():
-    milestones = milestones_of(Outlook(alone().state, 0.0), GAME, 300, GamesRate())
+    milestones = predict_milestones(EtaEstimator(alone().state, 0.0), GAME, 300, SelfplayRate())
     assert [(it.what, it.in_s) for it in milestones] == [("training", None), ("candidate", None), ("verdict", None)]
     assert milestones[0].text == "first training starts: not known yet"
 
@@ -32,7 +39,7 @@ def test_games_that_lack_come_at_the_measured_rate():
 
 def test_what_else_stands_in_the_way_of_a_training_lasts_nobody_knows_how_long():
     """After failures, or for rows: "any moment" would be said for an hour."""
-    (begins, *_) = milestones_of(Outlook(alone().state, 0.0), GAME, 0, GamesRate(), held=True)
+    (begins, *_) = predict_milestones(EtaEstimator(alone().state, 0.0), GAME, 0, SelfplayRate(), held=True)
     assert begins.text == "first training starts: not known yet"
 
 
@@ -46,7 +53,7 @@ def test_the_duration_is_a_median_so_one_odd_job_changes_little():
     loop = alone()
     for number, took_s in enumerate([50.0, 5000.0, 60.0], start=1):
         loop.decided(loop.candidate(digest(number), took_s=took_s), "failed", elo=1400)
-    assert Outlook(loop.state, loop.now).duration(GAME, "training").likely_s == 60.0
+    assert EtaEstimator(loop.state, loop.now).job_duration(GAME, "training").likely_s == 60.0
 
 
 def taught(*seconds: float) -> Commanded:
@@ -57,29 +64,32 @@ def taught(*seconds: float) -> Commanded:
     return loop
 
 
-def ranges(loop: Commanded, missing: int, rate: GamesRate) -> dict[str, tuple[float | None, float | None]]:
-    outlook = Outlook(loop.state, loop.now)
-    return {it.what: (it.in_s_low, it.in_s_high) for it in milestones_of(outlook, GAME, missing, rate)}
+def ranges(loop: Commanded, missing: int, rate: SelfplayRate) -> dict[str, tuple[float | None, float | None]]:
+    outlook = EtaEstimator(loop.state, loop.now)
+    return {it.what: (it.in_s_low, it.in_s_high) for it in predict_milestones(outlook, GAME, missing, rate)}
 
 
 def test_a_range_goes_from_the_shortest_to_the_longest_that_was_measured():
-    rate = GamesRate(3600.0, (1800.0, 7200.0))
+    rate = SelfplayRate(3600.0, (1800.0, 7200.0))
     assert ranges(taught(50, 80, 60), 100, rate) == {
         "training": (50.0, 200.0), "candidate": (100.0, 280.0), "verdict": (200.0, 440.0),
     }  # fmt: skip
-    found = milestones_of(Outlook(taught(50, 80, 60).state, 0.0), GAME, 100, rate)
+    found = predict_milestones(EtaEstimator(taught(50, 80, 60).state, 0.0), GAME, 100, rate)
     assert found[0].text == "next training starts in 50 s to 3 min"
 
 
 def test_a_range_is_wider_while_little_was_measured():
-    few = ranges(taught(60, 80), 100, GamesRate(3600.0, (1800.0, 7200.0)))
+    few = ranges(taught(60, 80), 100, SelfplayRate(3600.0, (1800.0, 7200.0)))
     assert few == {"training": (50.0, 200.0), "candidate": (90.0, 320.0), "verdict": (170.0, 560.0)}
-    assert ranges(taught(50, 80, 60), 90, GamesRate(3600.0))["training"] == (60.0, 135.0)
+    assert ranges(taught(50, 80, 60), 90, SelfplayRate(3600.0))["training"] == (60.0, 135.0)
 
 
-def guessed(loop: Commanded, game: str = GAME) -> list[Estimate]:
-    outlook = Outlook(loop.state, loop.now, guess=FirstGuess(loop.state, Settings(games=(game,))))
-    return [Estimate(it.in_s, it.in_s_low, it.in_s_high) for it in milestones_of(outlook, game, 8000, GamesRate())]
+def guessed(loop: Commanded, game: str = GAME) -> list[TimeEstimate]:
+    outlook = EtaEstimator(loop.state, loop.now, guess=DefaultTimeModel(loop.state, Settings(games=(game,))))
+    return [
+        TimeEstimate(it.in_s, it.in_s_low, it.in_s_high)
+        for it in predict_milestones(outlook, game, 8000, SelfplayRate())
+    ]
 
 
 def test_before_any_measurement_the_cores_and_the_board_give_a_range():
@@ -95,8 +105,8 @@ def test_before_any_measurement_the_cores_and_the_board_give_a_range():
 
 def test_a_measurement_replaces_the_guess():
     loop = taught(50, 80, 60)
-    outlook = Outlook(loop.state, loop.now, guess=FirstGuess(loop.state, Settings()))
-    assert outlook.duration(GAME, "training") == Estimate(60.0, 50.0, 80.0)
+    outlook = EtaEstimator(loop.state, loop.now, guess=DefaultTimeModel(loop.state, Settings()))
+    assert outlook.job_duration(GAME, "training") == TimeEstimate(60.0, 50.0, 80.0)
 
 
 def test_a_job_that_runs_is_compared_with_those_that_took_longer_than_it_has():
@@ -104,18 +114,18 @@ def test_a_job_that_runs_is_compared_with_those_that_took_longer_than_it_has():
     job = loop.candidate(digest(4), took_s=50)
     loop.running(job)
     loop.now += 130
-    left = Outlook(loop.state, loop.now).left(loop.state.jobs.active[job])
+    left = EtaEstimator(loop.state, loop.now).time_left(loop.state.jobs.active[job])
     assert (left.likely_s, left.low_s) == (30.0, 0.0), "one of three took longer than this: the range is wide"
     loop.now += 870
-    assert Outlook(loop.state, loop.now).left(loop.state.jobs.active[job]) == Estimate(250.0, 0.0, 1000.0)
+    assert EtaEstimator(loop.state, loop.now).time_left(loop.state.jobs.active[job]) == TimeEstimate(250.0, 0.0, 1000.0)
 
 
 def test_the_chance_of_a_verdict_is_that_of_the_latest_candidates():
-    loop = taught(*[50.0] * (VERDICTS_LEAST - 1))
+    loop = taught(*[50.0] * (VERDICTS_MIN - 1))
     assert pass_probability(loop.state.learner(GAME)) is None, "too few"
     loop.train_and_gate(digest(8), "passed", elo=1400)
     assert pass_probability(loop.state.learner(GAME)) == pytest.approx(2 / 7)
-    found = milestones_of(Outlook(loop.state, loop.now), GAME, 100, GamesRate())
+    found = predict_milestones(EtaEstimator(loop.state, loop.now), GAME, 100, SelfplayRate())
     assert [it.chance for it in found] == [None, None, pytest.approx(2 / 7)]
 
 
@@ -127,7 +137,7 @@ def test_the_spread_of_a_rate_is_that_of_the_parts_of_its_time():
     assert rate.range_per_h(at) == (1800.0, 3600.0)
     assert GameRate().range_per_h(0.0) is None
     assert rate.range_per_h(at + 10 * WINDOW_S) is None, "nothing is played"
-    assert GamesRate().time_for(5) == UNKNOWN
+    assert SelfplayRate().time_to_play(5) == UNKNOWN
 
 
 def test_a_training_that_runs_says_itself_when_it_is_done():
@@ -169,7 +179,7 @@ def test_progress_in_words():
 
 @pytest.mark.parametrize(("seconds", "text"), [(12.4, "12 s"), (89.0, "89 s"), (120.0, "2 min"), (7200.0, "2.0 h")])
 def test_times_as_people_say_them(seconds: float, text: str):
-    assert span(seconds) == text
+    assert format_short_duration(seconds) == text
 
 
 def test_a_rate_is_unknown_until_games_have_come_twice():

@@ -7,9 +7,9 @@ from managers.cluster.node_output import NodeThroughput
 from managers.cluster.sightings import DUPLICATE_NODE, NodeReport, NodesSnapshot
 from managers.cluster.versions import OWN_VERSIONS
 from managers.deciders.decision import build_wait
-from managers.report.advice import build_advice_rows, slow_machines
-from managers.report.cluster_rows import node_rows
-from managers.report.node_causes import SlowdownInputs, explained, gpu_names
+from managers.report.advice import build_advice_rows, slow_node_conditions
+from managers.report.cluster_rows import build_node_rows
+from managers.report.node_causes import SlowdownInputs, add_slowdown_causes, summarize_gpu_models
 from managers.report.status_records import NodeRow
 from managers.runtime.condition import Condition
 from managers.state.commands import Assign, Drain, Enqueue, HaltAll, Join, Start
@@ -54,7 +54,7 @@ class Fleet:
         outputs = {node: NodeThroughput(rate) for node, rate in self.rates.items()}
         seen = NodesSnapshot(reports=reports, outputs=outputs, **self.seen)  # type: ignore[arg-type]
         place = SlowdownInputs(state, seen, self.loop.now + LATER_S, self.waits)
-        found = explained(node_rows(state, "here", self.silent, OWN_VERSIONS, seen), place)
+        found = add_slowdown_causes(build_node_rows(state, "here", self.silent, OWN_VERSIONS, seen), place)
         return {row.node_id: row for row in found}
 
     def cause(self, node: str) -> tuple[str, str]:
@@ -79,7 +79,7 @@ def test_alike_machines_show_what_each_should_play():
 
 def test_slow_machines_are_named_with_what_they_cost():
     fleet = Fleet(a=8, b=8, c=8, d=8)
-    assert [*slow_machines([*fleet.rows().values()])] == []
+    assert [*slow_node_conditions([*fleet.rows().values()])] == []
     fleet.machines["a"] = lacking("heat", "91 °C for 2 hours: it slows itself down")
     fleet.machines["b"] = lacking("heat", "90 °C")
     fleet.rates |= {"a": 300.0}
@@ -233,4 +233,4 @@ def test_alike_gpus_are_named_once():
         GpuReport(index=it, name=name, uuid="", memory_bytes=1, memory_free_bytes=1, busy_percent=None, trouble="")
         for it, name in enumerate(["NVIDIA GeForce RTX 4090", "NVIDIA GeForce RTX 4090", "Tesla T4"])
     ]
-    assert gpu_names(gpus) == ["2 x RTX 4090", "1 x T4"]
+    assert summarize_gpu_models(gpus) == ["2 x RTX 4090", "1 x T4"]

@@ -12,10 +12,10 @@ from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import OWN_VERSIONS
 from managers.events.outcomes import describe_transitions
 from managers.jobs.job_progress import JobProgress, ProgressMetrics, RunTimeEstimate
-from managers.report.curves import EVERY_S, POINTS_MAX, Sampler, curves_of
-from managers.report.job_view import JobFilter, job_rows
-from managers.report.milestones import Outlook
-from managers.report.status import JobActivity, StatusInputs, status_of
+from managers.report.curves import EVERY_S, POINTS_MAX, CurveSampler, build_live_curves
+from managers.report.job_view import JobFilter, list_job_rows
+from managers.report.milestones import EtaEstimator
+from managers.report.status import JobActivity, StatusInputs, build_node_status
 from managers.state.commands import Assign, Complete, Join, Release, Start
 from managers.state.tasks import GateOptions, TrainingTask
 from tests.commanded import GAME, NODE, Commanded, alone, digest, selfplay, training, training_outcome
@@ -36,7 +36,7 @@ def test_a_job_of_another_node_has_its_bar_its_speed_and_its_end():
     job = loop.queued_training()
     loop.running(job)
     loop.now += 40
-    status = status_of(sight(loop, **{job: HALF}))
+    status = build_node_status(sight(loop, **{job: HALF}))
     (row,), (game,) = status.jobs, status.games
     assert (row.share, row.per_s, row.left_s_low, row.left_s, row.left_s_high) == (0.5, 2.0, 50.0, 60.0, 110.0)
     assert (game.step.share, game.milestones[0].in_s) == (0.5, 60.0)
@@ -60,13 +60,13 @@ def test_games_count_before_their_shard_does_and_the_count_never_falls():
     loop = alone()
     job = loop.running_selfplay()
     loop.counted(1, 100)
-    (early,) = status_of(sight(loop, **{job: ProgressMetrics(per_s=10.0, unsaved_games=332)})).games
+    (early,) = build_node_status(sight(loop, **{job: ProgressMetrics(per_s=10.0, unsaved_games=332)})).games
     assert (early.step.text, early.games_per_h) == ("333 of 8,000 new games", 36_000.0)
     saved = {job: ProgressMetrics(per_s=10.0, unsaved_games=5)}
-    (between,) = status_of(replace(sight(loop, **saved), before=(early,))).games
+    (between,) = build_node_status(replace(sight(loop, **saved), before=(early,))).games
     assert between.step == early.step, "its shard is saved, but not counted yet"
     loop.counted(340, 34_000)
-    (late,) = status_of(replace(sight(loop, **saved), before=(between,))).games
+    (late,) = build_node_status(replace(sight(loop, **saved), before=(between,))).games
     assert late.step.text == "345 of 8,000 new games"
 
 
@@ -76,7 +76,7 @@ def test_a_finished_job_has_its_end_and_is_found_by_its_net_and_its_node():
     loop.running_selfplay()
 
     def found(**asked: str) -> list[tuple[str, float | None]]:
-        rows, _ = job_rows(Outlook(loop.state, loop.now), {}, JobFilter(**asked), 10)
+        rows, _ = list_job_rows(EtaEstimator(loop.state, loop.now), {}, JobFilter(**asked), 10)
         return [(it.kind, it.ended_at and it.ended_at - it.started_at) for it in rows]
 
     assert found(net=digest(1)) == [("gauntlet", 120.0), ("training", 60.0)]
@@ -115,10 +115,10 @@ def test_the_output_says_that_two_sizes_compete_and_which_one_won(winner, wanted
 
 
 def test_curves_begin_with_the_first_status_and_stay_short():
-    loop, sampler = alone(), Sampler()
+    loop, sampler = alone(), CurveSampler()
     job = loop.queued_training()
     loop.running(job)
-    status = status_of(sight(loop, **{job: HALF}))
+    status = build_node_status(sight(loop, **{job: HALF}))
     for number in range(20 * POINTS_MAX):
         sampler.record(number * EVERY_S, status.games[0], status.jobs)
     samples = sampler.samples
@@ -131,7 +131,7 @@ def test_curves_have_the_finished_trainings_from_the_state():
     loop = alone()
     loop.crowned(digest(1), elo=1400)
     loop.crowned(digest(2), elo=1400)
-    found = curves_of(loop.state, GAME, (), GateOptions())
+    found = build_live_curves(loop.state, GAME, (), GateOptions())
     assert [(it.version, it.loss) for it in found.trainings] == [(1, 2.5), (2, 2.5)]
     assert found.heuristic_needed == 0.6
 
@@ -141,7 +141,7 @@ def test_the_wait_for_the_compiler_shortens_no_forecast_and_lowers_no_speed():
     playing, training = loop.running_selfplay(), loop.queued_training()
     loop.running(training)
     gauges = {playing: ProgressMetrics(per_s=10.0), training: ProgressMetrics(compiled=0.5)}
-    (early,) = status_of(replace(sight(loop, **gauges), games_per_h={GAME: 40.0})).games
+    (early,) = build_node_status(replace(sight(loop, **gauges), games_per_h={GAME: 40.0})).games
     loop.now += 100
-    (late,) = status_of(sight(loop, **gauges)).games
+    (late,) = build_node_status(sight(loop, **gauges)).games
     assert (early.games_per_h, late.milestones) == (36_000.0, early.milestones)

@@ -1,14 +1,14 @@
 """What people read about how a configuration learns."""
 
 from managers.deciders.learning_pace import LearningPace
-from managers.report.pace_text import pace_text
+from managers.report.pace_text import describe_learning_pace
 from tests.commanded import GAME
 from tests.game_settings import settings_of
 from tests.unit.managers.deciders.test_learning_pace import Learning, busy
 
 
 def said(cluster: Learning, **sections: object) -> str:
-    return pace_text(cluster.state, LearningPace(settings_of(**sections)), GAME)
+    return describe_learning_pace(cluster.state, LearningPace(settings_of(**sections)), GAME)
 
 
 def test_it_says_what_was_chosen_and_why():

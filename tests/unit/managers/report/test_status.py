@@ -16,10 +16,17 @@ from managers.events.outcomes import ActivityLine, describe_transitions
 from managers.jobs.job_progress import JobProgress
 from managers.promotion.model_installer import file_condition
 from managers.report.advice import build_advice_rows
-from managers.report.model_rows import model_rows
-from managers.report.status import JobActivity, StatusInputs, status_of
-from managers.report.status_board import ailing_nodes
-from managers.report.status_records import JOBS_MAX, OUTCOMES_MAX, PEERS_MAX, STATUS_BYTES_MAX, Status, encode_status
+from managers.report.model_rows import list_model_rows
+from managers.report.status import JobActivity, StatusInputs, build_node_status
+from managers.report.status_board import describe_unhealthy_nodes
+from managers.report.status_records import (
+    JOBS_MAX,
+    OUTCOMES_MAX,
+    PEERS_MAX,
+    STATUS_BYTES_MAX,
+    NodeStatus,
+    encode_status,
+)
 from managers.runtime.gpu_probe import Gpu, Gpus
 from managers.runtime.health import health_of
 from managers.runtime.resource_watch import Resources
@@ -49,7 +56,7 @@ def test_before_the_first_net_it_is_the_bootstrap():
     loop = alone()
     loop.counted(40, 400)
     loop.now += 3600
-    (game,) = status_of(sight(loop)).games
+    (game,) = build_node_status(sight(loop)).games
     assert (game.phase, game.champion, game.current, game.selfplay_with) == ("bootstrap", None, None, "heuristic")
     assert (game.games, game.rows, game.new_games) == (40, 400, 40)
     assert game.games_wanted == SETTINGS.selfplay.bootstrap_games
@@ -62,7 +69,7 @@ def test_a_champion_is_shown_with_its_bounds_and_what_it_won():
     loop.counted(1000, 12_800)
     loop.crowned(digest(1), elo=1410.0)
     loop.train_and_gate(digest(2), "failed", elo=1350.0)
-    (game,) = status_of(sight(loop)).games
+    (game,) = build_node_status(sight(loop)).games
     assert game.phase == "learning"
     assert game.champion is not None
     assert game.champion.sha256 == digest(1)
@@ -79,12 +86,12 @@ def test_a_champion_keeps_the_elo_of_its_promotion_until_it_is_rated_anew(tmp_pa
     loop = alone()
     loop.crowned(digest(1), elo=1410.0)
     loop.train_and_gate(digest(2), "failed", elo=1350.0)
-    found = status_of(sight(loop))
+    found = build_node_status(sight(loop))
     (game,) = found.games
     assert game.champion is not None
     assert (game.champion.elo, game.champion.elo_margin) == (1410.0, None)
     assert (found.champions[GAME].elo, found.elo[GAME].champion, found.elo[GAME].best) == (1410.0, 1410.0, 1410.0)
-    rows = model_rows(loop.state, ModelRegistry(tmp_path / "models"), (GAME,))
+    rows = list_model_rows(loop.state, ModelRegistry(tmp_path / "models"), (GAME,))
     assert {row.sha256: row.elo for row in rows} == {digest(1): 1410.0, digest(2): 1350.0}
 
 
@@ -92,7 +99,7 @@ def test_the_latest_candidates_come_first_with_their_verdicts():
     loop = alone()
     for number in range(1, 8):
         loop.train_and_gate(digest(number), "failed", elo=1400)
-    (game,) = status_of(sight(loop)).games
+    (game,) = build_node_status(sight(loop)).games
     assert [it.version for it in game.candidates] == [7, 6, 5, 4, 3]
     assert game.nets == 7
     assert (game.candidates[0].status, game.candidates[0].reason) == ("not passed", "as it went")
@@ -107,7 +114,7 @@ def test_jobs_are_shown_with_what_they_take_those_that_run_first():
             {"games": 7}, Usage(rss_bytes=1000, cpu_s=2.5, silent_s=0.0), JobProgress(progress="7 games", silent_s=0.5)
         )
     }
-    first, second = status_of(sight(loop, work=work)).jobs
+    first, second = build_node_status(sight(loop, work=work)).jobs
     assert (first.id, first.progress, first.cpu_s, first.rss_bytes) == (job, "7 games", 2.5, 1000)
     assert (second.kind, second.status, second.cpu_s) == ("training", "queued", None)
 
@@ -116,10 +123,10 @@ def test_it_reads_back_as_it_was_written():
     loop = alone()
     loop.crowned(digest(1), elo=1400)
     loop.do(HaltAll(by="admin", reason="a test"))
-    status = status_of(
+    status = build_node_status(
         sight(loop, waits=(build_wait(GAME, "training", "why"),), services=(service("A"),), running=True)
     )
-    assert Status.model_validate_json(encode_status(status)) == status
+    assert NodeStatus.model_validate_json(encode_status(status)) == status
     assert json.loads(encode_status(status))["halt"]["reason"] == "a test"
 
 
@@ -129,7 +136,7 @@ def test_the_documents_keys_say_who_leads_what_is_where_and_what_waits():
     loop.train_and_gate(digest(2), "passed", elo=1400)
     loop.do(TakeRole(role=LEADER, node="here", session=1, lease_s=10.0))
     services = (service("JOB_REAPER", progress_age_s=0.5), service("X", State.FAILED, critical=True, last_error="boom"))
-    found = status_of(
+    found = build_node_status(
         sight(loop, running=True, session=1, services=services, nets=NetReports({"here": {GAME: digest(1)}}))
     )
     assert (found.node_id, found.role, found.leader_id, found.epoch) == ("here", "leader", "here", loop.state.seq)
@@ -157,7 +164,7 @@ def test_the_documents_keys_say_who_leads_what_is_where_and_what_waits():
 def test_a_champion_that_is_not_installed_is_missing():
     loop = alone()
     loop.crowned(digest(1), elo=1400)
-    found = status_of(sight(loop, nets=NetReports({"here": {GAME: digest(7)}})))
+    found = build_node_status(sight(loop, nets=NetReports({"here": {GAME: digest(7)}})))
     assert found.model_distribution[digest(1)].missing == ("here",)
     assert (found.role, found.leader_id) == ("none", None), "it does not run"
 
@@ -173,7 +180,7 @@ def test_of_nodes_without_the_champion_it_is_known_how_far_it_is_there_or_why_it
         awaited={"b": {digest(1): half}, "c": {digest(1): full}, "d": {digest(1): half}, "e": {digest(7): half}},
         silent={"d": "silent for 60 s"},
     )
-    found = status_of(sight(loop, nets=nets)).model_distribution[digest(1)]
+    found = build_node_status(sight(loop, nets=nets)).model_distribution[digest(1)]
     assert (found.nodes, found.missing) == (("here",), ("b", "c", "d", "e"))
     assert {node: str(it) for node, it in found.awaited.items()} == {
         "b": "50% downloaded", "c": "the disk is full", "d": "silent for 60 s",
@@ -184,23 +191,23 @@ def test_jobs_are_counted_by_where_they_stand_and_by_kind():
     loop = alone()
     loop.running_selfplay()
     loop.queued_training()
-    queue = status_of(sight(loop)).work_queue
+    queue = build_node_status(sight(loop)).work_queue
     assert (queue.queued, queue.assigned, queue.running) == (1, 0, 1)
     assert queue.by_kind == {"selfplay": 1, "training": 1}
 
 
 def test_the_cluster_has_an_id_once_it_is_founded():
     loop = alone()
-    assert status_of(sight(loop)).cluster_id is None
+    assert build_node_status(sight(loop)).cluster_id is None
     loop.do(Found(cluster_id="a" * 32))
-    assert status_of(sight(loop)).cluster_id == "a" * 32
+    assert build_node_status(sight(loop)).cluster_id == "a" * 32
 
 
 def test_other_nodes_are_peers_alive_while_they_are_heard():
     loop = alone()
     for name in ("b", "c"):
         loop.do(Join(node=name, session=1, cores=1))
-    found = status_of(sight(loop, silent={"c": "silent for 100 s"}))
+    found = build_node_status(sight(loop, silent={"c": "silent for 100 s"}))
     assert (found.alive_peers, found.alive_hosts, found.alive_peer_count) == (("b",), (), 1)
     assert [(row.node_id, row.alive) for row in found.peers] == [("b", True), ("c", False)]
 
@@ -210,7 +217,7 @@ def test_nodes_in_trouble_are_shown_before_others_when_there_is_no_room_for_all(
     for number in range(PEERS_MAX + 5):
         loop.do(Join(node=f"n{number}", session=1, cores=1))
     late = f"n{PEERS_MAX + 3}"
-    rows = status_of(sight(loop, silent={late: "silent for 100 s"})).peers
+    rows = build_node_status(sight(loop, silent={late: "silent for 100 s"})).peers
     assert [row.node_id for row in rows] == [f"n{number}" for number in range(PEERS_MAX - 1)] + [late]
 
 
@@ -218,7 +225,7 @@ def test_hosts_are_addresses_with_the_port_of_each_node():
     loop = alone()
     for name, addresses in (("b", ("b.example:8790", "10.0.0.2:8790")), ("c", ("10.0.0.3:8770",)), ("d", ())):
         loop.do(Join(node=name, session=1, cores=1, addresses=addresses))
-    found = status_of(sight(loop, silent={"c": "silent for 100 s"}))
+    found = build_node_status(sight(loop, silent={"c": "silent for 100 s"}))
     assert (found.alive_peers, found.alive_hosts) == (("b", "d"), ("b.example:8790",))
 
 
@@ -229,7 +236,7 @@ def test_it_never_is_larger_than_it_may_be():
     many = {f"job-{number}": job.model_copy(update={"id": f"job-{number}"}) for number in range(1000)}
     loop.state = loop.state.model_copy(update={"jobs": Jobs(active=many)})
     text = "\u4e00" * 400
-    status = status_of(
+    status = build_node_status(
         sight(
             loop,
             waits=tuple(build_wait(GAME, text, text) for _ in range(1000)),
@@ -241,7 +248,7 @@ def test_it_never_is_larger_than_it_may_be():
     assert (len(status.jobs), status.jobs_total, len(status.recent)) == (JOBS_MAX, 1000, OUTCOMES_MAX)
     content = encode_status(status)
     assert len(content) <= STATUS_BYTES_MAX
-    assert Status.model_validate_json(content).games == status.games
+    assert NodeStatus.model_validate_json(content).games == status.games
 
 
 @pytest.mark.parametrize(
@@ -269,7 +276,9 @@ def test_a_service_that_is_not_critical_degrades_and_no_more():
 
 def test_health_names_nodes_in_trouble_with_the_reason_and_this_node_is_well_all_the_same():
     unfit = {"c": "its clock is wrong: set it", "a": "disk: full"}
-    found = health_of([], "", halted=False, nodes=ailing_nodes({"b": "silent for 31 s", "c": "silent for 40 s"}, unfit))
+    found = health_of(
+        [], "", halted=False, nodes=describe_unhealthy_nodes({"b": "silent for 31 s", "c": "silent for 40 s"}, unfit)
+    )
     assert found.status == "ok"
     assert [text.partition(":")[0] for text in found.nodes] == ["a", "b", "c"]
     assert found.nodes[1].startswith("b: silent for 31 s: restart it")
@@ -314,12 +323,12 @@ def test_a_rollback_is_trouble_and_a_halt_is_told_with_its_reason():
 def test_a_gpu_names_its_jobs_and_its_troubles_are_findings_that_people_are_told_of():
     loop = alone()
     found = Resources(1, 2, 3, 4, 0.0, 0, 0, gpus=Gpus((Gpu(0), Gpu(3))))
-    told = status_of(sight(loop, resources=found, work={"x": JobActivity(gpus=(3,), device="cpu")})).self
+    told = build_node_status(sight(loop, resources=found, work={"x": JobActivity(gpus=(3,), device="cpu")})).self
     assert [it.jobs for it in told.gpus] == [(), ("x",)]
     seen = NodesSnapshot(
         {"b": NodeReport(session=1, versions=OWN_VERSIONS, gpus=NodeGpus(astray="job x: it computes on CPU cores"))}
     )
-    status = status_of(sight(loop, known_nodes=seen))
+    status = build_node_status(sight(loop, known_nodes=seen))
     assert [(it.what, it.text) for it in status.findings] == [("gpu", "b: job x: it computes on CPU cores")]
     assert [it.text for it in build_advice_rows(status)] == ["b: job x: it computes on CPU cores."]
 
@@ -327,7 +336,7 @@ def test_a_gpu_names_its_jobs_and_its_troubles_are_findings_that_people_are_told
 def test_gpus_are_told_as_they_are_up_to_a_bound():
     cards = tuple(Gpu(index, "H100\n", f"GPU-{index}", 80, 79, 37.0) for index in range(GPUS_MAX + 3))
     found = Resources(1, 2, 3, 4, 0.0, 0, 0, gpus=Gpus((Gpu(0, trouble="lost"), *cards), "it hangs"))
-    told = status_of(sight(alone(), resources=found)).self
+    told = build_node_status(sight(alone(), resources=found)).self
     assert (len(told.gpus), told.gpus_total, told.gpu_trouble) == (GPUS_MAX, GPUS_MAX + 4, "it hangs")
     assert (told.gpus[0].trouble, told.gpus[0].memory_bytes) == ("lost", None)
     assert (told.gpus[1].name, told.gpus[1].memory_free_bytes, told.gpus[1].busy_percent) == ("H100", 79, 37.0)
@@ -338,5 +347,5 @@ def test_games_of_a_withdrawn_guest_leave_the_totals():
     loop.counted(40, 400)
     loop.do(Join(node=guest, origin="invited", session=1, cores=1))
     loop.do(CountData(game=GAME, node=guest, count=DataCount(games=7, rows=70)))
-    (before,), (after,) = (status_of(sight(loop, withdrawn=frozenset(it))).games for it in ((), (guest,)))
+    (before,), (after,) = (build_node_status(sight(loop, withdrawn=frozenset(it))).games for it in ((), (guest,)))
     assert (before.games, before.rows, after.games, after.rows) == (47, 470, 40, 400)

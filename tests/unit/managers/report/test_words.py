@@ -2,7 +2,15 @@
 
 import pytest
 
-from managers.report.words import ago, between, lasting, listed, sentence, several, since
+from managers.report.words import (
+    as_sentence,
+    format_ago,
+    format_duration,
+    format_eta_range,
+    format_since,
+    join_names,
+    spell_count,
+)
 
 NOON = 1_766_232_000.0  # 20 December 2025
 
@@ -12,12 +20,15 @@ NOON = 1_766_232_000.0  # 20 December 2025
     [(59, "less than a minute"), (60, "1 minute"), (3599, "59 minutes"), (7200, "2 hours"), (86_400 * 3, "3 days")],
 )
 def test_a_duration_is_told_in_its_largest_unit(seconds: float, text: str):
-    assert lasting(seconds) == text
+    assert format_duration(seconds) == text
 
 
 def test_after_a_day_a_time_is_told_by_its_date():
-    assert (ago(NOON - 1200, NOON), since(NOON - 1200, NOON)) == ("20 minutes ago", "for 20 minutes")
-    assert (ago(NOON - 90_000, NOON), since(NOON - 90_000, NOON)) == ("on 19 December", "since 19 December")
+    assert (format_ago(NOON - 1200, NOON), format_since(NOON - 1200, NOON)) == ("20 minutes ago", "for 20 minutes")
+    assert (format_ago(NOON - 90_000, NOON), format_since(NOON - 90_000, NOON)) == (
+        "on 19 December",
+        "since 19 December",
+    )
 
 
 @pytest.mark.parametrize(
@@ -26,19 +37,19 @@ def test_after_a_day_a_time_is_told_by_its_date():
      (3700, 3800, "in 1 hour"), (1, 2, "in less than a minute")],
 )  # fmt: skip
 def test_a_range_names_its_unit_once(low: float, high: float, text: str):
-    assert between(low, high) == text
+    assert format_eta_range(low, high) == text
 
 
 def test_lists_and_counts():
-    assert [listed(["a"]), listed(["a", "b"]), listed("abc"), listed("abcde")] == [
+    assert [join_names(["a"]), join_names(["a", "b"]), join_names("abc"), join_names("abcde")] == [
         "a", "a and b", "a, b and c", "a, b, c and 2 more",
     ]  # fmt: skip
-    assert (several(1, "machine"), several(7, "machine"), several(1200, "game")) == (
+    assert (spell_count(1, "machine"), spell_count(7, "machine"), spell_count(1200, "game")) == (
         "one machine", "seven machines", "1,200 games",
     )  # fmt: skip
 
 
 def test_a_sentence_ends_and_keeps_names_as_they_are():
-    assert (sentence("silent for 40 s"), sentence("hex8_2p waits."), sentence("")) == (
+    assert (as_sentence("silent for 40 s"), as_sentence("hex8_2p waits."), as_sentence("")) == (
         "Silent for 40 s.", "hex8_2p waits.", "",
     )  # fmt: skip

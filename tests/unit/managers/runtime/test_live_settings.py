@@ -6,8 +6,8 @@ from config.loading import load_settings
 from managers.deciders.decider_set import DeciderSet
 from managers.deciders.training_machines import diloco_machines_max
 from managers.rental.demand import DemandLimit, find_demand_limit
-from managers.report.advice import advice
-from managers.report.status import StatusInputs, status_of
+from managers.report.advice import build_advice
+from managers.report.status import StatusInputs, build_node_status
 from managers.runtime.live_settings import LiveSettings, list_cluster_games
 from managers.state.commands import Cancel, TakeRole
 from managers.state.members import LEADER
@@ -80,8 +80,8 @@ def test_unusable_values_are_reported_and_the_others_apply(cluster):
     cluster.configure({"seed": 7, "training.size": "giant", "future.knob": 1, "slurm.enabled": True})
     live = follow(cluster)
     assert (live.current.seed, live.current.training.size, live.current.uses_slurm) == (7, "auto", False)
-    (line,) = advice(
-        status_of(StatusInputs(cluster.state, live.current, cluster.now, (GAME,), conditions=live.conditions))
+    (line,) = build_advice(
+        build_node_status(StatusInputs(cluster.state, live.current, cluster.now, (GAME,), conditions=live.conditions))
     ).advice
     assert "future.knob, slurm.enabled, training.size" in line.text
 
@@ -136,5 +136,5 @@ def test_with_all_games_paused_nothing_is_rented_and_queued_work_finishes(cluste
     assert build_deciders(settings).dispatcher.decide(state, cluster.now).commands
     assert diloco_machines_max(state, settings) == 1
     assert find_demand_limit(state, settings, None) == DemandLimit(0, "all games are paused")
-    (game,) = status_of(StatusInputs(state, settings, cluster.now, settings.games, running=True)).games
+    (game,) = build_node_status(StatusInputs(state, settings, cluster.now, settings.games, running=True)).games
     assert (game.paused, game.champion.sha256, game.milestones) == (True, A, ())

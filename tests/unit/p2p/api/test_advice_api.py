@@ -7,9 +7,9 @@ import pytest
 from aiohttp import web
 
 from managers.deciders.group_status import group_conditions
-from managers.report.advice import advice
+from managers.report.advice import build_advice
 from managers.report.advice_records import Advice
-from managers.report.status_records import DaemonRow, NodeRow, Status
+from managers.report.status_records import DaemonRow, NodeRow, NodeStatus
 from p2p.api import advice_api
 from p2p.api.advice_api import advice_handlers, merged
 from p2p.net.errors import Handler, RequestError
@@ -36,7 +36,7 @@ async def other_leader(_request: web.Request) -> web.StreamResponse:
     return raw_json_response(b'{"form": "of a later version"}')
 
 
-def down(node: str) -> Status:
+def down(node: str) -> NodeStatus:
     """The status of a node one of whose services is down."""
     row = DaemonRow(state="failed", critical=False, stalled=False, restarts=3, last_error="boom")
     return status(board(hours=1, regression=True), node_id=node, daemons={"SYNC": row})
@@ -60,21 +60,21 @@ def asked(by_leader: Callable[[Handler], Handler]) -> object:
 
 def test_the_headline_and_the_advice_are_those_of_the_status():
     found = Advice.model_validate(asked(lambda own: own))
-    assert found == advice(FakeFacade().status)
+    assert found == build_advice(FakeFacade().status)
     assert found.headline.text == "No champion yet for hex8_2p. 0 of 8,000 new games."
 
 
 def test_the_leader_is_asked_first():
     async def leader(_request: web.Request) -> web.StreamResponse:
-        return raw_json_response(advice(down("gpu-9")).model_dump_json().encode())
+        return raw_json_response(build_advice(down("gpu-9")).model_dump_json().encode())
 
     found = Advice.model_validate(asked(lambda _own: leader))
-    assert found.headline == advice(down("gpu-9")).headline
+    assert found.headline == build_advice(down("gpu-9")).headline
 
 
 def test_a_remedy_that_only_the_leader_itself_can_carry_out_is_not_offered_elsewhere():
     """POST /admin/daemons/SYNC/restart would restart the service of the node that is asked."""
-    told, own = advice(down("gpu-9")), advice(down("gpu-1"))
+    told, own = build_advice(down("gpu-9")), build_advice(down("gpu-1"))
     found = {it.id: it for it in merged(told, own, "gpu-1").advice}
     assert list(found) == ["regression hex8_2p", "services gpu-9", "services gpu-1"]
     assert found["services gpu-9"].remedy is None
@@ -88,12 +88,12 @@ def test_a_node_without_a_leader_says_what_it_knows(
     handler: Callable[[web.Request], Awaitable[web.StreamResponse]], monkeypatch: pytest.MonkeyPatch
 ):
     monkeypatch.setattr(advice_api, "LEADER_S", 0.2)
-    assert Advice.model_validate(asked(lambda _own: handler)) == advice(FakeFacade().status)
+    assert Advice.model_validate(asked(lambda _own: handler)) == build_advice(FakeFacade().status)
 
 
 def test_missing_helpers_are_reported_once_even_if_the_leader_is_too_old_to_know():
     cluster = SharedRun(schema=1)
-    own = advice(status(conditions=tuple(group_conditions(cluster.state, cluster.settings, cluster.now))))
-    for from_leader in (advice(status()), own):
+    own = build_advice(status(conditions=tuple(group_conditions(cluster.state, cluster.settings, cluster.now))))
+    for from_leader in (build_advice(status()), own):
         (line,) = merged(from_leader, own, "gpu-2").advice
         assert "upgrade finalize" in line.why

@@ -5,8 +5,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.report.advice import build_advice_rows
-from managers.report.status import StatusInputs, status_of
-from managers.report.status_records import Status
+from managers.report.status import StatusInputs, build_node_status
+from managers.report.status_records import NodeStatus
 from managers.runtime.duty import DutyStatus
 from managers.runtime.resource_watch import Resources
 from managers.runtime.service import ServiceStatus, State
@@ -70,10 +70,10 @@ DOCUMENTED = {
 
 def scraped(loop: Commanded) -> dict[tuple[str, Labels], float]:
     sight = StatusInputs(loop.state, SETTINGS, loop.now, (GAME,), games_per_h={GAME: 900.0}, uptime_s=12.0)
-    return samples(status_of(sight), loop)
+    return samples(build_node_status(sight), loop)
 
 
-def samples(status: Status, loop: Commanded) -> dict[tuple[str, Labels], float]:
+def samples(status: NodeStatus, loop: Commanded) -> dict[tuple[str, Labels], float]:
     text = metrics_text(status, loop.state).decode()
     return {
         (sample.name, frozenset(sample.labels.items())): sample.value
@@ -95,7 +95,7 @@ def test_every_documented_name_is_there_with_its_type_and_labels():
         gpu_efficiency=Fleet().run(1)[-1], can_finalize=True,
         duties=(DutyStatus(name="counting", state="ok", last_success_at=loop.now, deadline_s=300),),
     )  # fmt: skip
-    families = list(text_string_to_metric_families(metrics_text(status_of(sight), loop.state, COUNTS).decode()))
+    families = list(text_string_to_metric_families(metrics_text(build_node_status(sight), loop.state, COUNTS).decode()))
     assert {it.name: (it.type, set(it.samples[0].labels)) for it in families} == DOCUMENTED
     assert all(family.documentation for family in families)
 

@@ -12,8 +12,8 @@ from config.schema import Settings
 from managers.cluster.sightings import NodesSnapshot
 from managers.cluster.versions import OWN_VERSIONS
 from managers.promotion.promotion_result import PromotionResult
-from managers.report.cluster_rows import node_rows
-from managers.report.status import StatusInputs, status_of
+from managers.report.cluster_rows import build_node_rows
+from managers.report.status import StatusInputs, build_node_status
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
 from managers.state.ports import BusyError
@@ -44,7 +44,9 @@ REQUEST = {"model_path": "x.pth", "board_type": "hex8", "num_players": 2}
 TICKET = {"number": 3, "request": REQUEST, "progress": "waiting", "result": None, "error": ""}
 DONE = {**TICKET, "progress": "done", "result": json.loads(PASSED.model_dump_json())}
 WISH = ("models/my_model.pth", "hex8", 2, 50)
-STATUS = json.loads(status_of(StatusInputs(ClusterState(), Settings(), 1.0, (), running=True)).model_dump_json())
+STATUS = json.loads(
+    build_node_status(StatusInputs(ClusterState(), Settings(), 1.0, (), running=True)).model_dump_json()
+)
 MISSING = {"error": {"code": "not_found", "message": "this file does not exist", "details": []}}
 
 
@@ -308,7 +310,9 @@ def test_of_other_nodes_it_is_known_what_gossip_tells(node: RecordedNode):
     for name in ("n2", "n3", "n5", "n6", "n7"):
         cluster.do(Join(node=name, session=1, cores=1))
     seen = NodesSnapshot(health={"n5": "ok", "n6": "degraded: paused", "n7": "failing: services"})
-    nodes = NodesResponse(nodes=tuple(node_rows(cluster.state, "n1", {"n3": "silent for 60 s"}, OWN_VERSIONS, seen)))
+    nodes = NodesResponse(
+        nodes=tuple(build_node_rows(cluster.state, "n1", {"n3": "silent for 60 s"}, OWN_VERSIONS, seen))
+    )
     node.responses = {
         "GET /health": {"node_id": "n1", "status": "ok", "uptime_s": 5}, "GET /nodes": nodes.model_dump_json().encode()
     }  # fmt: skip

@@ -16,7 +16,7 @@ from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.log.durable_log import DurableLog
 from managers.log.log_files import LOCK, DiskFolder
-from managers.report.status import status_of
+from managers.report.status import build_node_status
 from managers.runtime.condition import Severity
 from managers.runtime.gpu_probe import Gpu, GpuProbe, Gpus
 from managers.runtime.known_gpus import KnownGpus
@@ -233,7 +233,7 @@ def test_a_node_that_does_not_say_where_it_listens_is_in_trouble(tmp_path: Path)
 
 def test_what_gpus_do_is_read_from_the_status_of_the_node():
     devices = Gpus((Gpu(0, "H100", "GPU-0", 80 * 10**9, 20 * 10**9, 37.0), Gpu(1, "MIG 1g")))
-    found = status_of(sight(alone(), resources=Resources(1, 2, 3, 4, 0.0, 0, 0, gpus=devices)))
+    found = build_node_status(sight(alone(), resources=Resources(1, 2, 3, 4, 0.0, 0, 0, gpus=devices)))
     told = gpu_use(json.loads(found.model_dump_json()))
     words = (
         "GPU 0 H100: 37 % busy, 60.0 of 80.0 GB in use, no job",

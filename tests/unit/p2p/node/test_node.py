@@ -13,7 +13,7 @@ import p2p.client
 from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.events.outcomes import ActivityLine
-from managers.report.status_records import Status
+from managers.report.status_records import NodeStatus
 from managers.state.commands import Promote
 from managers.state.tally import promotions_of
 from p2p.node.node_server import log
@@ -28,7 +28,7 @@ class FakeDisplay:
 
     def show_outcome(self, outcome: ActivityLine) -> None: ...
 
-    def show(self, status: Status) -> None: ...
+    def show(self, status: NodeStatus) -> None: ...
 
     def show_message(self, text: str) -> None:
         self.said.append(text)

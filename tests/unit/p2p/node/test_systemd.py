@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from config.schema import Settings
-from managers.report.status import StatusInputs, status_of
+from managers.report.status import StatusInputs, build_node_status
 from p2p.node.screen import NullDisplay
 from p2p.node.systemd import reporting
 from tests.commanded import GAME, alone
@@ -34,7 +34,7 @@ def test_systemd_hears_that_the_node_is_ready_works_and_stops(waiting: socket.so
             assert heard(waiting) == "READY=1"
             screen.show_message("waits for\nits cluster")
             assert heard(waiting) == "STATUS=waits for its cluster"
-            screen.show(status_of(StatusInputs(alone().state, Settings(), 1.0, (GAME,))))
+            screen.show(build_node_status(StatusInputs(alone().state, Settings(), 1.0, (GAME,))))
             assert heard(waiting).startswith("STATUS=")
             await asyncio.sleep(0.29)
             assert [heard(waiting) for _ in range(3)] == ["WATCHDOG=1"] * 3, "three times in each watchdog period"
