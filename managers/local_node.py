@@ -197,7 +197,7 @@ class LocalNode:
     def unfit_nodes(self) -> Mapping[str, str]:
         """Nodes that get no jobs now, and why."""
         at = self.membership.observation_time(time.monotonic())
-        found, own = self.membership.unfit_nodes(self.state, at), self.machine.unfit
+        found, own = self.membership.unfit_nodes(self.state, at), self.machine.unfit_message
         return found | {self.name: own} if own else found
 
     @property

@@ -49,8 +49,8 @@ from managers.promotion.manual_rollback import ManualRollback
 from managers.promotion.net_intake import NetImporter
 from managers.runtime.condition import Condition
 from managers.runtime.every import every
-from managers.runtime.gpu_probe import own_probe
-from managers.runtime.resource_watch import Resources, ResourceWatch
+from managers.runtime.gpu_probe import create_gpu_probe
+from managers.runtime.resource_watch import ResourceMonitor, ResourceSnapshot
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.commands import CommandPayload
@@ -147,7 +147,7 @@ class Pipeline:
         self._damaged: tuple[Condition, ...] = ()  # canonical files, at the last check
 
         # this node's machine
-        self._resources = ResourceWatch(settings.local, node.folder.root, own_probe())
+        self._resources = ResourceMonitor(settings.local, node.folder.root, create_gpu_probe())
         self.own_selfplay = OfflineSelfplay(node.jobs, node.machine, time.monotonic)
         self._own_training = BackgroundTraining(node.jobs, files.inputs, node, node.machine)
 
@@ -491,11 +491,11 @@ class Pipeline:
         node, machine = self.node, self.node.machine
         before = machine.resources
         machine.resources = await asyncio.to_thread(self._measure_resources)
-        if machine.unfit and (before is None or not before.unfit):
-            logger.error("not starting any jobs: %s", machine.unfit)
+        if machine.unfit_message and (before is None or not before.unfit):
+            logger.error("not starting any jobs: %s", machine.unfit_message)
             node.events.publish_low_resources(machine.resources, str(node.folder.root))
 
-    def _measure_resources(self) -> Resources:
+    def _measure_resources(self) -> ResourceSnapshot:
         return self._resources.measure(count_jobs_per_gpu(self.node.jobs, self.node.live_settings.for_own_jobs))
 
     async def _run_own_selfplay(self) -> None:

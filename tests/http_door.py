@@ -23,7 +23,7 @@ from managers.report.status_records import NodeStatus, encode_status
 from managers.runtime.condition import Condition
 from managers.runtime.health import Health
 from managers.runtime.node_folder import NodeFolder
-from managers.runtime.service import ServiceStatus, State
+from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import CommandPayload, HaltAll, ResumeAll
 from managers.state.refusal import CommandRefusal, RefusalCode
@@ -87,7 +87,7 @@ class FakeFacade:
         self.content = encode_status(self.status)
         self.is_well = Health(status="ok")
         self.actions: list[str] = []
-        self.states = {"JOB_REAPER": State.RUNNING}
+        self.states = {"JOB_REAPER": ServiceState.RUNNING}
 
     @property
     def state(self) -> ClusterState:
@@ -151,14 +151,14 @@ class FakeFacade:
         }
 
     async def start(self, name: str) -> None:
-        if self.states[name] is State.RUNNING and "broken" in self.actions:
+        if self.states[name] is ServiceState.RUNNING and "broken" in self.actions:
             raise RulesError(f"{name} cannot be started")
         self.actions.append(f"start {name}")
-        self.states[name] = State.RUNNING
+        self.states[name] = ServiceState.RUNNING
 
     async def stop(self, name: str) -> None:
         self.actions.append(f"stop {name}")
-        self.states[name] = State.STOPPED
+        self.states[name] = ServiceState.STOPPED
 
 
 def answering(

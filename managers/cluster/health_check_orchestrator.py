@@ -15,7 +15,7 @@ from typing import Literal, Protocol
 
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.health import Health
-from managers.runtime.resource_watch import Resources
+from managers.runtime.resource_watch import ResourceSnapshot
 from managers.state.line import Line
 from managers.state.record import StateRecord
 from ringrift_core.errors import InvalidArgumentError, RingriftError, RulesError
@@ -64,7 +64,7 @@ class LocalHealthInputs:
     """What this node knows of itself."""
 
     health: Health
-    resources: Resources | None  # None: not looked yet
+    resources: ResourceSnapshot | None  # None: not looked yet
 
 
 class HealthCheckOrchestrator:
@@ -162,7 +162,7 @@ def check_local_health(own: LocalHealthInputs) -> tuple[HealthCheck, ...]:
     )
 
 
-def describe_gpu_problems(found: Resources) -> str:
+def describe_gpu_problems(found: ResourceSnapshot) -> str:
     """What is wrong with the GPUs."""
     broken = (f"GPU {gpu.index}: {gpu.trouble}" for gpu in found.gpus.devices if gpu.trouble)
     return "; ".join(filter(None, (found.gpus.trouble, *broken)))

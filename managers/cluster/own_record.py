@@ -3,7 +3,7 @@
 from dataclasses import asdict, dataclass
 
 from config.schema import Settings
-from managers.runtime.resource_watch import ResourceWatch
+from managers.runtime.resource_watch import ResourceMonitor
 from managers.state.commands import Join
 from managers.state.members import Origin
 from ringrift_core.capacity import usable_cores
@@ -28,7 +28,7 @@ class OwnMemberFields:
         return self.origin is not Origin.OWN
 
 
-def build_join_command(settings: Settings, resources: ResourceWatch, own: OwnMemberFields) -> Join:
+def build_join_command(settings: Settings, resources: ResourceMonitor, own: OwnMemberFields) -> Join:
     """The record of a life; looks at the machine, so not for the event loop's thread."""
     node, found = settings.node, resources.measure()
     cores = (node.cores or usable_cores()) if node.runs_jobs else 0

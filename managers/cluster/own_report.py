@@ -23,10 +23,10 @@ from managers.cluster.versions import OWN_VERSIONS
 from managers.deciders.gauntlet_parts import parse_pending_chunks
 from managers.jobs.job_manager import JobManager
 from managers.jobs.job_progress import JobProgress
-from managers.runtime.circuit_breaker import Circuit, CircuitBreaker
+from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState
 from managers.runtime.local_machine import LocalMachine
 from managers.runtime.machine_conditions import wall_time
-from managers.runtime.resource_watch import Resources
+from managers.runtime.resource_watch import ResourceSnapshot
 from managers.state.line import one_line
 
 REASON_CHARS_MAX = 200  # characters of the reason why a node starts no jobs
@@ -47,7 +47,7 @@ def build_node_report(
         versions=OWN_VERSIONS,
         resources=None
         if machine.resources is None
-        else summarize_resources(machine.resources, machine.unfit, jobs.gpus.usable_gpu_count),
+        else summarize_resources(machine.resources, machine.unfit_message, jobs.gpus.usable_gpu_count),
         jobs=tuple(
             RunningJob(job=name, fence=it.job.fence, ahead=parse_pending_chunks(it.progress), word=progress[name])
             for name, it in islice(jobs.running.items(), JOBS_MAX)
@@ -59,7 +59,7 @@ def build_node_report(
     )
 
 
-def build_gpu_reports(found: Resources | None, granted: Mapping[str, tuple[int, ...]]) -> tuple[GpuReport, ...]:
+def build_gpu_reports(found: ResourceSnapshot | None, granted: Mapping[str, tuple[int, ...]]) -> tuple[GpuReport, ...]:
     """The GPUs of a node with the jobs that they were `granted` to, by job."""
     jobs: dict[int, list[str]] = {}
     for name, gpus in granted.items():
@@ -75,7 +75,7 @@ def build_gpu_reports(found: Resources | None, granted: Mapping[str, tuple[int, 
     )
 
 
-def summarize_resources(found: Resources, unfit: str, gpus: int | None = None) -> NodeResources:
+def summarize_resources(found: ResourceSnapshot, unfit: str, gpus: int | None = None) -> NodeResources:
     """A measurement of the machine in short; `unfit` says why it runs no jobs, `gpus` how many jobs can use."""
     return NodeResources(
         cpu_percent=found.cpu_percent,
@@ -90,7 +90,7 @@ def summarize_resources(found: Resources, unfit: str, gpus: int | None = None) -
 
 def _build_machine_report(machine: LocalMachine, breaker: CircuitBreaker) -> MachineReport:
     """What the machine is and lacks, and which nodes it could not call several times in a row."""
-    failing = (it for it in breaker.status() if it.circuit is Circuit.OPEN)
+    failing = (it for it in breaker.status() if it.circuit is CircuitState.OPEN)
     unreached, found = {it.target: it.reason for it in islice(failing, UNREACHED_MAX)}, machine.resources
     if found is None:
         return MachineReport(unreached=unreached)

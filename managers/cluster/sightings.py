@@ -21,7 +21,7 @@ from managers.deciders.room import ReportedCapacity
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.condition import Condition, Reason
 from managers.runtime.condition_type import ConditionType
-from managers.runtime.unschedulable import DUPLICATE_KEY, PROTOCOL_TOO_OLD, RULES_DIFFER, unschedulable
+from managers.runtime.unschedulable import DUPLICATE_KEY, PROTOCOL_TOO_OLD, RULES_DIFFER, unschedulable_condition
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.line import Line
@@ -102,7 +102,7 @@ class NodesSnapshot:
 EMPTY_SNAPSHOT = NodesSnapshot()
 
 
-DUPLICATE_NODE = unschedulable(DUPLICATE_KEY, ", because its data folder was copied", "stop one of them")
+DUPLICATE_NODE = unschedulable_condition(DUPLICATE_KEY, ", because its data folder was copied", "stop one of them")
 
 
 class HeartbeatTable:
@@ -173,7 +173,7 @@ class HeartbeatTable:
         if self.twins.is_running_twice(member):
             return DUPLICATE_NODE
         if not member.is_real:
-            return unschedulable("ImplausibleRecord", unreal_text(member))
+            return unschedulable_condition("ImplausibleRecord", unreal_text(member))
         heartbeat = self._latest.get(member.node)
         if heartbeat is not None and heartbeat.report.session == member.session:
             versions, resources = heartbeat.report.versions, heartbeat.report.resources
@@ -182,11 +182,11 @@ class HeartbeatTable:
         else:
             protocol, rules, reason, message = member.protocol or PROTOCOL_OLDEST, member.rules, "", ""
         if protocol < PROTOCOL_OLDEST:
-            return unschedulable(
+            return unschedulable_condition(
                 PROTOCOL_TOO_OLD, f"{protocol}, but the oldest supported version is {PROTOCOL_OLDEST}", "update it"
             )
         if rules and rules != OWN_VERSIONS.rules:
-            return unschedulable(
+            return unschedulable_condition(
                 RULES_DIFFER, f"({rules[:12]}, but this node's rules are {OWN_VERSIONS.rules[:12]})", "update it"
             )
         return Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=message) if message else None

@@ -13,7 +13,7 @@ from managers.events.event import DataEventType
 from managers.events.event_router import EventRouter
 from managers.events.event_source import derive_events
 from managers.runtime.condition import Condition
-from managers.runtime.resource_watch import Resources
+from managers.runtime.resource_watch import ResourceSnapshot
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.jobs import Job
 from managers.state.ports import Report
@@ -65,9 +65,9 @@ class NodeEventPublisher:
             case _:
                 pass
 
-    def publish_low_resources(self, found: Resources, root: str) -> None:
+    def publish_low_resources(self, found: ResourceSnapshot, root: str) -> None:
         """Publish that the node has too little free disk space or memory for work."""
-        if found.disk_low:
+        if found.is_disk_low:
             payload = {"path": root, "free_bytes": found.disk_free_bytes, "threshold_bytes": found.disk_floor_bytes}
             self._publish(DataEventType.DISK_SPACE_LOW, {"node_id": self._node, **payload})
         else:

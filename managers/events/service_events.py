@@ -2,9 +2,9 @@
 
 from managers.events.event_router import EventRouter
 from managers.events.events import DaemonStarted, DaemonStatusChanged, DaemonStopped
-from managers.runtime.service import ServiceStatus, State
+from managers.runtime.service import ServiceState, ServiceStatus
 
-TRANSIENT_STATES = {State.WAITING, State.STOPPING}  # not published: another state follows soon
+TRANSIENT_STATES = {ServiceState.WAITING, ServiceState.STOPPING}  # not published: another state follows soon
 
 
 class ServiceEventPublisher:
@@ -13,7 +13,7 @@ class ServiceEventPublisher:
     def __init__(self, router: EventRouter, node_id: str) -> None:
         self._router = router
         self._node_id = node_id
-        self._last: dict[str, State] = {}  # one entry per service
+        self._last: dict[str, ServiceState] = {}  # one entry per service
 
     def __call__(self, status: ServiceStatus) -> None:
         """Publish the new state of a service."""
@@ -21,11 +21,11 @@ class ServiceEventPublisher:
         if status.state in TRANSIENT_STATES:
             return
         payload: dict[str, object] = {"daemon": status.name, "node_id": self._node_id}
-        if status.state is State.RUNNING and before is not State.RUNNING:
+        if status.state is ServiceState.RUNNING and before is not ServiceState.RUNNING:
             self._router.publish_here(DaemonStarted, {**payload, "restarts": status.restarts})
-        elif status.state in {State.STOPPED, State.DONE}:
+        elif status.state in {ServiceState.STOPPED, ServiceState.DONE}:
             self._router.publish_here(DaemonStopped, {**payload, "reason": status.state.value})
         else:
-            reason = None if status.state is State.RUNNING else status.last_error
+            reason = None if status.state is ServiceState.RUNNING else status.last_error
             more = {"status": status.state.value, "stalled": status.stalled, "reason": reason}
             self._router.publish_here(DaemonStatusChanged, {**payload, **more})

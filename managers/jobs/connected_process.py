@@ -14,7 +14,7 @@ from typing import NamedTuple
 from config.environment import SECRETS, process_environment
 from managers.jobs.job_environment import THREAD_VARS
 from managers.jobs.process_group import OOM_SCORE
-from managers.runtime.uncancelled import uncancelled
+from managers.runtime.uncancelled import run_shielded
 from ringrift_core.errors import StorageError
 
 
@@ -36,9 +36,9 @@ async def open_socket_process(
     """
     stack = AsyncExitStack()
     try:
-        yield await uncancelled(stack.enter_async_context(_spawn_and_connect(command, variables, log, end_s)))
+        yield await run_shielded(stack.enter_async_context(_spawn_and_connect(command, variables, log, end_s)))
     finally:
-        await uncancelled(stack.aclose())
+        await run_shielded(stack.aclose())
 
 
 @asynccontextmanager

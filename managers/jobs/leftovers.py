@@ -16,7 +16,7 @@ import psutil
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from managers.jobs.process_group import iter_marked_processes, wait_for_exit
-from managers.runtime.hardware import boot_id
+from managers.runtime.hardware import read_boot_id
 from managers.state.ports import Leftover
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import read_bounded, write_whole
@@ -71,7 +71,7 @@ def kill_orphaned_jobs(folders: list[Path], grace_s: float) -> list[Leftover]:
     Returns the jobs that still had processes. The record of one whose processes cannot be ended stays.
     """
     known = {folder: record for folder in folders if (record := _read_pid_record(folder)) is not None}
-    here = boot_id()
+    here = read_boot_id()
     alive = {folder: it for folder, it in known.items() if here == it.boot_id or not (here and it.boot_id)}
     found = _terminate_processes(list(alive.values()), grace_s)
     left = _find_live_processes(list(alive.values())) if any(found.values()) else {}

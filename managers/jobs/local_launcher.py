@@ -38,7 +38,7 @@ from managers.jobs.local_child import LocalChild
 from managers.jobs.memory_kills import OomKillDetector
 from managers.jobs.process_ending import hang_message, memory_limit_message
 from managers.jobs.process_group import ProcessGroup, ProcessUsage, sample_job_usage
-from managers.runtime.hardware import boot_id
+from managers.runtime.hardware import read_boot_id
 from managers.state.ports import EndCause, LaunchError, LaunchRequest, Leftover
 from ringrift_core.errors import InvariantError, PreconditionError, StorageError
 from ringrift_core.storage import make_folder, write_whole
@@ -188,7 +188,7 @@ class LocalLauncher:
                     f"job {request.name}: processes {leftover.pids} of an earlier attempt cannot be stopped"
                 )
         spec = request.folder / SPEC_FILE
-        record = JobPidRecord(name=request.name, fence=request.fence, mark=mark, spec=str(spec), boot_id=boot_id())
+        record = JobPidRecord(name=request.name, fence=request.fence, mark=mark, spec=str(spec), boot_id=read_boot_id())
         write_whole(spec, request.spec)
         write_pid_record(request.folder, record)
         prune_old_logs(self._log_folder, self._settings.logs_max)

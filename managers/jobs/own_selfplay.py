@@ -77,7 +77,7 @@ class OfflineSelfplay:
         self._since_s = None if not write_error else now if self._since_s is None else self._since_s
         silent_s = 0.0 if self._since_s is None else now - self._since_s
         self._jobs.selfplay_pause_reason = TOO_LONG if silent_s >= OFFLINE_MAX_S else ""
-        if not START_DELAY_S <= silent_s < OFFLINE_MAX_S or state.halt is not None or self._machine.unfit:
+        if not START_DELAY_S <= silent_s < OFFLINE_MAX_S or state.halt is not None or self._machine.unfit_message:
             await self._stop_processes()
         elif (task := self._task_for_free_core(state)) is not None and now - self._failed_s >= RETRY_S:
             await self._start_process(await asyncio.to_thread(self._with_current_net, task, state), group)

@@ -9,7 +9,7 @@ from dataclasses import replace
 from managers.jobs.gpu_grants import cuda_visible_devices
 from managers.jobs.job_manager import JobManager
 from managers.runtime.local_machine import LocalMachine
-from managers.runtime.uncancelled import uncancelled
+from managers.runtime.uncancelled import run_shielded
 from managers.state.jobs import Job
 from managers.state.ports import Child, EndCause, JobInputs, Report, StateSource
 from ringrift_core.errors import StorageError
@@ -29,7 +29,7 @@ class BackgroundTraining:
         """Whether this node may run such a job now."""
         state = self.source.state
         member = state.members.get(self.jobs.host.node)
-        return not self._machine.unfit and state.halt is None and member is not None and not member.draining
+        return not self._machine.unfit_message and state.halt is None and member is not None and not member.draining
 
     @asynccontextmanager
     async def reserve_job_folder(self, job: Job) -> AsyncIterator[None]:
@@ -41,7 +41,7 @@ class BackgroundTraining:
             yield
         finally:
             del self.jobs.background_trainings[job.id]
-            await uncancelled(asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True))
+            await run_shielded(asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True))
 
     async def run(self, job: Job, is_wanted: Callable[[], Awaitable[bool]]) -> Report | None:
         """Run a job inside `reserve_job_folder`; RingriftError if it fails.
@@ -58,7 +58,7 @@ class BackgroundTraining:
                     return None
         finally:
             work.cancel()
-            await uncancelled(asyncio.wait({work}))
+            await run_shielded(asyncio.wait({work}))
 
     async def _fetch_and_launch(self, job: Job) -> Report | None:
         try:

@@ -22,7 +22,7 @@ from managers.report.words import (
 )
 from managers.runtime.condition import Condition, Severity, merge_conditions
 from managers.runtime.condition_type import ConditionType
-from managers.runtime.health import WELL
+from managers.runtime.health import HEALTHY_STATES
 from managers.runtime.unschedulable import INTENDED, SILENT, resolve_reason
 from managers.state.members import CLOCK_SESSION_MIN
 from managers.state.schema import FINALIZE_HINT
@@ -195,7 +195,7 @@ def _unschedulable_reasons(status: NodeStatus) -> str:
 
 def _check_services(status: NodeStatus) -> Iterator[Condition]:
     for name, daemon in status.daemons.items():
-        if not daemon.critical and (daemon.state not in WELL or daemon.stalled):
+        if not daemon.critical and (daemon.state not in HEALTHY_STATES or daemon.stalled):
             yield Condition(
                 type=ConditionType.SERVICE_DOWN,
                 message=f"{name} of {status.node_id} is down.",

@@ -67,7 +67,7 @@ from managers.runtime.condition import Condition, ConditionKey, merge_conditions
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutyStatus
 from managers.runtime.health import Health
-from managers.runtime.resource_watch import Resources
+from managers.runtime.resource_watch import ResourceSnapshot
 from managers.runtime.service import ServiceStatus
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
@@ -127,7 +127,7 @@ class StatusInputs:
     services: tuple[ServiceStatus, ...] = ()
     waits: tuple[Condition, ...] = ()
     conditions: tuple[Condition, ...] = ()  # of components and members; the status adds those that follow from it
-    resources: Resources | None = None
+    resources: ResourceSnapshot | None = None
     work: Mapping[str, JobActivity] = field(default_factory=dict)
     games_per_h: Mapping[str, float | None] = field(default_factory=dict)
     games_spread: Mapping[str, tuple[float, float] | None] = field(default_factory=dict)  # lowest and highest rates

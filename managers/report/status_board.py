@@ -32,7 +32,7 @@ from managers.report.status_records import (
     encode_status,
 )
 from managers.runtime.condition import Condition, merge_conditions, select_conditions
-from managers.runtime.health import Health, degrades, health_of
+from managers.runtime.health import Health, compute_health, degrades_health
 from managers.runtime.service import ServiceStatus
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.cluster_state import ClusterState, Result
@@ -133,9 +133,9 @@ class StatusCache:
 
     def _health(self, services: Iterable[ServiceStatus]) -> Health:
         problem = self._pipeline.consensus.write_problem
-        own = filter(degrades, self._component_conditions())
+        own = filter(degrades_health, self._component_conditions())
         warnings = (condition.summary for condition in select_conditions(own, HEALTH_CONDITIONS_MAX))
-        return health_of(services, problem, warnings, halted=self.state.halt is not None, nodes=self._unhealthy)
+        return compute_health(services, problem, warnings, halted=self.state.halt is not None, nodes=self._unhealthy)
 
     def health_conditions(self) -> tuple[Condition, ...]:
         """The most important conditions of this node and, on the leader, of the other members."""

@@ -24,10 +24,10 @@ from ringrift_core.errors import InvalidArgumentError
 FAILURE_THRESHOLD = 3
 RESET_TIMEOUT_S = 300.0
 TARGETS_MAX = 1024  # whose failures are remembered
-TARGET_LETTERS_MAX = 200
+TARGET_CHARS_MAX = 200
 
 
-class Circuit(StrEnum):
+class CircuitState(StrEnum):
     """The states of a target's circuit."""
 
     CLOSED = "closed"
@@ -40,7 +40,7 @@ class BreakerStatus:
     """The circuit of a target that has failed since its last success."""
 
     target: str
-    circuit: Circuit
+    circuit: CircuitState
     failures: int  # in a row
     reason: str  # of the last one
     retry_in_s: float  # until a test call may go through; 0 when calls may go through now
@@ -57,7 +57,7 @@ class StoredCircuit:
 
 
 @dataclass(slots=True)
-class _Record:
+class _FailureRecord:
     failures: int
     reason: str
     failed_at: float
@@ -77,8 +77,8 @@ class CircuitBreaker:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         """Start with all circuits closed; `clock` gives seconds that never decrease. RulesError for invalid numbers."""
-        sound = failure_threshold >= 1 and half_open_calls >= 1 and 0 < reset_timeout_seconds < math.inf
-        if not sound:
+        is_valid = failure_threshold >= 1 and half_open_calls >= 1 and 0 < reset_timeout_seconds < math.inf
+        if not is_valid:
             raise InvalidArgumentError(
                 f"invalid circuit breaker: failure_threshold={failure_threshold}, "
                 f"reset_timeout_seconds={reset_timeout_seconds}, half_open_calls={half_open_calls}; use numbers "
@@ -88,7 +88,7 @@ class CircuitBreaker:
         self._reset_s = reset_timeout_seconds
         self._half_open_calls = half_open_calls
         self._clock = clock
-        self._records: dict[str, _Record] = {}  # of those that failed since their last success
+        self._records: dict[str, _FailureRecord] = {}  # of those that failed since their last success
 
     def can_execute(self, target: str | None = None) -> bool:
         """Whether a call may go through now; in a half-open circuit it is then counted as a test call.
@@ -97,47 +97,47 @@ class CircuitBreaker:
         """
         now = self._clock()
         if target is None:
-            return all(self._lets_through(record, now) for record in self._records.values())
+            return all(self._allows_call(record, now) for record in self._records.values())
         record = self._records.get(target)
         if record is None or record.retry_at is None:
             return True
-        if not self._lets_through(record, now):
+        if not self._allows_call(record, now):
             return False
-        record.tried = 1 if self._forgotten(record, now) else record.tried + 1
+        record.tried = 1 if self._is_trial_expired(record, now) else record.tried + 1
         record.tried_at = now
         return True
 
     def record_success(self, target: str) -> None:
         """Report that a call to a target succeeded: its earlier failures are forgotten, unless its circuit is open."""
         record = self._records.get(target)
-        if record is not None and self._circuit(record, self._clock()) is not Circuit.OPEN:
+        if record is not None and self._circuit_state(record, self._clock()) is not CircuitState.OPEN:
             del self._records[target]
 
     def record_failure(self, target: str, reason: str = "") -> None:
         """Report that a call failed. InvalidArgumentError for a target whose name is too long."""
-        if len(target) > TARGET_LETTERS_MAX:
+        if len(target) > TARGET_CHARS_MAX:
             raise InvalidArgumentError(
-                f"a target name can have at most {TARGET_LETTERS_MAX} characters; got {target[:60]!r}..."
+                f"a target name can have at most {TARGET_CHARS_MAX} characters; got {target[:60]!r}..."
             )
         now, record = self._clock(), self._records.get(target)
         if record is None:
             self._evict_if_full()
-            record = self._records[target] = _Record(0, "", now)
-        circuit = self._circuit(record, now)
-        if circuit is Circuit.OPEN:
+            record = self._records[target] = _FailureRecord(0, "", now)
+        circuit = self._circuit_state(record, now)
+        if circuit is CircuitState.OPEN:
             return
         record.failures, record.reason, record.failed_at = record.failures + 1, one_line(reason), now
-        if circuit is Circuit.HALF_OPEN or record.failures >= self._threshold:
+        if circuit is CircuitState.HALF_OPEN or record.failures >= self._threshold:
             record.retry_at, record.tried = now + self._reset_s, 0
 
     def forget(self, target: str) -> None:
         """Reset a target's circuit, because the target is no longer the one that failed."""
         self._records.pop(target, None)
 
-    def circuit(self, target: str) -> Circuit:
+    def circuit(self, target: str) -> CircuitState:
         """The present state of a target's circuit."""
         record = self._records.get(target)
-        return Circuit.CLOSED if record is None else self._circuit(record, self._clock())
+        return CircuitState.CLOSED if record is None else self._circuit_state(record, self._clock())
 
     def reason(self, target: str) -> str:
         """Why the last failed call to a target failed; "" if none has failed since its last success."""
@@ -148,7 +148,9 @@ class CircuitBreaker:
         """The circuits of all targets that have failed since their last success, sorted by name."""
         now = self._clock()
         return tuple(
-            BreakerStatus(target, self._circuit(it, now), it.failures, it.reason, max(0.0, (it.retry_at or now) - now))
+            BreakerStatus(
+                target, self._circuit_state(it, now), it.failures, it.reason, max(0.0, (it.retry_at or now) - now)
+            )
             for target, it in sorted(self._records.items())
         )
 
@@ -166,23 +168,23 @@ class CircuitBreaker:
         for row in list(rows)[:TARGETS_MAX]:
             left_s = None if row.retry_at is None else min(max(row.retry_at - wall, 0.0), self._reset_s)
             retry_at = None if left_s is None else now + left_s
-            self._records[row.target] = _Record(max(row.failures, 1), one_line(row.reason), now, retry_at)
+            self._records[row.target] = _FailureRecord(max(row.failures, 1), one_line(row.reason), now, retry_at)
 
-    def _circuit(self, record: _Record, now: float) -> Circuit:
+    def _circuit_state(self, record: _FailureRecord, now: float) -> CircuitState:
         if record.retry_at is None:
-            return Circuit.CLOSED
-        return Circuit.OPEN if now < record.retry_at else Circuit.HALF_OPEN
+            return CircuitState.CLOSED
+        return CircuitState.OPEN if now < record.retry_at else CircuitState.HALF_OPEN
 
-    def _lets_through(self, record: _Record, now: float) -> bool:
-        match self._circuit(record, now):
-            case Circuit.CLOSED:
+    def _allows_call(self, record: _FailureRecord, now: float) -> bool:
+        match self._circuit_state(record, now):
+            case CircuitState.CLOSED:
                 return True
-            case Circuit.OPEN:
+            case CircuitState.OPEN:
                 return False
-            case Circuit.HALF_OPEN:
-                return record.tried < self._half_open_calls or self._forgotten(record, now)
+            case CircuitState.HALF_OPEN:
+                return record.tried < self._half_open_calls or self._is_trial_expired(record, now)
 
-    def _forgotten(self, record: _Record, now: float) -> bool:
+    def _is_trial_expired(self, record: _FailureRecord, now: float) -> bool:
         """Whether the test calls are so old that they no longer count."""
         return record.tried > 0 and now - record.tried_at >= self._reset_s
 

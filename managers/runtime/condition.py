@@ -13,7 +13,7 @@ from typing import Annotated
 from pydantic import ConfigDict, Field
 
 from managers.runtime.condition_type import ConditionType
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
 from managers.state.line import Line
 from managers.state.record import StateRecord, Time
@@ -68,7 +68,7 @@ class Condition(StateRecord):
 
 
 @dataclass(frozen=True, slots=True)
-class Transition:
+class ConditionChange:
     """A condition began or changed its severity (`is_active`), or it ended."""
 
     condition: Condition
@@ -77,7 +77,7 @@ class Transition:
 
 
 ConditionSource = Callable[[], Iterable[Condition]]
-TransitionListener = Callable[[Transition], None]
+TransitionListener = Callable[[ConditionChange], None]
 
 
 class ConditionRegistry:
@@ -110,7 +110,7 @@ class ConditionRegistry:
         async def poll() -> None:
             self.refresh()
 
-        return periodic("CONDITIONS", POLL_S, poll, timeout_s=POLL_TIMEOUT_S)
+        return periodic_service("CONDITIONS", POLL_S, poll, timeout_s=POLL_TIMEOUT_S)
 
     def refresh(self) -> tuple[Condition, ...]:
         """Poll the sources, call the listeners with what changed, and return the active conditions."""
@@ -120,9 +120,11 @@ class ConditionRegistry:
             since = previous.get(condition.key, condition).since
             current[condition.key] = condition.model_copy(update={"since": now if since is None else since})
         self._active = current
-        transitions = [Transition(old, is_active=False, at=now) for key, old in previous.items() if key not in current]
+        transitions = [
+            ConditionChange(old, is_active=False, at=now) for key, old in previous.items() if key not in current
+        ]
         transitions += [
-            Transition(new, is_active=True, at=now)
+            ConditionChange(new, is_active=True, at=now)
             for key, new in current.items()
             if key not in previous or previous[key].severity is not new.severity
         ]

@@ -100,7 +100,7 @@ class Duty:
         if self._failures <= failures:
             self.record_success()
 
-    def advance(self, elapsed_s: float) -> None:
+    def advance_time(self, elapsed_s: float) -> None:
         """Let time pass and update the state; for the registry."""
         if not self._is_pending():
             self._reset()
@@ -115,7 +115,7 @@ class Duty:
             self._state = "overdue" if is_overdue else "ok"
 
     @property
-    def is_reported(self) -> bool:
+    def is_unhealthy(self) -> bool:
         """Whether the duty is failing or overdue."""
         return self._state in {"failing", "overdue"}
 
@@ -135,7 +135,7 @@ class Duty:
 
     def build_condition(self, node: str) -> Condition | None:
         """The condition of a failing or overdue duty, else None."""
-        if not self.is_reported:
+        if not self.is_unhealthy:
             return None
         title = self.spec.title.format(game=self.game)
         if self._state == "failing":
@@ -167,7 +167,7 @@ class DutyRegistry:
         self._duties: dict[tuple[str, str], Duty] = {}
         self._observers: list[Callable[[], None]] = []
         self._polled_at: float | None = None
-        conditions.add_source(self._poll)
+        conditions.add_source(self._poll_conditions)
 
     def register(
         self,
@@ -201,14 +201,14 @@ class DutyRegistry:
         """All duties, by name and game."""
         return tuple(self._duties[key].status for key in sorted(self._duties))
 
-    def _poll(self) -> Iterator[Condition]:
+    def _poll_conditions(self) -> Iterator[Condition]:
         now = self._clock()
         elapsed_s = 0.0 if self._polled_at is None else min(max(0.0, now - self._polled_at), POLL_GAP_MAX_S)
         self._polled_at = now
         for observer in self._observers:
             observer()
         for duty in self._duties.values():
-            duty.advance(elapsed_s)
+            duty.advance_time(elapsed_s)
             if (condition := duty.build_condition(self._node)) is not None:
                 yield condition
 

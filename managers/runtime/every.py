@@ -38,8 +38,8 @@ async def every(
     A callable `interval_s` is read after each run. RulesError for invalid intervals or jitter.
     """
     get_interval_s = interval_s if callable(interval_s) else lambda: interval_s
-    _check(get_interval_s(), jitter, min_interval_s, has_rng=rng is not None)
-    time, origin = asyncio.get_running_loop().time, _origin()
+    _validate_timing(get_interval_s(), jitter, min_interval_s, has_rng=rng is not None)
+    time, origin = asyncio.get_running_loop().time, _tick_origin()
     while True:
         if wake is not None:
             wake.clear()  # before the run, so that a wake during it leads to another run
@@ -48,15 +48,15 @@ async def every(
             await action()
         if beat is not None:
             beat()
-        due = next_beat(origin, get_interval_s(), time())
+        due = next_tick_time(origin, get_interval_s(), time())
         if rng is not None:
             due += jitter * get_interval_s() * float(rng.random())
-        await _wait(wake, due)
+        await _sleep_until(wake, due)
         if (early := began + min_interval_s - time()) > 0:
             await asyncio.sleep(early)
 
 
-def periodic(
+def periodic_service(
     name: str,
     interval_s: float,
     action: Callable[[], Awaitable[object]],
@@ -73,28 +73,28 @@ def periodic(
     return Service(name=name, run=run, progress_s=interval_s + timeout_s)
 
 
-async def wait_for_beat(interval_s: float) -> float:
+async def wait_for_tick(interval_s: float) -> float:
     """Sleep until the next beat of all loops with this interval; by how many seconds the event loop is late."""
     time = asyncio.get_running_loop().time
-    due = next_beat(_origin(), interval_s, time())
+    due = next_tick_time(_tick_origin(), interval_s, time())
     await asyncio.sleep(due - time())
     return time() - due
 
 
-def next_beat(origin: float, interval_s: float, now: float) -> float:
+def next_tick_time(origin: float, interval_s: float, now: float) -> float:
     """The first of origin, origin + interval_s, .. that is later than now."""
     beats = math.floor((now - origin) / interval_s) + 1
     due = origin + beats * interval_s
     return due if due > now else origin + (beats + 1) * interval_s  # rounding may end on now
 
 
-def _origin() -> float:
+def _tick_origin() -> float:
     """Where the grid of the running event loop begins: when it is first asked for."""
     loop = asyncio.get_running_loop()
     return _ORIGINS.setdefault(loop, loop.time())
 
 
-async def _wait(wake: asyncio.Event | None, due: float) -> None:
+async def _sleep_until(wake: asyncio.Event | None, due: float) -> None:
     """Wait until `due`, or until woken; other tasks can run in any case."""
     wake = wake or asyncio.Event()
     timer = asyncio.get_running_loop().call_at(due, wake.set)
@@ -104,7 +104,7 @@ async def _wait(wake: asyncio.Event | None, due: float) -> None:
         timer.cancel()
 
 
-def _check(interval_s: float, jitter: float, min_interval_s: float, *, has_rng: bool) -> None:
+def _validate_timing(interval_s: float, jitter: float, min_interval_s: float, *, has_rng: bool) -> None:
     if not (0 < interval_s < math.inf and 0 <= min_interval_s <= interval_s):
         raise InvalidArgumentError(
             f"a loop needs 0 <= min_interval_s <= interval_s, not {min_interval_s} and {interval_s}"

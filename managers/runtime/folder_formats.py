@@ -28,13 +28,13 @@ FILE_VERSIONS = {
 logger = logging.getLogger(__name__)
 
 
-class FolderFormats(BaseModel):
+class FormatVersions(BaseModel):
     """The content of `data/formats.json`."""
 
     versions: Mapping[str, int]  # by path or pattern
 
 
-def check_formats(folder: NodeFolder) -> None:
+def check_format_versions(folder: NodeFolder) -> None:
     """Check the versions in a locked folder, and record those that are missing.
 
     StorageError if a newer release has changed a format, so that this one would misread or overwrite the file.
@@ -48,17 +48,17 @@ def check_formats(folder: NodeFolder) -> None:
             )
     if (versions := {**FILE_VERSIONS, **stored}) != stored:
         try:
-            write_whole(folder.formats, FolderFormats(versions=versions).model_dump_json(indent=1).encode())
+            write_whole(folder.formats_file, FormatVersions(versions=versions).model_dump_json(indent=1).encode())
         except StorageError as error:  # a missing entry means version 1, so a full disk need not stop the node
             logger.warning("cannot record the format versions: %s", error)
 
 
 def _read_versions(folder: NodeFolder) -> Mapping[str, int]:
-    if not exists(folder.formats):
+    if not exists(folder.formats_file):
         return {}
     try:
-        return FolderFormats.model_validate_json(read_bounded(folder.formats, BYTES_MAX)).versions
+        return FormatVersions.model_validate_json(read_bounded(folder.formats_file, BYTES_MAX)).versions
     except ValidationError:
         raise StorageError(
-            f"{folder.formats} is damaged; delete it unless a release after {VERSION} has used this folder"
+            f"{folder.formats_file} is damaged; delete it unless a release after {VERSION} has used this folder"
         ) from None

@@ -16,13 +16,13 @@ RESTRICTED = re.compile(r"^NoNewPrivs:\s*1", re.MULTILINE)  # no program gets mo
 CONTROL = ("nvidiactl", 255)  # the device file of the driver itself, and its minor number
 MEMORY = "nvidia-uvm"  # the device file without which CUDA does not start, although NVML does
 NVIDIA, DISPLAY = "0x10de", "0x03"  # vendor and class of a PCI device
-GIVEN_AWAY = "vfio-pci"  # the driver of cards that a virtual machine has
+PASSTHROUGH_DRIVER = "vfio-pci"  # the driver of cards that a virtual machine has
 LIBRARIES = ("usr/lib/*-linux-gnu", "usr/lib64")  # folders of Debian, and of Red Hat and others
 CONTAINERS = (".dockerenv", "run/.containerenv")
-NOT_WANTED = "If the node should not use a GPU, set CUDA_VISIBLE_DEVICES to an empty string"
+DISABLE_GPU_HINT = "If the node should not use a GPU, set CUDA_VISIBLE_DEVICES to an empty string"
 
 
-def upgraded(library: str, root: Path = SLASH) -> str:
+def explain_version_mismatch(library: str, root: Path = SLASH) -> str:
     """The text for a driver whose `library` has another version than its part in the kernel."""
     running = running_version(root)
     versions = f" ({running} is running, {library} is installed)" if running and library else ""
@@ -34,44 +34,44 @@ def upgraded(library: str, root: Path = SLASH) -> str:
 
 def explain_unusable_gpus(root: Path = SLASH) -> str:
     """Why no GPU can be used where NVML finds no driver; "" if the machine has no NVIDIA GPU."""
-    known = minors(root)
+    known = gpu_minor_numbers(root)
     if known:
-        return missing_files(root, known) or (
+        return explain_missing_devices(root, known) or (
             "the NVIDIA driver is running, but its libraries are not installed; reinstall the driver's package"
         )
     idle = count_driverless_gpus(root)
     if not idle:
         return ""
     if _is_container(root):
-        return _not_given(idle)
+        return _container_access_text(idle)
     return (
-        f"{_gpus(idle)} of this machine {'has' if idle == 1 else 'have'} no working NVIDIA driver; install one, or "
-        f"find out why it does not load (sudo modprobe nvidia). {NOT_WANTED}"
+        f"{_format_gpu_count(idle)} of this machine {'has' if idle == 1 else 'have'} no working NVIDIA driver; install one, or "
+        f"find out why it does not load (sudo modprobe nvidia). {DISABLE_GPU_HINT}"
     )
 
 
-def missing_files(root: Path, known: Sequence[int]) -> str:
+def explain_missing_devices(root: Path, known: Sequence[int]) -> str:
     """The text for cards that the driver knows, by minor numbers, and that have no device files; "" if they have."""
     present = any((root / f"dev/nvidia{minor}").exists() for minor in known)  # a container may have some of them only
     if present and (root / "dev" / CONTROL[0]).exists():
         return ""
-    return _not_given(len(known)) if _is_container(root) else _not_made(known)
+    return _container_access_text(len(known)) if _is_container(root) else _missing_devices_text(known)
 
 
 def explain_cuda_failure(root: Path = SLASH) -> str:
     """Why new processes cannot compute on GPUs that NVML still shows; "" if no reason is known."""
     running, library = running_version(root), installed_version(root)
     if running and library and running != library:  # this process loaded the library before the upgrade
-        return upgraded(library, root)
-    if (root / "dev" / MEMORY).exists() or RESTRICTED.search(_text(root / "proc/self/status")) is None:
+        return explain_version_mismatch(library, root)
+    if (root / "dev" / MEMORY).exists() or RESTRICTED.search(_read_text(root / "proc/self/status")) is None:
         return ""
-    known = minors(root)
-    return _not_made(known) if known else ""
+    known = gpu_minor_numbers(root)
+    return _missing_devices_text(known) if known else ""
 
 
 def running_version(root: Path = SLASH) -> str:
     """The version of the driver in the kernel; "" if none is loaded."""
-    found = VERSION.search(_text(root / "proc/driver/nvidia/version"))
+    found = VERSION.search(_read_text(root / "proc/driver/nvidia/version"))
     return "" if found is None else found[1]
 
 
@@ -82,9 +82,9 @@ def installed_version(root: Path = SLASH) -> str:
     return found.pop() if len(found) == 1 and found != {"1"} else ""
 
 
-def minors(root: Path = SLASH) -> tuple[int, ...]:
+def gpu_minor_numbers(root: Path = SLASH) -> tuple[int, ...]:
     """The minor numbers of the cards that the loaded driver knows."""
-    texts = [_text(path) for path in (root / "proc/driver/nvidia/gpus").glob("*/information")]
+    texts = [_read_text(path) for path in (root / "proc/driver/nvidia/gpus").glob("*/information")]
     return tuple(sorted(int(found[1]) for text in texts if (found := MINOR.search(text)) is not None))
 
 
@@ -93,30 +93,30 @@ def count_driverless_gpus(root: Path = SLASH) -> int:
     if (root / "proc/driver/nvidia/version").exists():
         return 0
     return sum(
-        _text(path / "vendor").strip() == NVIDIA
-        and _text(path / "class").startswith(DISPLAY)
-        and (path / "driver").resolve().name != GIVEN_AWAY
+        _read_text(path / "vendor").strip() == NVIDIA
+        and _read_text(path / "class").startswith(DISPLAY)
+        and (path / "driver").resolve().name != PASSTHROUGH_DRIVER
         for path in (root / "sys/bus/pci/devices").glob("*")
     )
 
 
-def _not_made(known: Sequence[int]) -> str:
+def _missing_devices_text(known: Sequence[int]) -> str:
     options = " ".join(f"-c {minor}" for minor in (CONTROL[1], *known))
     return (
-        f"{_gpus(len(known))} cannot be used, because device files in /dev are missing; create them: sudo "
+        f"{_format_gpu_count(len(known))} cannot be used, because device files in /dev are missing; create them: sudo "
         f"nvidia-modprobe {options} && sudo nvidia-modprobe -u -c 0. To recreate them at every boot, reinstall "
         "RingRift's services"
     )
 
 
-def _not_given(count: int) -> str:
+def _container_access_text(count: int) -> str:
     return (
         f"this container has no access to the host's {'GPU' if count == 1 else f'{count} GPUs'}; start it with "
-        f"--gpus all (docker) or --device nvidia.com/gpu=all (podman). {NOT_WANTED}"
+        f"--gpus all (docker) or --device nvidia.com/gpu=all (podman). {DISABLE_GPU_HINT}"
     )
 
 
-def _gpus(count: int) -> str:
+def _format_gpu_count(count: int) -> str:
     return f"{count} GPU{'' if count == 1 else 's'}"
 
 
@@ -124,7 +124,7 @@ def _is_container(root: Path) -> bool:
     return any((root / name).exists() for name in CONTAINERS)
 
 
-def _text(path: Path) -> str:
+def _read_text(path: Path) -> str:
     try:
         return path.read_text(encoding="utf-8", errors="replace")
     except OSError:

@@ -10,8 +10,8 @@ from datetime import UTC, datetime
 
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
-from managers.runtime.gpu_probe import Gpu, Gpus
-from managers.runtime.known_gpus import KnownGpus, missing_text
+from managers.runtime.gpu_probe import Gpu, GpuSnapshot
+from managers.runtime.known_gpus import GpuInventory, describe_missing_gpus
 
 PERIOD_S = 300.0  # over which the load of a GPU is averaged: games and training runs begin and end within minutes
 IDLE_SHARE = 0.3  # of the time in which a GPU with jobs computes: below it, most of the GPU is wasted
@@ -30,7 +30,7 @@ NO_USE = GpuUse()
 
 
 @dataclass(slots=True)
-class _Period:
+class _LoadWindow:
     """The load of a GPU since some time, and its average over the period before."""
 
     began: float
@@ -43,7 +43,7 @@ class GpuMonitor:
 
     def __init__(
         self,
-        known: KnownGpus | None = None,
+        known: GpuInventory | None = None,
         monotonic: Callable[[], float] = time.monotonic,
         clock: Callable[[], float] = lambda: datetime.now(UTC).timestamp(),
     ) -> None:
@@ -51,9 +51,9 @@ class GpuMonitor:
         self._known = known
         self._monotonic = monotonic
         self._clock = clock
-        self._periods: dict[int, _Period] = {}
+        self._periods: dict[int, _LoadWindow] = {}
 
-    def find(self, gpus: Gpus, use: GpuUse = NO_USE) -> Iterator[Condition]:
+    def find_conditions(self, gpus: GpuSnapshot, use: GpuUse = NO_USE) -> Iterator[Condition]:
         """What is wrong now."""
         if gpus.trouble:
             yield Condition(type=ConditionType.GPU_DEGRADED, message=gpus.trouble)
@@ -63,33 +63,33 @@ class GpuMonitor:
             text = f"GPU {gpu.index} cannot be used ({gpu.trouble}); check dmesg and restart the machine"
             yield Condition(type=ConditionType.GPU_DEGRADED, message=text, value=gpu.index)
         if self._known is not None and not broken:
-            gone = self._known.missing(gpus.devices, self._clock())
+            gone = self._known.find_missing(gpus.devices, self._clock())
             if gone:
-                yield Condition(type=ConditionType.GPU_DEGRADED, message=missing_text(gone), value=len(gone))
-        loads = {gpu.index: self._load(gpu, use.jobs.get(gpu.index, 0)) for gpu in gpus.devices}
+                yield Condition(type=ConditionType.GPU_DEGRADED, message=describe_missing_gpus(gone), value=len(gone))
+        loads = {gpu.index: self._average_load(gpu, use.jobs.get(gpu.index, 0)) for gpu in gpus.devices}
         idle = {index: load for index, load in loads.items() if load is not None and load < 100 * IDLE_SHARE}
         if idle:
             yield Condition(
                 type=ConditionType.GPU_DEGRADED,
-                message=idle_text(idle, use, len(loads)),
+                message=describe_idle_gpus(idle, use, len(loads)),
                 value=min(idle.values()) / 100,
             )
 
-    def _load(self, gpu: Gpu, jobs: int) -> float | None:
+    def _average_load(self, gpu: Gpu, jobs: int) -> float | None:
         """How busy a GPU was in the last whole period, in percent; None if it had no job, or its load is unknown."""
         if not jobs or gpu.trouble or gpu.busy_percent is None:
             self._periods.pop(gpu.index, None)
             return None
         now = self._monotonic()
-        period = self._periods.setdefault(gpu.index, _Period(now))
+        period = self._periods.setdefault(gpu.index, _LoadWindow(now))
         period.percents.append(gpu.busy_percent)
         if now - period.began >= PERIOD_S:
             average = sum(period.percents) / len(period.percents)
-            self._periods[gpu.index] = period = _Period(now, before=average)
+            self._periods[gpu.index] = period = _LoadWindow(now, before=average)
         return period.before
 
 
-def idle_text(idle: Mapping[int, float], use: GpuUse, gpus: int) -> str:
+def describe_idle_gpus(idle: Mapping[int, float], use: GpuUse, gpus: int) -> str:
     """The text about GPUs that idle although they have jobs; `idle` has their load by index, `gpus` counts all."""
     jobs = max(use.jobs[index] for index in idle)
     low, high = f"{min(idle.values()):.0f}", f"{max(idle.values()):.0f}"

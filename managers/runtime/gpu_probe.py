@@ -18,7 +18,7 @@ from typing import Any, Protocol
 import pynvml
 
 from config.environment import visible_gpus
-from managers.runtime.gpu_driver import explain_cuda_failure, explain_unusable_gpus, upgraded
+from managers.runtime.gpu_driver import explain_cuda_failure, explain_unusable_gpus, explain_version_mismatch
 from ringrift_core.cgroups import SLASH
 
 GPUS_MAX = 64  # of one machine; further ones are ignored
@@ -37,7 +37,9 @@ HEAT = (  # why a device runs slower than it could: of all reasons those that ar
 SLICE = re.compile("MIG-(GPU-)?[0-9a-f-]{36}(/[0-9]+/[0-9]+)?")  # whole names, as nvidia-smi -L lists them
 FAILURES = (pynvml.NVMLError, OSError, ValueError)  # ValueError: a name that cannot be decoded
 PROHIBITED = "its compute mode is Prohibited; `nvidia-smi -c DEFAULT` changes that"
-DRIVER_LEAST = 100  # versions of drivers have a larger first number; that of NVML may have the number of CUDA before it
+DRIVER_MAJOR_MIN = (
+    100  # versions of drivers have a larger first number; that of NVML may have the number of CUDA before it
+)
 
 
 class Nvml(Protocol):
@@ -80,7 +82,7 @@ class Gpu:
 
 
 @dataclass(frozen=True, slots=True)
-class GpuProgram:
+class GpuProcess:
     """A process that computes on a GPU."""
 
     uuid: str  # of the GPU
@@ -90,12 +92,12 @@ class GpuProgram:
 
 
 @dataclass(frozen=True, slots=True)
-class Gpus:
+class GpuSnapshot:
     """All GPUs that this node may use."""
 
     devices: tuple[Gpu, ...] = ()
     trouble: str = ""  # why the GPUs are unknown, outdated or cannot be used; "" on a machine without any
-    programs: tuple[GpuProgram, ...] = ()  # only from a probe that was told to look for them
+    programs: tuple[GpuProcess, ...] = ()  # only from a probe that was told to look for them
 
     @property
     def usable(self) -> int:
@@ -127,14 +129,14 @@ class GpuProbe:
         self._retry_at = self._files_at = monotonic()  # of the next look at a failed driver, and at its files
         self._cuda_problem = ""  # why jobs cannot compute although the driver answers
         self._reader: threading.Thread | None = None
-        self._found = Gpus()
+        self._latest = GpuSnapshot()
 
-    def look(self) -> Gpus:
+    def look(self) -> GpuSnapshot:
         """The GPUs now; while the driver hangs, the last known ones and the problem in `trouble`."""
         waits = self._reader is not None and self._reader.is_alive()
         if not waits:
             if not self._ready and self._monotonic() < self._retry_at:
-                return self._found
+                return self._latest
             self._reader = threading.Thread(
                 target=self._query_driver, daemon=True, name="gpu-probe"
             )  # never delays an exit
@@ -142,19 +144,21 @@ class GpuProbe:
             self._reader.join(self._wait_s)
         assert self._reader is not None
         if self._reader.is_alive():
-            return replace(self._found, trouble="the GPU driver is not responding; check dmesg and restart the machine")
-        return self._found
+            return replace(
+                self._latest, trouble="the GPU driver is not responding; check dmesg and restart the machine"
+            )
+        return self._latest
 
     def _query_driver(self) -> None:
         try:
-            devices = self._devices()
+            devices = self._list_devices()
             if self._monotonic() >= self._files_at:
                 self._cuda_problem, self._files_at = explain_cuda_failure(self._root), self._monotonic() + RETRY_S
-            programs = self._programs(devices) if self._with_programs else ()
-            self._found = Gpus(devices, self._cuda_problem if devices else "", programs)
+            programs = self._list_processes(devices) if self._with_programs else ()
+            self._latest = GpuSnapshot(devices, self._cuda_problem if devices else "", programs)
         except FAILURES as error:
-            self._reset()
-            self._found = Gpus(trouble=self._explain_error(error))
+            self._shut_down_nvml()
+            self._latest = GpuSnapshot(trouble=self._explain_error(error))
             self._retry_at = self._monotonic() + RETRY_S
 
     def _explain_error(self, error: Exception) -> str:
@@ -163,7 +167,7 @@ class GpuProbe:
             return ""
         value = error.value if isinstance(error, pynvml.NVMLError) else None
         if value == pynvml.NVML_ERROR_LIB_RM_VERSION_MISMATCH:
-            return upgraded(self._library_version(), self._root)
+            return explain_version_mismatch(self._library_version(), self._root)
         return explain_unusable_gpus(self._root) or ("" if value in NO_DRIVER else f"NVML: {error}")
 
     def _library_version(self) -> str:
@@ -172,9 +176,9 @@ class GpuProbe:
             first, _, rest = self._nvml.nvmlSystemGetNVMLVersion().partition(".")
         except FAILURES:
             return ""
-        return rest if first.isdecimal() and int(first) < DRIVER_LEAST else f"{first}.{rest}"
+        return rest if first.isdecimal() and int(first) < DRIVER_MAJOR_MIN else f"{first}.{rest}"
 
-    def _devices(self) -> tuple[Gpu, ...]:
+    def _list_devices(self) -> tuple[Gpu, ...]:
         if not self._ready:
             self._nvml.nvmlInit()
             self._ready = True
@@ -182,30 +186,30 @@ class GpuProbe:
         for gpu_index in range(min(self._nvml.nvmlDeviceGetCount(), GPUS_MAX)):
             try:
                 handle = self._nvml.nvmlDeviceGetHandleByIndex(gpu_index)
-                handles = self._slices(handle) or [handle]
+                handles = self._mig_handles(handle) or [handle]
             except FAILURES as error:
                 found.append(Gpu(len(found), trouble=describe_nvml_error(error)))
                 continue
             for each in handles:
-                found.append(self._device(len(found), each))
-        return visible_ones(tuple(found[:GPUS_MAX]), self.visible)
+                found.append(self._read_device(len(found), each))
+        return filter_visible_gpus(tuple(found[:GPUS_MAX]), self.visible)
 
-    def _slices(self, device: Any) -> list[Any]:  # noqa: ANN401 - the library's handles
+    def _mig_handles(self, device: Any) -> list[Any]:  # noqa: ANN401 - the library's handles
         """Handles of the slices into which a card is split; none for a whole card, or when they are not reported."""
-        mode = value_or_none(lambda: self._nvml.nvmlDeviceGetMigMode(device))
+        mode = query_or_none(lambda: self._nvml.nvmlDeviceGetMigMode(device))
         if mode is None or not mode[0]:
             return []
-        count = value_or_none(lambda: self._nvml.nvmlDeviceGetMaxMigDeviceCount(device)) or 0
+        count = query_or_none(lambda: self._nvml.nvmlDeviceGetMaxMigDeviceCount(device)) or 0
         query = self._nvml.nvmlDeviceGetMigDeviceHandleByIndex
-        return [it for index in range(count) if (it := value_or_none(partial(query, device, index))) is not None]
+        return [it for index in range(count) if (it := query_or_none(partial(query, device, index))) is not None]
 
-    def _device(self, index: int, handle: Any) -> Gpu:  # noqa: ANN401
+    def _read_device(self, index: int, handle: Any) -> Gpu:  # noqa: ANN401
         gpu = Gpu(index)
         try:
             gpu = replace(gpu, name=self._nvml.nvmlDeviceGetName(handle), uuid=self._nvml.nvmlDeviceGetUUID(handle))
-            memory = value_or_none(lambda: self._nvml.nvmlDeviceGetMemoryInfo(handle))
-            rates = value_or_none(lambda: self._nvml.nvmlDeviceGetUtilizationRates(handle))
-            reasons = value_or_none(lambda: self._nvml.nvmlDeviceGetCurrentClocksEventReasons(handle))
+            memory = query_or_none(lambda: self._nvml.nvmlDeviceGetMemoryInfo(handle))
+            rates = query_or_none(lambda: self._nvml.nvmlDeviceGetUtilizationRates(handle))
+            reasons = query_or_none(lambda: self._nvml.nvmlDeviceGetCurrentClocksEventReasons(handle))
             mode = self._compute_mode(handle)
         except FAILURES as error:
             return replace(gpu, trouble=describe_nvml_error(error))
@@ -216,7 +220,7 @@ class GpuProbe:
             memory_bytes=None if memory is None else int(memory.total),
             memory_free_bytes=None if memory is None else int(memory.free),
             busy_percent=None if rates is None else float(rates.gpu),
-            celsius=self._celsius(handle),
+            celsius=self._read_temperature(handle),
             slowed_by_heat=None if reasons is None else bool(reasons & HEAT),
         )
 
@@ -229,13 +233,13 @@ class GpuProbe:
                 raise
             return None
 
-    def _celsius(self, handle: Any) -> int | None:  # noqa: ANN401
+    def _read_temperature(self, handle: Any) -> int | None:  # noqa: ANN401
         """The temperature; drivers before version 570 know only the older function."""
         nvml, sensor = self._nvml, pynvml.NVML_TEMPERATURE_GPU
-        found: int | None = value_or_none(lambda: nvml.nvmlDeviceGetTemperatureV(handle, sensor))
-        return value_or_none(lambda: nvml.nvmlDeviceGetTemperature(handle, sensor)) if found is None else found
+        found: int | None = query_or_none(lambda: nvml.nvmlDeviceGetTemperatureV(handle, sensor))
+        return query_or_none(lambda: nvml.nvmlDeviceGetTemperature(handle, sensor)) if found is None else found
 
-    def _programs(self, devices: tuple[Gpu, ...]) -> tuple[GpuProgram, ...]:
+    def _list_processes(self, devices: tuple[Gpu, ...]) -> tuple[GpuProcess, ...]:
         """The processes that compute on these devices, as far as the driver tells; slices are left out."""
         known, found = {gpu.uuid for gpu in devices}, []
         for gpu_index in range(min(self._nvml.nvmlDeviceGetCount(), GPUS_MAX)):
@@ -245,16 +249,16 @@ class GpuProbe:
                 running = self._nvml.nvmlDeviceGetComputeRunningProcesses(handle) if uuid in known else []
             except FAILURES:
                 continue
-            found += [GpuProgram(uuid, it.pid, self._program_name(it.pid), it.usedGpuMemory) for it in running]
+            found += [GpuProcess(uuid, it.pid, self._process_name(it.pid), it.usedGpuMemory) for it in running]
         return tuple(found)
 
-    def _program_name(self, pid: int) -> str:
+    def _process_name(self, pid: int) -> str:
         try:
             return self._nvml.nvmlSystemGetProcessName(pid)
         except FAILURES:
             return ""
 
-    def _reset(self) -> None:
+    def _shut_down_nvml(self) -> None:
         """Shut NVML down, so that the next call initialises it again; a replaced driver answers only then."""
         if self._ready:
             self._ready = False
@@ -264,7 +268,7 @@ class GpuProbe:
                 return
 
 
-def own_probe() -> GpuProbe:
+def create_gpu_probe() -> GpuProbe:
     """A probe for the GPUs that this process may use."""
     return GpuProbe(time.monotonic, visible=visible_gpus())
 
@@ -276,7 +280,7 @@ def describe_nvml_error(error: Exception) -> str:
     return f"NVML: {error}"
 
 
-def value_or_none(query: Callable[[], Any]) -> Any:  # noqa: ANN401 - one of the library's records
+def query_or_none(query: Callable[[], Any]) -> Any:  # noqa: ANN401 - one of the library's records
     """Call NVML; None when this device does not report the value."""
     try:
         return query()
@@ -286,7 +290,7 @@ def value_or_none(query: Callable[[], Any]) -> Any:  # noqa: ANN401 - one of the
         return None
 
 
-def visible_ones(gpus: tuple[Gpu, ...], visible: str | None) -> tuple[Gpu, ...]:
+def filter_visible_gpus(gpus: tuple[Gpu, ...], visible: str | None) -> tuple[Gpu, ...]:
     """Select the GPUs that CUDA_VISIBLE_DEVICES names, in its order; as in CUDA, an invalid name ends the list.
 
     Numbers are in PCI bus order, whatever CUDA_DEVICE_ORDER is, since jobs get their device by its UUID.

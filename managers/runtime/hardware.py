@@ -15,7 +15,7 @@ NOISE = re.compile(r"\((R|TM|r|tm)\)|\b(CPU|Processor|[0-9]+-Core)\b|@.*$")  # i
 
 
 @dataclass(frozen=True, slots=True)
-class Hardware:
+class HardwareInfo:
     """A machine."""
 
     processor: str = ""  # its model; "": not known
@@ -23,19 +23,19 @@ class Hardware:
     boot_id: str = ""  # of the running system, so the same for all containers on a machine; "": it has none
 
 
-def hardware(root: Path = SLASH) -> Hardware:
+def detect_hardware(root: Path = SLASH) -> HardwareInfo:
     """The machine of this process; reads files."""
-    found = MODEL.search(_text(root / PROCESSORS))
+    found = MODEL.search(_read_text(root / PROCESSORS))
     model = platform.machine() if found is None else NOISE.sub(" ", found[1])
-    return Hardware(" ".join(model.split()), machine_cores(), boot_id(root))
+    return HardwareInfo(" ".join(model.split()), machine_cores(), read_boot_id(root))
 
 
-def boot_id(root: Path = SLASH) -> str:
+def read_boot_id(root: Path = SLASH) -> str:
     """An id that changes with every boot of the machine; empty where the system has none."""
-    return _text(root / BOOT_ID).strip()
+    return _read_text(root / BOOT_ID).strip()
 
 
-def _text(path: Path) -> str:
+def _read_text(path: Path) -> str:
     try:
         return path.read_text(encoding="utf-8")
     except (OSError, UnicodeError):

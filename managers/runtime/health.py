@@ -5,11 +5,11 @@ from typing import Literal
 
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
-from managers.runtime.service import ServiceStatus, State
+from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.line import Line, LongLine
 from managers.state.record import StateRecord
 
-WELL = frozenset({State.RUNNING, State.DONE})
+HEALTHY_STATES = frozenset({ServiceState.RUNNING, ServiceState.DONE})
 
 
 class Health(StateRecord):
@@ -28,7 +28,7 @@ class Health(StateRecord):
         return f"{label}: {causes}" if causes else label
 
 
-def health_of(
+def compute_health(
     services: Iterable[ServiceStatus],
     write_problem: str,
     warnings: Iterable[str] = (),
@@ -40,23 +40,23 @@ def health_of(
 
     `nodes` says what is wrong with nodes of the cluster; this one may still be working.
     """
-    down = [it for it in services if it.state not in WELL or it.stalled]
-    reasons = [f"{it.name} {_how(it)}" for it in down if it.critical]
+    down = [it for it in services if it.state not in HEALTHY_STATES or it.stalled]
+    reasons = [f"{it.name} {_describe_service(it)}" for it in down if it.critical]
     if write_problem:
         reasons.append(f"the cluster's state cannot be saved: {write_problem}")
     return Health(
         status="failing" if reasons else "halted" if halted else "ok",
         reasons=tuple(reasons),
-        degraded=(*(f"{it.name} {_how(it)}" for it in down if not it.critical), *warnings),
+        degraded=(*(f"{it.name} {_describe_service(it)}" for it in down if not it.critical), *warnings),
         nodes=nodes,
     )
 
 
-def degrades(condition: Condition) -> bool:
+def degrades_health(condition: Condition) -> bool:
     """Whether a condition counts against this node's health. The absence of other machines does not."""
     return condition.needs_attention and condition.type not in {ConditionType.NODE_DOWN, ConditionType.NO_COMPUTE}
 
 
-def _how(service: ServiceStatus) -> str:
+def _describe_service(service: ServiceStatus) -> str:
     how = "is stalled" if service.stalled else f"is {service.state.value}"
     return f"{how}: {service.last_error}" if service.last_error else how

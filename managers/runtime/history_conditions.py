@@ -8,7 +8,7 @@ from managers.runtime.condition_type import ConditionType
 from managers.runtime.node_store import HOUR_S, RefusalCount, ResourceSample
 
 LOOK_BACK_S = 6 * 3600.0  # for samples
-LEAST_S = 3600.0  # of samples: games and nets come and go by the hour
+SPAN_MIN_S = 3600.0  # of samples: games and nets come and go by the hour
 SOON_S = 24 * 3600.0  # later ends are not worth a word
 URGENT_H = 3.0  # a rented machine is often returned before a later end
 GB = 1e9
@@ -18,17 +18,17 @@ CALLS = {
     "other_cluster": "they belong to another cluster: correct their node.peers",
     "clock_off": "their clocks differ from its own: synchronize them (timedatectl set-ntp true)",
 }
-CALLS_LEAST = 60  # in an hour: a call a minute, so that something calls again and again
+CALLS_MIN = 60  # in an hour: a call a minute, so that something calls again and again
 
 
-def history_conditions(
+def find_trend_conditions(
     samples: Sequence[ResourceSample], refusals: Iterable[RefusalCount], floor_bytes: int, now: float
 ) -> Iterator[Condition]:
     """All of it; `samples` are the oldest first."""
-    if (forecast := disk_forecast(samples, floor_bytes)) is not None:
+    if (forecast := forecast_disk_full(samples, floor_bytes)) is not None:
         yield forecast
     for it in refusals:
-        if it.code in CALLS and it.count >= CALLS_LEAST and now - HOUR_S * it.hour < 2 * HOUR_S:
+        if it.code in CALLS and it.count >= CALLS_MIN and now - HOUR_S * it.hour < 2 * HOUR_S:
             text = f"it refused {it.count} calls from other nodes within an hour"
             yield Condition(
                 type=ConditionType.NETWORK_DEGRADED,
@@ -40,9 +40,9 @@ def history_conditions(
             )
 
 
-def disk_forecast(samples: Sequence[ResourceSample], floor_bytes: int) -> Condition | None:
+def forecast_disk_full(samples: Sequence[ResourceSample], floor_bytes: int) -> Condition | None:
     """The lack of disk to come, if it comes soon; `samples` are the oldest first, `floor_bytes` must stay free."""
-    if len(samples) < 4 or samples[-1].at - samples[0].at < LEAST_S:
+    if len(samples) < 4 or samples[-1].at - samples[0].at < SPAN_MIN_S:
         return None
     quarter = len(samples) // 4  # medians, because a fetched net or a deleted shard is not a trend
     earlier, later = samples[:quarter], samples[-quarter:]

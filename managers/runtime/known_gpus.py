@@ -1,4 +1,4 @@
-"""KnownGpus: remembers the GPUs of a machine in the node's folder, so that one that disappears is noticed.
+"""GpuInventory: remembers the GPUs of a machine in the node's folder, so that one that disappears is noticed.
 
 A missing GPU is reported for FORGET_S; by then somebody has removed it on purpose.
 """
@@ -29,26 +29,26 @@ class KnownGpu(StateRecord):
     missing_since: float | None = None  # unix seconds; None: it was found at the last look
 
 
-class GpuList(StateRecord):
+class GpuInventoryFile(StateRecord):
     """The content of the file."""
 
     visible: str | None = None  # CUDA_VISIBLE_DEVICES, because another value shows other GPUs
     gpus: tuple[KnownGpu, ...] = ()
 
 
-class KnownGpus:
+class GpuInventory:
     """The GPUs that a machine had before; not for the event loop's thread."""
 
     def __init__(self, path: Path, visible: str | None) -> None:
         """`path` is the file; without its folder nothing is written."""
         self._path = path
-        self._known = read_list(path)
+        self._known = read_gpu_inventory(path)
         if self._known.visible != visible:
-            self._known = GpuList(visible=visible)
+            self._known = GpuInventoryFile(visible=visible)
 
-    def missing(self, devices: Sequence[Gpu], now: float) -> tuple[KnownGpu, ...]:
+    def find_missing(self, devices: Sequence[Gpu], now: float) -> tuple[KnownGpu, ...]:
         """Remember the GPUs of now; returns those that are missing. `now` is in unix seconds."""
-        gpus = updated(self._known.gpus, devices, now)
+        gpus = update_known_gpus(self._known.gpus, devices, now)
         if gpus != self._known.gpus:
             self._known = self._known.model_copy(update={"gpus": gpus})
             self._save()
@@ -62,7 +62,7 @@ class KnownGpus:
                 return
 
 
-def updated(known: Sequence[KnownGpu], devices: Sequence[Gpu], now: float) -> tuple[KnownGpu, ...]:
+def update_known_gpus(known: Sequence[KnownGpu], devices: Sequence[Gpu], now: float) -> tuple[KnownGpu, ...]:
     """The known GPUs after a look that has found `devices`; pure."""
     present = {it.uuid: KnownGpu(uuid=it.uuid, name=it.name) for it in devices if it.uuid.startswith(GPU_UUID_PREFIX)}
     gone = [
@@ -73,17 +73,17 @@ def updated(known: Sequence[KnownGpu], devices: Sequence[Gpu], now: float) -> tu
     return (*present.values(), *(it for it in gone if now - (it.missing_since or now) < FORGET_S))
 
 
-def read_list(path: Path) -> GpuList:
+def read_gpu_inventory(path: Path) -> GpuInventoryFile:
     """The GPUs in a file; none if it is missing or damaged."""
     try:
-        return GpuList.model_validate_json(read_bounded(path, BYTES_MAX))
+        return GpuInventoryFile.model_validate_json(read_bounded(path, BYTES_MAX))
     except (StorageError, ValidationError) as error:
         if is_read_error(error):
             logger.warning("GPUs that went missing before this start cannot be detected: %s", error)
-        return GpuList()
+        return GpuInventoryFile()
 
 
-def missing_text(gone: Sequence[KnownGpu]) -> str:
+def describe_missing_gpus(gone: Sequence[KnownGpu]) -> str:
     """The text about GPUs that the machine had before; "" for none."""
     if not gone:
         return ""

@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class _Snapshot:
+class _ResolvedSettings:
     """All that follows from one set of cluster values. It is replaced as a whole, so threads need no lock."""
 
     values: Mapping[str, object] | None
@@ -40,7 +40,7 @@ class LiveSettings:
         self.local = local
         self._source = source
         self._prefer_local = prefer_local
-        self._snapshot = _Snapshot(None, local, local)
+        self._snapshot = _ResolvedSettings(None, local, local)
 
     @property
     def current(self) -> Settings:
@@ -74,16 +74,16 @@ class LiveSettings:
             snapshot.derived[factory] = factory(snapshot.current)
         return cast("T", snapshot.derived[factory])
 
-    def _refresh(self) -> _Snapshot:
-        values, snapshot = None if self._source is None else _get_values(self._source.state), self._snapshot
+    def _refresh(self) -> _ResolvedSettings:
+        values, snapshot = None if self._source is None else _get_cluster_values(self._source.state), self._snapshot
         if values is not snapshot.values:
-            self._snapshot = snapshot = _resolve(self.local, values, prefer_local=self._prefer_local)
+            self._snapshot = snapshot = _merge_settings(self.local, values, prefer_local=self._prefer_local)
         return snapshot
 
 
 def resolve_settings(local: Settings, state: ClusterState, *, prefer_local: bool = False) -> Settings:
     """The effective settings for a state that was read from a stopped node's folder."""
-    return _resolve(local, _get_values(state), prefer_local=prefer_local).current
+    return _merge_settings(local, _get_cluster_values(state), prefer_local=prefer_local).current
 
 
 def list_cluster_games(state: ClusterState, settings: Settings) -> tuple[str, ...]:
@@ -101,15 +101,15 @@ def list_cluster_games(state: ClusterState, settings: Settings) -> tuple[str, ..
     return tuple(dict.fromkeys((*configured, *sorted(playing)))) or settings.games
 
 
-def _get_values(state: ClusterState) -> Mapping[str, object] | None:
+def _get_cluster_values(state: ClusterState) -> Mapping[str, object] | None:
     return None if state.settings is None else state.settings.values
 
 
-def _resolve(local: Settings, values: Mapping[str, object] | None, *, prefer_local: bool) -> _Snapshot:
+def _merge_settings(local: Settings, values: Mapping[str, object] | None, *, prefer_local: bool) -> _ResolvedSettings:
     if values is None:
-        return _Snapshot(None, local, local)
+        return _ResolvedSettings(None, local, local)
     explicit = explicit_cluster_values(local)
     usable, unusable = split_valid_values({**values, **explicit} if prefer_local else values)
     overrides = {key: explicit[key] for key in MACHINE_OVERRIDES if key in explicit}
     current, for_own_jobs = apply_cluster_values(local, usable), apply_cluster_values(local, {**usable, **overrides})
-    return _Snapshot(values, current, for_own_jobs, unusable)
+    return _ResolvedSettings(values, current, for_own_jobs, unusable)

@@ -6,7 +6,7 @@ from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.gpu_probe import Gpu
 from managers.runtime.node_pause import NodePause
-from managers.runtime.resource_watch import Resources
+from managers.runtime.resource_watch import ResourceSnapshot
 
 
 @dataclass(slots=True)
@@ -14,11 +14,11 @@ class LocalMachine:
     """The service RESOURCE_WATCH updates `resources`, and STATE_MANAGER `history_conditions`."""
 
     pause: NodePause
-    resources: Resources | None = None  # None before the first measurement
+    resources: ResourceSnapshot | None = None  # None before the first measurement
     history_conditions: tuple[Condition, ...] = ()  # derived from stored samples
 
     @property
-    def unfit(self) -> str:
+    def unfit_message(self) -> str:
         """Why it has no room for jobs; "" when it has, or before its first measurement."""
         return self.pause.reason or ("" if self.resources is None else self.resources.unfit)
 
@@ -34,7 +34,7 @@ class LocalMachine:
         """What stops the machine or slows it down. A full disk needs no forecast."""
         if self.resources is None:
             return ()
-        is_full = self.resources.disk_low
+        is_full = self.resources.is_disk_low
         history = (
             past for past in self.history_conditions if not (is_full and past.type is ConditionType.DISK_FILLING)
         )

@@ -20,26 +20,28 @@ def wall_time() -> float:
     return datetime.now(UTC).timestamp()
 
 
-class StartTimes:
+class ConditionStartTimes:
     """Remembers when each condition of successive measurements began."""
 
     def __init__(self) -> None:
         self._began: dict[ConditionKey, float] = {}
 
-    def stamp(self, conditions: Sequence[Condition], now: float) -> tuple[Condition, ...]:
+    def stamp_start_times(self, conditions: Sequence[Condition], now: float) -> tuple[Condition, ...]:
         """The conditions of a measurement at `now`, with `since` set."""
         self._began = {condition.key: self._began.get(condition.key, now) for condition in conditions}
         return tuple(condition.model_copy(update={"since": self._began[condition.key]}) for condition in conditions)
 
 
-def slowdowns(slowdown: Slowdown, gpus: Iterable[Gpu]) -> Iterator[Condition]:
+def find_throttling(slowdown: Slowdown, gpus: Iterable[Gpu]) -> Iterator[Condition]:
     """What slows the processor and the GPUs down; informational, since NodeSlow reports a real loss. Pure."""
     for gpu in gpus:
         if gpu.slowed_by_heat:
             degrees = "overheating" if gpu.celsius is None else f"at {gpu.celsius} °C"
-            yield _overheating(f"GPU {gpu.index}", f"is {degrees} and is being throttled", gpu.celsius)
+            yield _overheating_condition(f"GPU {gpu.index}", f"is {degrees} and is being throttled", gpu.celsius)
     if (share := slowdown.hot_share) is not None and share >= HOT_SHARE:
-        yield _overheating("the CPU", f"was thermally throttled for {share:.0%} of the last 30 seconds", share)
+        yield _overheating_condition(
+            "the CPU", f"was thermally throttled for {share:.0%} of the last 30 seconds", share
+        )
     if (share := slowdown.stopped_share) is not None and share >= STOPPED_SHARE:
         cores = slowdown.quota_cores or 0.0
         yield Condition(
@@ -51,7 +53,7 @@ def slowdowns(slowdown: Slowdown, gpus: Iterable[Gpu]) -> Iterator[Condition]:
         )
 
 
-def _overheating(device: str, symptom: str, value: float | None) -> Condition:
+def _overheating_condition(device: str, symptom: str, value: float | None) -> Condition:
     return Condition(
         type=ConditionType.OVERHEATING,
         severity=Severity.INFO,

@@ -45,7 +45,7 @@ class NodeFolder:
         return self.root / "data"
 
     @property
-    def formats(self) -> Path:
+    def formats_file(self) -> Path:
         """The format versions of the files that cannot hold their own."""
         return self.root / "data" / "formats.json"
 
@@ -85,7 +85,7 @@ class NodeFolder:
         return self.root / "data" / "started-settings.json"
 
     @property
-    def lineage(self) -> Path:
+    def cluster_lineage(self) -> Path:
         """The clusters that this one continues, if it was restored or recovered in this folder."""
         return self.root / "data" / "lineage.json"
 

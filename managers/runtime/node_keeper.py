@@ -10,7 +10,7 @@ from managers.runtime.circuit_breaker import CircuitBreaker, StoredCircuit
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import every
-from managers.runtime.history_conditions import LOOK_BACK_S, history_conditions
+from managers.runtime.history_conditions import LOOK_BACK_S, find_trend_conditions
 from managers.runtime.local_machine import LocalMachine
 from managers.runtime.node_store import ResourceSample
 from managers.runtime.service import Beat
@@ -94,7 +94,7 @@ class LocalStateSaver:
                     await self._state_manager.refusals(),
                 )
                 self._machine.history_conditions = tuple(
-                    history_conditions(samples, refusals, found.disk_floor_bytes, now)
+                    find_trend_conditions(samples, refusals, found.disk_floor_bytes, now)
                 )
             self._sampled += 1
         circuits = self._breaker.rows(now)

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from managers.runtime.condition import Condition
 from managers.runtime.node_store import Json
 from managers.runtime.state_manager import StateManager
-from managers.runtime.unschedulable import PAUSED, PREEMPTED, unschedulable
+from managers.runtime.unschedulable import PAUSED, PREEMPTED, unschedulable_condition
 
 FACT = "paused"  # fact of the StateManager: when the pause ends in unix seconds, ENDLESS for one without an end
 ENDLESS = -1.0
@@ -24,7 +24,7 @@ class NodePause:
         """`clock` gives unix seconds."""
         self._clock = clock
         self._until = 0.0
-        self._taken_away = False
+        self._is_preempted = False
 
     @property
     def reason(self) -> str:
@@ -34,17 +34,17 @@ class NodePause:
     @property
     def is_for_owner(self) -> bool:
         """Whether the node is paused because its owner needs the machine."""
-        return not self._taken_away and self._clock() < self._until
+        return not self._is_preempted and self._clock() < self._until
 
     @property
     def condition(self) -> Condition | None:
         """Why the node runs no jobs now; None while it is not paused."""
-        if self._taken_away:
-            return unschedulable(PREEMPTED)
+        if self._is_preempted:
+            return unschedulable_condition(PREEMPTED)
         if self._clock() >= self._until:
             return None
         end = "" if math.isinf(self._until) else f" until {datetime.fromtimestamp(self._until, UTC):%Y-%m-%d %H:%M} UTC"
-        return unschedulable(PAUSED, end)
+        return unschedulable_condition(PAUSED, end)
 
     def load(self, facts: Mapping[str, Json]) -> None:
         """Continue the pause that an earlier run of the node has stored."""
@@ -52,17 +52,17 @@ class NodePause:
         if isinstance(until, int | float):
             self._until = math.inf if until == ENDLESS else until
 
-    async def begin(self, store: StateManager, for_s: float | None) -> None:
+    async def pause(self, store: StateManager, for_s: float | None) -> None:
         """Pause for some seconds, or without an end (None); replaces an earlier pause."""
         until = math.inf if for_s is None else self._clock() + for_s
         await store.save_state({FACT: ENDLESS if for_s is None else until})
         self._until = until
 
-    async def end(self, store: StateManager) -> None:
+    async def resume(self, store: StateManager) -> None:
         """End the pause."""
         await store.save_state({FACT: None})
         self._until = 0.0
 
-    def take_away(self) -> None:
+    def mark_preempted(self) -> None:
         """Pause until this process ends."""
-        self._taken_away = True
+        self._is_preempted = True

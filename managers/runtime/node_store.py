@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from managers.runtime.circuit_breaker import StoredCircuit
-from managers.runtime.resource_watch import Resources
+from managers.runtime.resource_watch import ResourceSnapshot
 from ringrift_core.database import connect, storage_errors
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 from ringrift_core.storage import make_folder
@@ -46,7 +46,7 @@ CODES_MAX = 100  # per hour; further ones count as OTHER
 OTHER = "other"
 COUNT_MAX = 1 << 40  # of refusals that are added at once
 FACTS_MAX = 256
-NAME_LETTERS_MAX = 100
+NAME_CHARS_MAX = 100
 VALUE_BYTES_MAX = 1 << 16  # of a fact as JSON
 TIME_MAX = 1e12  # unix seconds
 BUSY_S = 5.0  # wait for a lock, which only a person who inspects the file should hold
@@ -68,7 +68,7 @@ class ResourceSample:
     gpu_busy_percent: float | None = None  # average over the GPUs
 
     @classmethod
-    def of(cls, found: Resources, at: float) -> "ResourceSample":
+    def of(cls, found: ResourceSnapshot, at: float) -> "ResourceSample":
         """Make a sample from the resources found at a time."""
         working = [gpu for gpu in found.gpus.devices if not gpu.trouble]
         free = [gpu.memory_free_bytes for gpu in working if gpu.memory_free_bytes is not None]
@@ -111,7 +111,7 @@ class NodeStore:
                 raise
             except sqlite3.DatabaseError as error:
                 self.close()
-                aside = self._set_aside()
+                aside = self._move_damaged_file()
                 self._connect()
                 return f"{self.path}: damaged ({error}); moved to {aside.name} and replaced by a new one"
             except BaseException:
@@ -124,7 +124,7 @@ class NodeStore:
 
         RulesError when one of the actions is not allowed.
         """
-        connection = self._opened()
+        connection = self._require_connection()
         with storage_errors(self.path, NAME, DAMAGED):
             connection.execute("BEGIN IMMEDIATE")
             try:
@@ -138,7 +138,7 @@ class NodeStore:
                     raise InvalidArgumentError(f"{self.path}: cannot be saved: {error}") from error
                 raise
 
-    def facts(self) -> dict[str, Json]:
+    def read_metadata(self) -> dict[str, Json]:
         """All stored facts by name: the table node_meta."""
         try:
             return {name: json.loads(value) for name, value in self._query("SELECT name, value FROM node_meta")}
@@ -147,27 +147,27 @@ class NodeStore:
                 f"{self.path}: damaged: a stored value is not valid JSON ({error}); {DAMAGED}"
             ) from error
 
-    def epoch(self) -> int:
+    def read_epoch(self) -> int:
         """The highest epoch that was ever seen, 0 before the first."""
         found = self._query("SELECT CAST(value AS INTEGER) FROM node_meta WHERE name = ?", EPOCH)
         return int(found[0][0]) if found else 0
 
-    def samples(self, since: float) -> tuple[ResourceSample, ...]:
+    def read_samples(self, since: float) -> tuple[ResourceSample, ...]:
         """Samples since a time (unix seconds), the oldest first."""
         rows = self._query("SELECT * FROM resource_samples WHERE at >= ? ORDER BY minute", since)
         return tuple(ResourceSample(*columns) for _minute, *columns in rows)
 
-    def refusals(self) -> tuple[RefusalCount, ...]:
+    def read_refusals(self) -> tuple[RefusalCount, ...]:
         """How many requests were refused, by hour and error code."""
         return tuple(RefusalCount(*row) for row in self._query("SELECT hour, code, count FROM refusals"))
 
-    def breakers(self) -> tuple[StoredCircuit, ...]:
+    def read_breakers(self) -> tuple[StoredCircuit, ...]:
         """The stored states of the circuit breakers."""
         return tuple(
             StoredCircuit(*row) for row in self._query("SELECT target, failures, reason, retry_at FROM breakers")
         )
 
-    def records(self, kind: str) -> dict[str, str]:
+    def read_records(self, kind: str) -> dict[str, str]:
         """The records of one kind by name, in the order in which they were written."""
         if not self._query("SELECT 1 FROM sqlite_master WHERE name = 'records'"):
             return {}
@@ -182,9 +182,9 @@ class NodeStore:
 
     def _query(self, query: str, *given: object) -> list[Any]:
         with storage_errors(self.path, NAME, DAMAGED):
-            return self._opened().execute(query, given).fetchall()
+            return self._require_connection().execute(query, given).fetchall()
 
-    def _opened(self) -> sqlite3.Connection:
+    def _require_connection(self) -> sqlite3.Connection:
         if self._connection is None:
             raise StorageError(f"{self.path} is not open")
         return self._connection
@@ -220,7 +220,7 @@ class NodeStore:
         connection.execute(f"PRAGMA user_version = {len(MIGRATIONS)}")
         connection.execute("COMMIT")
 
-    def _set_aside(self) -> Path:
+    def _move_damaged_file(self) -> Path:
         """Rename the damaged file and its WAL files, replacing the one that was set aside before."""
         aside = self.path.with_name(f"{self.path.name}.damaged")
         for part in ("-wal", "-shm"):
@@ -230,9 +230,9 @@ class NodeStore:
         return aside
 
 
-def put_facts(facts: Mapping[str, Json]) -> StoreAction:
+def put_metadata(facts: Mapping[str, Json]) -> StoreAction:
     """Return a database action that stores facts by name; None deletes one. RulesError for what cannot be stored."""
-    texts = {name: _json(name, value) for name, value in facts.items()}
+    texts = {name: _encode_value(name, value) for name, value in facts.items()}
 
     def act(connection: sqlite3.Connection) -> None:
         for name, text in texts.items():
@@ -251,7 +251,7 @@ def put_facts(facts: Mapping[str, Json]) -> StoreAction:
     return act
 
 
-def put_sample(sample: ResourceSample) -> StoreAction:
+def put_resource_sample(sample: ResourceSample) -> StoreAction:
     """Return a database action that stores the machine's load and free memory; the last sample of a minute is kept."""
     if not 0 <= sample.at < TIME_MAX:
         raise InvalidArgumentError(f"a sample's time must be in unix seconds, not {sample.at}")
@@ -268,9 +268,9 @@ def put_sample(sample: ResourceSample) -> StoreAction:
     return act
 
 
-def add_refusals(code: str, count: int, at: float) -> StoreAction:
+def add_refusal_count(code: str, count: int, at: float) -> StoreAction:
     """Return a database action that adds `count` to the requests refused with this error code in the hour of `at`."""
-    hour, name = int(at // HOUR_S), code[:NAME_LETTERS_MAX]
+    hour, name = int(at // HOUR_S), code[:NAME_CHARS_MAX]
     if not 0 < count <= COUNT_MAX:
         raise InvalidArgumentError(f"the number of refused requests must be from 1 to {COUNT_MAX}, not {count}")
 
@@ -312,10 +312,10 @@ def put_records(kind: str, records: Mapping[str, str | None]) -> StoreAction:
     return act
 
 
-def _json(name: str, value: Json) -> str | None:
-    if not 0 < len(name) <= NAME_LETTERS_MAX:
+def _encode_value(name: str, value: Json) -> str | None:
+    if not 0 < len(name) <= NAME_CHARS_MAX:
         raise InvalidArgumentError(
-            f"a node database entry's name must be 1 to {NAME_LETTERS_MAX} characters long; got {name[:60]!r}"
+            f"a node database entry's name must be 1 to {NAME_CHARS_MAX} characters long; got {name[:60]!r}"
         )
     if name == EPOCH and (isinstance(value, bool) or not isinstance(value, int) or not 0 <= value < 1 << 62):
         raise InvalidArgumentError(f"{EPOCH} must be a whole number of at least 0, not {value!r}"[:200])

@@ -1,4 +1,4 @@
-"""ResourceWatch: measures disk, memory, CPU and GPUs of this node and decides whether it is fit for work."""
+"""ResourceMonitor: measures disk, memory, CPU and GPUs of this node and decides whether it is fit for work."""
 
 import shutil
 import time
@@ -9,24 +9,24 @@ from pathlib import Path
 from config.schema import Settings
 from managers.runtime.condition import Condition
 from managers.runtime.gpu_monitor import NO_USE, GpuMonitor, GpuUse
-from managers.runtime.gpu_probe import GpuProbe, Gpus
-from managers.runtime.hardware import Hardware, hardware
-from managers.runtime.known_gpus import KnownGpus
-from managers.runtime.machine_conditions import StartTimes, slowdowns, wall_time
+from managers.runtime.gpu_probe import GpuProbe, GpuSnapshot
+from managers.runtime.hardware import HardwareInfo, detect_hardware
+from managers.runtime.known_gpus import GpuInventory
+from managers.runtime.machine_conditions import ConditionStartTimes, find_throttling, wall_time
 from managers.runtime.node_folder import NodeFolder
-from managers.runtime.unschedulable import DISK_PRESSURE, MEMORY_PRESSURE, unschedulable
+from managers.runtime.unschedulable import DISK_PRESSURE, MEMORY_PRESSURE, unschedulable_condition
 from ringrift_core.capacity import CpuMeter, usable_memory
 from ringrift_core.slowdown import SlowdownMeter
 
 GB = 1e9
 SLURM_CORE_BYTES = 4 * GB  # of memory for the jobs of a node that runs them elsewhere: Slurm keeps to its own limits
-MEMORY_LEAST_SHARE = 0.03  # of the usable memory that must be free for another job
-NONE = Gpus()
-UNKNOWN = Hardware()
+MEMORY_FREE_SHARE_MIN = 0.03  # of the usable memory that must be free for another job
+NO_GPUS = GpuSnapshot()
+UNKNOWN = HardwareInfo()
 
 
 @dataclass(frozen=True, slots=True)
-class Resources:
+class ResourceSnapshot:
     """Free and total resources of this node, and whether it is fit for work."""
 
     disk_free_bytes: int
@@ -37,18 +37,18 @@ class Resources:
     disk_floor_bytes: int
     memory_floor_bytes: int
     unfit: str = ""  # why no job may be started here; "" when jobs may be started
-    gpus: Gpus = NONE
-    hardware: Hardware = UNKNOWN
+    gpus: GpuSnapshot = NO_GPUS
+    hardware: HardwareInfo = UNKNOWN
     conditions: tuple[Condition, ...] = ()  # what makes the machine play less than it could
     unfit_reason: str = ""  # `unfit` for programs
 
     @property
-    def disk_low(self) -> bool:
+    def is_disk_low(self) -> bool:
         """Whether the node is unfit because its disk is too full."""
         return self.unfit_reason == DISK_PRESSURE
 
 
-class ResourceWatch:
+class ResourceMonitor:
     """Measures the machine's resources. Not for the event loop's thread, since a slow disk may block it."""
 
     def __init__(
@@ -60,40 +60,40 @@ class ResourceWatch:
     ) -> None:
         """`root` is the node's folder; without a probe no GPUs are reported."""
         self._floor_bytes = int(settings.node.disk_floor_gb * GB)
-        self._elsewhere_bytes = int(SLURM_CORE_BYTES * (settings.node.cores or 1)) if settings.uses_slurm else 0
+        self._slurm_memory_bytes = int(SLURM_CORE_BYTES * (settings.node.cores or 1)) if settings.uses_slurm else 0
         self._root = root
         self._gpus = gpus
-        known = None if gpus is None else KnownGpus(NodeFolder(root).known_gpus, gpus.visible)
+        known = None if gpus is None else GpuInventory(NodeFolder(root).known_gpus, gpus.visible)
         self._gpu_monitor = GpuMonitor(known, monotonic)
         self._cpu = CpuMeter()
         self._slowdown = SlowdownMeter(monotonic)
-        self._start_times = StartTimes()
-        self._hardware: Hardware | None = None
+        self._start_times = ConditionStartTimes()
+        self._hardware: HardwareInfo | None = None
 
-    def measure(self, gpu_use: GpuUse = NO_USE) -> Resources:
+    def measure(self, gpu_use: GpuUse = NO_USE) -> ResourceSnapshot:
         """Return the resources now; `gpu_use` says how the node's jobs use the GPUs."""
         disk, memory = shutil.disk_usage(self._root), usable_memory()
-        memory_floor = int(MEMORY_LEAST_SHARE * memory.total_bytes)
+        memory_floor = int(MEMORY_FREE_SHARE_MIN * memory.total_bytes)
         pressure = None
         if disk.free < self._floor_bytes:
             free = f"{disk.free // 10**6:,.0f} MB" if disk.free < 10 * GB else f"{disk.free / GB:.1f} GB"
             text = f"only {free} left, but jobs need {self._floor_bytes / GB:g} GB (node.disk_floor_gb)"
-            pressure = unschedulable(DISK_PRESSURE, text, "free some space", disk.free)
+            pressure = unschedulable_condition(DISK_PRESSURE, text, "free some space", disk.free)
         elif memory.free_bytes < memory_floor:
             text = f"{memory.free_bytes / GB:.1f} of {memory.total_bytes / GB:.1f} GB free"
-            pressure = unschedulable(MEMORY_PRESSURE, text, "stop other programs", memory.free_bytes)
-        gpus = NONE if self._gpus is None else self._gpus.look()
-        self._hardware = self._hardware or hardware()
+            pressure = unschedulable_condition(MEMORY_PRESSURE, text, "stop other programs", memory.free_bytes)
+        gpus = NO_GPUS if self._gpus is None else self._gpus.look()
+        self._hardware = self._hardware or detect_hardware()
         conditions = (
             *([] if pressure is None else [pressure]),
-            *slowdowns(self._slowdown.measure(), gpus.devices),
-            *self._gpu_monitor.find(gpus, gpu_use),
+            *find_throttling(self._slowdown.measure(), gpus.devices),
+            *self._gpu_monitor.find_conditions(gpus, gpu_use),
         )
-        return Resources(
+        return ResourceSnapshot(
             disk_free_bytes=disk.free,
             disk_bytes=disk.total,
-            memory_free_bytes=self._elsewhere_bytes or memory.free_bytes,
-            memory_bytes=self._elsewhere_bytes or memory.total_bytes,
+            memory_free_bytes=self._slurm_memory_bytes or memory.free_bytes,
+            memory_bytes=self._slurm_memory_bytes or memory.total_bytes,
             cpu_percent=self._cpu.percent(),
             disk_floor_bytes=self._floor_bytes,
             memory_floor_bytes=memory_floor,
@@ -101,11 +101,11 @@ class ResourceWatch:
             unfit_reason="" if pressure is None else pressure.reason,
             gpus=gpus,
             hardware=self._hardware,
-            conditions=self._start_times.stamp(conditions, wall_time()),
+            conditions=self._start_times.stamp_start_times(conditions, wall_time()),
         )
 
 
-def memory_refusal(settings: Settings, memory_bytes: int | None = None) -> str | None:
+def check_min_memory(settings: Settings, memory_bytes: int | None = None) -> str | None:
     """Why `safety.min_memory_gb` forbids this machine to compute at all; None when it may."""
     total = usable_memory().total_bytes if memory_bytes is None else memory_bytes
     wanted = settings.safety.min_memory_gb

@@ -14,7 +14,7 @@ STALLED_AFTER = 3  # intervals without a beat
 Beat = Callable[[], None]  # a service calls it to report progress
 
 
-class State(StrEnum):
+class ServiceState(StrEnum):
     """The states of a service."""
 
     WAITING = "waiting"  # for services that it depends on
@@ -38,7 +38,7 @@ class RestartBudget:
     jitter: float = 0.5  # the wait is shortened by a random share, up to this
     cooldown_s: float = 600.0  # a service that was given up is tried again after this
 
-    def recent(self, restarts: Sequence[float], now: float) -> list[float]:
+    def recent_restarts(self, restarts: Sequence[float], now: float) -> list[float]:
         """The times of restarts that are still within the window."""
         return [at for at in restarts if now - at < self.window_s]
 
@@ -66,7 +66,7 @@ class ServiceStatus:
     """The status of a service at one moment."""
 
     name: str
-    state: State
+    state: ServiceState
     critical: bool
     restarts: int  # since it was first started
     last_error: str | None
@@ -76,7 +76,7 @@ class ServiceStatus:
     waits_for: tuple[str, ...]
 
 
-def layers(services: Sequence[Service]) -> list[list[str]]:
+def sort_by_dependency(services: Sequence[Service]) -> list[list[str]]:
     """Sort services into layers by dependency, in starting order; RulesError for duplicate or unknown names and cycles.
 
     Each layer depends only on earlier ones.

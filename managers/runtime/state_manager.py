@@ -30,11 +30,11 @@ from managers.runtime.node_store import (
     RefusalCount,
     ResourceSample,
     StoreAction,
-    add_refusals,
+    add_refusal_count,
     put_breakers,
-    put_facts,
+    put_metadata,
     put_records,
-    put_sample,
+    put_resource_sample,
 )
 from managers.state.ports import BusyError
 from ringrift_core.errors import RingriftError, StorageError
@@ -51,7 +51,7 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class _Call:
+class _StoreCall:
     """A read or write of the file, and the future that its caller awaits."""
 
     loop: asyncio.AbstractEventLoop
@@ -61,13 +61,13 @@ class _Call:
 
     def succeed(self, result: object) -> None:
         """Set the result, on the caller's event loop."""
-        self._settle(self.future.set_result, result)
+        self._resolve_future(self.future.set_result, result)
 
     def fail(self, error: Exception) -> None:
         """Set an exception, on the caller's event loop."""
-        self._settle(self.future.set_exception, error)
+        self._resolve_future(self.future.set_exception, error)
 
-    def _settle(self, settle: Callable[[Any], None], what: object) -> None:
+    def _resolve_future(self, settle: Callable[[Any], None], what: object) -> None:
         def on_loop() -> None:
             if not self.future.done():
                 settle(what)
@@ -89,44 +89,44 @@ class StateManager:
         self._store = NodeStore(path)
         self._clock = clock
         self._monotonic = monotonic
-        self._waiting: deque[_Call] = deque()
-        self._turn = threading.Condition()
-        self._open = False  # whether calls are accepted; guarded by `_turn`, like `_waiting`
+        self._waiting: deque[_StoreCall] = deque()
+        self._queue_changed = threading.Condition()
+        self._open = False  # whether calls are accepted; guarded by `_queue_changed`, like `_waiting`
         self._closing = False
         self._ended = asyncio.Event()
         self.note = ""  # a warning for people from opening the file; "" for none
 
     async def save_state(self, facts: Mapping[str, Json]) -> None:
         """Store facts by name; None deletes one. RulesError for values that are not JSON, too large or too many."""
-        await self._write(put_facts(facts))
+        await self._write(put_metadata(facts))
 
     async def load_state(self) -> dict[str, Json]:
         """All stored facts."""
-        return await self._read(NodeStore.facts)
+        return await self._read(NodeStore.read_metadata)
 
     async def get_cluster_epoch(self) -> int:
         """The highest leadership epoch that this node has ever seen, across restarts; 0 before the first."""
-        return await self._read(NodeStore.epoch)
+        return await self._read(NodeStore.read_epoch)
 
     async def see_epoch(self, epoch: int) -> None:
         """Store an epoch as the highest one seen; a lower one changes nothing."""
-        await self._write(put_facts({EPOCH: epoch}))
+        await self._write(put_metadata({EPOCH: epoch}))
 
     async def add_sample(self, sample: ResourceSample) -> None:
         """Store a resource sample for 48 hours; only the last one of each minute is kept."""
-        await self._write(put_sample(sample))
+        await self._write(put_resource_sample(sample))
 
     async def samples(self, since: float = 0.0) -> tuple[ResourceSample, ...]:
         """Samples since a time (unix seconds), the oldest first."""
-        return await self._read(lambda store: store.samples(since))
+        return await self._read(lambda store: store.read_samples(since))
 
     async def count_refusal(self, code: str, count: int = 1) -> None:
         """Count refusals, by code and hour; the counts are kept for 7 days."""
-        await self._write(add_refusals(code, count, self._clock()))
+        await self._write(add_refusal_count(code, count, self._clock()))
 
     async def refusals(self) -> tuple[RefusalCount, ...]:
         """The refusals of the last 7 days, by hour and code."""
-        return await self._read(NodeStore.refusals)
+        return await self._read(NodeStore.read_refusals)
 
     async def save_breakers(self, rows: Iterable[StoredCircuit]) -> None:
         """Store circuits, replacing all stored ones."""
@@ -134,7 +134,7 @@ class StateManager:
 
     async def breakers(self) -> tuple[StoredCircuit, ...]:
         """The stored circuits."""
-        return await self._read(NodeStore.breakers)
+        return await self._read(NodeStore.read_breakers)
 
     async def save_records(self, kind: str, records: Mapping[str, str | None]) -> None:
         """Store records of one kind by name; None deletes one."""
@@ -142,20 +142,20 @@ class StateManager:
 
     async def load_records(self, kind: str) -> dict[str, str]:
         """The records of one kind by name, the oldest first."""
-        return await self._read(lambda store: store.records(kind))
+        return await self._read(lambda store: store.read_records(kind))
 
     async def __aenter__(self) -> Self:
         loop = asyncio.get_running_loop()
-        opening = _Call(loop, loop.create_future())
-        threading.Thread(target=self._run, args=(opening,), daemon=True, name="node-state").start()
+        opening = _StoreCall(loop, loop.create_future())
+        threading.Thread(target=self._run_store_thread, args=(opening,), daemon=True, name="node-state").start()
         try:
             async with asyncio.timeout(OPEN_S):
                 self.note = await opening.future
         except TimeoutError:
-            self._end()
+            self._request_close()
             raise StorageError(f"{self._store.path}: the disk has not responded for {OPEN_S:g} s; check it") from None
         except BaseException:
-            self._end()
+            self._request_close()
             raise
         if self.note:
             logger.warning("%s", self.note)
@@ -165,11 +165,11 @@ class StateManager:
         self, _kind: type[BaseException] | None, _error: BaseException | None, _trace: TracebackType | None
     ) -> None:
         """Finish waiting calls, for up to CLOSE_S; the rest raise StorageError."""
-        self._end()
+        self._request_close()
         with suppress(TimeoutError):
             async with asyncio.timeout(CLOSE_S):
                 await self._ended.wait()
-        self._refuse_rest()
+        self._fail_pending_calls()
 
     # ---- on the loop's thread ----
 
@@ -183,27 +183,27 @@ class StateManager:
     async def _submit_and_wait(self, action: StoreAction | None, read: Callable[[NodeStore], object] | None) -> Any:  # noqa: ANN401
         """Queue a call for the file's thread and await the answer; after a timeout a write may have happened or not."""
         loop = asyncio.get_running_loop()
-        call = _Call(loop, loop.create_future(), action, read)
-        with self._turn:  # only ever held briefly
+        call = _StoreCall(loop, loop.create_future(), action, read)
+        with self._queue_changed:  # only ever held briefly
             if not self._open:
                 raise StorageError(f"{self._store.path} is closed")
             if len(self._waiting) >= WAITING_MAX:
                 raise BusyError(f"{WAITING_MAX} calls are already waiting for {self._store.path}; try again")
             self._waiting.append(call)
-            self._turn.notify()
+            self._queue_changed.notify()
         try:
             async with asyncio.timeout(CALL_TIMEOUT_S):
                 return await call.future
         except TimeoutError:
             raise StorageError(f"{self._store.path}: no response within {CALL_TIMEOUT_S:g} s; check the disk") from None
 
-    def _end(self) -> None:
-        with self._turn:
+    def _request_close(self) -> None:
+        with self._queue_changed:
             self._open, self._closing = False, True
-            self._turn.notify()
+            self._queue_changed.notify()
 
-    def _refuse_rest(self) -> None:
-        with self._turn:
+    def _fail_pending_calls(self) -> None:
+        with self._queue_changed:
             rest = list(self._waiting)
             self._waiting.clear()
         for call in rest:
@@ -211,34 +211,34 @@ class StateManager:
 
     # ---- on the thread of the file ----
 
-    def _run(self, opening: _Call) -> None:
+    def _run_store_thread(self, opening: _StoreCall) -> None:
         try:
             note = self._store.open()
-            with self._turn:
+            with self._queue_changed:
                 self._open = not self._closing
             opening.succeed(note)
-            while batch := self._batch():
-                self._do(batch)
+            while batch := self._next_batch():
+                self._execute_batch(batch)
         except RingriftError as error:
             opening.fail(error)
         finally:
             self._store.close()
-            self._end()
-            self._refuse_rest()
+            self._request_close()
+            self._fail_pending_calls()
             with suppress(RuntimeError):  # the loop is closed: nobody is waiting
                 opening.loop.call_soon_threadsafe(self._ended.set)
 
-    def _batch(self) -> list[_Call]:
+    def _next_batch(self) -> list[_StoreCall]:
         """Wait for the next calls; returns none when the file is to be closed."""
-        with self._turn:
-            self._turn.wait_for(lambda: self._waiting or not self._open)
+        with self._queue_changed:
+            self._queue_changed.wait_for(lambda: self._waiting or not self._open)
             return [self._waiting.popleft() for _ in range(min(BATCH_MAX, len(self._waiting)))]
 
-    def _do(self, batch: list[_Call]) -> None:
+    def _execute_batch(self, batch: list[_StoreCall]) -> None:
         began = self._monotonic()
         writes = [call for call in batch if call.action is not None]
         if writes:
-            self._commit(writes)
+            self._commit_writes(writes)
         for call in batch:
             if call.read is not None:
                 try:
@@ -246,10 +246,10 @@ class StateManager:
                 except RingriftError as error:
                     call.fail(error)
         if writes:
-            with self._turn:
-                self._turn.wait_for(lambda: not self._open, began + BATCH_S - self._monotonic())
+            with self._queue_changed:
+                self._queue_changed.wait_for(lambda: not self._open, began + BATCH_S - self._monotonic())
 
-    def _commit(self, writes: list[_Call]) -> None:
+    def _commit_writes(self, writes: list[_StoreCall]) -> None:
         """Write everything in one transaction; if one of the writes is not allowed, each in its own."""
         try:
             self._store.write([call.action for call in writes if call.action is not None])
@@ -259,7 +259,7 @@ class StateManager:
                     call.fail(error)
                 return
             for call in writes:
-                self._commit([call])
+                self._commit_writes([call])
             return
         for call in writes:
             call.succeed(None)

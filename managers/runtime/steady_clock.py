@@ -15,7 +15,7 @@ STEP_MIN_S = 5.0  # a smaller lag is harmless
 BOOT_CLOCK = getattr(time, "CLOCK_BOOTTIME", 7 if sys.platform == "linux" else time.CLOCK_MONOTONIC)
 
 
-def boot_time() -> float:
+def seconds_since_boot() -> float:
     """Monotonic seconds that keep counting while the machine sleeps; on macOS CLOCK_MONOTONIC does."""
     return time.clock_gettime(BOOT_CLOCK)
 
@@ -28,7 +28,7 @@ class SteadyClock:
         at_least: float = 0.0,
         *,
         wall: Callable[[], float] = time.time,  # noqa: TID251 - the one place where the loop's clock is set
-        monotonic: Callable[[], float] = boot_time,
+        monotonic: Callable[[], float] = seconds_since_boot,
     ) -> None:
         """`at_least` is the latest time in the replicated state; this clock starts there if the machine's is behind."""
         self._wall = wall

@@ -15,17 +15,17 @@ from typing import Self
 import numpy as np
 
 from managers.runtime.every import every
-from managers.runtime.service import STALLED_AFTER, Service, ServiceStatus, State, layers
-from managers.runtime.task_group import leave_group
+from managers.runtime.service import STALLED_AFTER, Service, ServiceState, ServiceStatus, sort_by_dependency
+from managers.runtime.task_group import exit_task_group
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError
 
-ERROR_LETTERS_MAX = 500  # of an error's text in a status
-READY = {State.RUNNING, State.DONE}
-DOWN = {State.STOPPED, State.ABANDONED}
+ERROR_CHARS_MAX = 500  # of an error's text in a status
+READY = {ServiceState.RUNNING, ServiceState.DONE}
+DOWN = {ServiceState.STOPPED, ServiceState.ABANDONED}
 
 logger = logging.getLogger(__name__)
 
-Observer = Callable[[ServiceStatus], None]
+StatusListener = Callable[[ServiceStatus], None]
 
 
 class ServiceFailedError(RingriftError):
@@ -44,12 +44,12 @@ class Supervisor:
         services: Sequence[Service],
         rng: np.random.Generator,
         *,
-        on_change: Observer | None = None,
-        on_escalation: Observer | None = None,
+        on_change: StatusListener | None = None,
+        on_escalation: StatusListener | None = None,
     ) -> None:
         """RulesError for duplicate names, unknown dependencies and dependency cycles."""
-        self._layers = layers(services)
-        self._units = {service.name: _Unit(service) for service in services}
+        self._layers = sort_by_dependency(services)
+        self._units = {service.name: _ServiceRecord(service) for service in services}
         self._rng = rng
         self._on_change = on_change
         self._on_escalation = on_escalation
@@ -63,7 +63,7 @@ class Supervisor:
 
     async def __aenter__(self) -> Self:
         await self._group.__aenter__()
-        self._closer = self._group.create_task(self._close(), name="closer of the supervisor")
+        self._closer = self._group.create_task(self._stop_all_on_request(), name="closer of the supervisor")
         if watched := [unit.service.progress_s for unit in self._units.values() if unit.service.progress_s]:
             checks = every(min(watched), self._check_stalls, timeout_s=min(watched))
             self._watch = self._group.create_task(checks, name="watch over progress")
@@ -83,7 +83,7 @@ class Supervisor:
             error = again
             raise
         finally:
-            await leave_group(self._group, error)
+            await exit_task_group(self._group, error)
         if error is None:
             self._raise_fatal()
 
@@ -98,7 +98,7 @@ class Supervisor:
 
     def beat(self, name: str) -> None:
         """Report progress of a service; the same as calling the Beat that its `run` received."""
-        self._unit(name).last_beat = self._now()
+        self._get_record(name).last_beat = self._now()
 
     def status(self) -> dict[str, ServiceStatus]:
         """The status of every service, in starting order."""
@@ -106,12 +106,12 @@ class Supervisor:
 
     async def stop(self, name: str) -> None:
         """Stop a service, after those that depend on it; all of them stay down until they are started."""
-        self._unit(name)
-        await self._stop(self._with_dependents(name))
+        self._get_record(name)
+        await self._stop_services(self._with_dependents(name))
 
     def start(self, name: str) -> None:
         """Start a service that is down, done or failed, with a fresh budget; dependencies that are down start first."""
-        unit = self._unit(name)
+        unit = self._get_record(name)
         if self._ending.is_set():
             raise PreconditionError(f"cannot start {name}: shutdown is in progress")
         for dependency in unit.service.depends_on:
@@ -121,78 +121,78 @@ class Supervisor:
             if unit.task is not None and not unit.task.done():
                 raise PreconditionError(f"{name} is still running although it was stopped; restart the node")
             self._launch(unit)
-        elif unit.state is State.FAILED:
+        elif unit.state is ServiceState.FAILED:
             unit.retry.set()
 
-    def _launch(self, unit: "_Unit") -> None:
+    def _launch(self, unit: "_ServiceRecord") -> None:
         unit.restarted_at.clear()
-        self._enter(unit, State.WAITING)
+        self._set_state(unit, ServiceState.WAITING)
         unit.restart_task = self._group.create_task(self._keep_running(unit), name=f"keeper of {unit.service.name}")
 
-    async def _keep_running(self, unit: "_Unit") -> None:
+    async def _keep_running(self, unit: "_ServiceRecord") -> None:
         """Run one service until it is stopped, done or given up: wait for its dependencies, run it, pause, repeat."""
         try:
             while True:
-                await self._dependencies_ready(unit)
-                failed = await self._attempt(unit)
+                await self._await_dependencies(unit)
+                failed = await self._run_attempt(unit)
                 if not failed and unit.service.once:
-                    self._enter(unit, State.DONE)
+                    self._set_state(unit, ServiceState.DONE)
                     return
-                if not await self._pause(unit):
+                if not await self._wait_before_restart(unit):
                     return
                 unit.restarts += 1
         except asyncio.CancelledError:
-            if unit.state is not State.ABANDONED:
-                self._enter(unit, State.STOPPED)
+            if unit.state is not ServiceState.ABANDONED:
+                self._set_state(unit, ServiceState.STOPPED)
             raise
 
-    async def _dependencies_ready(self, unit: "_Unit") -> None:
-        while self._waits_for(unit):
-            if unit.state is not State.WAITING:
-                self._enter(unit, State.WAITING)
+    async def _await_dependencies(self, unit: "_ServiceRecord") -> None:
+        while self._unready_dependencies(unit):
+            if unit.state is not ServiceState.WAITING:
+                self._set_state(unit, ServiceState.WAITING)
             await self._changed.wait()
 
-    async def _attempt(self, unit: "_Unit") -> bool:
+    async def _run_attempt(self, unit: "_ServiceRecord") -> bool:
         """Run a service once, from start to end; return whether it failed."""
         unit.last_beat, unit.began = None, self._now()
-        unit.task = task = asyncio.create_task(self._run(unit), name=unit.service.name)
-        self._enter(unit, State.RUNNING)
+        unit.task = task = asyncio.create_task(self._run_service(unit), name=unit.service.name)
+        self._set_state(unit, ServiceState.RUNNING)
         try:
             await asyncio.wait({task})
         except asyncio.CancelledError:
-            self._enter(unit, State.STOPPING)
-            await self._cancel(unit, task)
+            self._set_state(unit, ServiceState.STOPPING)
+            await self._cancel_attempt(unit, task)
             raise
-        return _note_end(unit, task)
+        return _record_run_result(unit, task)
 
-    async def _run(self, unit: "_Unit") -> None:
+    async def _run_service(self, unit: "_ServiceRecord") -> None:
         """Run the service; a separate coroutine, so that an error in calling `run` also counts as a failed run."""
         await unit.service.run(lambda: self.beat(unit.service.name))
 
-    async def _cancel(self, unit: "_Unit", task: asyncio.Task[None]) -> None:
+    async def _cancel_attempt(self, unit: "_ServiceRecord", task: asyncio.Task[None]) -> None:
         """Cancel a run and wait for its end; if it still runs after `stop_timeout_s`, it is abandoned."""
         task.cancel()
         await asyncio.wait({task}, timeout=unit.service.stop_timeout_s)
         if task.done():
-            _note_end(unit, task)
+            _record_run_result(unit, task)
         else:
             unit.last_error = f"was still running {unit.service.stop_timeout_s:g} s after it was cancelled"
-            self._enter(unit, State.ABANDONED)
-            self._escalate(unit)
+            self._set_state(unit, ServiceState.ABANDONED)
+            self._escalate_failure(unit)
 
-    async def _pause(self, unit: "_Unit") -> bool:
+    async def _wait_before_restart(self, unit: "_ServiceRecord") -> bool:
         """Wait before the next attempt; False when there will be none."""
         budget, now = unit.service.budget, self._now()
-        unit.restarted_at = budget.recent(unit.restarted_at, now)
+        unit.restarted_at = budget.recent_restarts(unit.restarted_at, now)
         restarts = len(unit.restarted_at)
         if not unit.service.once and restarts < budget.restarts_max:
             unit.restarted_at.append(now)
-            self._enter(unit, State.BACKOFF)
+            self._set_state(unit, ServiceState.BACKOFF)
             await asyncio.sleep(budget.delay_s(restarts, float(self._rng.random())))
             return True
         unit.retry.clear()
-        self._enter(unit, State.FAILED)
-        self._escalate(unit)
+        self._set_state(unit, ServiceState.FAILED)
+        self._escalate_failure(unit)
         if unit.service.once:
             return False
         with suppress(TimeoutError):
@@ -201,7 +201,7 @@ class Supervisor:
         unit.restarted_at.clear()
         return True
 
-    def _escalate(self, unit: "_Unit") -> None:
+    def _escalate_failure(self, unit: "_ServiceRecord") -> None:
         """Report a service that is given up, and stop everything if it is critical."""
         status = self._status(unit)
         logger.error(
@@ -212,19 +212,19 @@ class Supervisor:
             self._ending.set()
         self._notify(self._on_escalation, status)
 
-    async def _close(self) -> None:
+    async def _stop_all_on_request(self) -> None:
         """Wait until the supervisor is to end, then stop all services in order."""
         await self._ending.wait()
         if self._watch is not None:
             self._watch.cancel()
-        await self._stop(set(self._units))
+        await self._stop_services(set(self._units))
         self._ended.set()
 
-    async def _stop(self, names: set[str]) -> None:
+    async def _stop_services(self, names: set[str]) -> None:
         """Stop these services, dependents before their dependencies."""
         for layer in reversed(self._layers):
-            keepers = [self._units[name].restart_task for name in layer if name in names]
-            alive = [task for task in keepers if task is not None and not task.done()]
+            tasks = [self._units[name].restart_task for name in layer if name in names]
+            alive = [task for task in tasks if task is not None and not task.done()]
             for task in alive:
                 task.cancel()
             if alive:
@@ -239,14 +239,14 @@ class Supervisor:
                 logger.warning("service %s %s", status.name, "is stalled" if status.stalled else "is running again")
                 self._notify(self._on_change, status)
 
-    def _enter(self, unit: "_Unit", state: State) -> None:
+    def _set_state(self, unit: "_ServiceRecord", state: ServiceState) -> None:
         """Set a service's state, wake waiters and call `on_change`."""
         unit.state, unit.since, unit.stalled = state, self._now(), False
         self._changed.set()
         self._changed = asyncio.Event()
         self._notify(self._on_change, self._status(unit))
 
-    def _notify(self, observer: Observer | None, status: ServiceStatus) -> None:
+    def _notify(self, observer: StatusListener | None, status: ServiceStatus) -> None:
         if observer is None:
             return
         try:
@@ -254,7 +254,7 @@ class Supervisor:
         except Exception:  # a failing observer must not stop the Supervisor
             logger.exception("a supervisor observer failed while handling %s", status.name)
 
-    def _status(self, unit: "_Unit") -> ServiceStatus:
+    def _status(self, unit: "_ServiceRecord") -> ServiceStatus:
         now, every_s = self._now(), unit.service.progress_s
         quiet_s = now - (unit.began if unit.last_beat is None else unit.last_beat)
         return ServiceStatus(
@@ -265,11 +265,11 @@ class Supervisor:
             last_error=unit.last_error,
             state_age_s=now - unit.since,
             progress_age_s=None if unit.last_beat is None else now - unit.last_beat,
-            stalled=unit.state is State.RUNNING and every_s is not None and quiet_s > STALLED_AFTER * every_s,
-            waits_for=self._waits_for(unit) if unit.state is State.WAITING else (),
+            stalled=unit.state is ServiceState.RUNNING and every_s is not None and quiet_s > STALLED_AFTER * every_s,
+            waits_for=self._unready_dependencies(unit) if unit.state is ServiceState.WAITING else (),
         )
 
-    def _waits_for(self, unit: "_Unit") -> tuple[str, ...]:
+    def _unready_dependencies(self, unit: "_ServiceRecord") -> tuple[str, ...]:
         return tuple(name for name in unit.service.depends_on if self._units[name].state not in READY)
 
     def _with_dependents(self, name: str) -> set[str]:
@@ -279,7 +279,7 @@ class Supervisor:
             found |= {other for other in layer if found & set(self._units[other].service.depends_on)}
         return found
 
-    def _unit(self, name: str) -> "_Unit":
+    def _get_record(self, name: str) -> "_ServiceRecord":
         if name not in self._units:
             raise InvalidArgumentError(f"unknown service {name!r}; choose one of {', '.join(self._units)}")
         return self._units[name]
@@ -294,11 +294,11 @@ class Supervisor:
 
 
 @dataclass(slots=True)
-class _Unit:
+class _ServiceRecord:
     """The Supervisor's record of one service; times are those of the event loop."""
 
     service: Service
-    state: State = State.STOPPED
+    state: ServiceState = ServiceState.STOPPED
     since: float = 0.0
     began: float = 0.0
     last_beat: float | None = None
@@ -311,14 +311,14 @@ class _Unit:
     restart_task: asyncio.Task[None] | None = None  # runs `_keep`, which restarts the service
 
 
-def _note_end(unit: _Unit, task: asyncio.Task[None]) -> bool:
+def _record_run_result(unit: _ServiceRecord, task: asyncio.Task[None]) -> bool:
     """Return whether an ended run failed; its error is kept for the status and logged once."""
     if task.cancelled():
-        if unit.state is State.RUNNING:
+        if unit.state is ServiceState.RUNNING:
             unit.last_error = "cancelled itself"
         return True
     error = task.exception()
     if error is not None:
-        unit.last_error = f"{type(error).__name__}: {error}"[:ERROR_LETTERS_MAX]
+        unit.last_error = f"{type(error).__name__}: {error}"[:ERROR_CHARS_MAX]
         logger.error("service %s failed", unit.service.name, exc_info=error)
     return error is not None

@@ -3,7 +3,7 @@
 import asyncio
 
 
-async def leave_group(group: asyncio.TaskGroup, error: BaseException | None) -> None:
+async def exit_task_group(group: asyncio.TaskGroup, error: BaseException | None) -> None:
     """Wait for the group's tasks. Of the errors of the `async with` body only a cancellation is passed to the group.
 
     `asyncio.TaskGroup` would wrap any other error of the body into an ExceptionGroup. Errors of tasks are still raised

@@ -4,10 +4,10 @@ import asyncio
 from collections.abc import Awaitable
 from typing import TypeVar
 
-T = TypeVar("T")
+R = TypeVar("R")
 
 
-async def uncancelled(step: Awaitable[T]) -> T:
+async def run_shielded(step: Awaitable[R]) -> R:
     """Return the result of `step`. A cancellation that arrives meanwhile is raised when the step has ended."""
     running = asyncio.ensure_future(step)
     cancelled: asyncio.CancelledError | None = None

@@ -27,7 +27,7 @@ PREFIXES = {
 }
 
 
-def unschedulable(reason: str, suffix: str = "", remedy: str = "", value: float | None = None) -> Condition:
+def unschedulable_condition(reason: str, suffix: str = "", remedy: str = "", value: float | None = None) -> Condition:
     """Why a node gets no jobs; the message is the reason's fixed words, followed by `suffix`."""
     message = PREFIXES.get(reason, "") + suffix
     return Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=message, remedy=remedy, value=value)

@@ -18,7 +18,7 @@ from managers.report.advice import MEMBER_ROW, build_advice_rows
 from managers.report.condition_rows import CANONICAL
 from managers.report.diagnosis import has_majority, unschedulable_nodes
 from managers.report.status_records import GameStatus, NodeStatus
-from managers.runtime.health import WELL
+from managers.runtime.health import HEALTHY_STATES
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import JobStatus
 from p2p.api.condition_metric import condition_metric
@@ -177,7 +177,7 @@ class NodeCollector:
             "ringrift_service_up", "Whether a service of this node is working.", labels=("host", "service")
         )
         for name, row in status.daemons.items():
-            services.add_metric([host, name], row.state in WELL and not row.stalled)
+            services.add_metric([host, name], row.state in HEALTHY_STATES and not row.stalled)
         yield services
         wrong = GaugeMetricFamily(
             "ringrift_canonical_wrong",

@@ -21,7 +21,7 @@ from managers.cluster.usage_history import (
     pack_stored_samples,
     unpack_sample,
 )
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from managers.runtime.node_store import HOUR_S, SAMPLES_S, ResourceSample
 from managers.runtime.service import Service
 from managers.state.cluster_state import ClusterState
@@ -67,7 +67,7 @@ class UsageApi:
     @property
     def service(self) -> Service:
         """The service that records heartbeats while this node leads."""
-        return periodic("USAGE_HISTORY", SAMPLE_S, self._record, timeout_s=6 * SAMPLE_S)
+        return periodic_service("USAGE_HISTORY", SAMPLE_S, self._record, timeout_s=6 * SAMPLE_S)
 
     async def _record(self) -> None:
         local = self._local

@@ -132,7 +132,7 @@ def run(
     from config.environment import process_environment
     from managers.log.log_files import FolderInUseError
     from managers.runtime.node_folder import NodeFolder
-    from managers.runtime.resource_watch import memory_refusal
+    from managers.runtime.resource_watch import check_min_memory
     from managers.runtime.supervisor import ServiceFailedError
     from p2p.cli.loop_screen import JsonLinesDisplay, choose_display
     from p2p.cli.loop_view import LOOP
@@ -141,7 +141,7 @@ def run(
     from p2p.node.running import run_node
     from ringrift_core.errors import RingriftError
 
-    if (refusal := memory_refusal(settings)) is not None:
+    if (refusal := check_min_memory(settings)) is not None:
         raise RingriftError(refusal)
     if settings.node.runs_jobs and prepare is not None:
         prepare()

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 
 from managers.report.status_records import DaemonRow, LoopRow, NodeStatus
-from managers.runtime.service import State
+from managers.runtime.service import ServiceState
 from p2p.api.answers import DaemonResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.cluster_status import STATUS
@@ -13,7 +13,7 @@ from p2p.client.node_http import node_http, segment
 from p2p.net.node_errors import NodeRefusal
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
 
-UP = {State.WAITING.value, State.RUNNING.value, State.BACKOFF.value, State.STOPPING.value}
+UP = {ServiceState.WAITING.value, ServiceState.RUNNING.value, ServiceState.BACKOFF.value, ServiceState.STOPPING.value}
 
 
 class DaemonType(StrEnum):

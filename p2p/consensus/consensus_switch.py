@@ -13,7 +13,7 @@ from types import TracebackType
 from typing import Generic, Protocol, Self, TypeVar
 
 from managers.log.replica import LISTENERS_MAX, Listener, RecordListener, SnapshotListener
-from managers.runtime.task_group import leave_group
+from managers.runtime.task_group import exit_task_group
 from managers.state.ports import LedConsensus
 from ringrift_core.errors import PreconditionError, StorageError
 
@@ -153,7 +153,7 @@ class ConsensusSwitch(Generic[S, R]):
         try:
             await started
         except BaseException as error:
-            await leave_group(self._tasks, error)
+            await exit_task_group(self._tasks, error)
             raise
         return self
 
@@ -162,7 +162,7 @@ class ConsensusSwitch(Generic[S, R]):
     ) -> None:
         if not self._changes.full():
             self._changes.put_nowait(None)
-        await leave_group(self._tasks, error)
+        await exit_task_group(self._tasks, error)
 
     async def _serve(self, started: asyncio.Future[None]) -> None:
         """Run one engine after the other."""

@@ -22,7 +22,7 @@ from pydantic import ValidationError
 
 from managers.cluster.size import is_large_cluster
 from managers.log.replica import Replica, ReplicatedMachine
-from managers.runtime.task_group import leave_group
+from managers.runtime.task_group import exit_task_group
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.codec import decode_result
 from managers.state.members import LEADER
@@ -257,7 +257,7 @@ class NonVoterConsensus(Replica[ClusterState, Result], LedConsensus[ClusterState
                 await self._loaded.wait()
         except BaseException as error:
             self._working[0].cancel()
-            await leave_group(self._tasks, None)
+            await exit_task_group(self._tasks, None)
             if isinstance(error, TimeoutError):
                 missed = (
                     "; ".join(f"{node}: {reason}" for node, reason in self._reach.missed.items()) or "nobody is known"
@@ -275,7 +275,7 @@ class NonVoterConsensus(Replica[ClusterState, Result], LedConsensus[ClusterState
         self._serving = False
         for task in self._working:
             task.cancel()
-        await leave_group(self._tasks, error)
+        await exit_task_group(self._tasks, error)
 
     # ---- following ----
 

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Self
 
 from config.environment import SECRETS, process_environment
-from managers.runtime.uncancelled import uncancelled
+from managers.runtime.uncancelled import run_shielded
 from p2p.consensus.pipe import TO_CONTROL, Frames, StopRaft, ToControl, ToRaft, encode
 from ringrift_core.errors import StorageError
 
@@ -43,7 +43,7 @@ class RaftChild:
         """Start a raft process; StorageError when the machine cannot."""
         starting = asyncio.ensure_future(cls._start())
         try:
-            return await uncancelled(starting)
+            return await run_shielded(starting)
         except asyncio.CancelledError:
             with suppress(StorageError):
                 await starting.result().end()
@@ -99,7 +99,7 @@ class RaftChild:
 
     async def end(self) -> None:
         """Stop the process, by SIGKILL if necessary. Returns when it is reaped, or END_S after SIGKILL."""
-        await uncancelled(self._end())
+        await run_shielded(self._end())
 
     async def _end(self) -> None:
         self.send(StopRaft())

@@ -16,7 +16,7 @@ from types import TracebackType
 from typing import Self, TypeVar, assert_never
 
 from managers.log.replica import Listener, Replica, ReplicatedMachine
-from managers.runtime.task_group import leave_group
+from managers.runtime.task_group import exit_task_group
 from managers.state.ports import Consensus
 from p2p.consensus.base import STATE_BYTES_MAX
 from p2p.consensus.codec import TAG_BYTES
@@ -237,7 +237,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
                 await self._started
         except BaseException as error:
             serving.cancel()
-            await leave_group(self._tasks, None)
+            await exit_task_group(self._tasks, None)
             if isinstance(error, TimeoutError):
                 raise StorageError(f"the raft process {self._ended or 'has not started'}") from None
             raise
@@ -255,7 +255,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
             if self._child is not None:
                 await self._child.end()
         finally:
-            await leave_group(self._tasks, error)
+            await exit_task_group(self._tasks, error)
 
     async def _serve(self, started: asyncio.Future[None]) -> None:
         """Run one raft process after the other, until closed."""

@@ -13,7 +13,7 @@ from config.schema import Settings
 from managers.jobs.slurm_job import slurm_unavailable_reason
 from managers.runtime.condition import Condition
 from managers.runtime.node_folder import NodeFolder
-from managers.runtime.resource_watch import memory_refusal
+from managers.runtime.resource_watch import check_min_memory
 from p2p.doctor import machine_checks, machine_probe, node_checks, node_probe
 from p2p.doctor.facts import ClockFacts, CoreFacts, DoctorFacts, ListeningFacts, SettingsFacts
 from p2p.doctor.peer_probe import peers_found
@@ -55,7 +55,7 @@ def collect_facts(
         clock=ClockFacts(synchronised=machine_probe.synchronised(), ahead_of_node_s=apart_s),
         disk=machine_probe.disk_found(folder, settings.node.disk_floor_gb),
         cores=CoreFacts(usable=usable_cores(), chosen=settings.node.cores),
-        memory=machine_probe.memory_found(memory_refusal(settings)),
+        memory=machine_probe.memory_found(check_min_memory(settings)),
         files=machine_probe.files_found(),
         learner=machine_probe.learner_found(),
         gpus=machine_probe.gpus_found(folder),

@@ -15,8 +15,8 @@ from typing import TypeVar
 
 from pydantic import ValidationError
 
-from managers.runtime.gpu_probe import GpuProbe, own_probe
-from managers.runtime.known_gpus import missing_text, read_list, updated
+from managers.runtime.gpu_probe import GpuProbe, create_gpu_probe
+from managers.runtime.known_gpus import describe_missing_gpus, read_gpu_inventory, update_known_gpus
 from managers.runtime.node_folder import NodeFolder
 from p2p.doctor.facts import DiskFacts, Fact, FileLimitFacts, FolderFacts, GpuFacts, LearnerFacts, MemoryFacts
 from p2p.net.private_file import check_permission_support
@@ -107,10 +107,10 @@ def synchronised() -> bool | None:
 
 def gpus_found(folder: Path, command: str = "nvidia-smi", probe: GpuProbe | None = None) -> GpuFacts:
     """Ask the NVIDIA driver, if there is one, for its GPUs; `folder` is that of the node, which knows earlier ones."""
-    probe = probe or own_probe()
-    seen, before = probe.look(), read_list(NodeFolder(folder).known_gpus)
-    gone = updated(before.gpus, seen.devices, 0.0) if before.visible == probe.visible else ()
-    cause = seen.trouble or missing_text([it for it in gone if it.missing_since is not None])
+    probe = probe or create_gpu_probe()
+    seen, before = probe.look(), read_gpu_inventory(NodeFolder(folder).known_gpus)
+    gone = update_known_gpus(before.gpus, seen.devices, 0.0) if before.visible == probe.visible else ()
+    cause = seen.trouble or describe_missing_gpus([it for it in gone if it.missing_since is not None])
     return _query_nvidia_smi(command).model_copy(update={"cause": cause})
 
 

@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterator
 from managers.deciders.trust import TrustPolicy
 from managers.files.ref import KINDS, FileRef
 from managers.files.scanned_folder import SCAN_S
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from p2p.exchange.audits.guest_handover import GuestHandover
 from p2p.exchange.download import FetchError
 from p2p.exchange.net_eviction import unneeded_nets
@@ -37,7 +37,7 @@ class Handover:
         self._guests = guests
         self._files, self._node = files, files.node
         self._failed: dict[str, None] = {}  # files that could not be fetched; they are tried again after all others
-        self.service = periodic("HANDOVER", POLL_S, self.copy_endangered, timeout_s=STEP_S)
+        self.service = periodic_service("HANDOVER", POLL_S, self.copy_endangered, timeout_s=STEP_S)
 
     async def copy_endangered(self) -> int:
         """Fetch what this node should copy, by the manifests that SHARD_SYNC has read; return how many files came."""

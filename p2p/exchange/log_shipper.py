@@ -12,7 +12,7 @@ from http import HTTPStatus
 from managers.jobs.job_log import read_log_tail
 from managers.jobs.log_tail_store import LINES_MAX, UPLOAD_BYTES_MAX, LogTail, LogTailStore, LogTailUpload
 from managers.local_node import LocalNode
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from managers.runtime.redaction import redact_lines
 from managers.runtime.service import Service
 from managers.state.cluster_state import ClusterState
@@ -91,7 +91,7 @@ class LogShipper:
     @property
     def service(self) -> Service:
         """The service that does all sending."""
-        return periodic("LOG_SHIPPER", TICK_S, self.ship, timeout_s=ROUND_S, wake=self._wake)
+        return periodic_service("LOG_SHIPPER", TICK_S, self.ship, timeout_s=ROUND_S, wake=self._wake)
 
     async def save_failure(self, job: Job, process: str, reason: str) -> None:
         """Queue the tail of the process that failed, and wait briefly: a failure may get this machine returned."""

@@ -24,7 +24,7 @@ from managers.deciders.net_traffic import should_install_champions
 from managers.deciders.promotion_controller import newest_passed_net
 from managers.deciders.trust import trainer_node
 from managers.files.ref import FileKind
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
@@ -85,7 +85,7 @@ class ModelReplicator:
         self._served_at: dict[str, float] = {}  # when a net of each configuration was last requested
         self.wake_installer: Callable[[], None] = lambda: None
         self.passes = PassTracker()
-        self.service = periodic(
+        self.service = periodic_service(
             "MODEL_SYNC", PASS_S, self.fetch_missing, timeout_s=STEP_S, wake=self.passes.wake, min_interval_s=0.2
         )
 

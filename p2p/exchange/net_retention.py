@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from managers.local_node import LocalNode
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from p2p.exchange.net_eviction import choose_evicted_nets
 from p2p.exchange.partial_file import SUFFIX
 from p2p.exchange.retention import DEADLINE_S, GAME_RETENTION, GB, SPARE_GB, lacking_bytes
@@ -36,7 +36,7 @@ class NetRetention:
         self._node = node
         self._registry = ModelRegistry(node.folder.models)
         self._duty = node.duties.register(NET_RETENTION, DEADLINE_S)
-        self.service = periodic("NET_RETENTION", POLL_S, self._run_pass, timeout_s=PASS_S)
+        self.service = periodic_service("NET_RETENTION", POLL_S, self._run_pass, timeout_s=PASS_S)
 
     async def _run_pass(self) -> None:
         with self._duty.attempt():

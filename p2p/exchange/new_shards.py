@@ -7,7 +7,7 @@ GUEST_REPLICATION instead.
 import asyncio
 
 from managers.deciders.sync_strategy import is_ephemeral
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from managers.state.jobs import Job
 from managers.state.ports import Report
 from p2p.exchange.node_files import NodeFiles
@@ -29,7 +29,7 @@ class NewShards:
         self._files = files
         self._waiting: list[str] = []  # names of shards
         self._wake = asyncio.Event()
-        self.service = periodic("NEW_SHARDS", IDLE_S, self.offer, timeout_s=STEP_S, wake=self._wake)
+        self.service = periodic_service("NEW_SHARDS", IDLE_S, self.offer, timeout_s=STEP_S, wake=self._wake)
 
     def on_report(self, _job: Job, report: Report) -> None:
         """Offer the shard that a job reports, if it does."""

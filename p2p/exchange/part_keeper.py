@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from managers.deciders.gauntlet_parts import find_parts
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import ASSIGNED, Job
 from managers.state.tasks import PartOutcome, PartTask
@@ -38,7 +38,7 @@ class GauntletPartFetcher:
         self._offers: dict[str, PartOffer] = {}  # as last written, by gauntlet
         self._tries: dict[str, int] = {}  # failed fetches, by digest
         self._passes = 0
-        self.service = periodic("PART_SYNC", PASS_S, self.fetch_missing, timeout_s=STEP_S)
+        self.service = periodic_service("PART_SYNC", PASS_S, self.fetch_missing, timeout_s=STEP_S)
 
     async def fetch_missing(self) -> int:
         """Fetch the finished parts of this node's gauntlets; return how many files came."""

@@ -15,7 +15,7 @@ from managers.files.ref import FileRef
 from managers.local_node import LocalNode
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from p2p.exchange.node_files import NodeFiles
 from ringrift_core.training.window_size import replay_window_size
 
@@ -42,7 +42,7 @@ class Retention:
     def __init__(self, files: NodeFiles) -> None:
         self._files, self._node = files, files.node
         self._duty = self._node.duties.register(GAME_RETENTION, DEADLINE_S)
-        self.service = periodic("SHARD_RETENTION", POLL_S, self.delete_old, timeout_s=POLL_TIMEOUT_S)
+        self.service = periodic_service("SHARD_RETENTION", POLL_S, self.delete_old, timeout_s=POLL_TIMEOUT_S)
 
     async def delete_old(self) -> None:
         """Delete old games if the disk has too little space."""

@@ -14,7 +14,7 @@ from managers.cluster.size import is_large_cluster
 from managers.files.ref import FileRef
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from p2p.exchange.audits.guest_shards import GuestShards
 from p2p.exchange.download import FetchError
 from p2p.exchange.missing import missing_of
@@ -66,7 +66,7 @@ class ShardReplicator:
         self._duty = self._node.duties.register(
             REPLICATION, max(PASS_MAX_S, DEADLINE_PASSES * interval_s), is_blocked=self._node.is_cut_off
         )
-        self.service = periodic(
+        self.service = periodic_service(
             "SHARD_SYNC", interval_s, self._run_pass, timeout_s=PASS_MAX_S, wake=wake, min_interval_s=0.2
         )
 

@@ -18,7 +18,7 @@ from math import inf
 from managers.files.ref import FileRef
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import local_path
 from p2p.exchange.node_files import NodeFiles
@@ -57,7 +57,7 @@ class ShardMerger:
         self._replaced_at: dict[str, float] = {}  # when this node has first seen that a shard is in a merged one
         self._left: dict[str, int] = {}  # old shards that the last merge could not use, by configuration
         self._duty = self._node.duties.register(MERGING, MERGE_S + 2 * POLL_S)
-        self.service = periodic("SHARD_MERGER", POLL_S, self.merge_old, timeout_s=2 * MERGE_S)
+        self.service = periodic_service("SHARD_MERGER", POLL_S, self.merge_old, timeout_s=2 * MERGE_S)
 
     async def merge_old(self) -> None:
         """Merge old shards where there are enough of them, and delete those that merged ones have replaced."""

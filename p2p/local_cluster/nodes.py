@@ -19,7 +19,7 @@ import numpy as np
 
 from managers.events.outcomes import ActivityLine
 from managers.runtime.every import every
-from managers.runtime.service import Beat, RestartBudget, Service, ServiceStatus, State
+from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus
 from managers.runtime.supervisor import Supervisor
 from p2p.local_cluster.child import ClusterProcess, EndedError, exit_text
 from p2p.local_cluster.cluster_view import LocalClusterView, NewOutcomes, NodeView, missing_champions
@@ -36,13 +36,13 @@ KILL_S = 10.0  # for killed processes to disappear
 POLL_TIMEOUT_S = 2 * TIMEOUT_S
 NOT_REACHED = 1  # exit code
 STATE_LABELS = {  # values of `process` in the JSON output, which programs read
-    State.WAITING: "starting",
-    State.BACKOFF: "starts again",
-    State.FAILED: "given up",
-    State.STOPPING: "ends",
-    State.STOPPED: "ended",
-    State.DONE: "ended",
-    State.ABANDONED: "does not end",
+    ServiceState.WAITING: "starting",
+    ServiceState.BACKOFF: "starts again",
+    ServiceState.FAILED: "given up",
+    ServiceState.STOPPING: "ends",
+    ServiceState.STOPPED: "ended",
+    ServiceState.DONE: "ended",
+    ServiceState.ABANDONED: "does not end",
 }
 
 
@@ -134,7 +134,7 @@ class LocalCluster:
     def view(self) -> LocalClusterView:
         """The present state of the cluster."""
         states = {} if self._supervisor is None else self._supervisor.status()
-        compiling = KERNELS in states and states[KERNELS].state is State.RUNNING
+        compiling = KERNELS in states and states[KERNELS].state is ServiceState.RUNNING
         is_ready = self._spec.stays and self._reached.is_set()
         return LocalClusterView(
             nodes=tuple(self._node(plan, states.get(plan.name)) for plan in self._spec.plans),
@@ -223,7 +223,7 @@ class LocalCluster:
 
     def _node(self, plan: NodePlan, service: ServiceStatus | None) -> NodeView:
         poller, child = self._pollers[plan.name], self._children[plan.name]
-        running = service is not None and service.state is State.RUNNING and child.pid is not None
+        running = service is not None and service.state is ServiceState.RUNNING and child.pid is not None
         return NodeView(
             plan=plan,
             process="running"
@@ -240,19 +240,19 @@ class LocalCluster:
     def _on_status(self, status: ServiceStatus) -> None:
         """Show messages about nodes that died or were given up on; stop the cluster when all were."""
         if status.name not in self._children:
-            if status.state in {State.FAILED, State.BACKOFF}:
+            if status.state in {ServiceState.FAILED, ServiceState.BACKOFF}:
                 self._display.show_message(f"{status.name}: {status.last_error}")
             return
         error = (status.last_error or "").removeprefix(f"{EndedError.__name__}: ")
-        if status.state is State.BACKOFF:
+        if status.state is ServiceState.BACKOFF:
             self._display.show_message(f"{status.name} {error}; restarting it")
-        elif status.state is State.FAILED:
+        elif status.state is ServiceState.FAILED:
             self._display.show_message(
                 f"{status.name} {error}; it will not be restarted for {BUDGET.cooldown_s / 60:.0f} minutes"
             )
-        elif status.state is State.ABANDONED:
+        elif status.state is ServiceState.ABANDONED:
             self._display.show_message(f"{status.name} is not stopping")
-        (self._given_up.add if status.state is State.FAILED else self._given_up.discard)(status.name)
+        (self._given_up.add if status.state is ServiceState.FAILED else self._given_up.discard)(status.name)
         if len(self._given_up) == len(self._children):
             self._hopeless.set()
 

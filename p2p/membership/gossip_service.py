@@ -26,7 +26,7 @@ from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import every
 from managers.runtime.service import Beat
-from managers.runtime.steady_clock import boot_time
+from managers.runtime.steady_clock import seconds_since_boot
 from managers.state.cluster_state import ClusterState
 from managers.state.members import Member
 from managers.state.ports import StateSource
@@ -147,7 +147,7 @@ class GossipService:
 
     def _begin(self, description: Description) -> Gossip:
         own = sign_record(self._own.node, Identity(self._own.session, self._incarnation), description, self._sign)
-        return Gossip(own, Keys(self._sign, self._verify), boot_time(), self._rng, self._profile)
+        return Gossip(own, Keys(self._sign, self._verify), seconds_since_boot(), self._rng, self._profile)
 
     async def _end(self) -> None:
         self._step(Leaving())
@@ -200,13 +200,13 @@ class GossipService:
         if self._core is None:
             return
         before = self._core.profile
-        for effect in self._core.step(boot_time(), event):
+        for effect in self._core.step(seconds_since_boot(), event):
             self._carry_out(effect)
         if self._core.profile is not before:
             logger.info("gossip is now using its %s timings", "internet" if before is LAN else "lan")
         if self._timer is not None:
             self._timer.cancel()
-        due_s = max(0.0, self._core.due_at - boot_time())
+        due_s = max(0.0, self._core.due_at - seconds_since_boot())
         self._timer = asyncio.get_running_loop().call_later(due_s, self._step, Tick())
 
     def _carry_out(self, effect: Effect) -> None:

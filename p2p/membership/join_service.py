@@ -15,7 +15,7 @@ from typing import Protocol
 
 from aiohttp import web
 
-from managers.runtime.task_group import leave_group
+from managers.runtime.task_group import exit_task_group
 from managers.state.codec import is_listed_as_guest
 from managers.state.commands import Join
 from managers.state.ports import BusyError
@@ -216,7 +216,7 @@ class JoinService:
         finally:
             for task in tuple(self._tasks):
                 task.cancel()
-            await leave_group(self._group, error)
+            await exit_task_group(self._group, error)
 
     def _spawn(self, work: Coroutine[object, object, None]) -> None:
         task = self._group.create_task(work)

@@ -23,16 +23,16 @@ class Lineage(BaseModel):
 def write_lineage(folder: NodeFolder, cluster_id: str, predecessors: Iterable[str]) -> None:
     """Record the ids of the clusters that a new one continues; StorageError if the disk fails."""
     lineage = Lineage(cluster_id=cluster_id, predecessors=tuple(sorted(predecessors)))
-    make_folder(folder.lineage.parent)
-    write_whole(folder.lineage, lineage.model_dump_json().encode())
+    make_folder(folder.cluster_lineage.parent)
+    write_whole(folder.cluster_lineage, lineage.model_dump_json().encode())
 
 
 def read_predecessors(folder: NodeFolder, cluster_id: str) -> tuple[str, ...]:
     """The ids of the clusters that a cluster continues, if it was founded in this folder; StorageError if damaged."""
-    if not exists(folder.lineage):
+    if not exists(folder.cluster_lineage):
         return ()
     try:
-        lineage = Lineage.model_validate_json(read_bounded(folder.lineage, BYTES_MAX))
+        lineage = Lineage.model_validate_json(read_bounded(folder.cluster_lineage, BYTES_MAX))
     except ValidationError:
-        raise StorageError(f"{folder.lineage}: damaged, or written by a newer version; delete it") from None
+        raise StorageError(f"{folder.cluster_lineage}: damaged, or written by a newer version; delete it") from None
     return lineage.predecessors if lineage.cluster_id == cluster_id else ()

@@ -29,8 +29,8 @@ from typing import Self
 from aiohttp import web
 from aiohttp.http_exceptions import HttpProcessingError
 
-from managers.runtime.every import wait_for_beat
-from managers.runtime.task_group import leave_group
+from managers.runtime.every import wait_for_tick
+from managers.runtime.task_group import exit_task_group
 from p2p.net import plain_http
 from p2p.net.connection_places import ConnectionLimits, ConnectionSlot, ConnectionSlots
 from p2p.net.lanes import Lane
@@ -122,7 +122,7 @@ class Acceptor:
         for task in self._running:
             task.cancel()
         try:
-            await leave_group(self._tasks, error)
+            await exit_task_group(self._tasks, error)
         finally:
             self._listener.close()
 
@@ -135,7 +135,7 @@ class Acceptor:
     async def _end_revoked(self) -> None:
         """Close connections whose credential was revoked, whatever they are used for, until cancelled."""
         while True:
-            await wait_for_beat(REVOKED_S)
+            await wait_for_tick(REVOKED_S)
             for slot in self._slots.revoked():
                 slot.end()
 

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Self
 
 from managers.runtime.circuit_breaker import CircuitBreaker
-from managers.runtime.every import wait_for_beat
+from managers.runtime.every import wait_for_tick
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import BusyError, StateSource
 from p2p.net.connection_limits import first_byte
@@ -108,7 +108,7 @@ class Relays:
 
     async def _close_removed(self) -> None:
         while True:
-            await wait_for_beat(POLL_S)
+            await wait_for_tick(POLL_S)
             self.relay.drop_non_members({*self._source.state.members, *self._source.state.invitations})
 
     async def _keep_parked(self, find: FindRelays, is_needed: Callable[[], bool]) -> None:
@@ -116,7 +116,7 @@ class Relays:
         while True:
             relay = self._free_relay(find) if is_needed() else None
             if relay is None or self.serve is None or not await self._park(find, relay, self.serve):
-                await wait_for_beat(POLL_S)
+                await wait_for_tick(POLL_S)
 
     def _free_relay(self, find: FindRelays) -> str | None:
         relays = self._candidates(find, self._node, Lane.CONTROL)

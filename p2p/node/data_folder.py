@@ -12,8 +12,8 @@ from config.schema import Settings
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus, LogSettings
 from managers.log.log_files import DiskFolder, FolderInUseError
-from managers.runtime.every import wait_for_beat
-from managers.runtime.folder_formats import check_formats
+from managers.runtime.every import wait_for_tick
+from managers.runtime.folder_formats import check_format_versions
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from managers.runtime.steady_clock import SteadyClock
@@ -82,7 +82,7 @@ async def owned(folder: NodeFolder) -> AsyncIterator[None]:
     files = DiskFolder(folder.lock_folder)
     await asyncio.to_thread(files.lock)
     try:
-        await asyncio.to_thread(check_formats, folder)
+        await asyncio.to_thread(check_format_versions, folder)
         yield
     finally:
         files.unlock()
@@ -97,7 +97,7 @@ async def folder_lost(folder: NodeFolder) -> None:
         return False
 
     while not await asyncio.to_thread(is_gone):
-        await wait_for_beat(FOLDER_CHECK_S)
+        await wait_for_tick(FOLDER_CHECK_S)
     raise StorageError(f"{folder.root} was renamed, moved or removed; start the node again with its new --data-dir")
 
 

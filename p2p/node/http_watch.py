@@ -3,7 +3,7 @@
 from collections import Counter
 from contextlib import suppress
 
-from managers.runtime.every import wait_for_beat
+from managers.runtime.every import wait_for_tick
 from managers.runtime.service import Beat, Service
 from managers.runtime.state_manager import StateManager
 from managers.state.ports import BusyError
@@ -33,7 +33,7 @@ class HttpWatch:
         """Run until cancelled."""
         while True:
             for _ in range(FLUSH_MEASUREMENTS):
-                self._metrics.record_lag(await wait_for_beat(MEASURE_S))
+                self._metrics.record_lag(await wait_for_tick(MEASURE_S))
                 beat()
             self._refusals.flush()
             await self.store()

@@ -17,7 +17,7 @@ from managers.report.outages import Connectivity, OutageDetector
 from managers.report.status_board import StatusCache
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import OUTAGE_TYPES, ConditionType
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
 from managers.runtime.unschedulable import INTENDED, resolve_reason
 from managers.state.members import LEADER
@@ -63,8 +63,8 @@ class IncidentMonitor:
     def services(self) -> list[Service]:
         """Saving is a service of its own, so that a hanging disk delays no notification."""
         return [
-            periodic("INCIDENTS", POLL_S, self._poll, timeout_s=POLL_TIMEOUT_S),
-            periodic("INCIDENT_HISTORY", POLL_S, self._save, timeout_s=POLL_TIMEOUT_S),
+            periodic_service("INCIDENTS", POLL_S, self._poll, timeout_s=POLL_TIMEOUT_S),
+            periodic_service("INCIDENT_HISTORY", POLL_S, self._save, timeout_s=POLL_TIMEOUT_S),
             *([self.notifier.service] if self._local.settings.notify.webhook_urls else []),
         ]
 

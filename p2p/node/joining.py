@@ -18,8 +18,8 @@ from config.environment import ConfigError
 from config.node_section import NodeSettings
 from managers.cluster.own_record import OwnMemberFields, build_join_command
 from managers.cluster.versions import OWN_VERSIONS
-from managers.runtime.gpu_probe import own_probe
-from managers.runtime.resource_watch import ResourceWatch
+from managers.runtime.gpu_probe import create_gpu_probe
+from managers.runtime.resource_watch import ResourceMonitor
 from managers.runtime.state_manager import StateManager
 from managers.state.commands import Join
 from managers.state.members import Origin
@@ -132,7 +132,7 @@ def must_join(basics: NodeBasics, kind: ConsensusMode, cluster_id: str) -> bool:
 async def join(basics: NodeBasics, arrive: Arrive, hindered: str) -> Entry:
     """Join or found a cluster; `hindered`: why the last attempt failed."""
     settings, store = basics.settings, basics.store
-    resources = ResourceWatch(settings, basics.folder.root, own_probe())
+    resources = ResourceMonitor(settings, basics.folder.root, create_gpu_probe())
 
     async def record(session: int) -> Join:
         return await asyncio.to_thread(build_join_command, settings, resources, await own_record(basics, session))

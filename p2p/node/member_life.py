@@ -86,9 +86,9 @@ class MemberLifecycle:
         """Pause this node or end its pause; returns when the machine is free, or after FREE_S."""
         pause, node = self._local.machine.pause, self.node
         if request.paused:
-            await pause.begin(self._store, request.for_s)
+            await pause.pause(self._store, request.for_s)
         else:
-            await pause.end(self._store)
+            await pause.resume(self._store)
         self._pause_changed()
         if not request.paused:
             return MemberResponse(node=node, done=True, text=f"{node} is accepting jobs again")
@@ -101,7 +101,7 @@ class MemberLifecycle:
     async def hand_over(self, at_once: asyncio.Event) -> None:
         """Give everything to other nodes, because this machine is taken away; ends early when `at_once` is set."""
         logger.warning("this machine is being reclaimed: its jobs and files are moving to other nodes")
-        self._local.machine.pause.take_away()
+        self._local.machine.pause.mark_preempted()
         self._pause_changed()
         ends = {asyncio.ensure_future(self._give_away()), asyncio.ensure_future(at_once.wait())}
         await asyncio.wait(ends, timeout=HANDOVER_S, return_when=asyncio.FIRST_COMPLETED)

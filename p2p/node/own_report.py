@@ -9,7 +9,7 @@ from managers.cluster.observation import champions_digest
 from managers.cluster.sightings import ACCUSED_MAX, NodeReport
 from managers.cluster.size import is_large_cluster
 from managers.pipeline import Pipeline
-from managers.runtime.health import health_of
+from managers.runtime.health import compute_health
 from managers.state.jobs import Job
 from managers.state.ports import Report
 from p2p.exchange.exchange import Exchange
@@ -44,7 +44,7 @@ class OwnReport:
         )
 
     def _health(self) -> tuple[Health, str]:
-        found = health_of(self._pipeline.supervisor.status().values(), "", halted=False)
+        found = compute_health(self._pipeline.supervisor.status().values(), "", halted=False)
         if found.status == "failing":
             return Health.FAILING, "services"
         if self._node.machine.pause.reason:

@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import every
-from managers.runtime.task_group import leave_group
+from managers.runtime.task_group import exit_task_group
 from p2p.net.key_pins import unverified_context
 from p2p.net.path_probe import LEAST_BYTES, PacketLoss, PathProbe
 from p2p.net.segments import LIMITS
@@ -52,7 +52,7 @@ class PathWatch:
         finally:
             task.cancel()
             LIMITS.reset(before)
-            await leave_group(group, None)
+            await exit_task_group(group, None)
 
     def follow(self, link: ClusterLink) -> None:
         """From now on also watch the paths to the members of the cluster that the node has entered."""

@@ -26,7 +26,7 @@ from managers.local_node import LocalNode
 from managers.report.words import join_names
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
 from managers.state.members import LEADER
 from managers.state.schema import FINALIZE_COMMAND
@@ -81,7 +81,7 @@ class SettingsConflicts:
     @property
     def service(self) -> Service:
         """Calls `poll` regularly."""
-        return periodic("SETTINGS_CHECK", POLL_S, self.poll, timeout_s=10 * REQUEST_S)
+        return periodic_service("SETTINGS_CHECK", POLL_S, self.poll, timeout_s=10 * REQUEST_S)
 
     async def poll(self) -> None:
         """Fetch the settings of nodes that have started, and compare."""

@@ -19,7 +19,7 @@ from managers.deciders.settings_changes import plan_restart
 from managers.local_node import LocalNode
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
 from managers.state.commands import ChangeSettings
 from managers.state.record import Count, StateRecord
@@ -76,7 +76,7 @@ class SettingsSync:
     @property
     def service(self) -> Service:
         """Calls `reconcile` whenever it has work."""
-        return periodic(
+        return periodic_service(
             "SETTINGS_SYNC", RETRY_S, self.reconcile, timeout_s=TIMEOUT_S, wake=self._wake, min_interval_s=RETRY_MIN_S
         )
 

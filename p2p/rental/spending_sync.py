@@ -9,7 +9,7 @@ from pydantic import ValidationError
 
 from managers.local_node import LocalNode
 from managers.rental.spending import BYTES_MAX, SpendingHistory, read_spending, write_spending
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from p2p.consensus.following import Calls
 from p2p.exchange.node_files import leader_of
 from p2p.net.json_answer import Handlers, json_response
@@ -29,7 +29,7 @@ class SpendingSync:
     def __init__(self, node: LocalNode, renting: Renting, calls: Calls) -> None:
         self._node, self._renting, self._calls = node, renting, calls
         self._passes = count()
-        self.service = periodic("SPENDING_SYNC", INTERVAL_S, self.sync, timeout_s=10 * INTERVAL_S)
+        self.service = periodic_service("SPENDING_SYNC", INTERVAL_S, self.sync, timeout_s=10 * INTERVAL_S)
         self.handlers: Handlers = {f"GET {PATH}": self._serve}
 
     async def sync(self) -> None:

@@ -44,7 +44,7 @@ def _read_last_schema(folder: NodeFolder) -> int:
                 shutil.copy(f"{database}{suffix}", scratch)
         if store.open():
             sys.stderr.write(f"warning: {database} is damaged, so the schema of the cluster may be unknown\n")
-        schema = store.facts().get(SCHEMA_FACT)
+        schema = store.read_metadata().get(SCHEMA_FACT)
     return schema if isinstance(schema, int) else 1
 
 

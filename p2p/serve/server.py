@@ -22,7 +22,7 @@ from pydantic import BaseModel, ValidationError
 from config.environment import ConfigError, read_secret
 from config.sections import NotifySettings
 from managers.jobs.move_workers import PENDING_MAX, MoveWorkerPool
-from managers.runtime.condition import Condition, ConditionRegistry, Severity, Transition
+from managers.runtime.condition import Condition, ConditionChange, ConditionRegistry, Severity
 from managers.runtime.duty import DutyRegistry, DutyStatus
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
@@ -286,7 +286,7 @@ def _build_notifiers(
     return [standalone_service(receivers, sender, conditions, clock)]
 
 
-def _log_transition(transition: Transition) -> None:
+def _log_transition(transition: ConditionChange) -> None:
     condition = transition.condition
     if transition.is_active:
         logger.warning("%s: %s", condition.type, condition.summary)

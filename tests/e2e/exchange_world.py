@@ -129,7 +129,7 @@ class Local:
         self.conditions = ConditionRegistry(self.clock)
         self.duties, self.is_cut_off = DutyRegistry(self.conditions, self.clock, self.name), lambda: False
         self.membership = SimpleNamespace(files_digest=lambda _node: "")
-        self.machine = SimpleNamespace(unfit="", gpus=tuple)
+        self.machine = SimpleNamespace(unfit_message="", gpus=tuple)
         self.events = SimpleNamespace(publish_games_copied=lambda _game, _games: None)
 
     @property

@@ -122,11 +122,11 @@ class Harness:
         async with asyncio.TaskGroup() as tasks:
             loop = tasks.create_task(repeat(work) if work else asyncio.sleep(0))
             await until(file.with_suffix(".hit").exists, limit_s=WAIT_S)
-            await until(lambda: duty.status.waiting_s or duty.is_reported, limit_s=WAIT_S)
+            await until(lambda: duty.status.waiting_s or duty.is_unhealthy, limit_s=WAIT_S)
             succeeded_at = duty.status.last_success_at
             for _ in range(STEPS):
                 await asyncio.sleep(STEP_S)
-                duty.advance(duty.status.deadline_s / STEPS)
+                duty.advance_time(duty.status.deadline_s / STEPS)
             assert name in {condition.subject for condition in self.local.conditions.refresh()}, duty.status
             await self.expect(duty, health=True, advice=True, metric=True, events=["CONDITION_RAISED"], messages=1)
             file.unlink()
@@ -347,8 +347,12 @@ def test_each_broken_duty_is_reported_and_cleared(tmp_path, monkeypatch, fault):
 
     for target, value in SHORT_DELAYS.items():
         monkeypatch.setattr(target, value)
-    monkeypatch.setattr(sys.modules["managers.runtime.every"], "next_beat", lambda _origin, _s, now: now + 2 * STEP_S)
-    monkeypatch.setattr("managers.runtime.service.RestartBudget.recent", lambda *_: [])  # no cooldown of ten minutes
+    monkeypatch.setattr(
+        sys.modules["managers.runtime.every"], "next_tick_time", lambda _origin, _s, now: now + 2 * STEP_S
+    )
+    monkeypatch.setattr(
+        "managers.runtime.service.RestartBudget.recent_restarts", lambda *_: []
+    )  # no cooldown of ten minutes
     for module in ("training_coordinator", "feedback_loop_controller"):
         monkeypatch.setattr(f"managers.deciders.{module}.gate_options", short_gate)
     with receiving() as receiver:

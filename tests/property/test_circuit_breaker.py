@@ -4,7 +4,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from managers.runtime.circuit_breaker import Circuit, CircuitBreaker
+from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState
 from tests.property import SCALE
 
 TARGETS = st.sampled_from(["a", "b"])
@@ -74,7 +74,7 @@ class Breakers(RuleBasedStateMachine):
 
     @precondition(
         lambda self: (
-            self.breaker.status() == () or all(it.circuit is not Circuit.HALF_OPEN for it in self.breaker.status())
+            self.breaker.status() == () or all(it.circuit is not CircuitState.HALF_OPEN for it in self.breaker.status())
         )
     )
     @rule()

@@ -15,14 +15,14 @@ from ringrift_core.training.run_folder import SAVED, note_saved, saved_step
 
 async def open_folder(folder):
     async with owned(folder):
-        return json.loads(folder.formats.read_text())["versions"]
+        return json.loads(folder.formats_file.read_text())["versions"]
 
 
 def test_a_folder_gets_versions_and_keeps_those_of_unknown_files(tmp_path):
     folder = NodeFolder(tmp_path)
     versions = asyncio.run(open_folder(folder))
     assert versions["data/withdrawn.json"] == 1
-    folder.formats.write_text('{"versions": {"data/later.json": 3}}')
+    folder.formats_file.write_text('{"versions": {"data/later.json": 3}}')
     assert asyncio.run(open_folder(folder)) == {**versions, "data/later.json": 3}
 
 
@@ -33,10 +33,10 @@ def test_a_folder_gets_versions_and_keeps_those_of_unknown_files(tmp_path):
 def test_a_folder_of_unknown_formats_is_refused_unchanged(tmp_path, content, message):
     folder = NodeFolder(tmp_path)
     asyncio.run(open_folder(folder))
-    folder.formats.write_text(content)
+    folder.formats_file.write_text(content)
     with pytest.raises(StorageError, match=message):
         asyncio.run(open_folder(folder))
-    assert folder.formats.read_text() == content
+    assert folder.formats_file.read_text() == content
 
 
 def test_the_list_of_unrated_matches(tmp_path):

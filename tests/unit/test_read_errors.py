@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 
 from managers.files.shard_table import ShardTable
-from managers.runtime.folder_formats import check_formats
+from managers.runtime.folder_formats import check_format_versions
 from managers.runtime.node_folder import NodeFolder
 from managers.state.ports import LaunchError
 from p2p.consensus.state_copy import read_copy
@@ -188,7 +188,7 @@ def test_ratings_that_cannot_be_read_are_logged(tmp_path, caplog):
         ("raft", has_local_log),
         ("raft/group", has_group),
         ("raft/copy/state", lambda folder: read_copy(folder.state_copy)),
-        ("data/formats.json", check_formats),
+        ("data/formats.json", check_format_versions),
         ("data/guests.txt", lambda folder: ShardTable(folder).guests.counts_by_guest(GAME)),
         ("data/shards.sqlite", lambda folder: ShardIndex(folder.shard_index).totals(KEY)),
         ("data/rollback_history.json", lambda folder: read_history(folder.rollback_history)),

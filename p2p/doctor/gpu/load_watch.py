@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from statistics import fmean
 
-from managers.runtime.gpu_probe import Gpu, Gpus
+from managers.runtime.gpu_probe import Gpu, GpuSnapshot
 from p2p.doctor.gpu.measured import Heat
 
 SAMPLE_S = 0.25  # between two samples; a driver averages over at least 0.17 s
@@ -23,7 +23,7 @@ class Sample:
 class LoadWatch:
     """Looks at the GPUs until it is cancelled."""
 
-    def __init__(self, probe: Callable[[], Gpus]) -> None:
+    def __init__(self, probe: Callable[[], GpuSnapshot]) -> None:
         """`probe` may block."""
         self._probe = probe
         self._samples: list[Sample] = []

@@ -21,7 +21,7 @@ from managers.deciders.learning_pace import SIMS_MIN
 from managers.jobs.gpu_grants import cuda_device_id
 from managers.jobs.job_manager import JobHost
 from managers.jobs.local_launcher import JOB_COMMAND, LocalLauncher
-from managers.runtime.gpu_probe import Gpu, GpuProbe, Gpus
+from managers.runtime.gpu_probe import Gpu, GpuProbe, GpuSnapshot
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.ports import Child, LaunchRequest, Report
@@ -300,7 +300,7 @@ class Trial:
         }
 
 
-def explain_no_usable_gpu(found: Gpus, visible: str | None) -> str:
+def explain_no_usable_gpu(found: GpuSnapshot, visible: str | None) -> str:
     """Why no GPU can be measured; "" if the machine has none."""
     broken = [f"GPU {gpu.index} cannot be used ({gpu.trouble}); see dmesg" for gpu in found.devices]
     if found.trouble or broken:
@@ -309,7 +309,7 @@ def explain_no_usable_gpu(found: Gpus, visible: str | None) -> str:
 
 
 def described(
-    gpu: Gpu, before: Sequence[Gpus], after: Gpus, found: Mapping[str, Fact | None], load: LoadWatch
+    gpu: Gpu, before: Sequence[GpuSnapshot], after: GpuSnapshot, found: Mapping[str, Fact | None], load: LoadWatch
 ) -> MeasuredGpu:
     """A GPU with what was `found` there, and with those who used it before and after, when no job of ours ran."""
     programs = {it.pid: it for probed in (after, *before) for it in probed.programs if it.uuid == gpu.uuid}

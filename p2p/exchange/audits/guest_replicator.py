@@ -14,7 +14,7 @@ from managers.files.ref import FileRef
 from managers.jobs.data_counter import GameCounter
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from managers.state.learners import DataCount
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S
 from p2p.exchange.node_files import NodeFiles, leader_of
@@ -57,7 +57,9 @@ class GuestReplicator:
             is_pending=lambda: files.policy.may_count(self._node.name),
             is_blocked=self._node.is_cut_off,
         )
-        self.service = periodic("GUEST_REPLICATION", interval_s, self.replicate, timeout_s=timeout_s, wake=self.wake)
+        self.service = periodic_service(
+            "GUEST_REPLICATION", interval_s, self.replicate, timeout_s=timeout_s, wake=self.wake
+        )
 
     async def hand_over(self) -> list[FileRef]:
         """Have all shards copied and counted, because this node is about to leave; return those that still wait."""

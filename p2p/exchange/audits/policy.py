@@ -17,7 +17,7 @@ from managers.files.ref import PeerMessage
 from managers.local_node import LocalNode
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
-from managers.runtime.every import periodic
+from managers.runtime.every import periodic_service
 from managers.state.members import LEADER, Origin
 from p2p.exchange.refs import Withdrawals
 from p2p.exchange.withdrawn_guests import BYTES_MAX, WithdrawnGuests
@@ -49,7 +49,7 @@ class AuditPolicySync:
         self._outdated_epoch: int | None = None  # of a leader that has no policy, and logs every request for one
         self._probe_at: dict[tuple[str, int], float] = {}  # by member and session; never again once it has responded
         self._outdated: set[tuple[str, int]] = set()
-        self.service = periodic("AUDIT_POLICY", PASS_S, self.update, timeout_s=12 * CALL_S)
+        self.service = periodic_service("AUDIT_POLICY", PASS_S, self.update, timeout_s=12 * CALL_S)
 
     @property
     def audited_from(self) -> Origin:

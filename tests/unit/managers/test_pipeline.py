@@ -13,7 +13,7 @@ from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import Pipeline
 from managers.promotion.model_installer import file_condition
 from managers.runtime.node_folder import NodeFolder
-from managers.runtime.resource_watch import Resources
+from managers.runtime.resource_watch import ResourceSnapshot
 from managers.state.machine import StateMachine
 from tests.commanded import GAME, Commanded
 from tests.game_settings import settings_of
@@ -21,7 +21,7 @@ from tests.lone_node import lone_pipeline
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher
 from tests.virtual_time import run_virtual
 
-FULL = Resources(0, 1, 1, 1, 0.0, 1, 0, unfit="disk: 0.0 GB free")
+FULL = ResourceSnapshot(0, 1, 1, 1, 0.0, 1, 0, unfit="disk: 0.0 GB free")
 
 
 class Leading:

@@ -11,12 +11,12 @@ from managers.cluster.health_check_orchestrator import (
     ProbeError,
 )
 from managers.runtime.circuit_breaker import CircuitBreaker
-from managers.runtime.gpu_probe import Gpu, Gpus
+from managers.runtime.gpu_probe import Gpu, GpuSnapshot
 from managers.runtime.health import Health
-from managers.runtime.resource_watch import Resources
+from managers.runtime.resource_watch import ResourceSnapshot
 from ringrift_core.errors import RulesError
 
-FINE = Resources(1, 1, 1, 1, 0.0, 0, 0)
+FINE = ResourceSnapshot(1, 1, 1, 1, 0.0, 0, 0)
 OK = Health(status="ok")
 
 
@@ -65,7 +65,7 @@ def checks_of(probe: FakeProbe | None = None, own: LocalHealthInputs | None = No
     )
 
 
-def own(health: Health, found: Resources | None = FINE):
+def own(health: Health, found: ResourceSnapshot | None = FINE):
     return asyncio.run(checks_of(own=LocalHealthInputs(health, found)).check_node_health("me"))
 
 
@@ -87,16 +87,21 @@ def test_a_node_that_is_well_is_healthy_and_says_when():
         ),
         (Health(status="halted"), FINE, "degraded", ("services: halted",)),
         (Health(status="ok"), None, "unknown", ("machine: not checked yet",)),
-        (Health(status="ok"), Resources(1, 1, 1, 1, 0.0, 0, 0, "disk: full"), "degraded", ("machine: disk: full",)),
         (
             Health(status="ok"),
-            Resources(1, 1, 1, 1, 0.0, 0, 0, gpus=Gpus((Gpu(0), Gpu(1, trouble="lost")), "it hangs")),
+            ResourceSnapshot(1, 1, 1, 1, 0.0, 0, 0, "disk: full"),
+            "degraded",
+            ("machine: disk: full",),
+        ),
+        (
+            Health(status="ok"),
+            ResourceSnapshot(1, 1, 1, 1, 0.0, 0, 0, gpus=GpuSnapshot((Gpu(0), Gpu(1, trouble="lost")), "it hangs")),
             "degraded",
             ("gpus: it hangs; GPU 1: lost",),
         ),
         (
             Health(status="failing", reasons=("the log",)),
-            Resources(1, 1, 1, 1, 0.0, 0, 0, "disk: full"),
+            ResourceSnapshot(1, 1, 1, 1, 0.0, 0, 0, "disk: full"),
             "unhealthy",
             ("services: the log", "machine: disk: full"),
         ),

@@ -11,8 +11,8 @@ from managers.events.events import INCIDENT_TYPES
 from managers.events.node_events import PROGRESS_S, NodeEventPublisher
 from managers.events.service_events import ServiceEventPublisher
 from managers.promotion.model_installer import file_condition
-from managers.runtime.resource_watch import Resources
-from managers.runtime.service import ServiceStatus, State
+from managers.runtime.resource_watch import ResourceSnapshot
+from managers.runtime.service import ServiceState, ServiceStatus
 from managers.runtime.unschedulable import DISK_PRESSURE
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
@@ -24,7 +24,7 @@ from tests.commanded import GAME, Commanded, canary, digest, gauntlet_outcome, s
 from tests.unit.managers.told import everything, short
 
 A, B = digest(10), digest(11)
-RESOURCES = Resources(
+RESOURCES = ResourceSnapshot(
     disk_free_bytes=5, disk_bytes=100, memory_free_bytes=7, memory_bytes=200, cpu_percent=1.0, disk_floor_bytes=10,
     memory_floor_bytes=20, unfit="disk: too little", unfit_reason=DISK_PRESSURE,
 )  # fmt: skip
@@ -188,8 +188,8 @@ def test_a_disk_that_is_full():
 
 def test_too_little_memory():
     node = Node()
-    found = Resources(
-        **{name: getattr(RESOURCES, name) for name in Resources.__slots__ if not name.startswith("unfit")},
+    found = ResourceSnapshot(
+        **{name: getattr(RESOURCES, name) for name in ResourceSnapshot.__slots__ if not name.startswith("unfit")},
         unfit="memory: 7 bytes",
     )
     node.events.publish_low_resources(found, "/data")
@@ -233,7 +233,7 @@ def of_a_node() -> set[DataEventType]:
     node.events.publish_progress(job(training()), TRAINING_STEP)
     node.events.publish_progress(job(gauntlet(), "j2"), GAUNTLET_ROW)
     node.events.publish_low_resources(RESOURCES, "/data")
-    node.events.publish_low_resources(Resources(0, 1, 0, 1, 0.0, 0, 1, "memory: none"), "/data")
+    node.events.publish_low_resources(ResourceSnapshot(0, 1, 0, 1, 0.0, 0, 1, "memory: none"), "/data")
     node.events.publish_damaged_champion(file_condition("Damaged", "gone", GAME), A)
     node.events.publish_curriculum({GAME: 1.0}, {})
     node.events.publish_events_missed(3, 9)
@@ -245,7 +245,7 @@ def of_a_node() -> set[DataEventType]:
 def of_services() -> set[DataEventType]:
     node = Node()
     tell = ServiceEventPublisher(node.router, "n1")
-    for state in (State.RUNNING, State.BACKOFF, State.STOPPED):
+    for state in (ServiceState.RUNNING, ServiceState.BACKOFF, ServiceState.STOPPED):
         tell(ServiceStatus("REAPER", state, False, 0, None, 0.0, None, False, ()))
     return node.types()
 

@@ -106,7 +106,7 @@ def test_there_is_none_without_a_larger_champion_or_room_for_jobs(tmp_path: Path
         await node.look(succeed)
         node.arch = "of another version"
         await node.look(succeed)
-        node.arch, node.machine.unfit = "micro", "disk: it is full"
+        node.arch, node.machine.unfit_message = "micro", "disk: it is full"
         await node.look(succeed)
         assert node.launcher.children == []
 

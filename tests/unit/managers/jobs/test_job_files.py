@@ -11,7 +11,7 @@ import pytest
 
 from managers.jobs.job_log import LINE_CHARS_MAX, PAGE_BYTES, LogPage, RotatingJobLog, prune_old_logs, read_log_page
 from managers.jobs.leftovers import RECORD_FILE, JobPidRecord, is_recorded_process, kill_orphaned_jobs, write_pid_record
-from managers.runtime.hardware import boot_id
+from managers.runtime.hardware import read_boot_id
 
 
 def followed(path: Path, at: int = 0, *, is_over: bool = False) -> tuple[list[str], int]:
@@ -95,7 +95,7 @@ def test_the_oldest_logs_are_removed(tmp_path: Path):
 
 
 def record(**changes: object) -> JobPidRecord:
-    fields = {"name": "j1", "fence": 3, "mark": "m" * 32, "spec": "/x/spec.json", "boot_id": boot_id()}
+    fields = {"name": "j1", "fence": 3, "mark": "m" * 32, "spec": "/x/spec.json", "boot_id": read_boot_id()}
     return JobPidRecord.model_validate(fields | changes)
 
 

@@ -153,7 +153,7 @@ class Node:
             grants or GpuAllocator(lambda _devices: 1),
         )
         self.inputs = inputs or NoJobInputs()
-        self.machine = SimpleNamespace(unfit="")
+        self.machine = SimpleNamespace(unfit_message="")
 
     @property
     def child(self) -> FakeChild:

@@ -188,7 +188,7 @@ def test_where_nothing_should_be_played_nothing_is(tmp_path: Path, cluster: Comm
         cluster.do(HaltAll(by="people", reason="a look"))
     if why == "draining":
         cluster.do(Drain(node="a"))
-    node.machine.unfit = "disk: it is full" if why == "unfit" else ""
+    node.machine.unfit_message = "disk: it is full" if why == "unfit" else ""
 
     async def main(group: asyncio.TaskGroup) -> None:
         await node.look(group)

@@ -27,10 +27,10 @@ from managers.report.status_records import (
     NodeStatus,
     encode_status,
 )
-from managers.runtime.gpu_probe import Gpu, Gpus
-from managers.runtime.health import health_of
-from managers.runtime.resource_watch import Resources
-from managers.runtime.service import ServiceStatus, State
+from managers.runtime.gpu_probe import Gpu, GpuSnapshot
+from managers.runtime.health import compute_health
+from managers.runtime.resource_watch import ResourceSnapshot
+from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.commands import CountData, Fail, Found, HaltAll, Join, ResumeAll, TakeRole
 from managers.state.jobs import Jobs
 from managers.state.learners import DataCount
@@ -47,7 +47,7 @@ def sight(loop: Commanded, **more: object) -> StatusInputs:
     return StatusInputs(loop.state, SETTINGS, loop.now, (GAME,), **more)  # type: ignore[arg-type]
 
 
-def service(name: str, state: State = State.RUNNING, **more: object) -> ServiceStatus:
+def service(name: str, state: ServiceState = ServiceState.RUNNING, **more: object) -> ServiceStatus:
     fields = {"critical": False, "restarts": 0, "last_error": None, "state_age_s": 1.0, "progress_age_s": 1.0}
     return ServiceStatus(name, state, **{**fields, "stalled": False, "waits_for": (), **more})  # type: ignore[arg-type]
 
@@ -135,7 +135,10 @@ def test_the_documents_keys_say_who_leads_what_is_where_and_what_waits():
     loop.crowned(digest(1), elo=1400)
     loop.train_and_gate(digest(2), "passed", elo=1400)
     loop.do(TakeRole(role=LEADER, node="here", session=1, lease_s=10.0))
-    services = (service("JOB_REAPER", progress_age_s=0.5), service("X", State.FAILED, critical=True, last_error="boom"))
+    services = (
+        service("JOB_REAPER", progress_age_s=0.5),
+        service("X", ServiceState.FAILED, critical=True, last_error="boom"),
+    )
     found = build_node_status(
         sight(loop, running=True, session=1, services=services, nets=NetReports({"here": {GAME: digest(1)}}))
     )
@@ -261,22 +264,26 @@ def test_texts_are_single_plain_lines(text: str, line: str):
 
 def test_health_names_what_is_down():
     well = [service("JOB_MANAGER", critical=True), service("A")]
-    assert health_of(well, "", halted=False).status == "ok"
-    assert health_of(well, "", halted=True).status == "halted"
-    down = health_of([service("JOB_MANAGER", State.BACKOFF, critical=True, last_error="boom")], "", halted=True)
+    assert compute_health(well, "", halted=False).status == "ok"
+    assert compute_health(well, "", halted=True).status == "halted"
+    down = compute_health(
+        [service("JOB_MANAGER", ServiceState.BACKOFF, critical=True, last_error="boom")], "", halted=True
+    )
     assert (down.status, down.reasons) == ("failing", ("JOB_MANAGER is backoff: boom",))
-    assert health_of([service("J", critical=True, stalled=True)], "", halted=False).reasons == ("J is stalled",)
-    assert health_of(well, "disk full", halted=False).reasons == ("the cluster's state cannot be saved: disk full",)
+    assert compute_health([service("J", critical=True, stalled=True)], "", halted=False).reasons == ("J is stalled",)
+    assert compute_health(well, "disk full", halted=False).reasons == (
+        "the cluster's state cannot be saved: disk full",
+    )
 
 
 def test_a_service_that_is_not_critical_degrades_and_no_more():
-    found = health_of([service("A", State.FAILED)], "", halted=False)
+    found = compute_health([service("A", ServiceState.FAILED)], "", halted=False)
     assert (found.status, found.degraded) == ("ok", ("A is failed",))
 
 
 def test_health_names_nodes_in_trouble_with_the_reason_and_this_node_is_well_all_the_same():
     unfit = {"c": "its clock is wrong: set it", "a": "disk: full"}
-    found = health_of(
+    found = compute_health(
         [], "", halted=False, nodes=describe_unhealthy_nodes({"b": "silent for 31 s", "c": "silent for 40 s"}, unfit)
     )
     assert found.status == "ok"
@@ -322,7 +329,7 @@ def test_a_rollback_is_trouble_and_a_halt_is_told_with_its_reason():
 
 def test_a_gpu_names_its_jobs_and_its_troubles_are_findings_that_people_are_told_of():
     loop = alone()
-    found = Resources(1, 2, 3, 4, 0.0, 0, 0, gpus=Gpus((Gpu(0), Gpu(3))))
+    found = ResourceSnapshot(1, 2, 3, 4, 0.0, 0, 0, gpus=GpuSnapshot((Gpu(0), Gpu(3))))
     told = build_node_status(sight(loop, resources=found, work={"x": JobActivity(gpus=(3,), device="cpu")})).self
     assert [it.jobs for it in told.gpus] == [(), ("x",)]
     seen = NodesSnapshot(
@@ -335,7 +342,7 @@ def test_a_gpu_names_its_jobs_and_its_troubles_are_findings_that_people_are_told
 
 def test_gpus_are_told_as_they_are_up_to_a_bound():
     cards = tuple(Gpu(index, "H100\n", f"GPU-{index}", 80, 79, 37.0) for index in range(GPUS_MAX + 3))
-    found = Resources(1, 2, 3, 4, 0.0, 0, 0, gpus=Gpus((Gpu(0, trouble="lost"), *cards), "it hangs"))
+    found = ResourceSnapshot(1, 2, 3, 4, 0.0, 0, 0, gpus=GpuSnapshot((Gpu(0, trouble="lost"), *cards), "it hangs"))
     told = build_node_status(sight(alone(), resources=found)).self
     assert (len(told.gpus), told.gpus_total, told.gpu_trouble) == (GPUS_MAX, GPUS_MAX + 4, "it hangs")
     assert (told.gpus[0].trouble, told.gpus[0].memory_bytes) == ("lost", None)

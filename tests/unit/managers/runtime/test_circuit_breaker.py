@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.runtime.circuit_breaker import TARGETS_MAX, BreakerStatus, Circuit, CircuitBreaker, StoredCircuit
+from managers.runtime.circuit_breaker import TARGETS_MAX, BreakerStatus, CircuitBreaker, CircuitState, StoredCircuit
 from ringrift_core.errors import RulesError
 
 
@@ -43,15 +43,15 @@ def test_failures_count_only_in_a_row(breaker: CircuitBreaker):
     fail(breaker, 2)
     breaker.record_success("training")
     fail(breaker, 2)
-    assert breaker.circuit("training") is Circuit.CLOSED
+    assert breaker.circuit("training") is CircuitState.CLOSED
 
 
 def test_an_open_circuit_lets_nothing_through_until_its_time_is_over(breaker: CircuitBreaker, clock: Clock):
     fail(breaker)
     clock.now += 299.9
-    assert (breaker.circuit("training"), breaker.can_execute("training")) == (Circuit.OPEN, False)
+    assert (breaker.circuit("training"), breaker.can_execute("training")) == (CircuitState.OPEN, False)
     clock.now += 0.2
-    assert (breaker.circuit("training"), breaker.can_execute("training")) == (Circuit.HALF_OPEN, True)
+    assert (breaker.circuit("training"), breaker.can_execute("training")) == (CircuitState.HALF_OPEN, True)
 
 
 def test_half_open_one_call_is_tried_and_its_success_closes_the_circuit(breaker: CircuitBreaker, clock: Clock):
@@ -59,7 +59,7 @@ def test_half_open_one_call_is_tried_and_its_success_closes_the_circuit(breaker:
     clock.now += 300
     assert [breaker.can_execute("training") for _ in range(3)] == [True, False, False]
     breaker.record_success("training")
-    assert breaker.circuit("training") is Circuit.CLOSED
+    assert breaker.circuit("training") is CircuitState.CLOSED
     assert breaker.status() == ()
 
 
@@ -68,7 +68,7 @@ def test_half_open_one_failure_opens_it_again(breaker: CircuitBreaker, clock: Cl
     clock.now += 300
     breaker.can_execute("training")
     fail(breaker, 1)
-    assert breaker.status() == (BreakerStatus("training", Circuit.OPEN, 4, "why", 300.0),)
+    assert breaker.status() == (BreakerStatus("training", CircuitState.OPEN, 4, "why", 300.0),)
 
 
 def test_a_tried_call_that_is_never_reported_does_not_last(breaker: CircuitBreaker, clock: Clock):
@@ -87,7 +87,7 @@ def test_what_is_reported_of_an_open_circuit_changes_nothing(breaker: CircuitBre
     clock.now += 100
     fail(breaker, 5)
     breaker.record_success("training")
-    assert breaker.status() == (BreakerStatus("training", Circuit.OPEN, 3, "why", 200.0),)
+    assert breaker.status() == (BreakerStatus("training", CircuitState.OPEN, 3, "why", 200.0),)
 
 
 def test_targets_do_not_hinder_each_other(breaker: CircuitBreaker):
@@ -143,13 +143,13 @@ def test_a_restart_forgives_nothing_and_lengthens_nothing(breaker: CircuitBreake
     other.now = 7.0
     later = CircuitBreaker(clock=other)
     later.restore(rows, wall=5050.0)
-    assert later.status()[1] == BreakerStatus("training", Circuit.OPEN, 3, "why", 150.0)
+    assert later.status()[1] == BreakerStatus("training", CircuitState.OPEN, 3, "why", 150.0)
     fail(later, 1, "gauntlet")
-    assert later.circuit("gauntlet") is Circuit.OPEN
+    assert later.circuit("gauntlet") is CircuitState.OPEN
 
 
 def test_a_clock_that_was_set_back_keeps_nobody_out_for_long(clock: Clock):
     breaker = CircuitBreaker(clock=clock)
     breaker.restore([StoredCircuit("a", 3, "", 1e12), StoredCircuit("b", 3, "", 0.0)], wall=5000.0)
     assert [it.retry_in_s for it in breaker.status()] == [300.0, 0.0]
-    assert breaker.circuit("b") is Circuit.HALF_OPEN
+    assert breaker.circuit("b") is CircuitState.HALF_OPEN

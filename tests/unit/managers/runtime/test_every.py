@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from managers.runtime.every import every, next_beat
+from managers.runtime.every import every, next_tick_time
 from ringrift_core.errors import RulesError
 from tests.virtual_time import run_virtual
 
@@ -145,4 +145,4 @@ def test_an_impossible_rhythm_is_refused(interval_s: float, options: dict[str, A
 @given(st.floats(0, 1e6), st.floats(1e-3, 1e5), st.floats(0, 1e7))
 def test_the_next_beat_is_later_than_now_by_at_most_an_interval(origin: float, interval_s: float, passed: float):
     now = origin + passed
-    assert now < next_beat(origin, interval_s, now) <= (now + interval_s) * (1 + 1e-9) + interval_s * 1e-6
+    assert now < next_tick_time(origin, interval_s, now) <= (now + interval_s) * (1 + 1e-9) + interval_s * 1e-6

@@ -6,9 +6,9 @@ import pynvml
 import pytest
 
 from managers.runtime.gpu_driver import running_version
-from managers.runtime.gpu_monitor import PERIOD_S, GpuMonitor, GpuUse, idle_text
-from managers.runtime.gpu_probe import RETRY_S, Gpu, GpuProbe, Gpus
-from managers.runtime.known_gpus import FORGET_S, KnownGpus
+from managers.runtime.gpu_monitor import PERIOD_S, GpuMonitor, GpuUse, describe_idle_gpus
+from managers.runtime.gpu_probe import RETRY_S, Gpu, GpuProbe, GpuSnapshot
+from managers.runtime.known_gpus import FORGET_S, GpuInventory
 from tests.driver_files import OPEN, driver, library, pci, write
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 
@@ -93,26 +93,26 @@ def test_a_container_without_gpus_is_told_how_to_get_them(tmp_path: Path, loaded
 
 def test_a_gpu_that_disappears_is_reported_for_a_week(tmp_path: Path):
     path, one, two = tmp_path / "gpus.json", Gpu(0, "H100", "GPU-aaaaaaaa-1"), Gpu(1, "H100", "GPU-bbbbbbbb-1")
-    assert KnownGpus(path, None).missing([one, two], 0.0) == ()
+    assert GpuInventory(path, None).find_missing([one, two], 0.0) == ()
     clock = Clock()
-    lacks = GpuMonitor(KnownGpus(path, None), clock, clock)  # after a restart of the node
-    (lack,) = lacks.find(Gpus((one,)))
+    lacks = GpuMonitor(GpuInventory(path, None), clock, clock)  # after a restart of the node
+    (lack,) = lacks.find_conditions(GpuSnapshot((one,)))
     assert lack.summary.startswith("a GPU of this machine disappeared: H100 (GPU-bbbbbbbb); check dmesg")
-    assert len(KnownGpus(path, "0").missing([one], clock.now)) == 0, "the user has hidden the other one"
-    assert [*lacks.find(Gpus((one, two)))] == []
-    assert len([*lacks.find(Gpus((one,)))]) == 1
+    assert len(GpuInventory(path, "0").find_missing([one], clock.now)) == 0, "the user has hidden the other one"
+    assert [*lacks.find_conditions(GpuSnapshot((one, two)))] == []
+    assert len([*lacks.find_conditions(GpuSnapshot((one,)))]) == 1
     clock.now += FORGET_S
-    assert [*lacks.find(Gpus((one,)))] == []
+    assert [*lacks.find_conditions(GpuSnapshot((one,)))] == []
 
 
 def test_a_damaged_list_of_gpus_is_begun_anew(tmp_path: Path):
     (tmp_path / "gpus.json").write_text("{")
-    assert KnownGpus(tmp_path / "gpus.json", None).missing([Gpu(0, "H100", "GPU-a")], 0.0) == ()
-    assert KnownGpus(tmp_path / "nowhere" / "gpus.json", None).missing([Gpu(0, "H100", "GPU-a")], 0.0) == ()
+    assert GpuInventory(tmp_path / "gpus.json", None).find_missing([Gpu(0, "H100", "GPU-a")], 0.0) == ()
+    assert GpuInventory(tmp_path / "nowhere" / "gpus.json", None).find_missing([Gpu(0, "H100", "GPU-a")], 0.0) == ()
 
 
 def test_a_broken_gpu_is_named():
-    (lack,) = GpuMonitor().find(Gpus((Gpu(0, trouble="NVML: GPU is lost"),)))
+    (lack,) = GpuMonitor().find_conditions(GpuSnapshot((Gpu(0, trouble="NVML: GPU is lost"),)))
     assert lack.summary == "GPU 0 cannot be used (NVML: GPU is lost); check dmesg and restart the machine"
 
 
@@ -136,15 +136,15 @@ def test_a_broken_gpu_is_named():
 )
 def test_a_gpu_that_idles_although_it_has_jobs_is_named_after_minutes(busy: float | None, use: GpuUse, words: str):
     clock, found = Clock(), list[str]()
-    lacks, gpus = GpuMonitor(monotonic=clock), Gpus((Gpu(0, "H100", "GPU-a", busy_percent=busy),))
+    lacks, gpus = GpuMonitor(monotonic=clock), GpuSnapshot((Gpu(0, "H100", "GPU-a", busy_percent=busy),))
     for _ in range(11):
         assert found == []
-        found = [it.summary for it in lacks.find(gpus, use)]
+        found = [it.summary for it in lacks.find_conditions(gpus, use)]
         clock.now += PERIOD_S / 10
     assert bool(found) is bool(words)
     assert not words or f"GPU 0 was busy for only 12 % of the last 5 minutes {words}" in found[0]
 
 
 def test_idle_gpus_are_one_line():
-    text = idle_text({0: 12.4, 3: 20.0}, GpuUse({0: 1, 3: 1}, slots=1, cores=16), 4)
+    text = describe_idle_gpus({0: 12.4, 3: 20.0}, GpuUse({0: 1, 3: 1}, slots=1, cores=16), 4)
     assert text.startswith("2 GPUs were busy for only 12 to 20 % of the last 5 minutes with 1 job each; let more jobs")

@@ -6,7 +6,7 @@ import threading
 import pynvml
 import pytest
 
-from managers.runtime.gpu_probe import GPUS_MAX, RETRY_S, Gpu, GpuProbe, GpuProgram, Gpus, visible_ones
+from managers.runtime.gpu_probe import GPUS_MAX, RETRY_S, Gpu, GpuProbe, GpuProcess, GpuSnapshot, filter_visible_gpus
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 
 PROGRAMS = "nvmlDeviceGetComputeRunningProcesses"
@@ -31,7 +31,7 @@ def cards(number: int) -> list[FakeGpu]:
 
 def test_every_card_is_told_with_its_memory_and_how_busy_it_is():
     found = probe_of(FakeNvml(FakeGpu("H100", "GPU-a", 80, 79, busy=37), FakeGpu("A10", "GPU-b", 24, 23))).look()
-    assert found == Gpus((Gpu(0, "H100", "GPU-a", 80, 79, 37.0), Gpu(1, "A10", "GPU-b", 24, 23, 0.0)))
+    assert found == GpuSnapshot((Gpu(0, "H100", "GPU-a", 80, 79, 37.0), Gpu(1, "A10", "GPU-b", 24, 23, 0.0)))
     assert found.usable == 2
 
 
@@ -46,7 +46,7 @@ def test_a_second_look_sees_what_has_changed_and_begins_nothing_anew():
 
 @pytest.mark.parametrize("error", [pynvml.NVML_ERROR_LIBRARY_NOT_FOUND, pynvml.NVML_ERROR_DRIVER_NOT_LOADED])
 def test_a_machine_without_a_driver_has_no_gpus_and_no_trouble(error):
-    assert probe_of(FakeNvml(init_error=error)).look() == Gpus()
+    assert probe_of(FakeNvml(init_error=error)).look() == GpuSnapshot()
 
 
 def test_this_machine_answers_whatever_it_has():
@@ -57,7 +57,7 @@ def test_this_machine_answers_whatever_it_has():
 def test_a_driver_that_fails_is_told_and_asked_again_after_a_while():
     clock, nvml = Clock(), FakeNvml(FakeGpu(), init_error=pynvml.NVML_ERROR_UNKNOWN)
     probe = probe_of(nvml, clock)
-    assert probe.look() == Gpus(trouble="NVML: Unknown Error")
+    assert probe.look() == GpuSnapshot(trouble="NVML: Unknown Error")
     nvml.init_error = None
     clock.now += RETRY_S - 1
     assert probe.look().usable == 0
@@ -93,7 +93,7 @@ def test_a_card_in_slices_counts_as_its_slices_whose_load_nobody_may_know():
     found = probe_of(FakeNvml(cut, FakeGpu(uuid="GPU-c"))).look()
     assert [(gpu.index, gpu.uuid) for gpu in found.devices] == [(0, "MIG-a"), (1, "MIG-b"), (2, "GPU-c")]
     assert (found.usable, found.devices[0].busy_percent, found.devices[1].memory_free_bytes) == (3, None, 7)
-    assert [gpu.index for gpu in visible_ones(found.devices, "MIG-b,2")] == [1, 2]
+    assert [gpu.index for gpu in filter_visible_gpus(found.devices, "MIG-b,2")] == [1, 2]
 
 
 def test_a_card_whose_slices_are_not_told_counts_as_one():
@@ -107,7 +107,7 @@ def test_programs_are_listed_for_those_who_ask():
     one.programs, two.programs = {77: ("/usr/bin/blender", 5 << 30)}, {78: ("python", 1)}
     assert probe_of(FakeNvml(one, two)).look().programs == ()
     probe = GpuProbe(Clock(), visible="0", nvml=FakeNvml(one, two), programs=True)
-    assert probe.look().programs == (GpuProgram(one.uuid, 77, "/usr/bin/blender", 5 << 30),)
+    assert probe.look().programs == (GpuProcess(one.uuid, 77, "/usr/bin/blender", 5 << 30),)
     one.errors[PROGRAMS] = pynvml.NVML_ERROR_NO_PERMISSION
     assert (probe.look().programs, probe.look().usable) == ((), 1)
 
@@ -130,7 +130,7 @@ def test_a_driver_that_was_exchanged_is_opened_anew():
     probe = probe_of(nvml, clock)
     probe.look()
     nvml.open = 0
-    assert probe.look() == Gpus(trouble="NVML: Uninitialized")
+    assert probe.look() == GpuSnapshot(trouble="NVML: Uninitialized")
     clock.now += RETRY_S
     assert probe.look().usable == 1
 
@@ -182,14 +182,14 @@ def test_a_machine_of_many_cards_is_told_to_a_bound():
 )
 def test_a_node_sees_the_cards_that_cuda_sees(visible, seen):
     assert [gpu.index for gpu in probe_of(FakeNvml(*cards(3)), visible=visible).look().devices] == seen
-    assert visible_ones((), visible) == ()
+    assert filter_visible_gpus((), visible) == ()
 
 
 def test_a_slice_that_the_driver_does_not_list_works_with_unknown_load():
     name = "MIG-c7384736-a75d-5afc-978f-d2f1294409fd"
     found = probe_of(FakeNvml(*cards(1)), visible=name).look()
     assert found.devices == (Gpu(1, uuid=name),)
-    assert (found.usable, visible_ones((), name)) == (1, ())
+    assert (found.usable, filter_visible_gpus((), name)) == (1, ())
 
 
 @pytest.mark.parametrize("name", [name for name in dir(FakeNvml) if name.startswith("nvml")])

@@ -9,9 +9,9 @@ from managers.cluster.machine_records import MachineCondition
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.gpu_probe import Gpu, GpuProbe
-from managers.runtime.hardware import hardware
-from managers.runtime.machine_conditions import StartTimes, slowdowns
-from managers.runtime.unschedulable import DISK_PRESSURE, unschedulable
+from managers.runtime.hardware import detect_hardware
+from managers.runtime.machine_conditions import ConditionStartTimes, find_throttling
+from managers.runtime.unschedulable import DISK_PRESSURE, unschedulable_condition
 from ringrift_core.slowdown import HEAT_FILE, MEASURE_S, Slowdown, SlowdownMeter
 from tests.cgroup_files import machine
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
@@ -28,14 +28,14 @@ class Clock:
 
 
 def test_a_lack_lasts_until_it_is_gone_once():
-    times, disk = StartTimes(), unschedulable(DISK_PRESSURE, "full")
+    times, disk = ConditionStartTimes(), unschedulable_condition(DISK_PRESSURE, "full")
     heat = Condition(type=ConditionType.OVERHEATING, message="91")
-    times.stamp([heat], 10.0)
-    conditions = times.stamp([heat.model_copy(update={"message": "93"}), disk], 25.0)
+    times.stamp_start_times([heat], 10.0)
+    conditions = times.stamp_start_times([heat.model_copy(update={"message": "93"}), disk], 25.0)
     rows = [MachineCondition.from_condition(condition, 25.0) for condition in conditions]
     assert [(row.kind, row.text, row.for_s) for row in rows] == [("heat", "93", 15.0), ("disk", "full", 0.0)]
-    assert times.stamp([], 30.0) == ()
-    assert times.stamp([heat], 40.0)[0].since == 40.0
+    assert times.stamp_start_times([], 30.0) == ()
+    assert times.stamp_start_times([heat], 40.0)[0].since == 40.0
 
 
 @pytest.mark.parametrize("new", [True, False])
@@ -44,7 +44,7 @@ def test_only_a_gpu_that_heat_slows_down_is_too_hot(new: bool):
     cards = [FakeGpu(uuid=f"GPU-{it}", celsius=91, slow_for=why, has_new_driver=new) for it, why in reasons]
     gpus = GpuProbe(Clock(), nvml=FakeNvml(*cards, FakeGpu(uuid="GPU-2"))).look().devices
     assert [(it.celsius, it.slowed_by_heat) for it in gpus] == [(91, False), (91, True), (None, None)]
-    (lack,) = slowdowns(Slowdown(), gpus)
+    (lack,) = find_throttling(Slowdown(), gpus)
     assert (lack.type, lack.value) == ("Overheating", 91)
     assert lack.summary.startswith("GPU 1 is at 91 °C and is being throttled")
 
@@ -78,7 +78,7 @@ def test_a_quota_is_measured_by_the_time_that_it_stopped_jobs(
     clock.now += 1
     found = meter.measure()
     assert (found.quota_cores, found.stopped_share) == (4.0, pytest.approx(share))
-    texts = [it.summary for it in slowdowns(found, ())]
+    texts = [it.summary for it in find_throttling(found, ())]
     expected = (
         "its CPU quota of 4 cores throttled its jobs for 25% of the time: raise the quota, or set node.cores to 3"
     )
@@ -95,7 +95,7 @@ def test_heat_of_the_processor_counts_from_a_tenth_of_the_time(tmp_path: Path):
         found.append(meter.measure())
         clock.now += MEASURE_S
     assert [it.hot_share for it in found] == [None, 0.0, pytest.approx(2.9 / 30), pytest.approx(0.5)]
-    assert [len([*slowdowns(it, ())]) for it in found] == [0, 0, 0, 1]
+    assert [len([*find_throttling(it, ())]) for it in found] == [0, 0, 0, 1]
 
 
 @pytest.mark.parametrize(
@@ -110,11 +110,11 @@ def test_a_machine_is_named_by_its_processor(tmp_path: Path, name: str, shown: s
     for path, text in (("proc/cpuinfo", processors), ("proc/sys/kernel/random/boot_id", "abc\n")):
         (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / path).write_text(text)
-    found = hardware(tmp_path)
+    found = detect_hardware(tmp_path)
     assert (found.processor, found.boot_id) == (shown, "abc")
-    assert hardware(tmp_path / "nowhere").boot_id == ""
+    assert detect_hardware(tmp_path / "nowhere").boot_id == ""
 
 
 def test_a_gpu_without_a_temperature_is_hot_all_the_same():
-    (lack,) = slowdowns(Slowdown(), [Gpu(0, slowed_by_heat=True)])
+    (lack,) = find_throttling(Slowdown(), [Gpu(0, slowed_by_heat=True)])
     assert lack.summary.startswith("GPU 0 is overheating and is being throttled")

@@ -9,10 +9,10 @@ import pytest
 from managers.runtime import state_manager
 from managers.runtime.circuit_breaker import CircuitBreaker, StoredCircuit
 from managers.runtime.condition import Condition
-from managers.runtime.history_conditions import disk_forecast, history_conditions
+from managers.runtime.history_conditions import find_trend_conditions, forecast_disk_full
 from managers.runtime.node_keeper import SAMPLE_S, TREND_SAMPLES, LocalStateSaver
 from managers.runtime.node_store import RefusalCount, ResourceSample
-from managers.runtime.resource_watch import Resources
+from managers.runtime.resource_watch import ResourceSnapshot
 from managers.runtime.state_manager import StateManager
 from managers.state.cluster_state import ClusterState
 from managers.state.members import RoleLease
@@ -25,7 +25,7 @@ class World:
     def __init__(self) -> None:
         self.now = 1.9e9
         self.state = ClusterState()
-        self.resources: Resources | None = None
+        self.resources: ResourceSnapshot | None = None
         self.breaker = CircuitBreaker(clock=lambda: self.now)
         self.lacks: list[tuple[Condition, ...]] = []
 
@@ -48,7 +48,7 @@ def test_samples_the_epoch_and_circuits_are_there_in_the_next_life(tmp_path: Pat
             await keeper.restore()
             await keeper.save_once()
             assert await kept.samples() == ()
-            world.resources = Resources(1, 2, 3, 4, 5.0, 6, 7)
+            world.resources = ResourceSnapshot(1, 2, 3, 4, 5.0, 6, 7)
             world.office(17)
             for _ in range(3):
                 world.breaker.record_failure("b", "why")
@@ -78,7 +78,7 @@ def test_a_file_that_cannot_be_written_is_told_once_and_tried_again(
 ):
     monkeypatch.setattr(state_manager, "BATCH_S", 0.0)
     world, full = World(), [True]
-    world.resources = Resources(1, 2, 3, 4, 5.0, 6, 7)
+    world.resources = ResourceSnapshot(1, 2, 3, 4, 5.0, 6, 7)
     add = StateManager.add_sample
 
     async def add_sample(kept: StateManager, sample: ResourceSample) -> None:
@@ -112,7 +112,7 @@ def test_the_samples_foresee_when_the_disk_is_full(tmp_path: Path, monkeypatch: 
         async with StateManager(tmp_path / "n", lambda: world.now) as kept:
             keeper = world.restart_task(kept)
             for minute in range(9 * TREND_SAMPLES + 1):
-                world.resources = Resources(int(50e9 - minute * 1e8), 2, 3, 4, 5.0, int(2e9), 7)
+                world.resources = ResourceSnapshot(int(50e9 - minute * 1e8), 2, 3, 4, 5.0, int(2e9), 7)
                 await keeper.save_once()
                 world.now += SAMPLE_S
 
@@ -125,7 +125,7 @@ def test_the_samples_foresee_when_the_disk_is_full(tmp_path: Path, monkeypatch: 
 @pytest.mark.parametrize(("first", "last"), [(50e9, 50e9), (50e9, 60e9), (500e9, 499e9), (9e9, 1e9)])
 def test_a_disk_that_does_not_fill_soon_or_is_full_already_is_not_foreseen(first: float, last: float):
     samples = [ResourceSample(600.0 * it, int(first + (last - first) * it / 30), 3, 5.0) for it in range(31)]
-    assert disk_forecast(samples, int(2e9)) is None
+    assert forecast_disk_full(samples, int(2e9)) is None
 
 
 def test_calls_that_a_node_refuses_again_and_again_are_a_lack_with_what_to_do():
@@ -134,7 +134,7 @@ def test_calls_that_a_node_refuses_again_and_again_are_a_lack_with_what_to_do():
         RefusalCount(hour, "clock_off", 75), RefusalCount(hour, "unknown_sender", 59),
         RefusalCount(hour - 2, "other_cluster", 900), RefusalCount(hour, "wrong_token", 900),
     ]  # fmt: skip
-    (lack,) = history_conditions((), refusals, 0, now)
+    (lack,) = find_trend_conditions((), refusals, 0, now)
     assert (lack.type, lack.value) == ("NetworkDegraded", 75)
     assert lack.summary.startswith(
         "it refused 75 calls from other nodes within an hour: their clocks differ from its own"

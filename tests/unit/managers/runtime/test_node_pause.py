@@ -16,18 +16,18 @@ def test_a_pause_outlives_a_restart_and_ends_when_it_should(tmp_path: Path):
     async def run() -> None:
         nonlocal now
         async with StateManager(tmp_path / "node.sqlite", lambda: now) as kept:
-            await pause.begin(kept, 7200)
+            await pause.pause(kept, 7200)
             assert pause.reason == "paused for its owner until 2023-11-15 00:13 UTC"
             later.load(await kept.load_state())
             now += 7199
             assert later.reason == pause.reason
             now += 1
             assert later.reason == pause.reason == ""
-            await pause.begin(kept, None)
+            await pause.pause(kept, None)
             endless.load(await kept.load_state())
             now += 1e9
             assert endless.reason == "paused for its owner"
-            await endless.end(kept)
+            await endless.resume(kept)
             later.load(await kept.load_state())
             assert endless.reason == later.reason == ""
 
@@ -36,5 +36,5 @@ def test_a_pause_outlives_a_restart_and_ends_when_it_should(tmp_path: Path):
 
 def test_a_machine_that_is_taken_away_gets_no_jobs_any_more():
     pause = NodePause(lambda: NOON)
-    pause.take_away()
+    pause.mark_preempted()
     assert pause.reason == "its machine is being taken away"

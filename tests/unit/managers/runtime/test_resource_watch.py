@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from managers.cluster.own_record import OwnMemberFields, build_join_command
-from managers.runtime.resource_watch import ResourceWatch, memory_refusal
+from managers.runtime.resource_watch import ResourceMonitor, check_min_memory
 from ringrift_core.capacity import Memory
 from tests.game_settings import settings_of
 
@@ -16,12 +16,12 @@ Disk = namedtuple("Disk", "total used free")
 
 @pytest.fixture
 def machine(monkeypatch: pytest.MonkeyPatch):
-    def of(disk_free: float, memory_free: float) -> ResourceWatch:
+    def of(disk_free: float, memory_free: float) -> ResourceMonitor:
         monkeypatch.setattr(shutil, "disk_usage", lambda _: Disk(100e9, 0, disk_free))
         monkeypatch.setattr(
             "managers.runtime.resource_watch.usable_memory", lambda: Memory(64 * 10**9, int(memory_free))
         )
-        return ResourceWatch(settings_of(node={"disk_floor_gb": 2.0}), Path())
+        return ResourceMonitor(settings_of(node={"disk_floor_gb": 2.0}), Path())
 
     return of
 
@@ -38,14 +38,14 @@ def machine(monkeypatch: pytest.MonkeyPatch):
 )
 def test_a_machine_without_disk_or_memory_is_unfit_and_says_why(machine, disk_free, memory_free, unfit, low):
     found = machine(disk_free, memory_free).measure()
-    assert (found.unfit, found.disk_low) == (unfit, low)
+    assert (found.unfit, found.is_disk_low) == (unfit, low)
     assert (found.disk_free_bytes, found.memory_free_bytes) == (disk_free, memory_free)
 
 
 def test_it_looks_at_the_disk_of_the_data_folder(tmp_path: Path):
-    found = ResourceWatch(settings_of(node={"disk_floor_gb": 0.0}), tmp_path).measure()
+    found = ResourceMonitor(settings_of(node={"disk_floor_gb": 0.0}), tmp_path).measure()
     assert 0 < found.disk_free_bytes <= found.disk_bytes
-    assert not found.disk_low
+    assert not found.is_disk_low
 
 
 @pytest.mark.parametrize(
@@ -54,7 +54,7 @@ def test_it_looks_at_the_disk_of_the_data_folder(tmp_path: Path):
 )
 def test_too_little_memory_is_refused_with_what_to_do(wanted, memory, disabled, refused):
     settings = settings_of(safety={"min_memory_gb": wanted}, node={"disable_local_tasks": disabled})
-    reason = memory_refusal(settings, int(memory))
+    reason = check_min_memory(settings, int(memory))
     assert (reason is not None) is refused
     if reason:
         assert reason.startswith(
@@ -69,5 +69,5 @@ def test_a_node_offers_the_cores_that_it_may_use_unless_its_user_chooses(monkeyp
     monkeypatch.setattr("managers.cluster.own_record.usable_cores", lambda: 8)
     monkeypatch.setattr("managers.runtime.resource_watch.usable_memory", lambda: Memory(2 * 10**9, 10**9, limited=True))
     settings = settings_of(node=node)
-    said = build_join_command(settings, ResourceWatch(settings, tmp_path), OwnMemberFields(session=1))
+    said = build_join_command(settings, ResourceMonitor(settings, tmp_path), OwnMemberFields(session=1))
     assert (said.cores, said.memory_bytes) == (cores, 2 * 10**9)

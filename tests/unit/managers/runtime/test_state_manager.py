@@ -11,7 +11,7 @@ import pytest
 
 from managers.runtime import node_store, state_manager
 from managers.runtime.circuit_breaker import StoredCircuit
-from managers.runtime.gpu_probe import Gpu, Gpus
+from managers.runtime.gpu_probe import Gpu, GpuSnapshot
 from managers.runtime.node_store import (
     AHEAD_S,
     CODES_MAX,
@@ -25,7 +25,7 @@ from managers.runtime.node_store import (
     RefusalCount,
     ResourceSample,
 )
-from managers.runtime.resource_watch import Resources
+from managers.runtime.resource_watch import ResourceSnapshot
 from managers.runtime.state_manager import StateManager
 from managers.state.ports import BusyError
 from ringrift_core.errors import RulesError, StorageError
@@ -147,9 +147,11 @@ def test_a_sample_of_no_time_is_refused(path: Path, at: float):
 
 def test_a_sample_sums_up_the_gpus_that_work():
     gpus = (Gpu(0, memory_free_bytes=10, busy_percent=50.0), Gpu(1, trouble="lost"), Gpu(2, memory_free_bytes=5))
-    found = Resources(1, 2, 3, 4, 5.0, 6, 7, gpus=Gpus(gpus))
+    found = ResourceSnapshot(1, 2, 3, 4, 5.0, 6, 7, gpus=GpuSnapshot(gpus))
     assert ResourceSample.of(found, 9.0) == ResourceSample(9.0, 1, 3, 5.0, 2, 15, 50.0)
-    assert ResourceSample.of(Resources(1, 2, 3, 4, 5.0, 6, 7), 9.0) == ResourceSample(9.0, 1, 3, 5.0, 0, None, None)
+    assert ResourceSample.of(ResourceSnapshot(1, 2, 3, 4, 5.0, 6, 7), 9.0) == ResourceSample(
+        9.0, 1, 3, 5.0, 0, None, None
+    )
 
 
 def test_refusals_are_counted_by_hour_and_code_for_seven_days(path: Path):
@@ -283,7 +285,9 @@ def test_a_folder_in_the_way_is_said(path: Path):
 
 def test_a_full_disk_refuses_writes_and_reads_go_on(path: Path):
     def pages(state: StateManager, number: int) -> Awaitable[object]:
-        return state._read(lambda store: store._opened().execute(f"PRAGMA max_page_count = {number}").fetchall())
+        return state._read(
+            lambda store: store._require_connection().execute(f"PRAGMA max_page_count = {number}").fetchall()
+        )
 
     async def work(state: StateManager) -> list[object]:
         await state.save_state({"a": 1})

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import numpy as np
 import pytest
 
-from managers.runtime.service import Beat, RestartBudget, Service, ServiceStatus, State, layers
+from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus, sort_by_dependency
 from managers.runtime.supervisor import ServiceFailedError, Supervisor
 from ringrift_core.errors import RulesError
 from tests.virtual_time import run_virtual
@@ -84,8 +84,8 @@ def test_failures_are_retried_with_doubling_waits_within_the_budget_then_given_u
     told = lambda status: given_up.append((now(), status.name, status.state, status.last_error))  # noqa: E731
     status = supervised([journal.service("REAPER", fails)], 520, on_escalation=told)["REAPER"]
     assert journal.starts["REAPER"] == [0, 1, 3, 7, 507, 508, 510, 514]
-    assert given_up == [(at, "REAPER", State.FAILED, "ValueError: no luck") for at in (7, 514)]
-    assert (status.state, status.restarts) == (State.FAILED, 7)
+    assert given_up == [(at, "REAPER", ServiceState.FAILED, "ValueError: no luck") for at in (7, 514)]
+    assert (status.state, status.restarts) == (ServiceState.FAILED, 7)
 
 
 def test_failures_that_are_far_apart_cost_no_budget():
@@ -95,7 +95,7 @@ def test_failures_that_are_far_apart_cost_no_budget():
         await asyncio.sleep(60)
         raise ValueError
 
-    assert supervised([journal.service("REAPER", lasts)], 1000)["REAPER"].state is not State.FAILED
+    assert supervised([journal.service("REAPER", lasts)], 1000)["REAPER"].state is not ServiceState.FAILED
     assert len(journal.starts["REAPER"]) > 15
 
 
@@ -116,13 +116,13 @@ def test_equal_seeds_restart_at_equal_moments():
 @pytest.mark.parametrize(
     ("once", "body", "state", "starts"),
     [
-        (False, returns, State.BACKOFF, 1),
-        (True, returns, State.DONE, 1),
-        (False, fails, State.BACKOFF, 2),
-        (True, fails, State.FAILED, 1),
+        (False, returns, ServiceState.BACKOFF, 1),
+        (True, returns, ServiceState.DONE, 1),
+        (False, fails, ServiceState.BACKOFF, 2),
+        (True, fails, ServiceState.FAILED, 1),
     ],
 )
-def test_what_ends_is_restarted_unless_it_is_to_run_once(once: bool, body, state: State, starts: int):
+def test_what_ends_is_restarted_unless_it_is_to_run_once(once: bool, body, state: ServiceState, starts: int):
     journal = Journal()
     status = supervised([journal.service("ONCE", body, once=once)], 1.5)["ONCE"]
     assert (status.state, len(journal.starts["ONCE"])) == (state, starts)
@@ -137,13 +137,13 @@ def test_a_service_that_is_done_satisfies_those_that_need_it():
     supervised(services, 2)
     assert journal.starts["JOBS"] == [0]
     gone = supervised([*services, journal.service("LATE", depends_on=("SWEEP",))], 2)
-    assert gone["LATE"].state is State.RUNNING
+    assert gone["LATE"].state is ServiceState.RUNNING
 
 
 def test_one_that_fails_leaves_the_others_alone():
     journal = Journal()
     statuses = supervised([journal.service("BAD", fails), journal.service("GOOD")], 600)
-    assert (statuses["GOOD"].state, len(journal.starts["GOOD"])) == (State.RUNNING, 1)
+    assert (statuses["GOOD"].state, len(journal.starts["GOOD"])) == (ServiceState.RUNNING, 1)
 
 
 def test_a_run_that_cancels_itself_is_a_failure():
@@ -151,7 +151,7 @@ def test_a_run_that_cancels_itself_is_a_failure():
         raise asyncio.CancelledError
 
     status = supervised([Journal().service("ODD", cancels)], 0.5)["ODD"]
-    assert (status.state, status.last_error) == (State.BACKOFF, "cancelled itself")
+    assert (status.state, status.last_error) == (ServiceState.BACKOFF, "cancelled itself")
 
 
 def test_a_factory_that_raises_is_a_failure():
@@ -230,7 +230,7 @@ def test_a_service_that_goes_on_when_it_is_cancelled_is_abandoned_and_the_others
     journal = Journal()
     given_up: list[ServiceStatus] = []
 
-    async def main() -> tuple[float, State]:
+    async def main() -> tuple[float, ServiceState]:
         services = [journal.service("STATE"), journal.service("STUCK", swallows, depends_on=("STATE",))]
         supervisor = Supervisor(services, np.random.default_rng(1), on_escalation=given_up.append)
         async with supervisor:
@@ -239,7 +239,7 @@ def test_a_service_that_goes_on_when_it_is_cancelled_is_abandoned_and_the_others
         await asyncio.sleep(100)  # so that the loop can be closed
         return ended, supervisor.status()["STUCK"].state
 
-    assert run_virtual(main()) == (6, State.ABANDONED)
+    assert run_virtual(main()) == (6, ServiceState.ABANDONED)
     assert journal.lines == ["STATE starts", "STUCK starts", "STATE ends", "STUCK ends"]
     assert [status.name for status in given_up] == ["STUCK"]
 
@@ -251,7 +251,7 @@ def test_a_service_is_never_run_beside_its_abandoned_run():
         async with Supervisor([journal.service("STUCK", swallows)], np.random.default_rng(1)) as supervisor:
             await asyncio.sleep(20)
             await supervisor.stop("STUCK")
-            assert supervisor.status()["STUCK"].state is State.ABANDONED
+            assert supervisor.status()["STUCK"].state is ServiceState.ABANDONED
             with pytest.raises(RulesError, match="still running"):
                 supervisor.start("STUCK")
             await asyncio.sleep(50)
@@ -281,7 +281,7 @@ def test_stopping_one_stops_what_needs_it_and_starting_one_starts_what_it_needs(
             ]
             supervisor.start("LOOP")
             await asyncio.sleep(1)
-            assert {status.state for status in supervisor.status().values()} == {State.RUNNING}
+            assert {status.state for status in supervisor.status().values()} == {ServiceState.RUNNING}
 
     run_virtual(main())
     assert journal.lines[4:8] == ["LOOP ends", "JOBS ends", "JOBS starts", "LOOP starts"]
@@ -312,7 +312,11 @@ def test_a_service_without_beats_is_reported_stalled_until_it_goes_on():
         told.append((now(), status.stalled, status.state))
 
     status = supervised([Journal().service("LOOP", stalls, progress_s=10)], 150, on_change=watch)["LOOP"]
-    assert told[2:5] == [(50, True, State.RUNNING), (70, False, State.RUNNING), (110, True, State.RUNNING)]
+    assert told[2:5] == [
+        (50, True, ServiceState.RUNNING),
+        (70, False, ServiceState.RUNNING),
+        (110, True, ServiceState.RUNNING),
+    ]
     assert (status.stalled, status.progress_age_s) == (True, 75)
 
 
@@ -331,7 +335,7 @@ def test_an_observer_that_raises_harms_nobody():
 def test_names_that_do_not_fit_are_refused(depends_on: dict[str, tuple[str, ...]], message: str):
     services = [Service(name, fails, depends_on=needs) for name, needs in depends_on.items()]
     with pytest.raises(RulesError, match=message):
-        layers(services or [Service("A", fails), Service("A", fails)])
+        sort_by_dependency(services or [Service("A", fails), Service("A", fails)])
 
 
 def test_an_unknown_name_is_refused():

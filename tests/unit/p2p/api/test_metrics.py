@@ -8,8 +8,8 @@ from managers.report.advice import build_advice_rows
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
 from managers.runtime.duty import DutyStatus
-from managers.runtime.resource_watch import Resources
-from managers.runtime.service import ServiceStatus, State
+from managers.runtime.resource_watch import ResourceSnapshot
+from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.commands import Drain, Join, Promote
 from p2p.api.metrics import ENDS, GAMES, PROBLEM_KINDS, TRIGGERS, metrics_text
 from p2p.api.request_metrics import RequestCounts
@@ -20,8 +20,8 @@ from tests.unit.managers.report.test_advice import daemon, everything
 
 COUNTS = RequestCounts({("/health", "GET", "200"): 3}, {"wrong_token": 1}, 0.25)
 SETTINGS = Settings(node=NodeSettings(node_id=NODE))
-RESOURCES = Resources(30, 100, 8, 16, 50.0, 1, 1)
-SERVICE = ServiceStatus("JOB_REAPER", State.RUNNING, False, 0, None, 1.0, 1.0, False, ())
+RESOURCES = ResourceSnapshot(30, 100, 8, 16, 50.0, 1, 1)
+SERVICE = ServiceStatus("JOB_REAPER", ServiceState.RUNNING, False, 0, None, 1.0, 1.0, False, ())
 Labels = frozenset[tuple[str, str]]
 DOCUMENTED = {
     "ringrift_games_synced": ("counter", {"host"}),

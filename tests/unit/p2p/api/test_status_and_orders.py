@@ -8,7 +8,7 @@ from aiohttp import web
 
 from managers.report.status_records import PEERS_MAX
 from managers.runtime.health import Health
-from managers.runtime.service import State
+from managers.runtime.service import ServiceState
 from managers.state.commands import Join
 from p2p.api.routes import BODY_BYTES_MAX
 from p2p.net.errors import RequestError
@@ -165,7 +165,7 @@ def test_a_daemon_or_an_order_that_there_is_not_is_not_found(path: str):
         assert (answer.status, (await answer.json())["error"]["code"]) == (404, "not_found")
 
     run_with_client(answering(door), use)
-    assert (door.actions, door.states["JOB_REAPER"]) == ([], State.RUNNING)
+    assert (door.actions, door.states["JOB_REAPER"]) == ([], ServiceState.RUNNING)
 
 
 HOSTILE: list[tuple[bytes, int]] = [

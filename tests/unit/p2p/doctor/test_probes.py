@@ -18,10 +18,10 @@ from managers.log.durable_log import DurableLog
 from managers.log.log_files import LOCK, DiskFolder
 from managers.report.status import build_node_status
 from managers.runtime.condition import Severity
-from managers.runtime.gpu_probe import Gpu, GpuProbe, Gpus
-from managers.runtime.known_gpus import KnownGpus
+from managers.runtime.gpu_probe import Gpu, GpuProbe, GpuSnapshot
+from managers.runtime.known_gpus import GpuInventory
 from managers.runtime.node_folder import NodeFolder
-from managers.runtime.resource_watch import Resources
+from managers.runtime.resource_watch import ResourceSnapshot
 from managers.state.commands import Command, Join, encode
 from p2p.consensus.state_copy import write_copy
 from p2p.consensus.store import RaftStore
@@ -138,7 +138,7 @@ def test_the_driver_is_asked_where_there_is_one(tmp_path: Path):
 
 def test_a_gpu_that_the_node_had_before_is_missed(tmp_path: Path):
     NodeFolder(tmp_path).known_gpus.parent.mkdir()
-    KnownGpus(NodeFolder(tmp_path).known_gpus, None).missing([Gpu(0, "H100", "GPU-aaaaaaaa-1")], 1.0)
+    GpuInventory(NodeFolder(tmp_path).known_gpus, None).find_missing([Gpu(0, "H100", "GPU-aaaaaaaa-1")], 1.0)
     before = NodeFolder(tmp_path).known_gpus.read_bytes()
     found = gpus_found(tmp_path, "no-such-command", GpuProbe(lambda: 0.0, nvml=FakeNvml()))
     assert found.cause.startswith("a GPU of this machine disappeared: H100 (GPU-aaaaaaaa); check dmesg")
@@ -232,8 +232,8 @@ def test_a_node_that_does_not_say_where_it_listens_is_in_trouble(tmp_path: Path)
 
 
 def test_what_gpus_do_is_read_from_the_status_of_the_node():
-    devices = Gpus((Gpu(0, "H100", "GPU-0", 80 * 10**9, 20 * 10**9, 37.0), Gpu(1, "MIG 1g")))
-    found = build_node_status(sight(alone(), resources=Resources(1, 2, 3, 4, 0.0, 0, 0, gpus=devices)))
+    devices = GpuSnapshot((Gpu(0, "H100", "GPU-0", 80 * 10**9, 20 * 10**9, 37.0), Gpu(1, "MIG 1g")))
+    found = build_node_status(sight(alone(), resources=ResourceSnapshot(1, 2, 3, 4, 0.0, 0, 0, gpus=devices)))
     told = gpu_use(json.loads(found.model_dump_json()))
     words = (
         "GPU 0 H100: 37 % busy, 60.0 of 80.0 GB in use, no job",

@@ -17,7 +17,7 @@ def test_download_is_reported_only_without_new_chunks():
     def observe(share, problem=""):
         awaited[A] = PendingNetDownload(share=share, problem=problem)
         monitor.observe()
-        monitor._duty.advance(0.9 * DEADLINE_MIN_S)
+        monitor._duty.advance_time(0.9 * DEADLINE_MIN_S)
         return node.duties.statuses[0].state
 
     assert [observe(share) for share in (0.0, 0.1, 0.2, 0.2, 0.3)] == ["ok", "ok", "ok", "overdue", "ok"]

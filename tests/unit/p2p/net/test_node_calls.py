@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 from aiohttp import web
 
-from managers.runtime.circuit_breaker import Circuit, CircuitBreaker
+from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState
 from managers.state.commands import Join
 from p2p.api.guard import SENDER
 from p2p.net.envelope import HEADER
@@ -185,12 +185,12 @@ def test_nobody_there_opens_the_circuit_and_a_refusal_does_not():
         for _ in range(4):
             with pytest.raises(CallRefused):
                 await ask(calls, "/status")  # nobody handles it here
-        assert breaker.circuit("b") is Circuit.CLOSED
+        assert breaker.circuit("b") is CircuitState.CLOSED
         made.addresses["b"] = (NOBODY,)
         for _ in range(2):
             with pytest.raises(Unreachable, match=NOBODY):
                 await ask(calls)
-        assert breaker.circuit("b") is Circuit.OPEN
+        assert breaker.circuit("b") is CircuitState.OPEN
         with pytest.raises(Unreachable, match=f"temporarily skipped .*{NOBODY}"):
             await ask(calls)
 
@@ -371,7 +371,7 @@ def test_the_errors_of_whoever_reads_an_answer_are_not_taken_for_those_of_the_no
                         raise error
 
     asyncio.run(inside())
-    assert breaker.circuit("b") is Circuit.CLOSED
+    assert breaker.circuit("b") is CircuitState.CLOSED
 
 
 def test_a_part_is_no_longer_than_what_was_asked():
