@@ -15,7 +15,7 @@ from typing import Any
 from managers.local_node import LocalNode
 from managers.state.commands import TakeRole
 from managers.state.jobs import Job
-from managers.state.ports import Report
+from managers.state.ports import JobMessage
 from p2p.cli.node import main
 
 PAUSE_S = 0.02  # between two writes
@@ -28,7 +28,7 @@ def tell(event: str, **more: object) -> None:
     os.write(sys.stderr.fileno(), f"{line}\n".encode())  # at once, or other lines get in between
 
 
-def on_report(job: Job, report: Report) -> None:
+def on_report(job: Job, report: JobMessage) -> None:
     """Tell how many decisions a selfplay job has made."""
     if job.kind == "selfplay" and report.get("event") == "progress":
         tell("played", job=job.id, decisions=report["decisions"])

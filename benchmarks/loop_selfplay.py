@@ -30,7 +30,7 @@ from config.loading import load_settings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import AddNet, CommandPayload, Promote
 from managers.state.jobs import Job
-from managers.state.ports import Report
+from managers.state.ports import JobMessage
 from p2p.node.running import running_node
 from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.game.config_key import ConfigKey
@@ -58,7 +58,7 @@ def arguments(text: str) -> argparse.Namespace:
 # ---- the loop's side, a process of its own ----
 
 
-def write(job: Job, report: Report) -> None:
+def write(job: Job, report: JobMessage) -> None:
     """Report listener of the node: writes the lines that the measuring process counts."""
     if (line := progress_line(job, report)) is not None:
         os.write(1, line)

@@ -11,7 +11,7 @@ from typing import Any
 from benchmarks.selfplay_sides import progress_line
 from managers.local_node import LocalNode
 from managers.state.jobs import Job
-from managers.state.ports import Report
+from managers.state.ports import JobMessage
 from p2p.cli.node import main
 
 
@@ -24,7 +24,7 @@ def listen(output: int) -> None:
         begin(self, *arguments, **named)
         self.report_listeners.append(write)
 
-    def write(job: Job, report: Report) -> None:
+    def write(job: Job, report: JobMessage) -> None:
         if (line := progress_line(job, report)) is not None:
             os.write(output, line)
 

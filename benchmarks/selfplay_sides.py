@@ -22,7 +22,7 @@ import psutil
 from config.net_sizes import NET_VERSION
 from managers.runtime.node_folder import NodeFolder
 from managers.state.jobs import Job
-from managers.state.ports import Report
+from managers.state.ports import JobMessage
 from managers.state.tasks import SelfplayTask
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
@@ -100,7 +100,7 @@ class Side:
         return found[0], found[1]
 
 
-def progress_line(job: Job, report: Report) -> bytes | None:
+def progress_line(job: Job, report: JobMessage) -> bytes | None:
     """The line that tells the measuring process about a selfplay job with a net; None for other reports."""
     if report["event"] != "progress" or not isinstance(job.task, SelfplayTask) or job.task.model is None:
         return None

@@ -37,12 +37,12 @@ from managers.runtime.node_pause import NodePause
 from managers.runtime.service import Service, ServiceStatus
 from managers.runtime.steady_clock import SteadyClock
 from managers.runtime.supervisor import Supervisor
-from managers.state.cluster_role import ClusterRole
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_role import ExclusiveRole
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandPayload
 from managers.state.jobs import Job
 from managers.state.leadership import Leadership
-from managers.state.ports import Launcher, LedConsensus, Report
+from managers.state.ports import JobMessage, Launcher, LeaderAwareConsensus
 from managers.state.proposer import Clock, Proposer
 from ringrift_core.errors import StorageError
 
@@ -83,7 +83,7 @@ class LocalNode:
         settings: LiveSettings,
         folder: NodeFolder,
         run: NodeSession,
-        consensus: LedConsensus[ClusterState, Result],
+        consensus: LeaderAwareConsensus[ClusterState, CommandResult],
         launcher: Launcher,
         gossip: GossipView,
         breaker: CircuitBreaker,
@@ -133,7 +133,7 @@ class LocalNode:
     @property
     def is_leader(self) -> bool:
         """Whether this node is the leader and may decide."""
-        return self.leadership.leads
+        return self.leadership.is_leader
 
     def is_cut_off(self) -> bool:
         """Whether this node cannot write to the replicated state now, as without a leader or a quorum."""
@@ -150,7 +150,7 @@ class LocalNode:
             self._proposers[name] = Proposer(self.consensus, self._client_name(name), self.clock, self.leadership)
         return self._proposers[name]
 
-    async def write(self, body: CommandPayload) -> Result:
+    async def write(self, body: CommandPayload) -> CommandResult:
         """Write a user's order to the replicated state; StorageError if that is impossible now."""
         work = self.proposer("ADMIN").propose(body)
         try:
@@ -161,9 +161,11 @@ class LocalNode:
                 "again to be sure"
             ) from None
 
-    def role(self, name: str) -> ClusterRole:
+    def role(self, name: str) -> ExclusiveRole:
         """An exclusive role of the cluster, for work of this node."""
-        return ClusterRole(name, self.name, self.session, self.consensus, self.proposer(name).propose_once, self.clock)
+        return ExclusiveRole(
+            name, self.name, self.session, self.consensus, self.proposer(name).propose_once, self.clock
+        )
 
     def observe_peer_time(self, peer_time: float) -> None:
         """Take the date of another node's command; it may confirm that this node's clock has missed a pause."""
@@ -228,7 +230,7 @@ class LocalNode:
         """What every controller waits for, and why."""
         return tuple(wait for waits in self.status.waits.values() for wait in waits)
 
-    def _on_job_report(self, job: Job, report: Report) -> None:
+    def _on_job_report(self, job: Job, report: JobMessage) -> None:
         self.events.publish_progress(job, report)
         if (running := self.jobs.running.get(job.id)) is not None and running.gpus:
             self._fallbacks.record_report(job.id, report)

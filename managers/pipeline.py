@@ -52,7 +52,7 @@ from managers.runtime.every import every
 from managers.runtime.gpu_probe import create_gpu_probe
 from managers.runtime.resource_watch import ResourceMonitor, ResourceSnapshot
 from managers.runtime.service import Beat, Service
-from managers.state.cluster_state import ClusterState, Result, TransitionKind
+from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
 from managers.state.commands import CommandPayload
 from managers.state.jobs import JobStatus
 from managers.state.members import DISTILLATION_LEADER
@@ -381,7 +381,7 @@ class Pipeline:
         for first in range(0, len(decision.commands), step):
             bodies = decision.commands[first : first + step]
             try:
-                results = await proposer.propose_together(bodies)
+                results = await proposer.propose_batch(bodies)
             except StorageError as error:
                 self._record_write_problem(str(error))
                 return str(error)
@@ -551,7 +551,7 @@ class Pipeline:
                 proposer,
                 await asyncio.to_thread(build_join_command, self.node.settings, self._resources, self.node.own_record),
             )
-        if (claim := self.node.leadership.claim_due(self.node.clock())) is not None:
+        if (claim := self.node.leadership.next_claim(self.node.clock())) is not None:
             await self._propose_required(proposer, claim)
 
     async def _propose_required(self, proposer: Proposer, payload: CommandPayload) -> None:
@@ -560,7 +560,7 @@ class Pipeline:
         if not result.accepted:
             raise RingriftError(f"the node cannot start: {result.reason}")
 
-    def _on_applied(self, before: ClusterState, after: ClusterState, result: Result) -> None:
+    def _on_applied(self, before: ClusterState, after: ClusterState, result: CommandResult) -> None:
         self.journal.advance(after.seq)
         self.node.events.publish_transitions(before, after, result)
         only_counts = [it.what for it in result.transitions] == [TransitionKind.DATA_COUNTED]

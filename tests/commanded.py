@@ -10,12 +10,12 @@ from typing import Any
 
 from managers.deciders.decision import Decision
 from managers.state import commands as asked
-from managers.state.cluster_state import ClusterState, Result, state_format
+from managers.state.cluster_state import ClusterState, CommandResult, snapshot_format
 from managers.state.codec import encode_command
 from managers.state.jobs import Job
 from managers.state.learners import DataCount, Learner
 from managers.state.machine import StateMachine
-from managers.state.members import Origin
+from managers.state.members import NodeOrigin
 from managers.state.schema import SCHEMA_NEWEST
 from managers.state.settings import ChangeSource
 from managers.state.tasks import (
@@ -50,11 +50,11 @@ SAMPLES = 1000  # that a training knows of unless a test says so
 TRAINING_TICKS, GAUNTLET_TICKS = 60, 120  # how long these jobs take unless a test says so
 
 
-def named_origin(node: str) -> Origin:
+def named_origin(node: str) -> NodeOrigin:
     """The origin with which tests let a node join unless they give another; these names work in every schema."""
     if not GUEST_NAME.fullmatch(node):
-        return Origin.OWN
-    return Origin.INVITED if node.startswith(INVITED_PREFIX) else Origin.RENTED
+        return NodeOrigin.OWN
+    return NodeOrigin.INVITED if node.startswith(INVITED_PREFIX) else NodeOrigin.RENTED
 
 
 class Commanded:
@@ -65,23 +65,23 @@ class Commanded:
 
     def __init__(self, node: str = "n1", tick_s: float = 0.0, schema: int = SCHEMA_NEWEST) -> None:
         self.machine = StateMachine()
-        self.state = ClusterState(form=state_format(schema))
+        self.state = ClusterState(form=snapshot_format(schema))
         self.node = node
         self.now = START
         self.tick_s = tick_s
         self.sequences: dict[str, int] = {}
-        self.results: list[Result] = []  # of the commands that were accepted
+        self.results: list[CommandResult] = []  # of the commands that were accepted
 
     def submit(
         self, body: asked.CommandPayload, client: str = "a", epoch: int | None = None, after_s: float | None = None
-    ) -> Result:
+    ) -> CommandResult:
         """One command with the client's next number, whatever its answer."""
         self.later(self.tick_s if after_s is None else after_s)
         self.sequences[client] = self.sequences.get(client, 0) + 1
         command = self.command(body, client, self.sequences[client])
         return self.send(command.model_copy(update={"epoch": epoch}))
 
-    def send(self, command: asked.Command) -> Result:
+    def send(self, command: asked.Command) -> CommandResult:
         """One command as it is."""
         self.state, result = self.machine.apply(self.state, asked.encode(command))
         if result.accepted:
@@ -93,7 +93,7 @@ class Commanded:
         command = asked.Command(client=client, sequence=sequence, at=self.now, body=body)
         return asked.decode(encode_command(command, self.state))
 
-    def do(self, body: asked.CommandPayload, epoch: int | None = None, after_s: float | None = None) -> Result:
+    def do(self, body: asked.CommandPayload, epoch: int | None = None, after_s: float | None = None) -> CommandResult:
         """A command that must be accepted."""
         result = self.submit(body, epoch=epoch, after_s=after_s)
         assert result.accepted, result.reason
@@ -138,7 +138,7 @@ class Commanded:
 
     def gauntlet(self, game: str = GAME) -> Job:
         """The first gauntlet that is queued or running."""
-        return self.state.jobs.of_game(game, "gauntlet")[0]
+        return self.state.jobs.for_game(game, "gauntlet")[0]
 
     def join(self, node: str | None = None, cores: int = 4, session: int = 1, **more: object) -> None:
         """A node begins a session; `more` are other fields of the command."""
@@ -151,12 +151,14 @@ class Commanded:
         fields = {"node": node, "origin": named_origin(node), "public_key": "", "expires_at": int(self.now + for_s)}
         self.do(asked.Invite.model_validate(fields | more))
 
-    def counted(self, games: int, rows: int | None = None, game: str = GAME, newest_at: float | None = None) -> Result:
+    def counted(
+        self, games: int, rows: int | None = None, game: str = GAME, newest_at: float | None = None
+    ) -> CommandResult:
         """The node has made so many games and rows."""
         rows = 30 * games if rows is None else rows
         newest_at = self.now + self.tick_s if newest_at is None else newest_at
         count = DataCount(games=games, rows=rows, evaluations=10 * rows, newest_at=newest_at)
-        return self.do(asked.CountData(game=game, node=self.node, count=count))
+        return self.do(asked.ReportDataCount(game=game, node=self.node, count=count))
 
     def queued(self, task: Task, priority: int = 50, cores: int = 1, attempts_max: int = 3) -> str:
         """A new job."""
@@ -177,7 +179,7 @@ class Commanded:
         self.do(asked.Start(job=job, fence=fence))
         return fence
 
-    def done(self, job: str, outcome: JobOutcome, took_s: float | None = None) -> Result:
+    def done(self, job: str, outcome: JobOutcome, took_s: float | None = None) -> CommandResult:
         """Run a queued job to its end."""
         return self.do(asked.Complete(job=job, fence=self.running(job), outcome=outcome), after_s=took_s)
 
@@ -197,8 +199,10 @@ class Commanded:
         """A new training of the current net; by default over the rows that were counted, if there are any."""
         learner = self.learner(game)
         task = training(game, learner.current, gate, rows_made or SAMPLES)
-        if rows_made is None and learner.total.games:
-            task = task.model_copy(update={"rows_made": learner.total.rows, "games_made": learner.total.games})
+        if rows_made is None and learner.total_data.games:
+            task = task.model_copy(
+                update={"rows_made": learner.total_data.rows, "games_made": learner.total_data.games}
+            )
         return self.queued(task, priority=70)
 
     def trained(
@@ -210,7 +214,7 @@ class Commanded:
         rows_made: int | None = None,
         samples: int = 25_600,
         took_s: float | None = None,
-    ) -> Result:
+    ) -> CommandResult:
         """A training from the queue to its net; with a gate, the net's gauntlet is queued."""
         job = self.queued_training(game, gate=gate, rows_made=rows_made)
         outcome = training_outcome(net, len(self.learner(game).nets) + 1, samples)
@@ -238,7 +242,7 @@ class Commanded:
         outcome = gauntlet_outcome(verdict, result, ratings, task.game)
         self.done(job, outcome, GAUNTLET_TICKS * self.tick_s if took_s is None else took_s)
 
-    def promoted(self, net: str, game: str = GAME) -> Result:
+    def promoted(self, net: str, game: str = GAME) -> CommandResult:
         """The gate makes a net champion that has passed."""
         learner = self.learner(game)
         return self.do(promotion(net, expected=learner.champion, evidence=learner.nets[net].gauntlet, game=game))
@@ -249,7 +253,7 @@ class Commanded:
         """A trained net with a verdict."""
         self.decided(self.candidate(net, game), verdict, result, elo=elo)
 
-    def crowned(self, net: str, game: str = GAME, *, elo: float | None = None) -> Result:
+    def crowned(self, net: str, game: str = GAME, *, elo: float | None = None) -> CommandResult:
         """A trained net that the gate made champion."""
         self.train_and_gate(net, game=game, elo=elo)
         return self.promoted(net, game)

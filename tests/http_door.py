@@ -24,7 +24,7 @@ from managers.runtime.condition import Condition
 from managers.runtime.health import Health
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import ServiceState, ServiceStatus
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandPayload, HaltAll, ResumeAll
 from managers.state.refusal import CommandRefusal, RefusalCode
 from p2p.api.access import Access
@@ -133,16 +133,16 @@ class FakeFacade:
     def health(self) -> Health:
         return self.is_well
 
-    async def write(self, body: CommandPayload) -> Result:
+    async def write(self, body: CommandPayload) -> CommandResult:
         if isinstance(body, ResumeAll):
             raise TimeoutError
         if not isinstance(body, HaltAll):
             return self.loop.submit(body)
         self.actions.append(body.reason)
         if len(self.actions) == 1:
-            return Result(accepted=True, seq=7)
-        refusal = CommandRefusal.create(RefusalCode.ALREADY_HALTED, by="admin")
-        return Result(accepted=False, seq=7, reason="halted already", refusal=refusal)
+            return CommandResult(accepted=True, seq=7)
+        refusal = CommandRefusal.from_code(RefusalCode.ALREADY_HALTED, by="admin")
+        return CommandResult(accepted=False, seq=7, reason="halted already", refusal=refusal)
 
     @property
     def services(self) -> Mapping[str, ServiceStatus]:

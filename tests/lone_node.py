@@ -14,9 +14,9 @@ from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandPayload
-from managers.state.ports import NO_INPUTS, Launcher, LedConsensus
+from managers.state.ports import NO_INPUTS, Launcher, LeaderAwareConsensus
 from p2p.api.node_facade import NodeFacade
 
 
@@ -49,7 +49,7 @@ class StandIn:
     def clock(self) -> float:
         return self._cluster.now
 
-    async def write(self, body: CommandPayload) -> Result:
+    async def write(self, body: CommandPayload) -> CommandResult:
         return self._cluster.submit(body, client=f"{self.name}/{self.session}/X")
 
     def proposer(self, _name: str) -> Any:
@@ -60,7 +60,7 @@ def lone_pipeline(
     settings: Settings,
     folder: NodeFolder,
     run: NodeSession,
-    consensus: LedConsensus[ClusterState, Result],
+    consensus: LeaderAwareConsensus[ClusterState, CommandResult],
     launcher: Launcher,
     duty: frozenset[str] = EVERYTHING,
 ) -> Pipeline:

@@ -11,7 +11,7 @@ from aiohttp.test_utils import TestServer
 
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Found
+from managers.state.commands import FoundCluster
 from p2p.api.guard import Gate
 from p2p.api.node_api import node_app
 from p2p.api.request_metrics import RequestMetrics
@@ -44,7 +44,7 @@ class Mesh:
     epoch: int = 0
 
     def __post_init__(self) -> None:
-        self.cluster.do(Found(cluster_id=CLUSTER))
+        self.cluster.do(FoundCluster(cluster_id=CLUSTER))
 
     @property
     def state(self) -> ClusterState:

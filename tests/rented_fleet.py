@@ -8,7 +8,7 @@ from managers.cluster.versions import OWN_VERSIONS
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
-from managers.state.commands import CountData
+from managers.state.commands import ReportDataCount
 from managers.state.learners import DataCount
 from managers.state.members import CLOCK_SESSION_MIN
 from tests.commanded import GAME, A, Commanded, digest, selfplay, training, training_outcome
@@ -63,8 +63,8 @@ class Fleet:
                 self.games[node] += self.counted_share * GAMES_PER_S * POLL_S
                 if self.at % self.count_every_s == 0:
                     count = DataCount(games=int(self.games[node]), rows=SAMPLES_PER_GAME * int(self.games[node]))
-                    self.cluster.submit(CountData(game=GAME, node=node, count=count))
-            if self.at % self.train_every_s == 0 and self.cluster.learner().untrained.rows:
+                    self.cluster.submit(ReportDataCount(game=GAME, node=node, count=count))
+            if self.at % self.train_every_s == 0 and self.cluster.learner().untrained_data.rows:
                 self._train()
             self.meter.record(self.at, self.cluster.state, self.reports, self.silent, self.withdrawn)
             measured += filter(None, [self.meter.efficiency])
@@ -78,6 +78,6 @@ class Fleet:
 
     def _train(self) -> None:
         learner = self.cluster.learner()
-        task = training(parent=learner.current, rows_made=learner.total.rows)
-        task = task.model_copy(update={"steps": round(self.passes * learner.untrained.rows / task.batch)})
+        task = training(parent=learner.current, rows_made=learner.total_data.rows)
+        task = task.model_copy(update={"steps": round(self.passes * learner.untrained_data.rows / task.batch)})
         self.cluster.done(self.cluster.queued(task), training_outcome(digest(int(self.at))))

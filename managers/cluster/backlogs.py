@@ -82,7 +82,7 @@ class UntrainedSamples:
     def update(self, at: float, state: ClusterState, game: str) -> SampleOutcomes:
         """The outcomes since the previous call."""
         learner, trained, skipped, overdue = state.learner(game), 0.0, 0.0, 0
-        self._totals.append((at, learner.total.rows))
+        self._totals.append((at, learner.total_data.rows))
         if (new := learner.trained_rows - self._trained) > 0:
             window = replay_window_size(learner.trained_rows)
             draws = self._spare_draws + (_latest_run_samples(state, learner) or window)

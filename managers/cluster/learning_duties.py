@@ -20,7 +20,7 @@ from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import Duty, DutyRegistry, DutySpec
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job, JobCause, JobStatus
+from managers.state.jobs import Job, JobEndCause, JobStatus
 from managers.state.learners import NetStatus
 from managers.state.tasks import GauntletTask
 from managers.state.wording import job_reason
@@ -89,7 +89,7 @@ class _GameDuty:
         if job.status is JobStatus.SUCCEEDED:
             self.failed_job, self.has_lost_games, self.progressed_at = None, False, None
             self.duty.record_success(job.ended_at)
-        elif job.cause is JobCause.GAMES_LOST and not self.has_lost_games:
+        elif job.cause is JobEndCause.GAMES_LOST and not self.has_lost_games:
             self.has_lost_games = True  # selfplay replaces them; only a repeat needs a person
         elif job.status is not JobStatus.CANCELLED:
             self.failed_job = job
@@ -97,7 +97,7 @@ class _GameDuty:
     def record_failed_job(self) -> None:
         if (job := self.failed_job) is not None:
             remedy = f"It is retried automatically. Run `ringrift-p2p jobs {job.id}` for details."
-            if job.cause is JobCause.OUT_OF_MEMORY:
+            if job.cause is JobEndCause.OUT_OF_MEMORY:
                 remedy = f"{MEMORY_REMEDY} {remedy}"
             self.duty.record_failure(job_reason(job), remedy)
 
@@ -170,7 +170,7 @@ class LearningWatchdog:
                 self._duties[DUTY_OF_JOB[job.kind], job.game].record_finished(job)
 
     def _update_selfplay(self, snapshot: LearningSnapshot, game: str, *, is_playing: bool, is_busy: bool) -> None:
-        entry, total = self._duties[SELFPLAY, game], snapshot.state.learner(game).total
+        entry, total = self._duties[SELFPLAY, game], snapshot.state.learner(game).total_data
         if game not in self._counted_games and total.games:
             entry.duty.record_success(min(total.newest_at, snapshot.now))
         elif total.games > self._counted_games.get(game, 0):

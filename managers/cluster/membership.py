@@ -114,7 +114,7 @@ class Membership:
 
         Members that this node has `suspects`, or that others have, get no more jobs.
         """
-        if not self._leadership.leads:
+        if not self._leadership.is_leader:
             return Decision()
         progress, listened = self.job_progress(state), self._silence.listening_time(at)
         reporting = {node for node, heartbeat in self.sightings.latest.items() if at - heartbeat.at <= self._lease_s}
@@ -127,7 +127,7 @@ class Membership:
 
     def unfit_nodes(self, state: ClusterState, at: float) -> dict[str, str]:
         """Nodes that get no jobs now, and why."""
-        if not self._leadership.leads:
+        if not self._leadership.is_leader:
             return {**self._add_own_unfit(self._summary.unfit), **self.silent_reasons(state, at)}
         heard = {
             node for node, it in self.sightings.latest.items() if is_current_session(state, node, it.report.session)
@@ -140,7 +140,7 @@ class Membership:
     @property
     def reports(self) -> dict[str, NodeReport]:
         """The latest report of each other node; only the leader has them."""
-        return {node: it.report for node, it in self.sightings.latest.items()} if self._leadership.leads else {}
+        return {node: it.report for node, it in self.sightings.latest.items()} if self._leadership.is_leader else {}
 
     def installed_champions(
         self, state: ClusterState, listed: Mapping[str, Mapping[str, str]]
@@ -171,7 +171,7 @@ class Membership:
 
     def nodes_snapshot(self, state: ClusterState, at: float) -> NodesSnapshot:
         """All that is known of other nodes."""
-        leads, others = self._leadership.leads, [it for it in state.members.values() if it.node != self._own.node]
+        leads, others = self._leadership.is_leader, [it for it in state.members.values() if it.node != self._own.node]
         return NodesSnapshot(
             reports=self.reports,
             unfit=self._add_own_unfit(self._unfit_as_leader(state, at) if leads else self._summary.unfit),
@@ -199,7 +199,10 @@ class Membership:
 
     def job_progress(self, state: ClusterState) -> Mapping[str, JobProgress]:
         """The progress of jobs, here and elsewhere, as last reported."""
-        own, others = self.own_progress(), self.sightings.words(state) if self._leadership.leads else self._summary.jobs
+        own, others = (
+            self.own_progress(),
+            self.sightings.words(state) if self._leadership.is_leader else self._summary.jobs,
+        )
         return own | {job: progress for job, progress in others.items() if job not in own}
 
     def _unfit_as_leader(self, state: ClusterState, at: float) -> dict[str, str]:

@@ -5,7 +5,7 @@ from dataclasses import asdict, dataclass
 from config.schema import Settings
 from managers.runtime.resource_watch import ResourceMonitor
 from managers.state.commands import Join
-from managers.state.members import Origin
+from managers.state.members import NodeOrigin
 from ringrift_core.capacity import usable_cores
 
 
@@ -20,12 +20,12 @@ class OwnMemberFields:
     spot: bool = False
     protocol: int = 0
     rules: str = ""
-    origin: Origin = Origin.OWN  # a guest claims the least trust; its invitation decides
+    origin: NodeOrigin = NodeOrigin.OWN  # a guest claims the least trust; its invitation decides
 
     @property
     def is_guest(self) -> bool:
         """Whether the node joins with a token of its own."""
-        return self.origin is not Origin.OWN
+        return self.origin is not NodeOrigin.OWN
 
 
 def build_join_command(settings: Settings, resources: ResourceMonitor, own: OwnMemberFields) -> Join:

@@ -25,7 +25,7 @@ from managers.runtime.unschedulable import DUPLICATE_KEY, PROTOCOL_TOO_OLD, RULE
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.line import Line
-from managers.state.members import MEMBERS_MAX, Member, unreal_text
+from managers.state.members import MEMBERS_MAX, Member, describe_implausible
 from managers.state.record import Count, Digest, Game, Name, StateRecord
 
 JOBS_MAX = 256  # that a node tells of
@@ -173,7 +173,7 @@ class HeartbeatTable:
         if self.twins.is_running_twice(member):
             return DUPLICATE_NODE
         if not member.is_real:
-            return unschedulable_condition("ImplausibleRecord", unreal_text(member))
+            return unschedulable_condition("ImplausibleRecord", describe_implausible(member))
         heartbeat = self._latest.get(member.node)
         if heartbeat is not None and heartbeat.report.session == member.session:
             versions, resources = heartbeat.report.versions, heartbeat.report.resources

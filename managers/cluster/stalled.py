@@ -17,7 +17,7 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Release
 from managers.state.jobs import Job, JobStatus
-from managers.state.tasks import is_contest
+from managers.state.tasks import is_size_contest
 from ringrift_core.backoff import backoff_s
 
 HANG_PERIODS = 4  # of `jobs.hang_seconds`, without activity or without a training step
@@ -116,4 +116,4 @@ def is_playing_games(job: Job, progress: JobProgress | None) -> bool:
     if job.kind not in {"training", "rival"}:
         return True
     share = 0.0 if progress is None or progress.gauge is None else progress.gauge.share or 0.0
-    return is_contest(job.task) and not 0 < share < LAST_STEPS_SHARE
+    return is_size_contest(job.task) and not 0 < share < LAST_STEPS_SHARE

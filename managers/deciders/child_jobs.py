@@ -12,7 +12,7 @@ from managers.deciders.net_growth import RETRY_S, RivalNet, find_rival
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.deciders.training_machines import rank_helper_nodes
 from managers.deciders.trusted_network import DdpNetwork
-from managers.state.apply import seed_of
+from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
 from managers.state.jobs import ASSIGNED, Job, JobStatus
@@ -37,7 +37,7 @@ def decide_rivals(settings: Settings, coordinator: TrainingCoordinator, state: C
 
 
 def _queue_rival(coordinator: TrainingCoordinator, state: ClusterState, run: Job, now: float) -> Decision:
-    for job in state.jobs.recent(min(run.queued_at, now - RETRY_S)):
+    for job in state.jobs.recent_jobs(min(run.queued_at, now - RETRY_S)):
         if job.task.kind == "rival" and job.game == run.game:
             if job.ended_at is None or job.task.run == run.id:
                 return Decision()
@@ -56,7 +56,7 @@ def rank_child_nodes(state: ClusterState, settings: Settings, job: Job, now: flo
         holder = job.task.node
         return {node: "" if node == holder else f"the larger net is on {holder}" for node in state.members}
     failed_at: dict[str, float] = {}
-    for past in state.jobs.recent(now - RANKED_LAST_S):
+    for past in state.jobs.recent_jobs(now - RANKED_LAST_S):
         if past.kind == "helper" and past.status in FAILURES and past.node is not None:
             failed_at.setdefault(past.node, past.ended_at or 0.0)
     assert isinstance(job.task, HelperTask)
@@ -79,7 +79,8 @@ def _helper_candidates(state: ClusterState, settings: Settings, job: Job, task: 
     reasons = network.ineligible_reasons(host, task.training.batch, job.cores)
     # The order is stable, so that helpers can reuse their shards
     inside = sorted(
-        reasons, key=lambda node: (state.members[node].gpu_model != host.gpu_model, seed_of(f"{job.game}/{node}", 0))
+        reasons,
+        key=lambda node: (state.members[node].gpu_model != host.gpu_model, derive_seed(f"{job.game}/{node}", 0)),
     )
     outside = {node: network.exclusion_reason(member) or "is not available" for node, member in state.members.items()}
     return dict.fromkeys(inside, "") | outside | reasons

@@ -11,7 +11,7 @@ from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload
-from managers.state.jobs import Job, JobCause, JobStatus
+from managers.state.jobs import Job, JobEndCause, JobStatus
 from managers.state.wording import job_reason
 from ringrift_core.backoff import backoff_s
 
@@ -60,7 +60,7 @@ class FailureStreak:
     count: int
     ended_at: float
     reason: str
-    cause: JobCause | None = None
+    cause: JobEndCause | None = None
 
     def pause_left_s(self, now: float, failures_max: int) -> float:
         """Seconds until another job of the kind may be queued; `failures_max` failures make the pause PAUSE_MAX_S."""
@@ -111,4 +111,4 @@ def failure_backoff(state: ClusterState, game: str, kind: str, now: float, failu
         return None
     times = "" if streak.count == 1 else f" {streak.count} times in a row"
     reason = f"failed{times} ({streak.reason}); next attempt in {left_s:.0f} s"
-    return build_wait(game, kind, reason, is_stuck=True, lacks_memory=streak.cause is JobCause.OUT_OF_MEMORY)
+    return build_wait(game, kind, reason, is_stuck=True, lacks_memory=streak.cause is JobEndCause.OUT_OF_MEMORY)

@@ -41,7 +41,7 @@ from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, Release
 from managers.state.jobs import Job, JobStatus
-from managers.state.tasks import CHILD_KINDS, GauntletTask, PartTask, is_child, nets_of
+from managers.state.tasks import CHILD_KINDS, GauntletPartTask, GauntletTask, is_child_task, required_nets
 
 AGEING_S = 600.0  # a job that has waited this long has risen by AGEING, and smaller jobs no longer overtake it
 AGEING = 10
@@ -200,7 +200,9 @@ class JobPlacer:
         elif job.kind == "trial":
             capacity = self._place_trial(job, exhausted)
         else:
-            capacity = self._place_child(job, now) if is_child(job.task) else self._choose_node(job, exhausted, now)
+            capacity = (
+                self._place_child(job, now) if is_child_task(job.task) else self._choose_node(job, exhausted, now)
+            )
         if capacity is not None:
             return capacity.assign_job(job)
         if (job.game, job.kind) not in self._waiting:
@@ -259,7 +261,7 @@ class JobPlacer:
         ):
             if node is not None and node in self._free:
                 found[node] = reason
-        if is_child(job.task):  # the nodes that it may use come first, because messages name only a few
+        if is_child_task(job.task):  # the nodes that it may use come first, because messages name only a few
             ranked = rank_child_nodes(self._state, self._settings, job, now)
             return {node: found[node] or ranked[node] for node in sorted(ranked, key=lambda node: bool(ranked[node]))}
         return found
@@ -376,7 +378,7 @@ class JobPlacer:
 
     def _selfplay_queue(self, job: Job) -> SelfplayNodeQueue:
         """The rooms for selfplay jobs like this one, ranked once at the start of the decision."""
-        work = (job.game, nets_of(job.task), is_open_ended(job))
+        work = (job.game, required_nets(job.task), is_open_ended(job))
         key = (*work, job.cores)
         if work not in self._ranked:
             foreign = self._other_game_nodes(job) if is_open_ended(job) else ()
@@ -415,7 +417,7 @@ def _retry_conditions(state: ClusterState, now: float) -> Iterator[Condition]:
 
 def gauntlet_node(job: Job, state: ClusterState) -> str | None:
     """The node that runs the gauntlet of a part; it gets no part of it, because it plays missing chunks itself."""
-    if not isinstance(job.task, PartTask):
+    if not isinstance(job.task, GauntletPartTask):
         return None
     whole = state.jobs.active.get(job.task.gauntlet)
     return None if whole is None else whole.node
@@ -428,12 +430,12 @@ def _evict_draining(state: ClusterState) -> Iterator[Cancel | Release]:
         for job in running.get(node, ()):
             if job.kind == "selfplay":
                 yield Cancel(job=job.id, reason=f"{node} is draining")
-            elif is_child(job.task) or (job.kind == "trial" and state.is_rented(node)):
+            elif is_child_task(job.task) or (job.kind == "trial" and state.is_rented(node)):
                 yield Release(job=job.id, fence=job.fence, reason=f"{node} is draining")
 
 
 def aged_priority(job: Job, now: float) -> float:
     """The priority of a job, which rises while it waits; selfplay and optional jobs never overtake other kinds."""
-    if job.kind in {"selfplay", "trial"} or is_child(job.task):
+    if job.kind in {"selfplay", "trial"} or is_child_task(job.task):
         return job.priority
     return job.priority + AGEING * max(0.0, now - job.queued_at) / AGEING_S

@@ -12,9 +12,9 @@ from config.schema import Settings
 from managers.deciders.decision import Decision
 from managers.deciders.training_machines import GUEST_GPUS_MAX
 from managers.deciders.trust import TrustPolicy
-from managers.state.apply import seed_of
+from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import CommandPayload, DiscardTrials, EndExperiment, Enqueue, MeterExperiment
+from managers.state.commands import CommandPayload, DiscardTrials, EndExperiment, Enqueue, ReportExperimentUsage
 from managers.state.experiments import READING_S, Experiment, ExperimentStatus, SlotUsage
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.members import Member
@@ -38,7 +38,7 @@ def decide_experiments(
         if suspects := sorted({result.node for result in experiment.results.values() if result.node in withdrawn}):
             commands += [DiscardTrials(experiment=experiment.id, node=node) for node in suspects]
             continue
-        jobs, last = state.jobs.trials(experiment.id), experiment.usage
+        jobs, last = state.jobs.active_trials(experiment.id), experiment.usage
         slots = count_trial_slots(state, settings, {*unfit, *withdrawn}, needs_gpu=experiment.plan.design.needs_gpu)
         reading = {"busy": sum(job.status in ASSIGNED for job in jobs), "slots": 0 if state.halt else slots}
         usage = last.advance(now).model_copy(update=reading)
@@ -47,8 +47,8 @@ def decide_experiments(
             continue
         is_due = any(reading.values()) and now - last.at >= READING_S
         if is_due or (usage.busy, usage.slots) != (last.busy, last.slots):
-            commands.append(MeterExperiment(experiment=experiment.id, busy=usage.busy, slots=usage.slots))
-        others = len(state.jobs.trials()) + sum(isinstance(payload, Enqueue) for payload in commands) - len(jobs)
+            commands.append(ReportExperimentUsage(experiment=experiment.id, busy=usage.busy, slots=usage.slots))
+        others = len(state.jobs.active_trials()) + sum(isinstance(payload, Enqueue) for payload in commands) - len(jobs)
         wanted = min(
             _concurrent_trials_max(experiment, usage, others) - len(jobs),
             _affordable_trials(experiment, jobs, usage, now),
@@ -97,7 +97,7 @@ def _decide_end(
     if len(experiment.results) >= experiment.plan.design.trials:
         return end(status=ExperimentStatus.FINISHED)
     # The pass that took the latest reading has already checked older jobs.
-    for job in state.jobs.recent(max(experiment.created_at, experiment.usage.at - READING_S)):
+    for job in state.jobs.recent_jobs(max(experiment.created_at, experiment.usage.at - READING_S)):
         is_own = job.task.kind == "trial" and job.task.experiment == experiment.id
         if is_own and job.status in {JobStatus.FAILED, JobStatus.LOST}:
             return end(status=ExperimentStatus.FAILED, reason=f"{job.id} failed: {job_reason(job)}")
@@ -132,8 +132,12 @@ def _queue_trials(state: ClusterState, experiment: Experiment, jobs: Sequence[Jo
     design = experiment.plan.design
     taken = {*experiment.results, *(job.task.number for job in jobs if job.task.kind == "trial")}
     for number in [number for number in range(design.trials) if number not in taken][:count]:
-        total = state.learner(design.game).total
-        shared = {"seed": seed_of(f"trial/{design.seed}", number), "rows_made": total.rows, "games_made": total.games}
+        total = state.learner(design.game).total_data
+        shared = {
+            "seed": derive_seed(f"trial/{design.seed}", number),
+            "rows_made": total.rows,
+            "games_made": total.games,
+        }
         runs = tuple(run.model_copy(update=shared) for run in design.runs)
         task = TrialTask(**dict(design) | {"runs": runs}, experiment=experiment.id, number=number)
         yield Enqueue(task=task, priority=TRIAL_PRIORITY, attempts_max=TRIAL_ATTEMPTS)

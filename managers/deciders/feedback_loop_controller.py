@@ -10,13 +10,13 @@ from config.schema import Settings
 from managers.deciders.decision import Decision, build_wait, failure_backoff
 from managers.deciders.gauntlet_pace import gauntlet_cooldown_s, gauntlet_time_share
 from managers.deciders.training_coordinator import gate_options
-from managers.state.apply import seed_of
+from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, QueueGauntlet
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.tasks import GauntletTask
-from managers.state.wording import net_reason
+from managers.state.wording import net_status_reason
 
 
 class FeedbackLoopController:
@@ -50,16 +50,20 @@ class FeedbackLoopController:
         pause = failure_backoff(state, learner.game, "gauntlet", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
             return Decision(waits=(pause,))
-        if any(job.status is not JobStatus.QUEUED for job in state.jobs.of_game(learner.game, "gauntlet")):
+        if any(job.status is not JobStatus.QUEUED for job in state.jobs.for_game(learner.game, "gauntlet")):
             return Decision()  # of an earlier net; the newest one follows
         share = gauntlet_time_share(state, learner.game, self._settings.evaluation.time_share)
         if (rest := gauntlet_cooldown_s(state, learner.game, share, now)) > 0:
             reason = f"the next gauntlet starts in {rest:.0f} s, because gauntlets may use only {share:.0%} of the time"
             return Decision(waits=(build_wait(learner.game, "gauntlet", reason),))
-        seed = seed_of(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
+        seed = derive_seed(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
         payload = QueueGauntlet(game=learner.game, candidate=net.sha256, seed=seed, form=gate_options(self._settings))
         reason = (
-            "the champion has changed" if stale else "its gauntlet failed verification" if refuted else net_reason(net)
+            "the champion has changed"
+            if stale
+            else "its gauntlet failed verification"
+            if refuted
+            else net_status_reason(net)
         )
         return Decision(
             (payload,), (build_wait(learner.game, "gauntlet", f"tested again: {reason}"),) if reason else ()
@@ -68,7 +72,7 @@ class FeedbackLoopController:
     def _cancel_outdated(self, state: ClusterState, learner: Learner) -> Iterator[CommandPayload]:
         """Cancellations of gauntlets against a former champion, and of queued ones when there is a newer candidate."""
         newest = newest_candidate(learner)
-        for job in state.jobs.of_game(learner.game, "gauntlet"):
+        for job in state.jobs.for_game(learner.game, "gauntlet"):
             if not isinstance(job.task, GauntletTask) or job.task.form.dry_run:
                 continue
             if job.task.champion != learner.champion:
@@ -86,6 +90,6 @@ def newest_candidate(learner: Learner) -> NetRecord | None:
 
 
 def _active_gauntlets(state: ClusterState, learner: Learner, net: NetRecord) -> Iterator[Job]:
-    for job in state.jobs.of_game(learner.game, "gauntlet"):
+    for job in state.jobs.for_game(learner.game, "gauntlet"):
         if isinstance(job.task, GauntletTask) and job.task.candidate == net.sha256:
             yield job

@@ -8,7 +8,7 @@ from pydantic import Field, TypeAdapter, ValidationError
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.record import StateRecord
-from managers.state.tasks import PartTask
+from managers.state.tasks import GauntletPartTask
 
 PENDING_MAX = 16  # chunks that a judge reports as yet to play
 
@@ -16,7 +16,7 @@ PENDING_MAX = 16  # chunks that a judge reports as yet to play
 class PendingChunk(StateRecord):
     """The blocks from `first` to before `last` in a row of a gauntlet, which is its games against one opponent."""
 
-    row: Annotated[int, Field(ge=0, le=100)]  # this and the next two as a `PartTask` allows
+    row: Annotated[int, Field(ge=0, le=100)]  # this and the next two as a `GauntletPartTask` allows
     first: Annotated[int, Field(ge=0, lt=1 << 31)]
     last: Annotated[int, Field(ge=1, lt=1 << 31)]
 
@@ -42,19 +42,19 @@ def find_parts(state: ClusterState, gauntlet: Job) -> tuple[Job, ...]:
     for job in reversed(state.jobs.finished.values()):
         if (job.ended_at or 0.0) < gauntlet.queued_at:
             break  # the state keeps thousands; what ended before the gauntlet was queued is not part of it
-        if isinstance(job.task, PartTask) and job.task.gauntlet == gauntlet.id:
+        if isinstance(job.task, GauntletPartTask) and job.task.gauntlet == gauntlet.id:
             found.append(job)
     found.reverse()
     found += [
         job for job in state.jobs.active.values()
-        if isinstance(job.task, PartTask) and job.task.gauntlet == gauntlet.id
+        if isinstance(job.task, GauntletPartTask) and job.task.gauntlet == gauntlet.id
     ]  # fmt: skip
     return tuple(found)
 
 
 def part_chunk(part: Job) -> PendingChunk:
     """The chunk that a part plays."""
-    assert isinstance(part.task, PartTask), "it is a part"
+    assert isinstance(part.task, GauntletPartTask), "it is a part"
     return PendingChunk(row=part.task.row, first=part.task.first, last=part.task.last)
 
 

@@ -17,7 +17,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, Enqueue
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.members import Member
-from managers.state.tasks import GauntletTask, PartTask
+from managers.state.tasks import GauntletPartTask, GauntletTask
 
 ChunksByGauntlet = Mapping[str, tuple[PendingChunk, ...]]  # by gauntlet job: chunks that its judge has yet to play
 
@@ -64,7 +64,7 @@ class GauntletSplitter:
         active = sum(part.id in state.jobs.active and part.id not in gone for part in parts)
         tried = {part_chunk(part) for part in parts}
         new = [chunk for chunk in ahead if chunk not in tried][: max(0, parts_max - active)]
-        tasks = (PartTask(gauntlet=job.id, of=task, row=it.row, first=it.first, last=it.last) for it in new)
+        tasks = (GauntletPartTask(gauntlet=job.id, of=task, row=it.row, first=it.first, last=it.last) for it in new)
         return Decision((*useless, *(Enqueue(task=it, priority=job.priority, attempts_max=1) for it in tasks)))
 
     def _parts_max(self, state: ClusterState, job: Job, unfit: Mapping[str, str]) -> int:
@@ -101,7 +101,7 @@ def _plays_other_games(member: Member, game: str, running: Iterable[Job]) -> boo
 def _cancel_orphaned_parts(state: ClusterState) -> Iterator[Cancel]:
     """Cancellations of parts whose gauntlet is not running."""
     for job in state.jobs.active.values():
-        if isinstance(job.task, PartTask):
+        if isinstance(job.task, GauntletPartTask):
             whole = state.jobs.active.get(job.task.gauntlet)
             if whole is None or whole.status not in ASSIGNED:
                 yield Cancel(job=job.id, reason=f"{job.task.gauntlet} has ended")

@@ -6,7 +6,7 @@ because only the node sees how much memory each device has left.
 
 from config.schema import Settings
 from config.sections import GPU_SLOTS_MAX
-from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, Task, TrainingTask, process_task
+from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, Task, TrainingTask, effective_task
 
 SAMPLES_PER_DEVICE = 1024  # of a batch: with fewer, several devices are not faster than one
 GPU_WAIT_S = 600.0  # for a GPU to recover or its machine to restart, before learning continues on CPUs
@@ -23,7 +23,7 @@ def usable_devices(task: Task) -> int:
         return task.devices
     if task.kind == "trial":
         return 1
-    task = process_task(task)
+    task = effective_task(task)
     return max(1, task.batch // SAMPLES_PER_DEVICE) if isinstance(task, TrainingTask) else 1
 
 

@@ -26,7 +26,7 @@ def describe_group(state: ClusterState, settings: Settings, run: Job) -> str:
     if helpers and helpers[0].task.kind == "helper":
         nodes = (f"{job.node}{'' if job.status is JobStatus.RUNNING else ' (preparing)'}" for job in helpers)
         return f"shared with {', '.join(nodes)} through {ENGINE_NAMES[helpers[0].task.engine]}"
-    if queued := state.jobs.of_game(run.game, "helper"):
+    if queued := state.jobs.for_game(run.game, "helper"):
         return f"on one machine: {queued[0].id} is waiting for a node"
     reason = plan_group(state, settings, run, run.pace).reason
     return f"on one machine: {reason}" if reason else ""

@@ -3,7 +3,7 @@
 from managers.deciders.gpu_slots import uses_gpu
 from managers.deciders.selfplay_teams import process_count
 from managers.state.jobs import Job
-from managers.state.tasks import Task, process_task
+from managers.state.tasks import Task, effective_task
 
 MB = 1_000_000
 GB = 1_000 * MB
@@ -25,7 +25,7 @@ def process_memory_bytes(task: Task, *, gpus: bool = False) -> int:
     is_large = task.game.partition("_")[0] in LARGE_BOARDS
     if not uses_gpu(task):
         return LARGE_GAMES_BYTES if is_large else GAMES_BYTES
-    needed = LARGE_TRAINING_BYTES if is_large and process_task(task).kind == "training" else NET_BYTES
+    needed = LARGE_TRAINING_BYTES if is_large and effective_task(task).kind == "training" else NET_BYTES
     return needed + (CUDA_BYTES if gpus else 0)
 
 

@@ -8,11 +8,11 @@ from collections.abc import Collection
 
 from managers.deciders.decision import Decision
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Expire
+from managers.state.commands import ExpireLeases
 
 
 def expire_silent_leases(state: ClusterState, silent: Collection[str]) -> Decision:
     """Expire the leases of nodes that have jobs and were silent for a full lease period."""
     working = state.jobs.by_node() if silent else {}
     gone = (it for it in state.members.values() if it.node in silent and it.node in working)
-    return Decision(tuple(Expire(node=it.node, session=it.session) for it in gone))
+    return Decision(tuple(ExpireLeases(node=it.node, session=it.session) for it in gone))

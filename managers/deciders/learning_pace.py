@@ -19,7 +19,7 @@ from managers.deciders.net_traffic import net_interval_s
 from managers.deciders.training_machines import RUN_S, SHARE_S, concurrent_runs_max, training_gpus
 from managers.deciders.trusted_network import DDP_SHARE_S, DdpNetwork
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job, Jobs, JobStatus
+from managers.state.jobs import Job, JobStatus, JobTable
 from managers.state.tasks import NET_FREE_EVALUATORS, TrainingOutcome, TrainingTask
 from ringrift_core.jobs.spec import searches_of
 from ringrift_core.nn.net_size import cost_of
@@ -72,7 +72,7 @@ class LearningPace:
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self._speeds: tuple[Jobs | None, Mapping[str, LearningSpeed]] = (
+        self._speeds: tuple[JobTable | None, Mapping[str, LearningSpeed]] = (
             None,
             {},
         )  # of the jobs that were looked at last
@@ -112,12 +112,12 @@ class LearningPace:
             speed = replace(speed, samples_per_s=min(speed.samples_per_s, CPU_COST_PER_S / net_cost), batch=BATCH_MIN)
         run_s = RUN_S if cost > 1 else max(RUN_S, self._run_interval_s(state, game))
         most = STEPS_MAX * BATCH_MIN if speed is None else run_s * speed.samples_per_s
-        samples = min(most, min(PASSES, SLACK * training.passes) * learner.untrained.rows)
+        samples = min(most, min(PASSES, SLACK * training.passes) * learner.untrained_data.rows)
         if cost > 1:
             # Helpers start again for each net, so two shared runs are slower than the measured one.
             starting_s = SHARE_S * (1 - 1 / self.helper_speedup(state, game))
             most *= (CONTEST_S - starting_s) / RUN_S / cost
-            samples = min(most, max(samples, replay_window_size(learner.total.rows)))
+            samples = min(most, max(samples, replay_window_size(learner.total_data.rows)))
         batch = training.batch_size
         if batch == "auto":
             # A smaller batch gets fewer GPUs and fills them less, so its steps may be no faster than those measured.
@@ -158,7 +158,8 @@ class LearningPace:
                 * min(speed.latest_at - speed.since, max(RUN_S, self._run_interval_s(state, game)))
             )
             load = max(
-                load, LOAD_HIGH * new_rows / max(1, replay_window_size(state.learner(game).total.rows + int(new_rows)))
+                load,
+                LOAD_HIGH * new_rows / max(1, replay_window_size(state.learner(game).total_data.rows + int(new_rows))),
             )
         # With mixed searches or a net that has grown, this is a lower bound: enough to deepen, but not to go back.
         load /= self._samples_per_sim(max(SIMS_MIN, min(lately, default=sims)))
@@ -179,10 +180,12 @@ class LearningPace:
 
         Finished runs show new machines only ten minutes later, and a hundred GPUs fill many windows in that time.
         """
-        run = next(iter(state.jobs.of_game(game, "training")), None) if speed.on_gpu else None
+        run = next(iter(state.jobs.for_game(game, "training")), None) if speed.on_gpu else None
         if run is None or run.task.kind != "training":
             return 0.0
-        rows_per_s = (state.learner(game).total.rows - run.task.rows_made) / (state.now - run.queued_at + COUNT_LAG_S)
+        rows_per_s = (state.learner(game).total_data.rows - run.task.rows_made) / (
+            state.now - run.queued_at + COUNT_LAG_S
+        )
         searches = takewhile(lambda search: search.until >= run.queued_at, _recent_searches(state, game))
         sims = max(SIMS_MIN, min((search.sims for search in searches), default=0))
         return self._training_load(replace(speed, rows_per_s=rows_per_s)) / self._samples_per_sim(sims)

@@ -19,7 +19,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.learners import Learner, NetRecord
 from managers.state.schema import require_schema
-from managers.state.tasks import RivalTask, is_contest
+from managers.state.tasks import RivalTask, is_size_contest
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.nn.net_size import cost_of, weights_of
 
@@ -70,11 +70,11 @@ def find_rival(state: ClusterState, game: str, settings: Settings) -> RivalNet |
     if net is None or settings.training.size != "auto" or trainers_max(state, settings) == 1:
         return None
     latest = _latest_contest(state, game)
-    if latest is None or latest.outcome is None or latest.node not in state.members or not is_contest(latest.task):
+    if latest is None or latest.outcome is None or latest.node not in state.members or not is_size_contest(latest.task):
         return None
     smaller, larger = latest.task.size, latest.task.rival_size
     assert larger is not None, "a contest has two sizes"
-    is_competing = any(is_contest(job.task) for job in state.jobs.of_game(game, "training"))
+    is_competing = any(is_size_contest(job.task) for job in state.jobs.for_game(game, "training"))
     return None if is_competing or smaller != net.arch else RivalNet(latest.node, larger)
 
 
@@ -120,7 +120,9 @@ def _contest_cooldown_end(state: ClusterState, game: str, games: int) -> float:
 
 
 def _latest_contest(state: ClusterState, game: str) -> Job | None:
-    return next((it for it in reversed(state.jobs.finished.values()) if is_contest(it.task) and it.game == game), None)
+    return next(
+        (it for it in reversed(state.jobs.finished.values()) if is_size_contest(it.task) and it.game == game), None
+    )
 
 
 def validate_larger_size(game: str, net: NetRecord, wanted: str) -> str:

@@ -15,21 +15,21 @@ from types import MappingProxyType
 
 from managers.deciders.gpu_slots import uses_gpu
 from managers.deciders.trust import TRUST_SETTINGS, TrustPolicy, trainer_node
-from managers.state.bounds import total_of
+from managers.state.bounds import bounded_sum
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
-from managers.state.members import Member, Origin, unreal_text
+from managers.state.members import Member, NodeOrigin, describe_implausible
 from managers.state.tasks import (
     CanaryTask,
     GauntletOutcome,
+    GauntletPartOutcome,
+    GauntletPartTask,
     GauntletTask,
-    PartOutcome,
-    PartTask,
     SelfplayOutcome,
     TrainingOutcome,
     TrainingTask,
-    is_contest,
-    nets_of,
+    is_size_contest,
+    required_nets,
 )
 
 WEIGHTS = {"throughput": 0.45, "reliability": 0.3, "free": 0.1, "locality": 0.15}  # a GPU outweighs free and locality
@@ -84,7 +84,7 @@ class NodeSelector:
                 self._busy[job.node] = self._busy.get(job.node, 0) + job.cores
         latest = list(islice(reversed(state.jobs.finished.values()), LATEST_JOBS))
         for job in latest:
-            if isinstance(job.task, PartTask) and isinstance(job.outcome, PartOutcome):
+            if isinstance(job.task, GauntletPartTask) and isinstance(job.outcome, GauntletPartOutcome):
                 whole = job.task.gauntlet
                 self._helped[whole] = self._helped.get(whole, 0) + job.outcome.games
         for job in latest:
@@ -122,7 +122,7 @@ class NodeSelector:
         """The nodes that are not trusted with a job, and why."""
         if job.kind not in TRUST_SETTINGS:
             return {}
-        by_origin = {origin: self._trust.refusal_reason(origin, job.kind) for origin in Origin}
+        by_origin = {origin: self._trust.refusal_reason(origin, job.kind) for origin in NodeOrigin}
         found = {node: reason for node, member in self._state.members.items() if (reason := by_origin[member.origin])}
         for node, reason in self._trust.doubted.items():
             if self._state.is_guest(node) or self._has_alternative(node, found):
@@ -167,7 +167,7 @@ class NodeSelector:
         if member.draining:
             return "draining"
         if not member.is_real:
-            return unreal_text(member)
+            return describe_implausible(member)
         return "it has no cores for jobs" if not member.cores else self._unfit.get(member.node, "")
 
     def _score_components(
@@ -210,9 +210,9 @@ class NodeSelector:
         if isinstance(job.task, TrainingTask):
             learner = self._state.learner(job.game)
             if job.game not in self._games:
-                self._games[job.game] = learner.total.games
+                self._games[job.game] = learner.total_data.games
             return learner.data[node].games / max(1, self._games[job.game]) if node in learner.data else 0.0
-        nets = [self._trainers.get(net) for net in nets_of(job.task)]
+        nets = [self._trainers.get(net) for net in required_nets(job.task)]
         return sum(trainer == node for trainer in nets) / len(nets) if nets else 1.0
 
     def _record_finished_job(self, job: Job) -> None:
@@ -235,10 +235,10 @@ class NodeSelector:
 def rival_holder(state: ClusterState, job: Job) -> str | None:
     """The node on which the larger net of a contest was trained last; None if it has no GPU while others have."""
     task = job.task
-    if not is_contest(task):
+    if not is_size_contest(task):
         return None
     for past in reversed(state.jobs.finished.values()):
-        is_same = is_contest(past.task) and (past.game, past.task.rival_size) == (job.game, task.rival_size)
+        is_same = is_size_contest(past.task) and (past.game, past.task.rival_size) == (job.game, task.rival_size)
         if is_same and past.status is JobStatus.SUCCEEDED:
             with_gpus = {it.node for it in state.members.values() if it.gpus}
             return past.node if past.node in with_gpus or not with_gpus else None
@@ -274,8 +274,8 @@ def _work_done(job: Job) -> int:
     match job.outcome:
         case TrainingOutcome() as found:
             return found.steps
-        case SelfplayOutcome() | PartOutcome() as found:
-            return total_of((found.games,), "games")
+        case SelfplayOutcome() | GauntletPartOutcome() as found:
+            return bounded_sum((found.games,), "games")
         case GauntletOutcome() as found:
-            return total_of((row.games for row in found.rows), "games")
+            return bounded_sum((row.games for row in found.rows), "games")
     return job.task.games if isinstance(job.task, CanaryTask) else 0

@@ -17,7 +17,7 @@ from managers.deciders.witnesses import GetWithdrawn, exclude_guest_games, leave
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import HoldRollbacks, RollBack
 from managers.state.learners import Learner
-from managers.state.learners import Rollback as StateRollback
+from managers.state.learners import RollbackRecord as StateRollback
 from managers.state.ratings import promotion_elo
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import (
@@ -152,9 +152,9 @@ def utc_datetime(at: float) -> datetime:
 def _build_event(learner: Learner, rollback: StateRollback, versions: Mapping[str, int]) -> RollbackEvent:
     return RollbackEvent(
         model_id=learner.game,
-        from_version=versions.get(rollback.from_sha256) or learner.version_of(rollback.from_sha256) or VERSION_MIN,
+        from_version=versions.get(rollback.from_sha256) or learner.net_version(rollback.from_sha256) or VERSION_MIN,
         from_sha256=rollback.from_sha256,
-        to_version=versions.get(rollback.to_sha256) or learner.version_of(rollback.to_sha256) or VERSION_MIN,
+        to_version=versions.get(rollback.to_sha256) or learner.net_version(rollback.to_sha256) or VERSION_MIN,
         to_sha256=rollback.to_sha256,
         reason=rollback.reason or "no reason given",
         trigger=Trigger(rollback.trigger),

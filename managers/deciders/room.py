@@ -14,7 +14,7 @@ from managers.runtime.condition_type import ConditionType
 from managers.state.commands import Assign, Cancel, CommandPayload
 from managers.state.jobs import Job
 from managers.state.members import Member
-from managers.state.tasks import is_child
+from managers.state.tasks import is_child_task
 
 GAUNTLET_KINDS = frozenset({"gauntlet", "part"})
 ON_SELFPLAY_CORES = frozenset({"selfplay", "trial"})  # so an experiment leaves runs and gauntlets their part of a node
@@ -136,7 +136,7 @@ class FreeCapacity:
 
     def _optional_job_wait(self, job: Job) -> Condition | None:
         """Why a helper, rival or trial must wait, rather than compute slowly here."""
-        if is_child(job.task) and (self.is_training or (self.member.gpus and not self.is_gpu_match(job))):
+        if is_child_task(job.task) and (self.is_training or (self.member.gpus and not self.is_gpu_match(job))):
             return ALREADY_TRAINING if self.is_training else NO_GPU
         if job.task.kind == "trial" and (job.task.needs_gpu or self.slots):
             return None if self.is_gpu_match(job) and self.trials < trial_slots(self.member, needs_gpu=True) else NO_GPU

@@ -136,7 +136,7 @@ class SelfplayScheduler:
     def score_components(self, state: ClusterState, game: str, now: float) -> Mapping[str, float]:
         """The weighted parts of a configuration's score, by name; they explain its share."""
         weights, learner = self._settings.scheduler.weights.normalised, state.learner(game)
-        newest = learner.total.newest_at
+        newest = learner.total_data.newest_at
         least, since = self._training.games_needed_and_new(learner)
         curriculum = self._settings.curriculum
         weight = curriculum_weight(learner, self._settings, now)
@@ -179,7 +179,7 @@ class SelfplayScheduler:
         return (
             selfplay.bootstrap == "heuristic"
             and learner.current is None
-            and learner.untrained.games >= max(1, selfplay.bootstrap_games)
+            and learner.untrained_data.games >= max(1, selfplay.bootstrap_games)
             and self._training.data_shortage(state, game, now) is None
             and not self._may_lack_games(state, game, now)
         )

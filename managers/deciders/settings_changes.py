@@ -23,7 +23,9 @@ def plan_restart(state: ClusterState, node: str, previous: Values, current: Valu
 
     def is_owner(key: str) -> bool:
         origin = settings.origins.get(key)
-        return origin is not None and origin.source.is_node and (origin.by == node or origin.by not in state.members)
+        return (
+            origin is not None and origin.source.is_from_node and (origin.by == node or origin.by not in state.members)
+        )
 
     def may_set(key: str) -> bool:
         return key not in MACHINE_OVERRIDES or node in state.acting_voters or is_owner(key)
@@ -45,7 +47,7 @@ def plan_undo(settings: ClusterSettings, number: int) -> SettingsPatch:
             f"revision {number} holds the cluster's initial settings and cannot be undone; use `config unset KEY`"
         )
     keys = revision.before.keys() | revision.after.keys()
-    current = settings.select(keys)
+    current = settings.select_values(keys)
     if overwritten := sorted({key for key, _ in current.items() ^ revision.after.items()}):
         raise ConfigError(
             f"revision {number} cannot be undone: a later one has changed {', '.join(overwritten)}; use `config set`"
@@ -79,6 +81,6 @@ def drop_redundant(settings: ClusterSettings, patch: SettingsPatch) -> SettingsP
     values = {
         key: value
         for key, value in patch.values.items()
-        if (key, value) not in settings.values.items() or settings.origins[key].source.is_node
+        if (key, value) not in settings.values.items() or settings.origins[key].source.is_from_node
     }
     return SettingsPatch(values, tuple(key for key in patch.unset if key in settings.values))

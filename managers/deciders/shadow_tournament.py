@@ -9,7 +9,7 @@ plays the first batch again.
 from config.schema import Settings
 from managers.deciders.decision import Decision, build_wait, failure_backoff
 from managers.deciders.witnesses import GetWithdrawn
-from managers.state.apply import seed_of
+from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
 from managers.state.learners import Learner
@@ -33,7 +33,7 @@ class ShadowTournament:
     def _decide_game(self, state: ClusterState, game: str, now: float) -> Decision:
         learner = state.learner(game)
         reign, opponents = learner.reign, canary_opponents(learner)
-        under_way = state.jobs.of_game(game, "canary")
+        under_way = state.jobs.for_game(game, "canary")
         if reign is None or not opponents or under_way:
             return Decision(tuple(
                 Cancel(job=job.id, reason="the tested net is no longer champion")
@@ -54,7 +54,7 @@ class ShadowTournament:
             opponents=opponents,
             games=self._games_per_opponent(learner, unproven, len(opponents)),
             number=learner.canaries,
-            seed=seed_of(f"{self._settings.seed}/canary/{game}", reign.seq),
+            seed=derive_seed(f"{self._settings.seed}/canary/{game}", reign.seq),
             search=reign.search,
         )
         attempts = self._settings.jobs.attempts_max

@@ -53,7 +53,7 @@ class UnifiedSignalComputer:
     def compute_signals(self, state: ClusterState, game: str, now: float) -> TrainingSignals:
         """The signals of a configuration."""
         learner = state.learner(game)
-        total = learner.total
+        total = learner.total_data
         least, since = self._training.games_needed_and_new(learner)
         wait = self._training.wait_reason(state, game, now)
         rating = elo_with_margin(learner, learner.champion)
@@ -109,7 +109,7 @@ def _has_regressed(learner: Learner) -> bool:
 
 
 def _training_urgency(learner: Learner, ready: float, now: float) -> TrainingUrgency:
-    newest = learner.total.newest_at
+    newest = learner.total_data.newest_at
     if newest and (now - newest) / 3600 > STALE_H:
         return TrainingUrgency.CRITICAL
     if _has_regressed(learner) or count_failed_candidates(learner) >= CANDIDATES_STUCK:

@@ -23,7 +23,7 @@ from managers.deciders.net_growth import (
 from managers.deciders.training_device import decide_without_gpu
 from managers.deciders.training_machines import concurrent_runs_max, exclude_silent, gpu_trainers
 from managers.runtime.condition import Condition
-from managers.state.apply import seed_of
+from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from managers.state.jobs import Job, JobStatus
@@ -88,7 +88,7 @@ class TrainingCoordinator:
         net. So its first run takes the cores that are idle meanwhile, those of the node that has the most.
         """
         selfplay, learner = self._settings.selfplay, state.learner(game)
-        played = selfplay.bootstrap == "heuristic" and learner.untrained.games >= selfplay.bootstrap_games
+        played = selfplay.bootstrap == "heuristic" and learner.untrained_data.games >= selfplay.bootstrap_games
         if not played or learner.current is not None or self._settings.active_games != (game,):
             return 1
         running = state.jobs.by_node()
@@ -119,7 +119,7 @@ class TrainingCoordinator:
                 sizes = NetSizes(validate_larger_size(game, parent, grown))
             run = self._pace.choose_run_size(state, game, relative_step_cost(game, parent, *sizes), has_gpu=has_gpu)
         require_known_size(state, sizes.size)
-        seed = seed_of(f"{self._settings.seed}/training/{game}", len(learner.nets))
+        seed = derive_seed(f"{self._settings.seed}/training/{game}", len(learner.nets))
         gate = gate_options(self._settings) if self._tests_every_net else None
         task = _downgrade_for_schema(state, self.build_task(learner, parent, sizes.size, run, seed))
         is_paced = parent is not None and training.steps == "auto"
@@ -148,7 +148,7 @@ class TrainingCoordinator:
 
     def distillation_task(self, state: ClusterState, game: str, size: str) -> TrainingTask:
         """The training of a small net from nothing, on the newest games; RulesError when there are too few."""
-        seed = seed_of(f"{self._settings.seed}/distillation/{game}", state.seq)
+        seed = derive_seed(f"{self._settings.seed}/distillation/{game}", state.seq)
         return _downgrade_for_schema(
             state, self.build_task(state.learner(game), None, size, self._first_run_size(0), seed)
         )
@@ -169,7 +169,7 @@ class TrainingCoordinator:
         warmup: bool = True,
     ) -> TrainingTask:
         """A training run from a parent, which may grow to a size, or of a new net."""
-        training, total = self._settings.training, learner.total
+        training, total = self._settings.training, learner.total_data
         rows = max(0, total.rows - learner.lost_rows) if parent is None else total.rows
         steps = steps_of_run(
             rows_total=rows,
@@ -200,7 +200,7 @@ class TrainingCoordinator:
 
     def data_shortage(self, state: ClusterState, game: str, now: float) -> str | None:
         """Why the rows do not allow the next run: too few, or too old; None when they do."""
-        hours, newest = self._settings.training.max_age_hours, state.learner(game).total.newest_at
+        hours, newest = self._settings.training.max_age_hours, state.learner(game).total_data.newest_at
         if hours and newest and now - newest > 3600 * hours:
             return (
                 f"the newest games are {(now - newest) / 3600:.0f} hours old, but training.max_age_hours allows "
@@ -256,7 +256,7 @@ class TrainingCoordinator:
         bootstrap = self._settings.selfplay.bootstrap == "heuristic" and first
         least = self._settings.selfplay.bootstrap_games if bootstrap else 0
         least = max(least, self._settings.training.trigger_threshold_games if not bootstrap else 1)
-        return least, learner.untrained.games
+        return least, learner.untrained_data.games
 
 
 def _downgrade_for_schema(state: ClusterState, task: TrainingTask) -> TrainingTask:
@@ -269,7 +269,7 @@ def imported_net_lr_factor(learner: Learner, net: NetRecord) -> float:
 
     It rises to 1 as the replay window fills: at the full rate, a few games would undo what many have taught.
     """
-    rows = max(1, learner.total.rows)
+    rows = max(1, learner.total_data.rows)
     if rows >= WINDOW_MIN:
         return 1.0
     for _ in learner.nets:  # bounded, because nothing rules out a cycle of parents

@@ -13,11 +13,11 @@ from managers.deciders.child_jobs import CHILD_PRIORITY, FAILURES
 from managers.deciders.decision import Decision, build_wait
 from managers.deciders.training_machines import diloco_group_size, exclude_silent
 from managers.deciders.trusted_network import DdpNetwork, local_gpu_count
-from managers.state.apply import seed_of
+from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
-from managers.state.jobs import Job, JobCause, TrainingPace
-from managers.state.tasks import Engine, HelperTask, TrainingTask
+from managers.state.jobs import Job, JobEndCause, TrainingPace
+from managers.state.tasks import HelperTask, TrainingEngine, TrainingTask
 
 HELPERS_MAX = 32  # for one net of a run, replacements included
 
@@ -25,7 +25,7 @@ HELPERS_MAX = 32  # for one net of a run, replacements included
 class GroupPlan(NamedTuple):
     """How a run is shared."""
 
-    engine: Engine
+    engine: TrainingEngine
     machines: int
     devices: int = 0  # as in HelperTask
     reason: str = ""  # why a run is alone although a trusted network is set
@@ -55,13 +55,13 @@ def decide_helpers(settings: Settings, state: ClusterState, _now: float, silent:
 
 
 def _cancel_prohibited(state: ClusterState, settings: Settings, run: Job) -> Iterator[Cancel]:
-    for job in state.jobs.of_game(run.game, "helper"):
+    for job in state.jobs.for_game(run.game, "helper"):
         assert isinstance(job.task, HelperTask)
         if reason := _prohibited_reason(state, settings, job.task.engine, run.node, job.node):
             yield Cancel(job=job.id, reason=reason)
 
 
-def _prohibited_reason(state: ClusterState, settings: Settings, engine: Engine, *nodes: str | None) -> str:
+def _prohibited_reason(state: ClusterState, settings: Settings, engine: TrainingEngine, *nodes: str | None) -> str:
     """Why the present settings and addresses rule out an engine on these nodes; "" if they allow it."""
     if engine == "diloco":
         return "" if settings.training.allows_diloco else "DiLoCo has been turned off"
@@ -74,10 +74,10 @@ def _fill_group(state: ClusterState, settings: Settings, run: Job, pace: Trainin
     """A helper that failed is replaced; the rank of one that was cancelled stays vacant."""
     group = [
         (job, job.task)
-        for job in state.jobs.recent(run.queued_at)
+        for job in state.jobs.recent_jobs(run.queued_at)
         if job.task.kind == "helper" and (job.task.run_fence, job.task.training.size) == (run.fence, pace.size)
     ]
-    if any(job.cause is JobCause.SLOW_GROUP for job, _ in group):
+    if any(job.cause is JobEndCause.SLOW_GROUP for job, _ in group):
         return Decision()
     if group:
         _, task = group[0]
@@ -99,7 +99,7 @@ def _enqueue_helper(run: Job, pace: TrainingPace, plan: GroupPlan, rank: int, nu
     assert isinstance(run.task, TrainingTask), "only training jobs have a pace"
     changes: dict[str, object] = {"parent": None, "gate": None, "rival_size": None, "size": pace.size}
     if plan.engine == "diloco":
-        changes |= {"seed": seed_of(f"{run.id}/{number}", run.fence), "steps": ceil(run.task.steps / plan.machines)}
+        changes |= {"seed": derive_seed(f"{run.id}/{number}", run.fence), "steps": ceil(run.task.steps / plan.machines)}
     task = HelperTask(
         run=run.id,
         training=run.task.model_copy(update=changes),

@@ -8,7 +8,7 @@ from config.sections import MACHINES_MAX
 from managers.deciders.gpu_slots import usable_devices
 from managers.deciders.net_traffic import affordable_helpers, net_interval_s
 from managers.deciders.trust import TrustPolicy
-from managers.state.apply import seed_of
+from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.members import Member
@@ -75,7 +75,7 @@ def rank_helper_nodes(state: ClusterState, settings: Settings, job: Job) -> list
     """The nodes that may help with a run, the best first; the order is stable, so they can reuse their shards."""
     busy, devices = {it.node for it in state.jobs.active.values() if it.kind == "training"}, usable_devices(job.task)
     free = [it for it in _eligible_trainers(state, settings) if it.node not in busy]
-    free.sort(key=lambda it: (-min(devices, it.gpus), it.is_guest, seed_of(f"{job.game}/{it.node}", 0)))
+    free.sort(key=lambda it: (-min(devices, it.gpus), it.is_guest, derive_seed(f"{job.game}/{it.node}", 0)))
     return [it.node for it in free]
 
 

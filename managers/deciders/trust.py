@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 
 from config.schema import Settings
 from managers.state.cluster_state import ClusterState
-from managers.state.members import Origin
+from managers.state.members import NodeOrigin
 
-ORIGINS = tuple(Origin)  # the most trusted first
+ORIGINS = tuple(NodeOrigin)  # the most trusted first
 TRUST_SETTINGS = {  # job kinds that not every machine gets, and the setting that names the least trusted machines allowed
     "training": "trained_by", "gauntlet": "judged_by", "part": "judged_by", "canary": "judged_by",
     "helper": "trained_by", "rival": "trained_by", "trial": "judged_by",
@@ -22,27 +22,27 @@ TRUST_SETTINGS = {  # job kinds that not every machine gets, and the setting tha
 class TrustPolicy:
     """The least trusted machines that may train and judge nets, and members that have lost that right."""
 
-    trained_by: Origin = Origin.RENTED
-    judged_by: Origin = Origin.RENTED
+    trained_by: NodeOrigin = NodeOrigin.RENTED
+    judged_by: NodeOrigin = NodeOrigin.RENTED
     doubted: Mapping[str, str] = field(default_factory=dict)  # why, by node
 
     @staticmethod
     def from_settings(settings: Settings, doubted: Mapping[str, str] | None = None) -> "TrustPolicy":
         """What the settings say."""
-        return TrustPolicy(Origin(settings.jobs.trained_by), Origin(settings.jobs.judged_by), doubted or {})
+        return TrustPolicy(NodeOrigin(settings.jobs.trained_by), NodeOrigin(settings.jobs.judged_by), doubted or {})
 
-    def refusal_reason(self, origin: Origin, kind: str) -> str:
+    def refusal_reason(self, origin: NodeOrigin, kind: str) -> str:
         """Why a machine of an origin gets no jobs of a kind; "" if it does."""
         setting = TRUST_SETTINGS.get(kind)
         if setting is None:
             return ""
-        least: Origin = getattr(self, setting)
+        least: NodeOrigin = getattr(self, setting)
         if ORIGINS.index(origin) > ORIGINS.index(least):
             return f"{kind} jobs do not run on {origin} machines (jobs.{setting} is {least})"
         return ""
 
 
-def is_audited(state: ClusterState, node: str, least: Origin) -> bool:
+def is_audited(state: ClusterState, node: str, least: NodeOrigin) -> bool:
     """Whether a guest's games count at once and are audited afterwards, where that holds down to the origin `least`.
 
     That origin is the leader's `jobs.trained_by`: a machine that may train a net cannot do more harm with its games.

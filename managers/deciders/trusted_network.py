@@ -16,7 +16,7 @@ from config.sections import MACHINES_MAX
 from managers.deciders.gpu_slots import SAMPLES_PER_DEVICE
 from managers.deciders.training_machines import active_run_count
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import JobCause
+from managers.state.jobs import JobEndCause
 from managers.state.members import Member
 
 DDP_SHARE_S = 60.0  # of work for each machine; helpers must fetch the window, and the run restarts to admit them
@@ -49,8 +49,8 @@ class DdpNetwork:
     @cached_property
     def slow_gpu_models(self) -> frozenset[str]:
         """The GPU models of helpers whose group was recently slower than one machine; "" stands for CPUs."""
-        jobs = self._state.jobs.recent(self._state.now - SLOW_PAUSE_S) if self._is_auto and self.members else ()
-        nodes = {job.node for job in jobs if job.cause is JobCause.SLOW_GROUP and job.kind == "helper"}
+        jobs = self._state.jobs.recent_jobs(self._state.now - SLOW_PAUSE_S) if self._is_auto and self.members else ()
+        nodes = {job.node for job in jobs if job.cause is JobEndCause.SLOW_GROUP and job.kind == "helper"}
         return frozenset(member.gpu_model for member in self.members.values() if member.node in nodes)
 
     def exclusion_reason(self, member: Member) -> str:

@@ -28,7 +28,7 @@ from managers.events.event_source import derive_events
 from managers.events.event_text import describe_event, event_importance
 from managers.events.events import INCIDENT_TYPES
 from managers.events.outcomes import Importance
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.line import Line
 from managers.state.record import StateRecord
 from ringrift_core.errors import InvalidArgumentError, RulesError
@@ -128,7 +128,7 @@ class EventJournal:
         """The cursor of the last event."""
         return self._entries[-1].cursor if self._entries else self._forgotten
 
-    def read_back(self, before: ClusterState, after: ClusterState, result: Result) -> None:
+    def read_back(self, before: ClusterState, after: ClusterState, result: CommandResult) -> None:
         """Add the events of a log record that is read back, unless they are known; subscribers do not get them."""
         if after.seq <= self._seq:
             return

@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterator, Mapping
 from managers.deciders.signal_computer import elo_with_margin
 from managers.events.event import DataEventType, Event
 from managers.events.events import EVENTS
-from managers.state.cluster_state import ClusterState, Result, StateTransition, TransitionKind
+from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
 from managers.state.jobs import Job
-from managers.state.record import shortened
-from managers.state.settings import ChangeSource, Revision
+from managers.state.record import truncate
+from managers.state.settings import ChangeSource, SettingsRevision
 from managers.state.tasks import (
     CanaryOutcome,
     CanaryTask,
@@ -30,7 +30,7 @@ Payload = dict[str, object]
 TypedPayloads = Iterator[tuple[DataEventType, Payload]]
 
 
-def derive_events(before: ClusterState, after: ClusterState, result: Result) -> tuple[Event, ...]:
+def derive_events(before: ClusterState, after: ClusterState, result: CommandResult) -> tuple[Event, ...]:
     """The events of an accepted command, in order; a refused command has none."""
     payloads = [
         (name, payload)
@@ -68,11 +68,11 @@ def _transition_payloads(transition: StateTransition, before: ClusterState, afte
         yield DataEventType.UPGRADE_FINALIZED, {"schema_version": after.schema_version}
 
 
-def _settings_events(revision: Revision) -> TypedPayloads:
+def _settings_events(revision: SettingsRevision) -> TypedPayloads:
     origin = revision.origin
     if origin.source is not ChangeSource.SEED:  # a seed records what is already in force
         payload: Payload = {"revision": origin.revision, "by": origin.by, "trigger": origin.source.value}
-        yield DataEventType.SETTINGS_CHANGED, {**payload, "changes": shortened(revision.summary)}
+        yield DataEventType.SETTINGS_CHANGED, {**payload, "changes": truncate(revision.summary)}
 
 
 # ---- jobs ----
@@ -185,7 +185,9 @@ def _elo_events(job: Job, before: ClusterState, found: GauntletOutcome | CanaryO
     learner = before.learner(job.game)
     if job.task.search < learner.rated_search:
         return
-    known = {(it.sha256, it.sims): it.elo for it in learner.ratings} if learner.is_comparable(job.task.search) else {}
+    known = (
+        {(it.sha256, it.sims): it.elo for it in learner.ratings} if learner.is_elo_comparable(job.task.search) else {}
+    )
     for rating in found.ratings:
         earlier = known.get((rating.sha256, rating.sims))
         if rating.sha256 in learner.nets and rating.elo != earlier:
@@ -235,7 +237,7 @@ def _job_lost_events(job: Job, _before: ClusterState, _after: ClusterState) -> T
 
 
 def _new_games_events(game: str, before: ClusterState, after: ClusterState) -> TypedPayloads:
-    earlier, now = before.learner(game).total, after.learner(game).total
+    earlier, now = before.learner(game).total_data, after.learner(game).total_data
     if now.games > earlier.games:
         payload: Payload = {"games_completed": now.games - earlier.games, "total_games": now.games}
         payload |= {"samples": now.rows - earlier.rows, "model_id": after.learner(game).current}

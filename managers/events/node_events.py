@@ -14,9 +14,9 @@ from managers.events.event_router import EventRouter
 from managers.events.event_source import derive_events
 from managers.runtime.condition import Condition
 from managers.runtime.resource_watch import ResourceSnapshot
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.jobs import Job
-from managers.state.ports import Report
+from managers.state.ports import JobMessage
 from managers.state.tasks import GauntletTask, TrainingTask
 from ringrift_core.errors import RulesError
 
@@ -34,7 +34,7 @@ class NodeEventPublisher:
         self._monotonic = monotonic
         self._progress_at: dict[str, float] = {}  # when progress of a job was last published, by job id
 
-    def publish_transitions(self, before: ClusterState, after: ClusterState, result: Result) -> None:
+    def publish_transitions(self, before: ClusterState, after: ClusterState, result: CommandResult) -> None:
         """Publish the events of a command that was applied."""
         try:
             for event in derive_events(before, after, result):
@@ -42,7 +42,7 @@ class NodeEventPublisher:
         except (RulesError, ValidationError, LookupError):
             logger.exception("cannot publish the events of state transition %s", result.seq)
 
-    def publish_progress(self, job: Job, report: Report) -> None:
+    def publish_progress(self, job: Job, report: JobMessage) -> None:
         """Publish a job's progress report, at most one every PROGRESS_S."""
         now = self._monotonic()
         if report.get("event") != "progress" or now - self._progress_at.get(job.id, -PROGRESS_S) < PROGRESS_S:
@@ -112,7 +112,7 @@ class NodeEventPublisher:
             logger.exception("%s cannot be published", name)
 
 
-def _win_rate(report: Report) -> float | None:
+def _win_rate(report: JobMessage) -> float | None:
     """The share of games won, if a report contains both numbers."""
     games, wins = report.get("games"), report.get("wins")
     return wins / games if isinstance(games, int) and isinstance(wins, int) and 0 <= wins <= games > 0 else None

@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Literal
 
-from managers.state.cluster_state import ClusterState, Result, StateTransition, TransitionKind
-from managers.state.jobs import Job, JobCause, JobStatus
+from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
+from managers.state.jobs import Job, JobEndCause, JobStatus
 from managers.state.learners import Learner
 from managers.state.line import Line
 from managers.state.record import StateRecord, Time
-from managers.state.settings import ChangeSource, Revision
+from managers.state.settings import ChangeSource, SettingsRevision
 from managers.state.tasks import GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask, is_dry_run
 from managers.state.wording import job_reason
 
@@ -34,7 +34,7 @@ class ActivityLine(StateRecord):
     text: Line
 
 
-def describe_transitions(state: ClusterState, result: Result) -> Iterator[ActivityLine]:
+def describe_transitions(state: ClusterState, result: CommandResult) -> Iterator[ActivityLine]:
     """Describe each transition of a command, given the state after it."""
     for transition in result.transitions:
         weight, text = _describe_transition(state, transition)
@@ -56,7 +56,7 @@ def short_digest(sha256: str | None) -> str:
 
 def format_net_name(learner: Learner, sha256: str | None) -> str:
     """A net by its version, as on every page, and by its digest, because nets of one parent share a version."""
-    version = None if sha256 is None else learner.version_of(sha256)
+    version = None if sha256 is None else learner.net_version(sha256)
     return f"v{version} ({short_digest(sha256)})" if version else short_digest(sha256)
 
 
@@ -80,7 +80,7 @@ def _describe_transition(state: ClusterState, transition: StateTransition) -> We
     return "step", f"{subject} {transition.what.value.replace('_', ' ')}".strip()
 
 
-def _describe_revision(revision: Revision) -> WeightedText:
+def _describe_revision(revision: SettingsRevision) -> WeightedText:
     if revision.origin.source is ChangeSource.SEED:
         return "step", f"initial settings from {revision.origin.by}: {revision.summary}"
     return "outcome", f"settings changed by {revision.origin.by}: {revision.summary}"
@@ -93,7 +93,7 @@ def _describe_job(state: ClusterState, what: TransitionKind, job: Job, node: str
         again = "; it was queued again" if job.status is JobStatus.QUEUED else ""
         where = "" if node is None else f" on {node}"
         # Routine when a whole cluster stops, and has no majority left to record its last jobs. Crashes have an event.
-        weight: Importance = "step" if again and job.cause is JobCause.NODE_RESTARTED else "trouble"
+        weight: Importance = "step" if again and job.cause is JobEndCause.NODE_RESTARTED else "trouble"
         return weight, f"{job.id} {what.removeprefix('job_')}{where}: {job_reason(job)}{again}"
     match job.task, job.outcome:
         case _, GauntletOutcome() as outcome:
@@ -174,7 +174,7 @@ def _describe_rollback_hold(learner: Learner) -> WeightedText:
 
 
 def _describe_game_totals(learner: Learner) -> WeightedText:
-    total = learner.total
+    total = learner.total_data
     return "step", f"{total.games} games, {total.rows} rows"
 
 

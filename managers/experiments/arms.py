@@ -14,7 +14,7 @@ from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.experiments.records import ExperimentRequest
 from managers.report.first_guess import USUAL_STEPS
 from managers.state.cluster_state import ClusterState
-from managers.state.experiments import Arm
+from managers.state.experiments import ExperimentArm
 from managers.state.jobs import JobStatus
 from managers.state.learners import Learner, NetRecord
 from managers.state.net_labels import find_named_net
@@ -39,7 +39,7 @@ NO_PARENT = "none"
 class PlannedArm:
     """An arm with what runs for it."""
 
-    arm: Arm
+    arm: ExperimentArm
     player: TrialPlayer
     size: str | None  # of its net
     run: TrainingTask | None = None
@@ -96,13 +96,13 @@ def _plan_player(typed: str, learner: Learner, default_search: str) -> PlannedAr
     if name in BUILT_IN_PLAYERS or name.startswith(PREFIX):
         if search and name not in NET_FREE_EVALUATORS:
             raise InvalidArgumentError(f"{name} has a fixed strength; remove {search}")
-        return PlannedArm(Arm(label=text), TrialPlayer(built_in=name, search=search), None)
+        return PlannedArm(ExperimentArm(label=text), TrialPlayer(built_in=name, search=search), None)
     search = search if effort is not None else default_search + search
     if name in EXPERTS:
-        return PlannedArm(Arm(label=name + search), TrialPlayer(built_in=name, search=search), FIRST_SIZE)
+        return PlannedArm(ExperimentArm(label=name + search), TrialPlayer(built_in=name, search=search), FIRST_SIZE)
     net = find_net(learner, name)
     return PlannedArm(
-        Arm(label=describe_net(learner, net) + search), TrialPlayer(net=net.sha256, search=search), net.arch
+        ExperimentArm(label=describe_net(learner, net) + search), TrialPlayer(net=net.sha256, search=search), net.arch
     )
 
 
@@ -119,7 +119,7 @@ def plan_training_arms(
 ) -> list[PlannedArm]:
     """The arms of a training experiment; the first has the cluster's settings."""
     learner = state.learner(game)
-    if not learner.total.rows:
+    if not learner.total_data.rows:
         raise PreconditionError(
             f"there are no {game} games to train on yet; let `ringrift loop` or the cluster play some"
         )
@@ -134,7 +134,7 @@ def plan_training_arms(
         if twin := next((other for other in arms if other.run == run), None):
             raise InvalidArgumentError(f"{label} would train exactly like {twin.arm.label}; choose another value")
         size = run.size or (parent.arch if parent else FIRST_SIZE)
-        arms.append(PlannedArm(Arm(label=label, settings=dict(values)), player, size, run))
+        arms.append(PlannedArm(ExperimentArm(label=label, settings=dict(values)), player, size, run))
     return arms
 
 
@@ -198,5 +198,5 @@ def _build_run(
         )
     except RulesError:
         raise PreconditionError(
-            f"{learner.total.games:,} games are too few for {steps:,} steps; choose fewer steps, or wait for more games"
+            f"{learner.total_data.games:,} games are too few for {steps:,} steps; choose fewer steps, or wait for more games"
         ) from None

@@ -10,7 +10,7 @@ from managers.deciders.net_growth import FIRST_SIZE
 from managers.experiments.arms import PlannedArm, plan_match_arms, plan_training_arms
 from managers.experiments.cost import TrialCostModel, format_cost
 from managers.experiments.records import GAMES_MAX, SEEDS_MIN, ExperimentRequest
-from managers.state.apply import seed_of
+from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.experiments import ExperimentPlan
 from managers.state.tasks import TRIALS_MAX, TrialDesign
@@ -60,7 +60,7 @@ def plan_experiment(
         runs=tuple(arm.run for arm in arms if arm.run is not None),
         trials=trials,
         blocks=blocks,
-        seed=seed_of(f"{settings.seed}/experiment", state.seq),
+        seed=derive_seed(f"{settings.seed}/experiment", state.seq),
         needs_gpu=on_gpu,
     )
     variants = "; ".join(arm.arm.label for arm in arms[1:])

@@ -33,7 +33,7 @@ def build_report(state: ClusterState, experiment: Experiment) -> ExperimentRepor
     better = [variant for variant in variants if variant.verdict == "better"]
     winner = max(better, key=lambda variant: variant.wins, default=None)
     used_share = usage.used_s / usage.capacity_s if usage.capacity_s else 0.0
-    used, budget = (format_cost(seconds, plan.unit) for seconds in (usage.used_s, plan.budget_s))
+    used, budget = (format_cost(seconds, plan.slot_unit) for seconds in (usage.used_s, plan.budget_s))
     return ExperimentReport(
         id=experiment.id,
         name=plan.name,
@@ -53,8 +53,8 @@ def build_report(state: ClusterState, experiment: Experiment) -> ExperimentRepor
         detectable_elo=round(_detectable_elo(plan), 1),
         trials_planned=design.trials,
         trials=tuple(_report_trials(experiment)),
-        jobs=tuple(job.id for job in state.jobs.trials(experiment.id)) if experiment.is_running else (),
-        unit=plan.unit,
+        jobs=tuple(job.id for job in state.jobs.active_trials(experiment.id)) if experiment.is_running else (),
+        unit=plan.slot_unit,
         estimated_s=design.trials * plan.trial_s,
         budget_s=plan.budget_s,
         used_s=usage.used_s,
@@ -116,7 +116,9 @@ def _describe_plan(state: ClusterState, plan: ExperimentPlan) -> Iterator[str]:
             yield "Equal simulations favour the larger net; set seconds per decision to compare at equal time."
     else:
         yield f"Each player plays {design.trials * games:,} games of {design.game} against {plan.arms[0].label}."
-    estimate, budget = (format_cost(seconds, plan.unit) for seconds in (design.trials * plan.trial_s, plan.budget_s))
+    estimate, budget = (
+        format_cost(seconds, plan.slot_unit) for seconds in (design.trials * plan.trial_s, plan.budget_s)
+    )
     yield f"Estimated cost: {estimate} (budget: {budget}), on up to {plan.share:.0%} of the cluster."
     yield f"Smallest detectable difference: about {_detectable_elo(plan):.0f} Elo (found {POWER:.0%} of the time)."
 
@@ -134,7 +136,7 @@ def _describe_progress(state: ClusterState, experiment: Experiment) -> str:
 
 
 def _describe_activity(state: ClusterState, experiment: Experiment) -> str:
-    jobs, unit = state.jobs.trials(experiment.id), experiment.plan.unit
+    jobs, unit = state.jobs.active_trials(experiment.id), experiment.plan.slot_unit
     if state.halt is not None:
         return "The cluster is halted."
     if busy := sum(job.status in ASSIGNED for job in jobs):

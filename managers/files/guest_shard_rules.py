@@ -27,10 +27,12 @@ def replay_window_start(state: ClusterState, game: str, node: str = "") -> float
 
     The trials on `node` count too: they read one window for much longer than a run of the loop.
     """
-    running = [job.task.rows_made for job in state.jobs.of_game(game, "training") if isinstance(job.task, TrainingTask)]
+    running = [
+        job.task.rows_made for job in state.jobs.for_game(game, "training") if isinstance(job.task, TrainingTask)
+    ]
     trials = (job.task for job in state.jobs.on(node) if job.task.kind == "trial" and job.game == game)
     running += [run.rows_made for trial in trials for run in trial.runs]
-    rows = min([state.learner(game).total.rows, *running])
+    rows = min([state.learner(game).total_data.rows, *running])
     first_row = rows - replay_window_size(rows)
     for job in reversed(state.jobs.finished.values()):
         if isinstance(job.task, TrainingTask) and job.game == game and job.task.rows_made <= first_row:

@@ -16,9 +16,9 @@ from managers.files.shard_table import ShardTable
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.node_folder import NodeFolder
-from managers.state.apply import SEED_BITS, seed_of
+from managers.state.apply import SEED_BITS, derive_seed
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import CountData
+from managers.state.commands import ReportDataCount
 from managers.state.learners import DataCount, Learner
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
@@ -43,7 +43,7 @@ COUNTING_DUTY = DutySpec(
 
 def report_interval_s(state: ClusterState, node: str) -> float:
     """How long a node waits after it has reported a count; it varies, so that nodes do not report in waves."""
-    paced, share = max(0, len(state.members) - UNPACED_MAX), seed_of(node, state.seq) / (1 << SEED_BITS)
+    paced, share = max(0, len(state.members) - UNPACED_MAX), derive_seed(node, state.seq) / (1 << SEED_BITS)
     return 2 * share * paced / min(COUNTS_PER_S_MAX, max(COUNTS_PER_S, paced / PAUSE_S))
 
 
@@ -101,11 +101,11 @@ class GameCounter:
             self.deadline_s = max(self.deadline_s, DEADLINE_S + 3 * pause_s)
         return own
 
-    def _guest_count_updates(self, state: ClusterState, learner: Learner) -> Iterator[CountData]:
+    def _guest_count_updates(self, state: ClusterState, learner: Learner) -> Iterator[ReportDataCount]:
         """The counts of guests that have grown beyond the state's."""
         for guest, count in self.shards.guests.counts_by_guest(learner.game).items():
             if guest in state.members and count.games > learner.data.get(guest, DataCount()).games:
-                yield CountData(game=learner.game, node=guest, count=count)
+                yield ReportDataCount(game=learner.game, node=guest, count=count)
 
     def _decide_own_count(self, state: ClusterState, learner: Learner, *, is_alone: bool) -> Decision:
         folder, node = self._folder.shards(learner.game), self._node
@@ -137,7 +137,7 @@ class GameCounter:
             return Decision(waits=(build_wait(learner.game, "data", reason),))
         if count.games == known.games:
             return Decision()
-        return Decision((CountData(game=learner.game, node=node, count=count),))
+        return Decision((ReportDataCount(game=learner.game, node=node, count=count),))
 
     def delete_abandoned_files(self, now: float) -> int:
         """Delete unfinished files of killed writers an hour after their last change; returns how many there were.

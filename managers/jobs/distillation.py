@@ -14,7 +14,7 @@ from managers.jobs.own_training import BackgroundTraining
 from managers.runtime.every import every
 from managers.runtime.live_settings import list_cluster_games
 from managers.runtime.service import Beat, Service
-from managers.state.cluster_role import ClusterRole
+from managers.state.cluster_role import ExclusiveRole
 from managers.state.jobs import Job
 from managers.state.proposer import Clock
 from managers.state.tasks import TrainingOutcome
@@ -36,7 +36,7 @@ logger = logging.getLogger(__name__)
 class DistillationService:
     """Keeps a small net for each configuration whose champion is larger."""
 
-    def __init__(self, training: BackgroundTraining, role: ClusterRole, clock: Clock) -> None:
+    def __init__(self, training: BackgroundTraining, role: ExclusiveRole, clock: Clock) -> None:
         self._training, self._jobs, self._source = training, training.jobs, training.source
         self._settings = training.jobs.host.live_settings
         self._role = role
@@ -63,7 +63,7 @@ class DistillationService:
         for game in list_cluster_games(self._source.state, self._settings.current):
             if not self._training.is_allowed or (job := await asyncio.to_thread(self._build_job_if_due, game)) is None:
                 continue
-            if refusal := await self._role.take():
+            if refusal := await self._role.acquire():
                 logger.info("cannot train a small net for %s here: %s", game, refusal)
                 continue
             try:
@@ -72,7 +72,7 @@ class DistillationService:
                 self._failed_at[game] = self._clock()
                 logger.warning("%s: %s", job.id, error)
             finally:
-                await self._role.give_back()
+                await self._role.release()
 
     def _build_job_if_due(self, game: str) -> Job | None:
         """The training of a small net, if one is due."""
@@ -97,8 +97,8 @@ class DistillationService:
 
         async def is_wanted() -> bool:
             beat()
-            await self._role.take()
-            return self._role.other is None
+            await self._role.acquire()
+            return self._role.other_holder is None
 
         result = self._folder.distilled(job.game)
         async with self._training.reserve_job_folder(job):

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
-from managers.state.ports import Report
+from managers.state.ports import JobMessage
 from ringrift_core.fallback import FALLBACK_EVENT, Fallback
 
 LINGER_S = 600.0  # after the job's last report: the next job probably falls back too, and must not raise a new alarm
@@ -24,7 +24,7 @@ class GpuFallbackTracker:
         self._latest: dict[str, Condition] = {}  # by kind
         self._reported_at: dict[tuple[str, str], float] = {}  # by kind and affected job
 
-    def record_report(self, job: str, report: Report) -> None:
+    def record_report(self, job: str, report: JobMessage) -> None:
         """Take any report of a job that runs on a GPU."""
         now, kind = self._monotonic(), str(report.get(FALLBACK_EVENT))
         self._reported_at = {

@@ -20,8 +20,8 @@ from managers.jobs.memory_share import selfplay_processes_max
 from managers.runtime.gpu_probe import Gpu
 from managers.runtime.live_settings import LiveSettings
 from managers.state.line import one_line
-from managers.state.ports import Report
-from managers.state.tasks import Task, TrainingTask, process_task
+from managers.state.ports import JobMessage
+from managers.state.tasks import Task, TrainingTask, effective_task
 from ringrift_core.capacity import usable_cores
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
 
@@ -159,7 +159,7 @@ class GpuAllocator:
         `parent_size` is that of the net from which a run continues. Call `release` even after a cancellation.
         `devices` overrides the number of GPUs that the task can use.
         """
-        process = process_task(task)
+        process = effective_task(task)
         gpus = self.try_allocate(job, process.kind, devices or usable_devices(task), preemptible=False)
         ledgers = [self._ledgers[gpu.index] for gpu in gpus]
         if isinstance(process, TrainingTask):
@@ -172,7 +172,7 @@ class GpuAllocator:
             self._refused_at = min(self._refused_at, self._monotonic())
         return gpus
 
-    def handle_job_report(self, job: str, report: Report) -> None:
+    def handle_job_report(self, job: str, report: JobMessage) -> None:
         """Check a job's report: logs a device that was not granted, and rests one on which the job has failed."""
         grant, event, device = self._grants.get(job), report.get("event"), reported_device(report)
         if warning := describe_device_mismatch("" if grant is None else cuda_visible_devices(grant.gpus), device):
@@ -232,7 +232,7 @@ def cuda_visible_devices(gpus: Iterable[Gpu]) -> str:
     return ",".join(map(cuda_device_id, gpus))
 
 
-def reported_device(report: Report) -> str:
+def reported_device(report: JobMessage) -> str:
     """The device on which a job's net has computed, if this is the report about it; else ""."""
     return one_line(str(report.get("device")), DEVICE_CHARS_MAX) if report.get("event") == "device" else ""
 

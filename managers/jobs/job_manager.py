@@ -42,26 +42,26 @@ from managers.jobs.selfplay_pool import SelfplayPool
 from managers.jobs.team import PROCESS_KEY, PROCESS_SEPARATOR, SelfplayTeam, split_into_processes
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
-from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Enqueue, Fail, Qualify, Release, Start
-from managers.state.jobs import Job, JobCause, JobStatus, ReportedCause
+from managers.state.cluster_state import ClusterState, CommandResult
+from managers.state.commands import Enqueue, Fail, QualifyCandidate, Release, Start
+from managers.state.jobs import Job, JobEndCause, JobStatus, ReportedCause
 from managers.state.learners import DataCount
 from managers.state.line import one_line
 from managers.state.ports import (
     NO_INPUTS,
-    Child,
-    EndCause,
-    Ending,
+    ExitCause,
+    JobExit,
     JobInputs,
+    JobMessage,
+    JobProcess,
+    JobUsage,
     Launcher,
     LaunchError,
     LaunchMemoryError,
     LaunchRequest,
-    Report,
-    Usage,
 )
 from managers.state.proposer import PROPOSE_S, Proposer
-from managers.state.tasks import CanaryTask, TrainingTask, is_child, process_task
+from managers.state.tasks import CanaryTask, TrainingTask, effective_task, is_child_task
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvariantError, RingriftError, StorageError
 from ringrift_core.jobs.spec import GauntletSpec, RecordSpec, SelfplaySpec
@@ -79,7 +79,7 @@ PROCESSES_PER_GPU = (
 )
 LOCAL_JOB_PREFIX = "own-"  # prefix of the jobs of OfflineSelfplay and BackgroundTraining, which are not in the state; they remove the folders
 FOLDERS_KEPT = 50  # of ended jobs, for people who want to look into them
-OnReport = Callable[[Job, Report], None]
+OnReport = Callable[[Job, JobMessage], None]
 
 logger = logging.getLogger(__name__)
 
@@ -92,7 +92,7 @@ class ActiveJob:
     cores: int  # granted: as many as it asks for, at most those of the node
     task: asyncio.Task[None]
     fetching: asyncio.Task[None] | None = None  # fetches what it needs from other nodes, then waits for its GPUs
-    child: Child | None = None
+    child: JobProcess | None = None
     ended: bool = False  # its process has ended, and its outcome is being proposed
     stop_reason: str = ""  # why it is being stopped: it is then given back, and its outcome does not count
     progress: dict[str, object] = field(default_factory=dict)  # its latest report of each kind, merged
@@ -214,7 +214,7 @@ def is_bootstrap_training(job: Job) -> bool:
 
 def parent_net_size(job: Job, state: ClusterState) -> str | None:
     """The size of the net from which a run continues, if the state knows it."""
-    run = job.task if is_child(job.task) else process_task(job.task)
+    run = job.task if is_child_task(job.task) else effective_task(job.task)
     net = state.learner(job.game).nets.get(run.parent or "") if isinstance(run, TrainingTask) else None
     return None if net is None else net.arch
 
@@ -274,17 +274,17 @@ class JobManager:
         found = (f"job {name}: {reason}" for name, it in self._running.items() if (reason := it.device_mismatch))
         return next(found, "")
 
-    def usage(self) -> dict[str, Usage]:
+    def usage(self) -> dict[str, JobUsage]:
         """Memory and CPU time of each job, and its silence."""
         return {name: it.child.usage() for name, it in self._running.items() if it.child is not None}
 
     # ---- methods of the documented Python interface ----
 
-    async def run_gpu_selfplay_job(self, body: Enqueue) -> Result:
+    async def run_gpu_selfplay_job(self, body: Enqueue) -> CommandResult:
         """Queue a selfplay job; its net computes on a GPU if its node has a working one, else on a core."""
         return await self._proposer_of("requests").propose(body)
 
-    async def run_training(self, body: Enqueue) -> Result:
+    async def run_training(self, body: Enqueue) -> CommandResult:
         """Queue a training job; on a GPU it has priority over selfplay."""
         return await self._proposer_of("requests").propose(body)
 
@@ -399,7 +399,9 @@ class JobManager:
                 await self._propose_failure(proposer, job, str(error), available=error.available)
                 return
             except (LaunchError, StorageError) as error:
-                cause: ReportedCause | None = JobCause.OUT_OF_MEMORY if isinstance(error, LaunchMemoryError) else None
+                cause: ReportedCause | None = (
+                    JobEndCause.OUT_OF_MEMORY if isinstance(error, LaunchMemoryError) else None
+                )
                 await self._handle_machine_failure(proposer, job, str(error), cause)
                 return
             except (RingriftError, ValidationError) as error:  # the job itself is invalid
@@ -419,13 +421,13 @@ class JobManager:
             if running.stop_reason and job.id in self._running:
                 with suppress(RingriftError):
                     await self._release_job(running, proposer)
-            if is_child(job.task):  # its weights are large, and it never resumes
+            if is_child_task(job.task):  # its weights are large, and it never resumes
                 await asyncio.to_thread(shutil.rmtree, self._folder.job(name), ignore_errors=True)
             self._running.pop(name, None)
 
     async def _fetch_inputs(self, running: ActiveJob, inputs: JobInputs) -> bool:
         """Get the job's files and GPUs; False if it is stopped meanwhile, LaunchError if that fails."""
-        if is_child(running.job.task) and self.host.settings.training.machines == 1:
+        if is_child_task(running.job.task) and self.host.settings.training.machines == 1:
             raise LaunchError("training.machines is 1 on this node")
         running.fetching = asyncio.ensure_future(self._acquire_files_and_gpus(running, inputs))
         try:
@@ -442,7 +444,7 @@ class JobManager:
         job, waited_s = running.job, 0.0
         await inputs.fetch(job)
         while job.kind != "selfplay" and not await self.gpus.acquire(job.id, job.task, running.parent_size):
-            if is_child(job.task) and self.gpus.devices():  # on cores it would be too slow to be of use
+            if is_child_task(job.task) and self.gpus.devices():  # on cores it would be too slow to be of use
                 raise LaunchError("no GPU is available")
             if self.host.settings.uses_slurm or not self.gpus.must_wait_for_gpu(job.task):
                 if self.gpus.devices():
@@ -458,9 +460,9 @@ class JobManager:
         running.stop_reason = one_line(f"it needs a GPU, but on {self._identity.node} {self.gpus.unavailable_reason}")
         logger.warning("job %s was returned to the queue: %s", running.job.id, running.stop_reason)
 
-    async def _start_job_processes(self, running: ActiveJob) -> Child:
+    async def _start_job_processes(self, running: ActiveJob) -> JobProcess:
         """Start the processes of a job: all of them, or none."""
-        job, cores, children = running.job, running.cores, list[Child]()
+        job, cores, children = running.job, running.cores, list[JobProcess]()
         if cores < job.cores:
             logger.warning("job %s requested %d cores; limited to the %d on this node", job.id, job.cores, cores)
         try:
@@ -472,13 +474,13 @@ class JobManager:
         self._record_granted_gpus(running)
         return children[0] if len(children) == 1 else SelfplayTeam(children, self.stop_timeout_s)
 
-    async def _start_process(self, running: ActiveJob, process: Job) -> Child:
+    async def _start_process(self, running: ActiveJob, process: Job) -> JobProcess:
         child = await (self.start_selfplay if process.kind == "selfplay" else self._launch_process)(process)
         if (link := initial_net_link(process, self._folder)) is not None:
             running.net_links += (link,)
         return child
 
-    async def start_selfplay(self, process: Job) -> Child:
+    async def start_selfplay(self, process: Job) -> JobProcess:
         """Start one selfplay process, perhaps on standby; call `free_gpus` when it has ended or failed to start."""
         if uses_gpu(process.task) and (devices := self.gpus.devices()):
             if is_open_ended(process) and not self.host.settings.uses_slurm:
@@ -494,7 +496,7 @@ class JobManager:
         self._pool.remove(process)
         self.gpus.release(process)
 
-    async def _launch_process(self, process: Job) -> Child:
+    async def _launch_process(self, process: Job) -> JobProcess:
         gpus = cuda_visible_devices(self.gpus.granted_gpus(process.id))
         return await self.launcher.start(await self.host.prepare_launch(process, process.cores, gpus))
 
@@ -509,11 +511,11 @@ class JobManager:
         for process in split_into_processes(running.job, running.cores):
             self.free_gpus(process.id)
 
-    async def _read_reports(self, running: ActiveJob, child: Child, proposer: Proposer) -> Report | None:
+    async def _read_reports(self, running: ActiveJob, child: JobProcess, proposer: Proposer) -> JobMessage | None:
         """Handle the job's reports until its output ends; returns the last `done` report, if one came."""
-        done: Report | None = None
+        done: JobMessage | None = None
         job, began = running.job, time.monotonic()
-        running.estimator = meter = ProgressEstimator(process_task(job.task))
+        running.estimator = meter = ProgressEstimator(effective_task(job.task))
         is_starting = job.kind == "helper"  # its run sends rounds once it is running, so it must be ready by then
         async for report in child.reports():
             running.progress.update(report)
@@ -544,14 +546,14 @@ class JobManager:
                 await proposer.propose(Start(job=job.id, fence=job.fence))
         return done
 
-    async def _propose_qualification(self, job: Job, report: Report, proposer: Proposer) -> None:
+    async def _propose_qualification(self, job: Job, report: JobMessage, proposer: Proposer) -> None:
         """Propose the first games of a gauntlet, by which its candidate may become the current net.
 
         A malformed report is logged and left out.
         """
         fields = {"job": job.id, "fence": job.fence, "games": report.get("games"), "wins": report.get("wins")}
         try:
-            payload = Qualify.model_validate(fields, strict=True)
+            payload = QualifyCandidate.model_validate(fields, strict=True)
         except ValidationError:
             logger.warning(
                 "job %s reported a malformed result for its first games: %r, wins %r",
@@ -565,12 +567,12 @@ class JobManager:
             logger.info("gauntlet %s: the candidate will not be used for selfplay: %s", job.id, result.reason)
 
     async def _propose_outcome(
-        self, running: ActiveJob, ending: Ending, done: Report | None, proposer: Proposer
+        self, running: ActiveJob, ending: JobExit, done: JobMessage | None, proposer: Proposer
     ) -> None:
         job = running.job
         if running.stop_reason:
             return
-        if ending.cause is EndCause.DONE and done is not None:
+        if ending.cause is ExitCause.DONE and done is not None:
             try:
                 payload = await build_completion(job, done, self._folder)
             except (InvariantError, StorageError) as error:
@@ -581,8 +583,8 @@ class JobManager:
                 await self._propose_failure(proposer, job, f"its completion was refused: {result.reason}", retry=False)
             return
         reason = ending.error or f"the job ended ({ending.cause.value}) without a result"
-        machine_fault = ending.cause is EndCause.KILLED or running.progress.get("event") == "device_failed"
-        cause: ReportedCause | None = JobCause.OUT_OF_MEMORY if ending.out_of_memory else None
+        machine_fault = ending.cause is ExitCause.KILLED or running.progress.get("event") == "device_failed"
+        cause: ReportedCause | None = JobEndCause.OUT_OF_MEMORY if ending.out_of_memory else None
         await (self._handle_machine_failure if machine_fault else self._propose_failure)(proposer, job, reason, cause)
 
     async def _handle_machine_failure(

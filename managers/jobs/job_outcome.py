@@ -19,11 +19,11 @@ from managers.state.tasks import (
     CanaryTask,
     GauntletMatchup,
     GauntletOutcome,
+    GauntletPartOutcome,
+    GauntletPartTask,
     GauntletTask,
     HelperTask,
     JobOutcome,
-    PartOutcome,
-    PartTask,
     RivalOutcome,
     RivalTask,
     SelfplayOutcome,
@@ -99,8 +99,8 @@ def _build_outcome(job: Job, done: dict[str, object]) -> JobOutcome:
             return GauntletOutcome.model_validate(
                 {**fields, "rows": matchups, "ratings": _parse_measured_ratings(done)}
             )
-        case PartTask():
-            return PartOutcome.model_validate({name: done[name] for name in ("sha256", "games")})
+        case GauntletPartTask():
+            return GauntletPartOutcome.model_validate({name: done[name] for name in ("sha256", "games")})
         case TrialTask():
             return TrialOutcome.model_validate({name: done[name] for name in ("counts", "diverged")})
         case CanaryTask():

@@ -6,16 +6,16 @@ from typing import Literal
 from managers.deciders.sync_strategy import is_ephemeral
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
-from managers.state.apply import seed_of
+from managers.state.apply import derive_seed
 from managers.state.jobs import Job
 from managers.state.ports import LaunchError
 from managers.state.tasks import (
     NET_FREE_EVALUATORS,
     CanaryTask,
     ChildTask,
+    GauntletPartTask,
     GauntletTask,
     HelperTask,
-    PartTask,
     SelfplayTask,
     TrainingTask,
     TrialTask,
@@ -51,7 +51,7 @@ def build_job_spec(
     task = job.task
     match task:
         case SelfplayTask():
-            return _build_selfplay_spec(task, folder, seed_of(f"{seed}/{job.id}", job.fence))
+            return _build_selfplay_spec(task, folder, derive_seed(f"{seed}/{job.id}", job.fence))
         case TrainingTask():
             here = task.model_copy(update={"precision": resolve_precision(task, precision)})
             return _build_training_spec(here, folder, job.id, cores)
@@ -63,7 +63,7 @@ def build_job_spec(
             )
         case GauntletTask():
             return _build_gauntlet_spec(task, folder, job.id)
-        case PartTask():
+        case GauntletPartTask():
             return PartSpec(
                 kind="part",
                 gauntlet=_build_gauntlet_spec(task.of, folder, job.id),

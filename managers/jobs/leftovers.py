@@ -17,7 +17,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from managers.jobs.process_group import iter_marked_processes, wait_for_exit
 from managers.runtime.hardware import read_boot_id
-from managers.state.ports import Leftover
+from managers.state.ports import LeftoverJob
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import read_bounded, write_whole
 
@@ -65,7 +65,7 @@ def add_pid_to_record(record: JobPidRecord, pid: int) -> JobPidRecord:
         return record
 
 
-def kill_orphaned_jobs(folders: list[Path], grace_s: float) -> list[Leftover]:
+def kill_orphaned_jobs(folders: list[Path], grace_s: float) -> list[LeftoverJob]:
     """End the processes of the jobs in these folders, by SIGTERM and after `grace_s` SIGKILL, and remove their records.
 
     Returns the jobs that still had processes. The record of one whose processes cannot be ended stays.
@@ -79,7 +79,7 @@ def kill_orphaned_jobs(folders: list[Path], grace_s: float) -> list[Leftover]:
     for folder, record in known.items():
         pids, gone = found.get(record.mark, set()), not left.get(record.mark)
         if pids:
-            leftovers.append(Leftover(record.name, record.fence, tuple(sorted(pids)), gone))
+            leftovers.append(LeftoverJob(record.name, record.fence, tuple(sorted(pids)), gone))
         if gone:
             remove_pid_record(folder)
         else:

@@ -18,7 +18,7 @@ from managers.jobs.reports import (
     ReportQueue,
     parse_report,
 )
-from managers.state.ports import EndCause, Ending, LaunchRequest, Report, Usage
+from managers.state.ports import ExitCause, JobExit, JobMessage, JobUsage, LaunchRequest
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
 
 CHUNK_BYTES = 64 << 10  # read from a pipe at once
@@ -31,7 +31,7 @@ log = logging.getLogger(__name__)
 
 
 class LocalChild:
-    """One job's process; see `managers.state.ports.Child`. Its launcher runs `monitor_until_exit` and sets `exited`."""
+    """One job's process; see `managers.state.ports.JobProcess`. Its launcher runs `monitor_until_exit` and sets `exited`."""
 
     def __init__(
         self,
@@ -44,14 +44,14 @@ class LocalChild:
         self.request = request
         self.group = group
         self.exited: asyncio.Future[ProcessExit] = asyncio.get_running_loop().create_future()
-        self._ended: asyncio.Future[Ending] = asyncio.get_running_loop().create_future()
+        self._ended: asyncio.Future[JobExit] = asyncio.get_running_loop().create_future()
         self._write = write
         self._monotonic = monotonic
         self._queue = ReportQueue()
         self._tail = StderrTail()
         self._formatter = ReportLogFormatter(request.kind)
         self._activity = ActivityTracker(monotonic())
-        self._end_cause: tuple[EndCause, str] | None = None  # why the node ended it, if it did
+        self._end_cause: tuple[ExitCause, str] | None = None  # why the node ended it, if it did
         self._load = ProcessUsage(0, 0.0)
         self._reported_out_of_memory = False
 
@@ -70,24 +70,24 @@ class LocalChild:
         """True once it is being ended, or has ended."""
         return self._end_cause is not None or self.exited.done()
 
-    async def reports(self) -> AsyncIterator[Report]:
+    async def reports(self) -> AsyncIterator[JobMessage]:
         """The job's reports in order, for a single reader; ends after the process."""
         while (report := await self._queue.get()) is not None:
             yield report
 
-    async def wait(self) -> Ending:
+    async def wait(self) -> JobExit:
         """Wait until no process of the job is left; returns how it ended."""
         return await asyncio.shield(self._ended)
 
     async def stop(self, grace_s: float) -> None:
         """SIGTERM to the group, after `grace_s` SIGKILL; returns when it has ended, or REAP_S after that."""
-        await self.terminate(EndCause.STOPPED, "", grace_s)
+        await self.terminate(ExitCause.STOPPED, "", grace_s)
 
-    def usage(self) -> Usage:
+    def usage(self) -> JobUsage:
         """Memory and CPU time, as last sampled, and the time without a sign of work."""
-        return Usage(self._load.rss_bytes, self._load.cpu_s, self._activity.silent_s(self._monotonic()))
+        return JobUsage(self._load.rss_bytes, self._load.cpu_s, self._activity.silent_s(self._monotonic()))
 
-    async def terminate(self, cause: EndCause, reason: str, grace_s: float) -> None:
+    async def terminate(self, cause: ExitCause, reason: str, grace_s: float) -> None:
         """Stop the job's processes; the first cause that was given is the one in the job's Ending."""
         if not self.is_ending:
             self._end_cause = cause, reason
@@ -123,10 +123,12 @@ class LocalChild:
     def mark_abandoned(self) -> None:
         """Publish an Ending when `monitor_until_exit` was cancelled or never ran, so that `wait` returns."""
         if not self._ended.done():
-            cause = self._end_cause[0] if self._end_cause else EndCause.KILLED
-            self._publish_exit(Ending(cause, None, None, "the node stopped before this job finished", self._load.cpu_s))
+            cause = self._end_cause[0] if self._end_cause else ExitCause.KILLED
+            self._publish_exit(
+                JobExit(cause, None, None, "the node stopped before this job finished", self._load.cpu_s)
+            )
 
-    def _publish_exit(self, ending: Ending) -> None:
+    def _publish_exit(self, ending: JobExit) -> None:
         self.group.close()
         self._queue.close()
         self._ended.set_result(ending)
@@ -148,7 +150,7 @@ class LocalChild:
                 if other:
                     await self._write(bytes(other))
 
-    async def _enqueue_report(self, report: Report) -> None:
+    async def _enqueue_report(self, report: JobMessage) -> None:
         self._activity.record(report, self._monotonic())
         self._reported_out_of_memory |= report["event"] == OUT_OF_MEMORY_EVENT
         if self._queue.is_full:

@@ -39,7 +39,7 @@ from managers.jobs.memory_kills import OomKillDetector
 from managers.jobs.process_ending import hang_message, memory_limit_message
 from managers.jobs.process_group import ProcessGroup, ProcessUsage, sample_job_usage
 from managers.runtime.hardware import read_boot_id
-from managers.state.ports import EndCause, LaunchError, LaunchRequest, Leftover
+from managers.state.ports import ExitCause, LaunchError, LaunchRequest, LeftoverJob
 from ringrift_core.errors import InvariantError, PreconditionError, StorageError
 from ringrift_core.storage import make_folder, write_whole
 
@@ -144,7 +144,7 @@ class LocalLauncher:
         finally:
             self._starting.discard(order.name)
 
-    async def sweep(self) -> list[Leftover]:
+    async def sweep(self) -> list[LeftoverJob]:
         """End leftover processes of this node's earlier sessions; PreconditionError when jobs of this session run."""
         if self._children or self._starting:
             raise PreconditionError(
@@ -152,7 +152,7 @@ class LocalLauncher:
             )
         return await self._run_in_writer(self._kill_orphans_blocking)
 
-    def _kill_orphans_blocking(self) -> list[Leftover]:
+    def _kill_orphans_blocking(self) -> list[LeftoverJob]:
         try:
             folders = sorted(folder for folder in self._jobs_folder.iterdir() if folder.is_dir())
         except FileNotFoundError:
@@ -265,9 +265,9 @@ class LocalLauncher:
         usage, max_bytes, hang_s = child.usage(), child.request.memory_bytes_max, self._get_hang_s()
         if max_bytes is not None and usage.rss_bytes > max_bytes:
             reason = memory_limit_message(child.request.kind, usage.rss_bytes, max_bytes)
-            self._tasks.create_task(child.terminate(EndCause.MEMORY, reason, 0.0))
+            self._tasks.create_task(child.terminate(ExitCause.MEMORY, reason, 0.0))
         elif usage.silent_s > hang_s:
-            self._tasks.create_task(child.terminate(EndCause.HANG, hang_message(hang_s), self._settings.stop_s))
+            self._tasks.create_task(child.terminate(ExitCause.HANG, hang_message(hang_s), self._settings.stop_s))
 
     async def _run_in_writer(self, do: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._writer, do)

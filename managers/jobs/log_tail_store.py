@@ -8,7 +8,7 @@ from typing import Annotated, Literal, NamedTuple
 
 from pydantic import Field, ValidationError
 
-from managers.state.jobs import Jobs
+from managers.state.jobs import JobTable
 from managers.state.line import Line
 from managers.state.record import Count, StateRecord, Time
 from ringrift_core.errors import StorageError
@@ -60,7 +60,7 @@ class LogTailStore:
         """Whether a tail of this attempt is stored."""
         return exists(self._path(key))
 
-    def save(self, job: str, tail: LogTail, jobs: Jobs) -> None:
+    def save(self, job: str, tail: LogTail, jobs: JobTable) -> None:
         """Store a tail in place of an earlier one of its attempt; that of a failure is final."""
         key = LogTailKey(job, tail.fence, tail.node)
         with self._lock:
@@ -80,7 +80,7 @@ class LogTailStore:
             keys = sorted(key for key in self._list_keys() if key.job == job)[-ATTEMPTS_MAX:]
             return [tail for key in keys if (tail := self._read(key)) is not None]
 
-    def _evict_if_full(self, jobs: Jobs) -> None:
+    def _evict_if_full(self, jobs: JobTable) -> None:
         """Make room for one file. Healthy jobs go first; a node in a crash loop displaces only its own failures."""
         keys = self._list_keys()
         if len(keys) < self._files_max:

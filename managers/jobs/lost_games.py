@@ -27,6 +27,6 @@ def count_required_samples(state: ClusterState, job: Job) -> int:
     task, learner = job.task, state.learner(job.game)
     if state.schema_version < 2 or not isinstance(task, TrainingTask) or job.id not in state.jobs.active:
         return 0
-    new_samples = min(task.rows_made, learner.total.rows) - learner.trained_rows - learner.lost_rows
+    new_samples = min(task.rows_made, learner.total_data.rows) - learner.trained_rows - learner.lost_rows
     share = FIRST_RUN_SHARE if task.parent is None else LATER_RUN_SHARE
     return max(0, int(share * min(new_samples, ShardChoice.of(task).samples_to_read)))

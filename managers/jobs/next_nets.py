@@ -83,7 +83,7 @@ class SelfplayNetUpdater:
     async def _fetch_and_relink(self, game: str, net: str, to: Collection[NetSymlink], inputs: JobInputs) -> None:
         try:
             async with asyncio.timeout(FETCH_S):
-                await inputs.net(game, net)
+                await inputs.fetch_net(game, net)
             for entry in to:
                 await asyncio.to_thread(repoint_symlink, entry.link, self._folder.net(net))
                 entry.net = net

@@ -21,7 +21,7 @@ from managers.runtime.condition import Condition
 from managers.runtime.local_machine import LocalMachine
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
-from managers.state.ports import Child, LaunchError
+from managers.state.ports import JobProcess, LaunchError
 from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask
 from ringrift_core.errors import RingriftError
 
@@ -40,7 +40,7 @@ class OfflineProcess:
     """A selfplay process of this node that is not in the state."""
 
     job: Job
-    child: Child
+    child: JobProcess
     task: asyncio.Task[None] | None = None
     report: dict[str, object] = field(default_factory=dict)
 

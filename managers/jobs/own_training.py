@@ -11,7 +11,7 @@ from managers.jobs.job_manager import JobManager
 from managers.runtime.local_machine import LocalMachine
 from managers.runtime.uncancelled import run_shielded
 from managers.state.jobs import Job
-from managers.state.ports import Child, EndCause, JobInputs, Report, StateSource
+from managers.state.ports import ExitCause, JobInputs, JobMessage, JobProcess, StateSource
 from ringrift_core.errors import StorageError
 
 CHECK_S = 1.0  # between two checks whether the training may continue
@@ -43,7 +43,7 @@ class BackgroundTraining:
             del self.jobs.background_trainings[job.id]
             await run_shielded(asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True))
 
-    async def run(self, job: Job, is_wanted: Callable[[], Awaitable[bool]]) -> Report | None:
+    async def run(self, job: Job, is_wanted: Callable[[], Awaitable[bool]]) -> JobMessage | None:
         """Run a job inside `reserve_job_folder`; RingriftError if it fails.
 
         Returns its `done` report, or None if it was stopped because it is no longer wanted or allowed.
@@ -60,7 +60,7 @@ class BackgroundTraining:
             work.cancel()
             await run_shielded(asyncio.wait({work}))
 
-    async def _fetch_and_launch(self, job: Job) -> Report | None:
+    async def _fetch_and_launch(self, job: Job) -> JobMessage | None:
         try:
             await self._inputs.fetch(job)
             gpus = await self.jobs.gpus.acquire(job.id, job.task)
@@ -73,7 +73,7 @@ class BackgroundTraining:
         finally:
             self.jobs.gpus.release(job.id)
 
-    async def _wait_for_done_report(self, child: Child) -> Report | None:
+    async def _wait_for_done_report(self, child: JobProcess) -> JobMessage | None:
         done = None
         async for report in child.reports():
             self.jobs.gpus.handle_job_report(child.name, report)
@@ -82,4 +82,4 @@ class BackgroundTraining:
         ending = await child.wait()
         if ending.error:
             raise StorageError(ending.error)
-        return done if ending.cause is EndCause.DONE else None
+        return done if ending.cause is ExitCause.DONE else None

@@ -4,7 +4,7 @@ import signal
 from collections import deque
 
 from managers.jobs.reports import LineSplitter
-from managers.state.ports import EndCause, Ending
+from managers.state.ports import ExitCause, JobExit
 
 ERROR_PREFIX = b"error: "  # prefix of the line with which a job says why it could not continue
 LINE_BYTES_MAX = 2000
@@ -37,35 +37,35 @@ class StderrTail:
 
 
 def classify_exit(
-    status: int, cpu_s: float, end_cause: tuple[EndCause, str] | None, tail: StderrTail, *, starved: bool = False
-) -> Ending:
+    status: int, cpu_s: float, end_cause: tuple[ExitCause, str] | None, tail: StderrTail, *, starved: bool = False
+) -> JobExit:
     """The ending of a process; `status` is its exit code, or minus the signal that ended it.
 
     `end_cause` is why the node stopped the process, with a message, if it did. A job that was asked to stop
     but exits with an error still counts as failed. `starved`: the kernel or the job reported a lack of memory.
     """
     code, number = (status, None) if status >= 0 else (None, -status)
-    if end_cause is not None and end_cause[0] is not EndCause.STOPPED:
+    if end_cause is not None and end_cause[0] is not ExitCause.STOPPED:
         cause, error = end_cause
     elif end_cause is not None and (code == 0 or number in {signal.SIGTERM, signal.SIGKILL}):
-        cause, error = EndCause.STOPPED, ""
+        cause, error = ExitCause.STOPPED, ""
     elif code == 0:
-        cause, error = EndCause.DONE, ""
+        cause, error = ExitCause.DONE, ""
     else:
         cause, error = _classify_failure(code, number, tail.error_message(), starved=starved)
-    out_of_memory = cause is EndCause.MEMORY or (starved and cause in {EndCause.KILLED, EndCause.FAILED})
-    return Ending(cause, code, number, error, cpu_s, out_of_memory)
+    out_of_memory = cause is ExitCause.MEMORY or (starved and cause in {ExitCause.KILLED, ExitCause.FAILED})
+    return JobExit(cause, code, number, error, cpu_s, out_of_memory)
 
 
-def _classify_failure(code: int | None, number: int | None, error: str, *, starved: bool) -> tuple[EndCause, str]:
+def _classify_failure(code: int | None, number: int | None, error: str, *, starved: bool) -> tuple[ExitCause, str]:
     if number is None:
-        return EndCause.FAILED, error or f"the process exited with code {code}"
+        return ExitCause.FAILED, error or f"the process exited with code {code}"
     name = signal_name(number)
     if name in CRASH_SIGNALS:
-        return EndCause.FAILED, f"the process crashed ({name}){f': {error}' if error else ''}"
+        return ExitCause.FAILED, f"the process crashed ({name}){f': {error}' if error else ''}"
     if starved:
-        return EndCause.KILLED, "out of memory: the system killed the process; run fewer jobs here or free some memory"
-    return EndCause.KILLED, f"the process was killed with {name}"
+        return ExitCause.KILLED, "out of memory: the system killed the process; run fewer jobs here or free some memory"
+    return ExitCause.KILLED, f"the process was killed with {name}"
 
 
 def signal_name(number: int) -> str:

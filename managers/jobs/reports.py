@@ -13,7 +13,7 @@ from datetime import datetime
 
 from managers.jobs.job_progress import format_progress
 from managers.state.line import one_line
-from managers.state.ports import Report
+from managers.state.ports import JobMessage
 
 REPORT_BYTES_MAX = 256 << 10  # of a line; the largest report, a gauntlet's with its ratings, is a tenth of it
 UNREAD_MAX = 32  # reports that wait for their reader: 8 MiB of lines
@@ -62,7 +62,7 @@ class LineSplitter:
         return line
 
 
-def parse_report(line: OutputLine) -> Report | None:
+def parse_report(line: OutputLine) -> JobMessage | None:
     """The report in a line; None when it is something else, such as what a library prints."""
     if not line.whole or not line.text.startswith(b"{"):
         return None
@@ -80,7 +80,7 @@ class ReportLogFormatter:
         self._kind = kind
         self._progress_at = -math.inf
 
-    def format_line(self, report: Report, now: float, at: datetime) -> bytes:
+    def format_line(self, report: JobMessage, now: float, at: datetime) -> bytes:
         """The line of a report; empty for a heartbeat, and for progress within PROGRESS_S of the last."""
         event = str(report["event"])
         if event == "alive" or (event == "progress" and now - self._progress_at < PROGRESS_S):
@@ -102,7 +102,7 @@ class ActivityTracker:
         self._beats: object = None
         self._waiting = False
 
-    def record(self, report: Report, now: float) -> None:
+    def record(self, report: JobMessage, now: float) -> None:
         """Take a report as a sign of work.
 
         `alive` comes from a separate thread, so it counts only when its `beats` have changed.
@@ -127,7 +127,7 @@ class ReportQueue:
 
     def __init__(self, unread_max: int = UNREAD_MAX) -> None:
         self._unread_max = unread_max
-        self._reports: deque[Report] = deque()
+        self._reports: deque[JobMessage] = deque()
         self._changed = asyncio.Event()  # for the reader
         self._not_full = asyncio.Event()  # for the writer
         self._not_full.set()
@@ -139,7 +139,7 @@ class ReportQueue:
         """True when a report that must be kept has to wait."""
         return not self._not_full.is_set()
 
-    async def put(self, report: Report) -> None:
+    async def put(self, report: JobMessage) -> None:
         """Add a report, waiting for room where it must be kept."""
         if report["event"] in COALESCED_EVENTS:
             older = next((it for it in self._reports if it["event"] == report["event"]), None)
@@ -150,7 +150,7 @@ class ReportQueue:
         self._reports.append(report)
         self._wake_waiters()
 
-    async def get(self) -> Report | None:
+    async def get(self) -> JobMessage | None:
         """The next report; None when there will be no more."""
         while not self._reports:
             if self._closed:

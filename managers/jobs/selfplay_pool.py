@@ -14,8 +14,17 @@ from math import inf
 
 from managers.jobs.gpu_grants import POLL_S, GpuAllocator, cuda_visible_devices
 from managers.jobs.team import SUMMED_EVENTS
-from managers.state.apply import seed_of
-from managers.state.ports import Child, EndCause, Ending, Launcher, LaunchError, LaunchRequest, Report, Usage
+from managers.state.apply import derive_seed
+from managers.state.ports import (
+    ExitCause,
+    JobExit,
+    JobMessage,
+    JobProcess,
+    JobUsage,
+    Launcher,
+    LaunchError,
+    LaunchRequest,
+)
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.spec import SelfplaySpec
 
@@ -36,7 +45,7 @@ class SelfplayPool:
         self._rotated_at: float | None = None
         self._uses_cores = False
 
-    async def start(self, request: LaunchRequest, game: str) -> Child:
+    async def start(self, request: LaunchRequest, game: str) -> JobProcess:
         """As `Launcher.start`, but the pool chooses the GPU, and the process may begin on standby.
 
         The caller reads the child's reports to their end, and passes them to `GpuAllocator.handle_job_report`.
@@ -99,13 +108,13 @@ class PooledProcess:
 
     def __init__(self, pool: SelfplayPool, request: LaunchRequest) -> None:
         self._pool, self._request = pool, request
-        self._child: Child | None = None
+        self._child: JobProcess | None = None
         self._gpu = ""  # of the latest launch
         self._launches = 0
         self._launching = asyncio.Lock()
         self._is_moving = False  # the child was told to exit because its placement has changed
         self._is_stopped = False
-        self._ending = Ending(EndCause.STOPPED, 0, None, "", 0.0)  # without a child; has the CPU time of earlier ones
+        self._ending = JobExit(ExitCause.STOPPED, 0, None, "", 0.0)  # without a child; has the CPU time of earlier ones
         self._totals = {"games": 0}
 
     @property
@@ -129,12 +138,12 @@ class PooledProcess:
             request = replace(self._request, gpu=gpu or None)
             if self._launches:  # the same seed would play the same openings again
                 spec = SelfplaySpec.model_validate_json(request.spec)
-                spec = spec.model_copy(update={"seed": seed_of(str(spec.seed), self._launches)})
+                spec = spec.model_copy(update={"seed": derive_seed(str(spec.seed), self._launches)})
                 request = replace(request, spec=spec.model_dump_json().encode())
             self._gpu, self._launches, self._is_moving = gpu, self._launches + 1, False
             self._child = await self._pool.launcher.start(request)
 
-    async def reports(self) -> AsyncIterator[Report]:
+    async def reports(self) -> AsyncIterator[JobMessage]:
         """Yield the reports of each launch, and progress with `standby` 1 in between."""
         reported_at, clock = -inf, asyncio.get_running_loop().time
         try:
@@ -153,11 +162,11 @@ class PooledProcess:
                 await asyncio.sleep(POLL_S)
                 await self.launch()
         except (LaunchError, StorageError) as error:
-            self._ending = replace(self._ending, cause=EndCause.FAILED, code=None, error=str(error))
+            self._ending = replace(self._ending, cause=ExitCause.FAILED, code=None, error=str(error))
         finally:
             self._pool.remove(self.name)
 
-    async def wait(self) -> Ending:
+    async def wait(self) -> JobExit:
         """How the process has ended; call this after the last report."""
         if self._child is None:
             return self._ending
@@ -174,12 +183,12 @@ class PooledProcess:
         else:
             await child.stop(grace_s)
 
-    def usage(self) -> Usage:
+    def usage(self) -> JobUsage:
         """The resources that it uses; standby does not count as silence."""
-        usage = Usage(0, 0.0, 0.0) if self._child is None else self._child.usage()
+        usage = JobUsage(0, 0.0, 0.0) if self._child is None else self._child.usage()
         return replace(usage, cpu_s=usage.cpu_s + self._ending.cpu_s)
 
-    async def _relay_reports(self, child: Child) -> AsyncIterator[Report]:
+    async def _relay_reports(self, child: JobProcess) -> AsyncIterator[JobMessage]:
         earlier, watching = self._totals, asyncio.ensure_future(self._stop_when_reassigned(child))
         try:
             async for report in child.reports():
@@ -195,7 +204,7 @@ class PooledProcess:
     def _has_same_placement(self) -> bool:
         return self._pool.placement(self.name) == self._gpu
 
-    async def _stop_when_reassigned(self, child: Child) -> None:
+    async def _stop_when_reassigned(self, child: JobProcess) -> None:
         while self._has_same_placement():  # noqa: ASYNC110 - placements follow probes and the clock, which have no event
             await asyncio.sleep(POLL_S)
         if not self._is_stopped:

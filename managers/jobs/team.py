@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from managers.deciders.selfplay_teams import process_count
 from managers.state.jobs import Job
-from managers.state.ports import Child, Ending, Report, Usage
+from managers.state.ports import JobExit, JobMessage, JobProcess, JobUsage
 
 PROCESS_KEY = "process"  # key of a report: the name of the process that made it
 PROCESS_SEPARATOR = "."  # between the name of a job and the number of a process
@@ -27,12 +27,12 @@ def split_into_processes(job: Job, cores: int) -> list[Job]:
 class SelfplayTeam:
     """Implements Child for several processes."""
 
-    def __init__(self, children: Sequence[Child], grace_s: float) -> None:
+    def __init__(self, children: Sequence[JobProcess], grace_s: float) -> None:
         """`grace_s` is how long the others may take to end after the first has."""
         self._children = tuple(children)
         self._grace_s = grace_s
-        self._first_ended: Child | None = None
-        self._totals: dict[str, Report] = {}  # the latest of each process
+        self._first_ended: JobProcess | None = None
+        self._totals: dict[str, JobMessage] = {}  # the latest of each process
 
     @property
     def name(self) -> str:
@@ -45,11 +45,11 @@ class SelfplayTeam:
         return self._children[0].pid
 
     @property
-    def first_ended(self) -> Child:
+    def first_ended(self) -> JobProcess:
         """The process whose end has stopped the others."""
         return self._first_ended or self._children[0]
 
-    async def reports(self) -> AsyncIterator[Report]:
+    async def reports(self) -> AsyncIterator[JobMessage]:
         """Yield the reports of all processes as they come, with the totals of the whole team."""
         streams = {child: child.reports() for child in self._children}
         reading = {asyncio.ensure_future(anext(stream, None)): child for child, stream in streams.items()}
@@ -72,7 +72,7 @@ class SelfplayTeam:
             for stop in stopping:
                 stop.cancel()
 
-    async def wait(self) -> Ending:
+    async def wait(self) -> JobExit:
         """Wait until all processes have ended; return how the first of them ended, with the CPU time of all."""
         endings = await asyncio.gather(*(child.wait() for child in self._children))
         first = endings[self._children.index(self.first_ended)]
@@ -82,13 +82,15 @@ class SelfplayTeam:
         """Stop all processes at the same time."""
         await asyncio.gather(*(child.stop(grace_s) for child in self._children))
 
-    def usage(self) -> Usage:
+    def usage(self) -> JobUsage:
         """The memory and CPU time of all processes, and the longest silence."""
         found = [child.usage() for child in self._children]
-        return Usage(sum(it.rss_bytes for it in found), sum(it.cpu_s for it in found), max(it.silent_s for it in found))
+        return JobUsage(
+            sum(it.rss_bytes for it in found), sum(it.cpu_s for it in found), max(it.silent_s for it in found)
+        )
 
-    def _with_team_totals(self, child: Child, report: Report) -> Report:
-        sums: Report = {}
+    def _with_team_totals(self, child: JobProcess, report: JobMessage) -> JobMessage:
+        sums: JobMessage = {}
         if report.get("event") in SUMMED_EVENTS:
             self._totals[child.name] = report
             for key in (key for key, value in report.items() if type(value) is int):

@@ -32,7 +32,7 @@ from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord
-from managers.state.ports import Child, Launcher, LaunchRequest, StateSource
+from managers.state.ports import JobProcess, Launcher, LaunchRequest, StateSource
 from managers.state.tasks import GauntletOutcome, GauntletTask
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet
@@ -260,7 +260,7 @@ def _part_blocks(part: Job) -> BlockRange:
     return chunk.row, chunk.first, chunk.last
 
 
-async def _read_fault(child: Child) -> str | None:
+async def _read_fault(child: JobProcess) -> str | None:
     """What a check has found; None if it ended before."""
     fault = None
     async for report in child.reports():

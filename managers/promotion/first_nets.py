@@ -58,7 +58,7 @@ class WarmStarter:
             return
         for game in settings.active_games:
             state = self._source.state
-            if not self._leadership.leads or state.halt is not None:
+            if not self._leadership.is_leader or state.halt is not None:
                 return
             found = None if game in self._tried else find_related_champion(state, game)
             if found is not None:

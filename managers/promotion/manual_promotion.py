@@ -24,13 +24,13 @@ from managers.promotion.promotion_ticket import (
 )
 from managers.promotion.request_log import RequestLog
 from managers.runtime.service import Beat
-from managers.state.apply import seed_of
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.apply import derive_seed
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import AddNet, Promote, QueueGauntlet
 from managers.state.learners import Learner, NetStatus
 from managers.state.ports import BusyError, Consensus
 from managers.state.proposer import Proposer
-from managers.state.record import shortened
+from managers.state.record import truncate
 from managers.state.tasks import GauntletTask, is_dry_run
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 from ringrift_core.game.config_key import ConfigKey
@@ -50,7 +50,7 @@ class ManualPromotion:
 
     def __init__(
         self,
-        consensus: Consensus[ClusterState, Result],
+        consensus: Consensus[ClusterState, CommandResult],
         proposer: Proposer,
         importer: NetImporter,
         installer: ModelInstaller,
@@ -208,7 +208,7 @@ class ManualPromotion:
             if reason:
                 refused = _refused_ticket(ticket, net.sha256, reason)
         except RingriftError as error:
-            refused = ticket.model_copy(update={"progress": TicketStatus.DONE, "error": shortened(str(error))})
+            refused = ticket.model_copy(update={"progress": TicketStatus.DONE, "error": truncate(str(error))})
         finally:
             if self._local_tickets.get(ticket.number) is ticket:
                 del self._local_tickets[ticket.number]
@@ -259,10 +259,10 @@ class ManualPromotion:
         if passed is not None and request.gauntlet_games is None:
             self._controller.refused.pop(passed.gauntlet or "", None)  # perhaps it can be read now
             return ""
-        playing = (job.task for job in state.jobs.of_game(game, "gauntlet") if not is_dry_run(job.task))
+        playing = (job.task for job in state.jobs.for_game(game, "gauntlet") if not is_dry_run(job.task))
         if any(isinstance(task, GauntletTask) and task.candidate == net.sha256 for task in playing):
             return ""
-        seed = seed_of(f"{settings.seed}/gauntlet/{net.sha256}", state.seq)
+        seed = derive_seed(f"{settings.seed}/gauntlet/{net.sha256}", state.seq)
         return QueueGauntlet(
             game=game, candidate=net.sha256, seed=seed, form=manual_gate_options(settings, request.gauntlet_games)
         )

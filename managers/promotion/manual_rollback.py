@@ -16,10 +16,10 @@ from managers.promotion.model_installer import ModelInstaller
 from managers.promotion.version_numbers import DIGEST_DIGITS, VersionNumbers
 from managers.runtime.limited_wait import wait_while_possible
 from managers.runtime.live_settings import LiveSettings
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import RollBack, SetBaseline
 from managers.state.learners import Learner, UserBaseline
-from managers.state.ports import LedConsensus
+from managers.state.ports import LeaderAwareConsensus
 from managers.state.proposer import Proposer
 from managers.state.record import ELO_MAX, Count, Digest, Game, StateRecord, Text
 from managers.state.schema import FINALIZE_COMMAND
@@ -54,7 +54,7 @@ class ManualRollback:
     def __init__(
         self,
         settings: LiveSettings,
-        consensus: LedConsensus[ClusterState, Result],
+        consensus: LeaderAwareConsensus[ClusterState, CommandResult],
         proposer: Proposer,
         installer: ModelInstaller,
         clock: Callable[[], float],
@@ -94,11 +94,11 @@ class ManualRollback:
         """The Elo that `set_baseline` last stored for the champion, if comparable with the ratings. Reads the disk."""
         learner = self._learner(model_id)
         if (net := learner.nets.get(learner.champion or "")) is not None and net.user_baseline is not None:
-            return net.user_baseline.elo if learner.is_comparable(net.user_baseline.search) else None
+            return net.user_baseline.elo if learner.is_elo_comparable(net.user_baseline.search) else None
         # Baselines from before state schema 2 are only in the registry of the node that received them.
         key, registry = ConfigKey.parse(model_id), self._installer.registry
         present = registry.production(key)
-        if present is None or present.sha256 != learner.champion or not learner.is_comparable(1):
+        if present is None or present.sha256 != learner.champion or not learner.is_elo_comparable(1):
             return None
         stored = [it.values[BASELINE] for it in registry.metrics(key, present.version) if BASELINE in it.values]
         return _read_elo(stored[-1]) if stored and isinstance(stored[-1], Mapping) else None
@@ -171,7 +171,7 @@ class ManualRollback:
         if not result.accepted:
             raise PreconditionError(f"the baseline of {key} was stored only on this node: {result.reason}")
 
-    async def _propose_with_timeout(self, payload: RollBack | SetBaseline) -> Result:
+    async def _propose_with_timeout(self, payload: RollBack | SetBaseline) -> CommandResult:
         try:
             return await wait_while_possible(
                 self._proposer.propose(payload), lambda: self._consensus.write_problem, WRITE_S

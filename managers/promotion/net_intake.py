@@ -124,7 +124,7 @@ class NetImporter:
     async def _fetch_missing(self, model_path: str, key: ConfigKey) -> None:
         missing = await asyncio.to_thread(missing_net_digest, self._folder, model_path)
         if missing is not None:
-            await self.inputs.net(str(key), missing, self._holders.get(missing))
+            await self.inputs.fetch_net(str(key), missing, self._holders.get(missing))
 
     async def _run_serialized(self, read: Callable[..., T], *arguments: object) -> T:
         await self._lock.acquire()

@@ -7,15 +7,15 @@ from pydantic import Field
 
 from config.schema import Settings
 from managers.deciders.training_coordinator import gate_options
-from managers.state.apply import seed_of
+from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord, NetStatus
-from managers.state.ratings import rating_of
+from managers.state.ratings import find_rating
 from managers.state.record import Digest, Elo, Game, SearchVersion, StateRecord, Stem, Text
-from managers.state.schema import since
+from managers.state.schema import added_in
 from managers.state.tasks import GateOptions, GauntletMatchup, GauntletOutcome, GauntletTask, OpponentResult, Share
-from managers.state.wording import net_reason
+from managers.state.wording import net_status_reason
 
 REQUESTED_PRIORITY = 90  # of a gauntlet that a person waits for: above those of the loop
 DIGEST_CHARS = 10  # that tell one anchor from another
@@ -48,7 +48,7 @@ class PromotionResult(StateRecord):
 
 def gauntlet_fields(outcome: GauntletOutcome, candidate: str) -> dict[str, object]:
     """The fields of a PromotionResult that come from a gauntlet's outcome."""
-    rating = rating_of(outcome.ratings, candidate)
+    rating = find_rating(outcome.ratings, candidate)
     return {
         "passed": outcome.verdict == "passed",
         "gauntlet": outcome.result,
@@ -86,13 +86,15 @@ def build_result(state: ClusterState, learner: Learner, net: NetRecord) -> Promo
     if net.status is not NetStatus.PROMOTED or reign is None:
         has_changed = net.status is NetStatus.PASSED and net.against != learner.champion
         reason = (
-            "the champion changed during the gauntlet; request the promotion again" if has_changed else net_reason(net)
+            "the champion changed during the gauntlet; request the promotion again"
+            if has_changed
+            else net_status_reason(net)
         )
         changes: dict[str, object] = {"promoted": False, "replaces": net.against, "failure_reason": reason}
     else:
         how = "manual" if reign.kind == "manual" else "gate"
         changes = {"promoted": True, "replaces": reign.replaced, "how": how}
-    if (rating := rating_of(learner.ratings, net.sha256)) is not None:
+    if (rating := find_rating(learner.ratings, net.sha256)) is not None:
         changes |= {"elo": rating.elo, "elo_margin": rating.margin}
     result = PromotionResult.model_validate({"game": learner.game, "sha256": net.sha256, **changes})
     gauntlet = state.jobs.find_gauntlet(net.sha256, net.gauntlet)
@@ -119,11 +121,11 @@ class GauntletPlan(StateRecord):
     anchors: tuple[Digest, ...]
     candidate_number: Annotated[int, Field(ge=1)]
     form: GateOptions
-    search: SearchVersion = since(2, 1)
+    search: SearchVersion = added_in(2, 1)
 
     def to_job(self, candidate: str, seed: int) -> Job:
         """A job that plays this gauntlet without being in the state."""
-        task = GauntletTask(candidate=candidate, seed=seed_of(f"{seed}/dry run/{candidate}", 0), **dict(self))
+        task = GauntletTask(candidate=candidate, seed=derive_seed(f"{seed}/dry run/{candidate}", 0), **dict(self))
         return Job(
             id=f"dry-run-{self.game}-{candidate[:16]}", task=task, priority=0, cores=1, attempts_max=1, queued_at=0
         )
@@ -135,7 +137,7 @@ def plan_gauntlet(learner: Learner, settings: Settings, games: int | None, searc
     return GauntletPlan(
         game=learner.game,
         champion=learner.champion,
-        anchors=learner.anchors(options.anchors_max),
+        anchors=learner.anchor_nets(options.anchors_max),
         candidate_number=learner.judged + 1,
         form=options,
         search=search,

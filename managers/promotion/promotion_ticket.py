@@ -97,7 +97,7 @@ def _rebuild_request(state: ClusterState, learner: Learner, net: NetRecord) -> P
         return PromotionRequest.from_key(
             key, path, force=True, reason=promotions[-1].reason.removeprefix(FORCED_PREFIX)
         )
-    for job in (*state.jobs.of_game(learner.game, "gauntlet"), state.jobs.find_gauntlet(net.sha256, net.gauntlet)):
+    for job in (*state.jobs.for_game(learner.game, "gauntlet"), state.jobs.find_gauntlet(net.sha256, net.gauntlet)):
         if job is not None and isinstance(job.task, GauntletTask) and job.task.candidate == net.sha256:
             return PromotionRequest.from_key(key, path).model_copy(update={"gauntlet_games": job.task.form.games})
     return PromotionRequest.from_key(key, path)

@@ -17,7 +17,7 @@ from managers.deciders.learning_pace import LearningPace
 from managers.deciders.trust import TrustPolicy
 from managers.jobs.data_counter import COUNTS_PER_S_MAX
 from managers.state.cluster_state import ClusterState
-from managers.state.members import Member, Origin
+from managers.state.members import Member, NodeOrigin
 
 BOOTSTRAP_MAX = 100  # machines; ordering and starting this many takes about as long as making the first net
 SIMS_USEFUL = 256  # machines on order and larger nets deepen it further, until many games are never finished
@@ -64,7 +64,7 @@ def _pipeline_limits(state: ClusterState, settings: Settings) -> Iterator[Demand
         yield DemandLimit(0, "all games are paused")
     if all(state.learner(game).current is None for game in settings.active_games):
         yield DemandLimit(BOOTSTRAP_MAX, "the first net has not been trained yet")
-    if TrustPolicy.from_settings(settings).trained_by is Origin.OWN:
+    if TrustPolicy.from_settings(settings).trained_by is NodeOrigin.OWN:
         own = sum(not member.is_guest for member in state.members.values())
         yield DemandLimit(max(PROBES, own), "your own nodes must verify every rented game (jobs.trained_by is own)")
     problems = [_find_selfplay_blocker(state, settings, game) for game in settings.active_games]
@@ -87,7 +87,7 @@ def _find_selfplay_blocker(state: ClusterState, settings: Settings, game: str) -
     for kind in ("training", "selfplay"):
         if failure_streak(state, game, kind).count >= failures_max:
             return f"{game} {kind} jobs are failing"
-    is_late = any(state.now - job.queued_at > TRAINED_S for job in state.jobs.of_game(game, "training"))
+    is_late = any(state.now - job.queued_at > TRAINED_S for job in state.jobs.for_game(game, "training"))
     if is_late and state.learner(game).current is None:
         return f"selfplay is waiting for the first {game} training run"
     return ""

@@ -13,7 +13,7 @@ from managers.rental.traffic import TrafficReading
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.members import Member
-from managers.state.ratings import learned_elo
+from managers.state.ratings import search_adjusted_elo
 
 FIRST_ELO = 1200.0  # of what plays before there is a champion
 
@@ -49,7 +49,7 @@ def build_cluster_view(
     return ClusterView(
         nodes=nodes,
         work="selfplay" if limit is None or limit.machines else "",
-        elo=sum((learned_elo(learner) or FIRST_ELO) - FIRST_ELO for learner in state.learners.values()),
+        elo=sum((search_adjusted_elo(learner) or FIRST_ELO) - FIRST_ELO for learner in state.learners.values()),
         join_problem=join_problem,
         useful_machines=None if limit is None else limit.machines,
         limit_reason="" if limit is None else limit.reason,

@@ -108,7 +108,7 @@ def _finished_job_points(state: ClusterState, game: str) -> Iterator[TrainingPoi
                     loss=None if loss is None else round(loss, 3),
                 )  # fmt: skip
             case GauntletTask() as task, GauntletOutcome() as outcome:
-                version = state.learner(game).version_of(task.candidate)
+                version = state.learner(game).net_version(task.candidate)
                 for matchup in (it for it in outcome.rows if it.opponent == "heuristic"):
                     shares = {name: round(getattr(matchup, name), 3) for name in ("share", "low", "high")}
                     yield GauntletPoint(at=at, version=version, **shares)

@@ -13,7 +13,7 @@ from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
-from managers.state.tasks import is_child
+from managers.state.tasks import is_child_task
 
 IDLE_S = 60.0  # how long work may wait while a GPU is idle before that is reported: a job takes seconds to start
 GB = 1e9
@@ -27,7 +27,7 @@ def find_gpu_conditions(
         for index, row in enumerate(row for row in machine.lacks if row.kind == "gpu"):
             yield _degraded_condition(node, f"device {index}", f"{node}: {row.text}")
     jobs = [job for job in state.jobs.active.values() if uses_gpu(job.task)]
-    waiting = (job for job in jobs if job.status is JobStatus.QUEUED and not is_child(job.task))  # for any GPU
+    waiting = (job for job in jobs if job.status is JobStatus.QUEUED and not is_child_task(job.task))  # for any GPU
     queued = next((job for job in waiting if queue_wait_s(job, now) >= IDLE_S), None)
     running: dict[str | None, list[Job]] = {}
     for job in jobs:

@@ -21,9 +21,9 @@ from managers.state.line import Line
 from managers.state.tasks import (
     NET_FREE_EVALUATORS,
     GauntletOutcome,
+    GauntletPartTask,
     GauntletTask,
     HelperTask,
-    PartTask,
     RivalTask,
     SelfplayTask,
     TrainingTask,
@@ -48,7 +48,7 @@ class JobDetail(JobStatusRow):
     outcome: dict[str, object] | None
     history: tuple[EventRow, ...]  # events of it that are still kept, the oldest first
     why: Line
-    cause: str | None = None  # `reason` for programs: a JobCause
+    cause: str | None = None  # `reason` for programs: a JobEndCause
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,7 +175,7 @@ def _describe_task(job: Job) -> str:
             return f"{task.steps} steps on {task.rows_made} rows of {task.game}"
         case GauntletTask() as task:
             return f"candidate {task.candidate_number} ({task.candidate[:16]}) against the champion"
-        case PartTask() as task:
+        case GauntletPartTask() as task:
             return f"part of {task.gauntlet}, played here so that the gauntlet finishes sooner"
         case HelperTask() as task:
             return f"helper {task.rank} of {task.world_size - 1} for {task.run}, through {ENGINE_NAMES[task.engine]}"

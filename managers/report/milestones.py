@@ -67,7 +67,7 @@ class EtaEstimator:
 
     def compiled_share(self, game: str) -> float | None:
         """The share of the kernels that is ready, while all selfplay of a configuration is waiting for them."""
-        shares = [self.job_gauge(job).compiled for job in self.state.jobs.of_game(game, "selfplay") if job.started_at]
+        shares = [self.job_gauge(job).compiled for job in self.state.jobs.for_game(game, "selfplay") if job.started_at]
         return None if None in shares else max((it for it in shares if it is not None), default=None)
 
     def selfplay_time(self, game: str, count: int, rate: "SelfplayRate") -> TimeEstimate:
@@ -129,8 +129,8 @@ def _iter_milestones(
     learner = eta.state.learner(game)
     first, chance = "next candidate" if learner.has_started else "first candidate", pass_probability(learner)
     gauntlet_time = eta.job_duration(game, "gauntlet")
-    training = next(iter(eta.state.jobs.of_game(game, "training")), None)
-    gauntlet = next((job for job in eta.state.jobs.of_game(game, "gauntlet") if not is_dry_run(job.task)), None)
+    training = next(iter(eta.state.jobs.for_game(game, "training")), None)
+    gauntlet = next((job for job in eta.state.jobs.for_game(game, "gauntlet") if not is_dry_run(job.task)), None)
     if training is not None:
         trained = eta.time_left(training)
         yield _build_milestone("candidate", first, trained)

@@ -12,7 +12,7 @@ from managers.state.learners import Learner
 from managers.state.ratings import promotion_elo
 from managers.state.record import StateRecord
 from managers.state.tasks import CanaryOutcome, GauntletOutcome
-from managers.state.wording import net_reason
+from managers.state.wording import net_status_reason
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 
@@ -88,7 +88,7 @@ def list_elo_rows(state: ClusterState, game: str) -> tuple[EloRow, ...]:
             elo=it.elo,
             margin=it.margin,
             games=games.get(it.sha256, 0),
-            version=learner.version_of(it.sha256),
+            version=learner.net_version(it.sha256),
             role=net_role(learner, it.sha256),
         )
         for it in learner.ratings
@@ -131,7 +131,7 @@ def _build_model_row(learner: Learner, sha256: str, numbers: VersionNumbers) -> 
         arch=None if known is None else known.arch,
         parent=net.parent if net is not None else known.parent if known is not None else None,
         path=None if known is None else f"versions/{sha256}.pth",
-        reason=learner.blocked.get(sha256, "" if net is None else net_reason(net)),
+        reason=learner.blocked.get(sha256, "" if net is None else net_status_reason(net)),
         reigns=list_reigns(learner, sha256),
         name="" if net is None else net.name,
         note="" if net is None else net.note,

@@ -19,11 +19,11 @@ def candidate_stage(
     passed = [it for it in learner.nets.values() if it.status is NetStatus.PASSED and it.against == learner.champion]
     if passed:
         return CandidateStage(number=3, share=None, text=f"v{passed[-1].version} has passed its gauntlet")
-    gauntlets = (job for job in jobs.of_game(game, "gauntlet") if not is_dry_run(job.task))
+    gauntlets = (job for job in jobs.for_game(game, "gauntlet") if not is_dry_run(job.task))
     if (gauntlet := next(gauntlets, None)) is not None:
         text = _describe_job_progress(f"Testing {_candidate_label(learner, gauntlet)}", gauntlet, progress)
         return CandidateStage(number=2, share=_done_share(eta, gauntlet), text=text, job=gauntlet.id)
-    if (training := next(iter(jobs.of_game(game, "training")), None)) is not None:
+    if (training := next(iter(jobs.for_game(game, "training")), None)) is not None:
         text = _describe_job_progress("Training a candidate", training, progress)
         return CandidateStage(number=1, share=_done_share(eta, training), text=text, job=training.id)
     if not new_games and (compiled := eta.compiled_share(game)) is not None:

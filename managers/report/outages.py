@@ -13,7 +13,7 @@ from managers.report.words import join_names
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
-from managers.state.members import MEMBERS_MAX, Member, Origin
+from managers.state.members import MEMBERS_MAX, Member, NodeOrigin
 
 DOWN_AFTER_S = 10.0  # without contact; a live node refutes a suspicion sooner
 RESTART_S = 300.0  # for a node that was stopped cleanly, or that starts together with this one, to come back
@@ -172,7 +172,7 @@ def _check_compute(view: Connectivity, down: Mapping[str, AbsenceReason]) -> Ite
     elif workers:
         reason, severity = "Drained", Severity.INFO
         remedy = "All workers are drained or paused. Run `ringrift-p2p nodes resume NODE`, or add a machine."
-    elif state.invitations or Origin.RENTED in state.former_members.values():
+    elif state.invitations or NodeOrigin.RENTED in state.former_members.values():
         reason, severity = "NoGuests", Severity.INFO
         remedy = "No rented or invited machine is connected. Wait for one to start, or add a machine."
     else:

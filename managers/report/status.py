@@ -74,20 +74,20 @@ from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, Reign
 from managers.state.line import one_line
 from managers.state.members import LEADER, RoleLease
-from managers.state.ports import Report, Usage
+from managers.state.ports import JobMessage, JobUsage
 from managers.state.ratings import promotion_elo
-from managers.state.tally import promotions_of
+from managers.state.tally import count_promotions
 from managers.state.tasks import (
     NET_FREE_EVALUATORS,
     CanaryTask,
     GauntletOutcome,
+    GauntletPartTask,
     GauntletTask,
     OpponentResult,
-    PartTask,
     SelfplayTask,
     TrainingOutcome,
 )
-from managers.state.wording import job_reason, net_reason
+from managers.state.wording import job_reason, net_status_reason
 
 HEALTHY = Health(status="ok")
 LOOPS = {  # documented loop: the service that does its work; EloSyncLoop needs none
@@ -103,8 +103,8 @@ LOOPS = {  # documented loop: the service that does its work; EloSyncLoop needs 
 class JobActivity:
     """What is known about a running job of this node or another one."""
 
-    report: Report = field(default_factory=dict)  # its latest reports, merged; {} for a job of another node
-    usage: Usage | None = None
+    report: JobMessage = field(default_factory=dict)  # its latest reports, merged; {} for a job of another node
+    usage: JobUsage | None = None
     job_progress: JobProgress = field(default_factory=JobProgress)
     gpus: tuple[int, ...] = ()  # that it was granted; this and the next only for a job of this node
     device: str = ""  # where its net has computed
@@ -295,9 +295,9 @@ class _GameStatusBuilder:
         """The record of one configuration."""
         inputs, eta = self._inputs, self._estimators[game]
         state, learner = eta.state, eta.state.learner(game)
-        playing = [eta.job_gauge(job) for job in state.jobs.of_game(game, "selfplay")]
+        playing = [eta.job_gauge(job) for job in state.jobs.for_game(game, "selfplay")]
         signals = self._signals.compute_signals(state, game, inputs.now)
-        counted_per_h, total = inputs.games_per_h.get(game), learner.total_without(inputs.withdrawn)
+        counted_per_h, total = inputs.games_per_h.get(game), learner.total_data_without(inputs.withdrawn)
         # The first counts include the wait for the compiler
         per_h = (
             counted_per_h if counted_per_h and learner.has_started else _reported_games_per_h(playing) or counted_per_h
@@ -315,7 +315,7 @@ class _GameStatusBuilder:
             selfplay_with=self._scheduler.choose_model(state, game),
             candidates=_recent_candidates(learner),
             nets=len(learner.nets),
-            champions=promotions_of(learner),
+            champions=count_promotions(learner),
             games=total.games,
             rows=total.rows,
             evaluations=total.evaluations,
@@ -380,7 +380,7 @@ def _build_champion_status(state: ClusterState, learner: Learner) -> ChampionSta
         reason=reign.reason,
         elo=promotion_elo(learner, reign.sha256) if rating is None else rating.elo,
         elo_margin=None if rating is None else rating.margin,
-        elo_at_start=reign.elo if learner.is_comparable(reign.search) else None,
+        elo_at_start=reign.elo if learner.is_elo_comparable(reign.search) else None,
         win_rates=_promotion_win_rates(state, learner.game, reign),
         previous=learner.rollback_target,
     )
@@ -412,7 +412,7 @@ def _recent_candidates(learner: Learner) -> tuple[CandidateStatus, ...]:
             status=net.status.value,
             at=net.at,
             elo=None if (rating := ratings[net.sha256]) is None else rating.elo,
-            reason=net_reason(net),
+            reason=net_status_reason(net),
         )
         for net in latest
     )
@@ -460,7 +460,7 @@ def build_job_row(job: Job, work: JobActivity | None, eta: EtaEstimator) -> JobS
 def job_net_digest(job: Job) -> str | None:
     """The digest of the net that a job has trained, or tests, or began to play with."""
     match job.task:
-        case GauntletTask(candidate=net) | PartTask(of=GauntletTask(candidate=net)) | CanaryTask(model=net):
+        case GauntletTask(candidate=net) | GauntletPartTask(of=GauntletTask(candidate=net)) | CanaryTask(model=net):
             return net
         case SelfplayTask(model=net):
             return None if net in NET_FREE_EVALUATORS else net

@@ -35,7 +35,7 @@ from managers.runtime.condition import Condition, merge_conditions, select_condi
 from managers.runtime.health import Health, compute_health, degrades_health
 from managers.runtime.service import ServiceStatus
 from managers.runtime.steady_clock import SteadyClock
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 
 SETTLED_S = 120.0  # after the start; until then other nodes may join, and make their copies of the state
 HEALTH_CONDITIONS_MAX = 12  # other nodes read at most 64 KiB of `/health`
@@ -267,10 +267,10 @@ class StatusCache:
         state = self.state
         games = {it.game for it in state.jobs.active.values() if it.kind == "selfplay" and it.node is not None}
         for game in {*self._node.games, *self._rates}:
-            self._rates[game].record(now, state.learner(game).total.games, is_playing=game in games)
+            self._rates[game].record(now, state.learner(game).total_data.games, is_playing=game in games)
         self._meter.record(now, state)
 
-    def _on_applied(self, _before: ClusterState, after: ClusterState, result: Result) -> None:
+    def _on_applied(self, _before: ClusterState, after: ClusterState, result: CommandResult) -> None:
         for outcome in describe_transitions(after, result):
             self.add_activity(outcome)
 

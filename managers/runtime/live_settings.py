@@ -95,7 +95,7 @@ def list_cluster_games(state: ClusterState, settings: Settings) -> tuple[str, ..
     if state.settings is not None or leader is None or leader.node == settings.node.node_id:
         return settings.games
     configured = [game for game in settings.games if "games" in settings.model_fields_set or game in state.learners]
-    played_at = {game: learner.total.newest_at for game, learner in state.learners.items()}
+    played_at = {game: learner.total_data.newest_at for game, learner in state.learners.items()}
     since = max(played_at.values(), default=0.0) - PLAYED_RECENTLY_S
     playing = {game for game, at in played_at.items() if at >= since} | {job.game for job in state.jobs.active.values()}
     return tuple(dict.fromkeys((*configured, *sorted(playing)))) or settings.games

@@ -19,29 +19,29 @@ from managers.state import members as people
 from managers.state.child_jobs import find_orphans, require_parent
 from managers.state.cluster_state import (
     ClusterState,
+    CommandResult,
     LatestResponse,
-    Result,
     StateTransition,
     TransitionKind,
-    state_format,
+    snapshot_format,
 )
 from managers.state.experiments import require_open_trial
-from managers.state.jobs import Job, JobCause, JobStatus
+from managers.state.jobs import Job, JobEndCause, JobStatus
 from managers.state.learners import Learner
 from managers.state.net_labels import label_net
-from managers.state.record import with_newest
+from managers.state.record import append_bounded
 from managers.state.refusal import CommandRefusal, CommandRefused, RefusalCode
 from managers.state.run_history import LossCurve, RunRecord, append_run, rebuild_history
 from managers.state.settings import ClusterSettings, Provenance, add_revision
-from managers.state.tally import counted
+from managers.state.tally import count_transitions
 from managers.state.tasks import (
     CanaryOutcome,
     CanaryTask,
     ChildTask,
     GateOptions,
     GauntletOutcome,
+    GauntletPartTask,
     GauntletTask,
-    PartTask,
     Task,
     TrainingOutcome,
     TrainingTask,
@@ -70,18 +70,20 @@ class WorkingState:
         """Put new parts into the state."""
         self.state = self.state.model_copy(update=changes)
 
-    def learner(self, learner: Learner) -> None:
+    def set_learner(self, learner: Learner) -> None:
         """Put a learner into the state; adds a transition when its current net has changed."""
         before = self.state.learner(learner.game)
         self.update(learners={**self.state.learners, learner.game: learner})
         if learner.current != before.current:
-            self.note(TransitionKind.CURRENT_CHANGED, game=learner.game)
+            self.record(TransitionKind.CURRENT_CHANGED, game=learner.game)
 
-    def note(self, what: TransitionKind, **subjects: str | None) -> None:
+    def record(self, what: TransitionKind, **subjects: str | None) -> None:
         """Add a transition."""
         self.transitions.append(StateTransition(what=what, **subjects))
 
-    def queue(self, task: Task, priority: int, cores: int, attempts_max: int, pinned_node: str | None = None) -> None:
+    def queue_job(
+        self, task: Task, priority: int, cores: int, attempts_max: int, pinned_node: str | None = None
+    ) -> None:
         """Queue a new job, named after its kind, its configuration and the seq."""
         name = f"{task.kind}-{task.game}-{self.seq}"
         job = Job(
@@ -95,42 +97,42 @@ class WorkingState:
         )
         self.update(jobs=queue.enqueue(self.state.jobs, job))
         self.job = name
-        self.note(TransitionKind.JOB_QUEUED, job=name, game=task.game)
+        self.record(TransitionKind.JOB_QUEUED, job=name, game=task.game)
 
 
-def apply(state: ClusterState, command: asked.Command) -> tuple[ClusterState, Result]:
+def apply(state: ClusterState, command: asked.Command) -> tuple[ClusterState, CommandResult]:
     """Apply a command; return the new state and the result."""
-    if not 1 <= command.version <= state.schema_version and not _raises_schema(state, command):
-        return state, refuse(state, RefusalCode.UNKNOWN_VERSION, version=command.version)
+    if not 1 <= command.version <= state.schema_version and not _is_schema_upgrade(state, command):
+        return state, refusal_result(state, RefusalCode.UNKNOWN_VERSION, version=command.version)
     known = state.answered.get(command.client)
     if known is not None and command.sequence <= known.sequence:
         if command.sequence == known.sequence:
             return state, known.result
-        return state, refuse(state, RefusalCode.SUPERSEDED, client=command.client, sequence=known.sequence)
+        return state, refusal_result(state, RefusalCode.SUPERSEDED, client=command.client, sequence=known.sequence)
     change = WorkingState(state, seq=state.seq + 1, now=max(state.now, command.at))
     try:
         _check_epoch(state, command.epoch)
         _REDUCERS[type(command.body)](change, command.body)
         if _has_changed_training(change):
             _cancel_orphans(change)
-        change.state = counted(change.state, tuple(change.transitions))
+        change.state = count_transitions(change.state, tuple(change.transitions))
         change.update(seq=change.seq, now=change.now)
-        result = Result(accepted=True, seq=change.seq, job=change.job, transitions=tuple(change.transitions))
+        result = CommandResult(accepted=True, seq=change.seq, job=change.job, transitions=tuple(change.transitions))
     except CommandRefused as error:
-        change.state, result = state, Result(accepted=False, seq=state.seq, refusal=error.refusal)
+        change.state, result = state, CommandResult(accepted=False, seq=state.seq, refusal=error.refusal)
     except Exception:  # noqa: BLE001 - apply is total (docs/design/state.md)
         # every replica fails on the same command, so an exception that escaped would stop all of them
         _log.exception("command %s of %s broke the reducer; it changes nothing", command.body.kind, command.client)
-        change.state, result = state, refuse(state, RefusalCode.INTERNAL_ERROR)
+        change.state, result = state, refusal_result(state, RefusalCode.INTERNAL_ERROR)
     latest = LatestResponse(sequence=command.sequence, result=result.model_copy(update={"transitions": ()}))
-    answered = with_newest(state.answered, command.client, latest, CLIENTS_MAX)
+    answered = append_bounded(state.answered, command.client, latest, CLIENTS_MAX)
     return change.state.model_copy(update={"answered": answered}), result
 
 
-def _raises_schema(state: ClusterState, command: asked.Command) -> bool:
+def _is_schema_upgrade(state: ClusterState, command: asked.Command) -> bool:
     """Whether a command of a newer version finalizes it; a refusal may leave no trace, as on older nodes."""
     return (
-        isinstance(command.body, asked.Finalize)
+        isinstance(command.body, asked.FinalizeUpgrade)
         and command.version == command.body.schema_version
         and command.epoch in {None, state.epoch}
     )
@@ -141,20 +143,20 @@ def _check_epoch(state: ClusterState, epoch: int | None) -> None:
         raise CommandRefused(RefusalCode.STALE_EPOCH, given=epoch, current=state.epoch)
 
 
-def refuse(state: ClusterState, code: RefusalCode, **params: str | int) -> Result:
+def refusal_result(state: ClusterState, code: RefusalCode, **params: str | int) -> CommandResult:
     """The result of a command that is refused in a state."""
-    return Result(accepted=False, seq=state.seq, refusal=CommandRefusal.create(code, **params))
+    return CommandResult(accepted=False, seq=state.seq, refusal=CommandRefusal.from_code(code, **params))
 
 
 # ---- jobs ----
 
 
-def _enqueue(change: WorkingState, payload: asked.Enqueue) -> None:
+def _enqueue_job(change: WorkingState, payload: asked.Enqueue) -> None:
     learner = change.state.learner(payload.task.game)
     if isinstance(payload.task, GauntletTask):
         raise CommandRefused(RefusalCode.GAUNTLET_NEEDS_JUDGE)
-    if isinstance(payload.task, PartTask):
-        queue.refuse_part(change.state.jobs, payload.task)
+    if isinstance(payload.task, GauntletPartTask):
+        queue.validate_part(change.state.jobs, payload.task)
     if isinstance(payload.task, ChildTask):
         require_parent(change.state.jobs, payload.task)
     if isinstance(payload.task, TrialTask):
@@ -162,32 +164,32 @@ def _enqueue(change: WorkingState, payload: asked.Enqueue) -> None:
     if isinstance(payload.task, CanaryTask):
         if payload.task.model != learner.champion:
             raise CommandRefused(RefusalCode.CANARY_NEEDS_CHAMPION)
-        change.learner(learner.model_copy(update={"canaries": learner.canaries + 1, "canary_at": change.now}))
-    change.queue(payload.task, payload.priority, payload.cores, payload.attempts_max, payload.pinned_node)
+        change.set_learner(learner.model_copy(update={"canaries": learner.canaries + 1, "canary_at": change.now}))
+    change.queue_job(payload.task, payload.priority, payload.cores, payload.attempts_max, payload.pinned_node)
 
 
-def _assign(change: WorkingState, payload: asked.Assign) -> None:
+def _assign_job(change: WorkingState, payload: asked.Assign) -> None:
     state = change.state
     if state.halt is not None:
         raise CommandRefused(RefusalCode.HALTED, by=state.halt.by)
-    member = people.known_member(state.members, payload.node, payload.session)
+    member = people.require_member(state.members, payload.node, payload.session)
     if member.draining:
         raise CommandRefused(RefusalCode.NODE_DRAINING, node=payload.node)
     jobs = queue.assign(
         state.jobs, payload.job, node=payload.node, session=payload.session, fence=change.seq, now=change.now
     )
     change.update(jobs=jobs)
-    _note_job(change, TransitionKind.JOB_LEASED, payload.job)
+    _record_job(change, TransitionKind.JOB_LEASED, payload.job)
 
 
-def _start(change: WorkingState, payload: asked.Start) -> None:
+def _start_job(change: WorkingState, payload: asked.Start) -> None:
     change.update(jobs=queue.start(change.state.jobs, payload.job, payload.fence, change.now))
-    _note_job(change, TransitionKind.JOB_STARTED, payload.job)
+    _record_job(change, TransitionKind.JOB_STARTED, payload.job)
 
 
-def _report_pace(change: WorkingState, payload: asked.ReportPace) -> None:
+def _report_pace(change: WorkingState, payload: asked.ReportTrainingPace) -> None:
     change.update(jobs=queue.record_pace(change.state.jobs, payload.job, payload.fence, payload.pace))
-    _note_job(change, TransitionKind.JOB_MEASURED, payload.job)
+    _record_job(change, TransitionKind.JOB_MEASURED, payload.job)
 
 
 def _has_changed_training(change: WorkingState) -> bool:
@@ -197,22 +199,22 @@ def _has_changed_training(change: WorkingState) -> bool:
 
 def _cancel_orphans(change: WorkingState) -> None:
     for job, reason in find_orphans(change.state.jobs):
-        _cancel(change, asked.Cancel(job=job.id, reason=reason))
+        _cancel_job(change, asked.Cancel(job=job.id, reason=reason))
 
 
-def _complete(change: WorkingState, payload: asked.Complete) -> None:
+def _complete_job(change: WorkingState, payload: asked.Complete) -> None:
     change.update(jobs=queue.complete(change.state.jobs, payload.job, payload.fence, payload.outcome, change.now))
-    _note_job(change, TransitionKind.JOB_SUCCEEDED, payload.job)
+    _record_job(change, TransitionKind.JOB_SUCCEEDED, payload.job)
     job = change.state.jobs.finished[payload.job]
     learner = change.state.learner(job.game)
     match job.task, payload.outcome:
         case TrainingTask() as task, TrainingOutcome() as outcome:
-            _trained(change, _record_run(change.state, job, payload.curve), job, task, outcome)
+            _accept_candidate(change, _record_run(change.state, job, payload.curve), job, task, outcome)
         case GauntletTask() as task, GauntletOutcome() as outcome:
-            change.learner(learn.record_verdict(learner, task, outcome, change.now))
+            change.set_learner(learn.record_verdict(learner, task, outcome, change.now))
         case CanaryTask() as task, CanaryOutcome() as outcome:
             learner = learn.add_canary_blocks(learner, task, outcome, job.node, change.now)
-            change.learner(learn.add_canary_games(learner, task, job.node, failed=False, at=change.now))
+            change.set_learner(learn.add_canary_games(learner, task, job.node, failed=False, at=change.now))
         case TrialTask() as task, TrialOutcome() as outcome:
             change.state = experiment_commands.complete_trial(change.state, job, task, outcome, change.now)
         case _:
@@ -228,7 +230,9 @@ def _record_run(state: ClusterState, job: Job, curve: LossCurve) -> Learner:
     return learner.model_copy(update={"history": append_run(history, job, curve)})
 
 
-def _trained(change: WorkingState, learner: Learner, job: Job, task: TrainingTask, outcome: TrainingOutcome) -> None:
+def _accept_candidate(
+    change: WorkingState, learner: Learner, job: Job, task: TrainingTask, outcome: TrainingOutcome
+) -> None:
     """Add the trained candidate and queue its gauntlet, in the same step."""
     if outcome.candidate in learner.nets:
         raise CommandRefused(RefusalCode.DUPLICATE_NET, net=outcome.candidate[:16])
@@ -244,93 +248,95 @@ def _trained(change: WorkingState, learner: Learner, job: Job, task: TrainingTas
     )
     if task.gate is None:  # no gauntlet will make it the current net, from which the next training starts
         learner = learner.model_copy(update={"current": outcome.candidate})
-    change.learner(learner)
-    change.note(TransitionKind.CANDIDATE_ADDED, game=job.game, job=job.id)
+    change.set_learner(learner)
+    change.record(TransitionKind.CANDIDATE_ADDED, game=job.game, job=job.id)
     if task.gate is not None:
-        _queue_next_gauntlet(change, job.game, outcome.candidate, task.gate, seed_of(job.id, change.seq))
+        _queue_next_gauntlet(change, job.game, outcome.candidate, task.gate, derive_seed(job.id, change.seq))
 
 
 def _queue_next_gauntlet(change: WorkingState, game: str, candidate: str, gate: GateOptions, seed: int) -> None:
-    learner, task = learn.gauntlet_of(change.state.learner(game), candidate, gate, seed, change.state.search_version)
-    change.learner(learner)
-    change.queue(task, gate.priority, 1, gate.attempts_max)
+    learner, task = learn.build_gauntlet_task(
+        change.state.learner(game), candidate, gate, seed, change.state.search_version
+    )
+    change.set_learner(learner)
+    change.queue_job(task, gate.priority, 1, gate.attempts_max)
 
 
-def _fail(change: WorkingState, payload: asked.Fail) -> None:
+def _fail_job(change: WorkingState, payload: asked.Fail) -> None:
     retry_at = None if payload.retry_after_s is None else change.now + payload.retry_after_s
-    job = queue.assigned_job(change.state.jobs, payload.job, payload.fence)
+    job = queue.require_assigned(change.state.jobs, payload.job, payload.fence)
     if isinstance(job.task, CanaryTask):
         learner = change.state.learner(job.game)
-        change.learner(learn.add_canary_games(learner, job.task, job.node, failed=True, at=change.now))
-    cause = JobCause.GAMES_LOST if payload.available is not None and job.kind == "training" else payload.cause
+        change.set_learner(learn.add_canary_games(learner, job.task, job.node, failed=True, at=change.now))
+    cause = JobEndCause.GAMES_LOST if payload.available is not None and job.kind == "training" else payload.cause
     jobs = queue.fail(
         change.state.jobs, payload.job, payload.fence, payload.reason, change.now, cause=cause, retry_at=retry_at
     )
     # Only after the last attempt: the nodes that hold the games may just be restarting.
     if payload.available is not None and isinstance(job.task, TrainingTask) and job.id not in jobs.active:
-        change.learner(learn.record_lost_games(change.state.learner(job.game), job.task, payload.available))
+        change.set_learner(learn.record_lost_games(change.state.learner(job.game), job.task, payload.available))
     change.update(jobs=jobs)
-    _ended(change, payload.job, TransitionKind.JOB_RETRIED, job.node)
+    _record_job_end(change, payload.job, TransitionKind.JOB_RETRIED, job.node)
 
 
-def _release(change: WorkingState, payload: asked.Release) -> None:
-    node = queue.assigned_job(change.state.jobs, payload.job, payload.fence).node
+def _release_job(change: WorkingState, payload: asked.Release) -> None:
+    node = queue.require_assigned(change.state.jobs, payload.job, payload.fence).node
     change.update(jobs=queue.release(change.state.jobs, payload.job, payload.fence, payload.reason, payload.cause))
-    _note_job(change, TransitionKind.JOB_RELEASED, payload.job, node)
+    _record_job(change, TransitionKind.JOB_RELEASED, payload.job, node)
 
 
-def _cancel(change: WorkingState, payload: asked.Cancel) -> None:
+def _cancel_job(change: WorkingState, payload: asked.Cancel) -> None:
     change.update(jobs=queue.cancel(change.state.jobs, payload.job, payload.reason, change.now))
-    _ended(change, payload.job, TransitionKind.JOB_CANCELLED)
+    _record_job_end(change, payload.job, TransitionKind.JOB_CANCELLED)
 
 
-def _expire(change: WorkingState, payload: asked.Expire) -> None:
-    people.known_member(change.state.members, payload.node, payload.session)
-    _lose(change, payload.node, payload.session + 1, JobCause.LEASE_EXPIRED)
+def _expire_leases(change: WorkingState, payload: asked.ExpireLeases) -> None:
+    people.require_member(change.state.members, payload.node, payload.session)
+    _revoke_leases(change, payload.node, payload.session + 1, JobEndCause.LEASE_EXPIRED)
 
 
-def _lose(change: WorkingState, node: str, session: int, cause: JobCause) -> None:
+def _revoke_leases(change: WorkingState, node: str, session: int, cause: JobEndCause) -> None:
     jobs, gone = queue.end_leases(change.state.jobs, node, session, cause, change.now)
     change.update(jobs=jobs)
     for job in gone:
-        _ended(change, job, TransitionKind.JOB_LOST, node)
+        _record_job_end(change, job, TransitionKind.JOB_LOST, node)
 
 
-def _ended(change: WorkingState, name: str, what: TransitionKind, node: str | None = None) -> None:
+def _record_job_end(change: WorkingState, name: str, what: TransitionKind, node: str | None = None) -> None:
     """Note that a job, taken from `node`, went back to the queue (`what`) or ended without success.
 
     When a gauntlet ends like this, its candidate stays without a verdict.
     """
     job = change.state.jobs.get(name)
     assert job is not None, "it was there a moment ago"
-    _note_job(change, TransitionKind.JOB_FAILED if job.status is JobStatus.FAILED else what, name, node)
+    _record_job(change, TransitionKind.JOB_FAILED if job.status is JobStatus.FAILED else what, name, node)
     if job.status is not JobStatus.QUEUED and isinstance(job.task, GauntletTask):
         learner = change.state.learner(job.game)
-        change.learner(learn.give_up(learner, job.task.candidate, job))
+        change.set_learner(learn.abort_gauntlet(learner, job.task.candidate, job))
 
 
-def _note_job(change: WorkingState, what: TransitionKind, name: str, node: str | None = None) -> None:
+def _record_job(change: WorkingState, what: TransitionKind, name: str, node: str | None = None) -> None:
     """Add a transition of a job; `node` is the one that it was taken from, if any."""
     job = change.state.jobs.get(name)
     assert job is not None, "it was there a moment ago"
-    change.note(what, job=name, game=job.game, node=node or job.node)
+    change.record(what, job=name, game=job.game, node=node or job.node)
 
 
 # ---- learners ----
 
 
-def _count_data(change: WorkingState, payload: asked.CountData) -> None:
-    people.known_member(change.state.members, payload.node)
-    change.learner(learn.count_data(change.state.learner(payload.game), payload.node, payload.count))
-    change.note(TransitionKind.DATA_COUNTED, game=payload.game, node=payload.node)
+def _count_data(change: WorkingState, payload: asked.ReportDataCount) -> None:
+    people.require_member(change.state.members, payload.node)
+    change.set_learner(learn.update_data_count(change.state.learner(payload.game), payload.node, payload.count))
+    change.record(TransitionKind.DATA_COUNTED, game=payload.game, node=payload.node)
 
 
-def _qualify(change: WorkingState, payload: asked.Qualify) -> None:
-    job = queue.assigned_job(change.state.jobs, payload.job, payload.fence)
+def _qualify_candidate(change: WorkingState, payload: asked.QualifyCandidate) -> None:
+    job = queue.require_assigned(change.state.jobs, payload.job, payload.fence)
     if not isinstance(job.task, GauntletTask) or job.task.champion is None:
         raise CommandRefused(RefusalCode.NO_CHAMPION_TO_PLAY, job=payload.job)
     learner = change.state.learner(job.game)
-    change.learner(learn.qualify(learner, job.task, games=payload.games, wins=payload.wins))
+    change.set_learner(learn.qualify_candidate(learner, job.task, games=payload.games, wins=payload.wins))
 
 
 def _queue_gauntlet(change: WorkingState, payload: asked.QueueGauntlet) -> None:
@@ -344,12 +350,12 @@ def _add_net(change: WorkingState, payload: asked.AddNet) -> None:
     net = learn.NetRecord(
         **payload.model_dump(exclude={"kind", "game"}), at=change.now, job=None, status=learn.NetStatus.UNJUDGED
     )
-    change.learner(learn.with_net(learner, net))
-    change.note(TransitionKind.CANDIDATE_ADDED, game=payload.game)
+    change.set_learner(learn.with_net(learner, net))
+    change.record(TransitionKind.CANDIDATE_ADDED, game=payload.game)
 
 
 def _label_net(change: WorkingState, payload: asked.LabelNet) -> None:
-    change.learner(label_net(change.state.learners, payload.game, payload.sha256, payload.name, payload.note))
+    change.set_learner(label_net(change.state.learners, payload.game, payload.sha256, payload.name, payload.note))
 
 
 def _promote(change: WorkingState, payload: asked.Promote) -> None:
@@ -366,12 +372,14 @@ def _promote(change: WorkingState, payload: asked.Promote) -> None:
         reason=payload.reason,
         search=task.search if isinstance(task, GauntletTask) else change.state.search_version,
     )
-    baselines = baselines_of(change.state, payload.game, payload.candidate, payload.evidence)
-    change.learner(learn.promote(learner, reign, expected=payload.expected, baselines=baselines))
-    change.note(TransitionKind.CHAMPION_PROMOTED, game=payload.game)
+    baselines = find_baselines(change.state, payload.game, payload.candidate, payload.evidence)
+    change.set_learner(learn.promote(learner, reign, expected=payload.expected, baselines=baselines))
+    change.record(TransitionKind.CHAMPION_PROMOTED, game=payload.game)
 
 
-def baselines_of(state: ClusterState, game: str, candidate: str, evidence: str | None) -> tuple[learn.Baseline, ...]:
+def find_baselines(
+    state: ClusterState, game: str, candidate: str, evidence: str | None
+) -> tuple[learn.ChampionBaseline, ...]:
     """A net's results against the heuristic player in the gauntlet that it is promoted by.
 
     Later canary games of the champion are compared with them.
@@ -384,7 +392,7 @@ def baselines_of(state: ClusterState, game: str, candidate: str, evidence: str |
             and (job.game, job.task.candidate, job.outcome.result) == (game, candidate, evidence)
         ):
             return tuple(
-                learn.Baseline(opponent=matchup.sha256, blocks=matchup.blocks)
+                learn.ChampionBaseline(opponent=matchup.sha256, blocks=matchup.blocks)
                 for matchup in job.outcome.rows
                 if matchup.opponent == "heuristic" and any(matchup.blocks) and len(matchup.blocks) == players + 1
             )
@@ -392,7 +400,7 @@ def baselines_of(state: ClusterState, game: str, candidate: str, evidence: str |
 
 
 def _roll_back(change: WorkingState, payload: asked.RollBack) -> None:
-    rollback = learn.Rollback(
+    rollback = learn.RollbackRecord(
         from_sha256=payload.expected,
         to_sha256=payload.to,
         seq=change.seq,
@@ -401,73 +409,73 @@ def _roll_back(change: WorkingState, payload: asked.RollBack) -> None:
         reason=payload.reason,
         metrics=payload.metrics,
     )
-    change.learner(learn.roll_back(change.state.learner(payload.game), rollback, change.state.search_version))
-    change.note(TransitionKind.CHAMPION_ROLLED_BACK, game=payload.game)
+    change.set_learner(learn.roll_back(change.state.learner(payload.game), rollback, change.state.search_version))
+    change.record(TransitionKind.CHAMPION_ROLLED_BACK, game=payload.game)
 
 
 def _set_sync_strategy(change: WorkingState, payload: asked.SetSyncStrategy) -> None:
     override = learn.SyncOverride(sha256=payload.sha256, strategy=payload.strategy)
-    change.learner(change.state.learner(payload.game).model_copy(update={"sync_override": override}))
+    change.set_learner(change.state.learner(payload.game).model_copy(update={"sync_override": override}))
 
 
 def _set_baseline(change: WorkingState, payload: asked.SetBaseline) -> None:
     learner = change.state.learner(payload.game)
-    net = learn.known_net(learner, payload.sha256).model_copy(update={"user_baseline": payload.baseline})
-    change.learner(learn.with_net(learner, net))
+    net = learn.require_net(learner, payload.sha256).model_copy(update={"user_baseline": payload.baseline})
+    change.set_learner(learn.with_net(learner, net))
 
 
 def _hold_rollbacks(change: WorkingState, payload: asked.HoldRollbacks) -> None:
     learner = change.state.learner(payload.game)
     if learner.held == payload.reason:
         raise CommandRefused(RefusalCode.NO_CHANGE)
-    change.learner(learner.model_copy(update={"held": payload.reason}))
-    change.note(TransitionKind.ROLLBACKS_HELD, game=payload.game)
+    change.set_learner(learner.model_copy(update={"held": payload.reason}))
+    change.record(TransitionKind.ROLLBACKS_HELD, game=payload.game)
 
 
 # ---- members, roles, halt ----
 
 
-def _found(change: WorkingState, payload: asked.Found) -> None:
+def _found_cluster(change: WorkingState, payload: asked.FoundCluster) -> None:
     if change.state.cluster_id:
         raise CommandRefused(RefusalCode.ALREADY_FOUNDED, cluster_id=change.state.cluster_id)
     change.update(cluster_id=payload.cluster_id)
 
 
-def _finalize(change: WorkingState, payload: asked.Finalize) -> None:
+def _finalize_upgrade(change: WorkingState, payload: asked.FinalizeUpgrade) -> None:
     if payload.schema_version <= change.state.schema_version:
         raise CommandRefused(RefusalCode.NO_CHANGE)
-    change.update(form=state_format(payload.schema_version))
-    change.note(TransitionKind.UPGRADE_FINALIZED)
+    change.update(form=snapshot_format(payload.schema_version))
+    change.record(TransitionKind.UPGRADE_FINALIZED)
 
 
-def _join(change: WorkingState, payload: asked.Join) -> None:
+def _join_member(change: WorkingState, payload: asked.Join) -> None:
     member = people.Member(**payload.model_dump(exclude={"kind"}), joined_at=change.now)
     change.state = identity.join(change.state, member)
-    change.note(TransitionKind.MEMBER_JOINED, node=payload.node)
-    _lose(change, payload.node, payload.session, JobCause.NODE_RESTARTED)
+    change.record(TransitionKind.MEMBER_JOINED, node=payload.node)
+    _revoke_leases(change, payload.node, payload.session, JobEndCause.NODE_RESTARTED)
 
 
 def _report_network(change: WorkingState, payload: asked.ReportNetwork) -> None:
-    member = people.known_member(change.state.members, payload.node, payload.session)
+    member = people.require_member(change.state.members, payload.node, payload.session)
     member = member.model_copy(update={"trusted_address": payload.address, "gpu_model": payload.gpu_model})
     change.update(members={**change.state.members, payload.node: member})
-    change.note(TransitionKind.MEMBER_CHANGED, node=payload.node)
+    change.record(TransitionKind.MEMBER_CHANGED, node=payload.node)
 
 
-def _drain(change: WorkingState, payload: asked.Drain) -> None:
+def _drain_node(change: WorkingState, payload: asked.Drain) -> None:
     change.state = identity.drain(change.state, payload.node, draining=payload.draining)
-    change.note(TransitionKind.MEMBER_CHANGED, node=payload.node)
+    change.record(TransitionKind.MEMBER_CHANGED, node=payload.node)
 
 
-def _leave(change: WorkingState, payload: asked.Leave) -> None:
+def _remove_member(change: WorkingState, payload: asked.Leave) -> None:
     member = change.state.members.get(payload.node)
     change.state = identity.leave(change.state, payload.node)
     if member is None:
         return
     if payload.node in change.state.voters:
         raise CommandRefused(RefusalCode.VOTER_CANNOT_LEAVE, node=payload.node)
-    change.note(TransitionKind.MEMBER_LEFT, node=payload.node)
-    _lose(change, payload.node, member.session + 1, JobCause.NODE_LEFT)
+    change.record(TransitionKind.MEMBER_LEFT, node=payload.node)
+    _revoke_leases(change, payload.node, member.session + 1, JobEndCause.NODE_LEFT)
 
 
 def _without_transitions(
@@ -480,7 +488,7 @@ def _without_transitions(
 
 
 def _take_role(change: WorkingState, payload: asked.TakeRole) -> None:
-    people.known_member(change.state.members, payload.node, payload.session)
+    people.require_member(change.state.members, payload.node, payload.session)
     before = change.state.roles.get(payload.role)
     role = people.RoleLease(
         name=payload.role,
@@ -492,31 +500,31 @@ def _take_role(change: WorkingState, payload: asked.TakeRole) -> None:
     )
     change.update(roles=people.take_role(change.state.roles, role, change.now))
     if before is None or change.state.roles[payload.role].seq != before.seq:
-        change.note(TransitionKind.ROLE_CHANGED, node=payload.node)
+        change.record(TransitionKind.ROLE_CHANGED, node=payload.node)
 
 
 def _yield_role(change: WorkingState, payload: asked.YieldRole) -> None:
     change.update(roles=people.yield_role(change.state.roles, payload.role, payload.node, payload.session))
-    change.note(TransitionKind.ROLE_CHANGED, node=payload.node)
+    change.record(TransitionKind.ROLE_CHANGED, node=payload.node)
 
 
 def _set_voters(change: WorkingState, payload: asked.SetVoters) -> None:
     change.update(voters=people.set_voters(change.state.members, change.state.voters, payload.voters))
-    change.note(TransitionKind.VOTERS_CHANGED)
+    change.record(TransitionKind.VOTERS_CHANGED)
 
 
 def _halt(change: WorkingState, payload: asked.HaltAll) -> None:
     if change.state.halt is not None:
         raise CommandRefused(RefusalCode.ALREADY_HALTED, by=change.state.halt.by)
     change.update(halt=people.Halt(by=payload.by, reason=payload.reason, at=change.now))
-    change.note(TransitionKind.HALTED)
+    change.record(TransitionKind.HALTED)
 
 
 def _resume(change: WorkingState, _body: asked.ResumeAll) -> None:
     if change.state.halt is None:
         raise CommandRefused(RefusalCode.NOT_HALTED)
     change.update(halt=None)
-    change.note(TransitionKind.RESUMED)
+    change.record(TransitionKind.RESUMED)
 
 
 def _change_settings(change: WorkingState, payload: asked.ChangeSettings) -> None:
@@ -525,13 +533,13 @@ def _change_settings(change: WorkingState, payload: asked.ChangeSettings) -> Non
     change.update(
         settings=add_revision(settings, origin, payload.values, payload.unset, at=change.now, reason=payload.reason)
     )
-    change.note(TransitionKind.SETTINGS_CHANGED)
+    change.record(TransitionKind.SETTINGS_CHANGED)
 
 
 def _end_experiment(change: WorkingState, payload: asked.EndExperiment) -> None:
-    change.state = experiment_commands.end(change.state, payload, change.now)
-    for job in change.state.jobs.trials(payload.experiment):
-        _cancel(change, asked.Cancel(job=job.id, reason=f"experiment {payload.experiment} has ended"))
+    change.state = experiment_commands.end_experiment(change.state, payload, change.now)
+    for job in change.state.jobs.active_trials(payload.experiment):
+        _cancel_job(change, asked.Cancel(job=job.id, reason=f"experiment {payload.experiment} has ended"))
 
 
 def _adopt_variant(change: WorkingState, payload: asked.AdoptVariant) -> None:
@@ -539,37 +547,37 @@ def _adopt_variant(change: WorkingState, payload: asked.AdoptVariant) -> None:
     _change_settings(change, payload.change)
 
 
-def seed_of(name: str, seq: int) -> int:
+def derive_seed(name: str, seq: int) -> int:
     """Derive a seed from a name and a seq; the same on every node."""
     return int.from_bytes(hashlib.sha256(f"{name}/{seq}".encode()).digest()[:8], "big") >> (64 - SEED_BITS)
 
 
 _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
-    asked.Enqueue: _enqueue,
-    asked.Assign: _assign,
-    asked.Start: _start,
-    asked.ReportPace: _report_pace,
-    asked.Complete: _complete,
-    asked.Fail: _fail,
-    asked.Release: _release,
-    asked.Cancel: _cancel,
-    asked.Found: _found,
-    asked.Finalize: _finalize,
-    asked.Join: _join,
+    asked.Enqueue: _enqueue_job,
+    asked.Assign: _assign_job,
+    asked.Start: _start_job,
+    asked.ReportTrainingPace: _report_pace,
+    asked.Complete: _complete_job,
+    asked.Fail: _fail_job,
+    asked.Release: _release_job,
+    asked.Cancel: _cancel_job,
+    asked.FoundCluster: _found_cluster,
+    asked.FinalizeUpgrade: _finalize_upgrade,
+    asked.Join: _join_member,
     asked.ReportNetwork: _report_network,
-    asked.Invite: _without_transitions(identity.invite),
+    asked.Invite: _without_transitions(identity.add_invitation),
     asked.ConfirmRentals: _without_transitions(identity.confirm_rentals),
     asked.AddViewToken: _without_transitions(identity.add_view_token),
     asked.SetAdminToken: _without_transitions(identity.set_admin_token),
     asked.RevokeAdminToken: _without_transitions(identity.revoke_admin_token),
-    asked.Expire: _expire,
-    asked.Drain: _drain,
-    asked.Leave: _leave,
+    asked.ExpireLeases: _expire_leases,
+    asked.Drain: _drain_node,
+    asked.Leave: _remove_member,
     asked.TakeRole: _take_role,
     asked.YieldRole: _yield_role,
     asked.SetVoters: _set_voters,
-    asked.CountData: _count_data,
-    asked.Qualify: _qualify,
+    asked.ReportDataCount: _count_data,
+    asked.QualifyCandidate: _qualify_candidate,
     asked.QueueGauntlet: _queue_gauntlet,
     asked.SetSyncStrategy: _set_sync_strategy,
     asked.AddNet: _add_net,
@@ -581,8 +589,8 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     asked.HaltAll: _halt,
     asked.ResumeAll: _resume,
     asked.ChangeSettings: _change_settings,
-    asked.StartExperiment: _without_transitions(experiment_commands.start),
-    asked.MeterExperiment: _without_transitions(experiment_commands.meter),
+    asked.StartExperiment: _without_transitions(experiment_commands.start_experiment),
+    asked.ReportExperimentUsage: _without_transitions(experiment_commands.record_usage),
     asked.DiscardTrials: _without_transitions(experiment_commands.discard_trials),
     asked.EndExperiment: _end_experiment,
     asked.AdoptVariant: _adopt_variant,

@@ -1,6 +1,6 @@
 """Upper bounds for fields that members write: plausible values for real machines and jobs, with a wide margin.
 
-`excess_of` is called wherever a record from another member arrives, before it is proposed or used. Reducers never call
+`find_violation` is called wherever a record from another member arrives, before it is proposed or used. Reducers never call
 it: voters of all versions must give the same answers to one log. Readers of the state therefore also cope with larger
 values.
 """
@@ -69,57 +69,57 @@ BOUNDS: Mapping[str, float] = {
     "CanaryOutcome.blocks": 4,  # opponents
     "CanaryBlocks.wins": 5000,  # blocks
 }
-WITHIN = {"wins": "games"}  # fields that another number of their record bounds
+BOUNDED_BY = {"wins": "games"}  # fields that another number of their record bounds
 
 
-def excess_of(record: BaseModel) -> str:
+def find_violation(record: BaseModel) -> str:
     """The first field of a record that is beyond its bound, and the bound, as a sentence; "" if there is none."""
-    for name, key in _checked(type(record)):
+    for name, key in _bounded_fields(type(record)):
         value = getattr(record, name)
-        if found := _excess(value, key):
+        if found := _describe_violation(value, key):
             return f"{name}{found}"
-        if name in WITHIN and isinstance(value, int) and value > getattr(record, WITHIN[name]):
-            return f"{name} is more than {WITHIN[name]}"
+        if name in BOUNDED_BY and isinstance(value, int) and value > getattr(record, BOUNDED_BY[name]):
+            return f"{name} is more than {BOUNDED_BY[name]}"
     return ""
 
 
-def are_real(record: BaseModel, names: Iterable[str]) -> bool:
+def within_bounds(record: BaseModel, names: Iterable[str]) -> bool:
     """Whether these numbers of a record are within their bounds; for readers of the state, which often ask it."""
     return all(getattr(record, name) <= BOUNDS.get(name, math.inf) for name in names)
 
 
-def total_of(values: Iterable[int], name: str) -> int:
+def bounded_sum(values: Iterable[int], name: str) -> int:
     """The sum of counts of one name, at most COUNT_MAX; a count beyond its bound is left out."""
     most = BOUNDS.get(name, math.inf)
     return min(COUNT_MAX, sum([it for it in values if it <= most]))  # a list is faster, and every decider asks
 
 
 @cache
-def _checked(kind: type[BaseModel]) -> tuple[tuple[str, str], ...]:
+def _bounded_fields(kind: type[BaseModel]) -> tuple[tuple[str, str], ...]:
     """The fields of a kind of record that have a bound, or contain records with some, and their names in BOUNDS."""
     found = []
     for name, field in kind.model_fields.items():
         key = f"{kind.__name__}.{name}" if f"{kind.__name__}.{name}" in BOUNDS else name
-        if key in BOUNDS or name in WITHIN or any(map(_checked, _records_in(field.annotation))):
+        if key in BOUNDS or name in BOUNDED_BY or any(map(_bounded_fields, _nested_record_types(field.annotation))):
             found.append((name, key))
     return tuple(found)
 
 
-def _records_in(annotation: object) -> Iterator[type[BaseModel]]:
+def _nested_record_types(annotation: object) -> Iterator[type[BaseModel]]:
     """The kinds of records that a type names."""
     if isinstance(annotation, type) and issubclass(annotation, BaseModel):
         yield annotation
     for part in get_args(annotation):
-        yield from _records_in(part)
+        yield from _nested_record_types(part)
 
 
-def _excess(value: object, key: str) -> str:
-    """What is to be said after the name of a field, as for `excess_of`; `key` is its name in BOUNDS."""
+def _describe_violation(value: object, key: str) -> str:
+    """What is to be said after the name of a field, as for `find_violation`; `key` is its name in BOUNDS."""
     most = BOUNDS.get(key, math.inf)
     if isinstance(value, int | float):
         return "" if -most <= value <= most else f" is beyond {most:,.0f}"
     if isinstance(value, BaseModel):
-        found = excess_of(value)
+        found = find_violation(value)
         return f".{found}" if found else ""
     if not isinstance(value, str | tuple | Mapping):
         return ""
@@ -128,4 +128,4 @@ def _excess(value: object, key: str) -> str:
     if isinstance(value, str):
         return ""
     inner, entries = f"{key}[]", value.values() if isinstance(value, Mapping) else value
-    return next((found for entry in entries if (found := _excess(entry, inner))), "")
+    return next((found for entry in entries if (found := _describe_violation(entry, inner))), "")

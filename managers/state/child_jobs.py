@@ -5,18 +5,18 @@ The command that takes away a child's purpose also cancels it, so no core is hel
 
 from collections.abc import Iterator
 
-from managers.state.jobs import ASSIGNED, Job, Jobs, JobStatus
+from managers.state.jobs import ASSIGNED, Job, JobStatus, JobTable
 from managers.state.refusal import CommandRefused, RefusalCode
-from managers.state.tasks import ChildTask, HelperTask, RivalTask, is_child, is_contest
+from managers.state.tasks import ChildTask, HelperTask, RivalTask, is_child_task, is_size_contest
 
 
-def require_parent(jobs: Jobs, task: ChildTask) -> None:
+def require_parent(jobs: JobTable, task: ChildTask) -> None:
     """Refuse a new child job unless its run can use it."""
     if _orphan_reason(jobs, task, is_assigned=False):
         raise CommandRefused(RefusalCode.TRAINING_NOT_RUNNING, job=task.run)
 
 
-def assigned_helpers(jobs: Jobs, run: Job) -> list[Job]:
+def assigned_helpers(jobs: JobTable, run: Job) -> list[Job]:
     """The helpers of a run's present assignment that have a node, by rank."""
     by_rank = {
         job.task.rank: job
@@ -26,16 +26,16 @@ def assigned_helpers(jobs: Jobs, run: Job) -> list[Job]:
     return [by_rank[rank] for rank in sorted(by_rank)]
 
 
-def find_orphans(jobs: Jobs) -> Iterator[tuple[Job, str]]:
+def find_orphans(jobs: JobTable) -> Iterator[tuple[Job, str]]:
     """The child jobs that must end, each with the reason."""
     for job in jobs.active.values():
-        if is_child(job.task) and (reason := _orphan_reason(jobs, job.task, is_assigned=job.status in ASSIGNED)):
+        if is_child_task(job.task) and (reason := _orphan_reason(jobs, job.task, is_assigned=job.status in ASSIGNED)):
             yield job, reason
 
 
-def _orphan_reason(jobs: Jobs, task: ChildTask, *, is_assigned: bool) -> str:
-    run = next(iter(jobs.of_game(task.game, "training")), None)
-    if isinstance(task, RivalTask) and run is not None and is_contest(run.task):
+def _orphan_reason(jobs: JobTable, task: ChildTask, *, is_assigned: bool) -> str:
+    run = next(iter(jobs.for_game(task.game, "training")), None)
+    if isinstance(task, RivalTask) and run is not None and is_size_contest(run.task):
         return "a contest needs the larger net"
     if run is None or run.id != task.run:
         # A rival takes longer than a short run, and would never finish if it had to stop when that run succeeds.

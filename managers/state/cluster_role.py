@@ -1,8 +1,8 @@
-"""ClusterRole: work that only one node does at a time, namely the node that holds the role's lease."""
+"""ExclusiveRole: work that only one node does at a time, namely the node that holds the role's lease."""
 
 from collections.abc import Awaitable, Callable
 
-from managers.state.cluster_state import Result
+from managers.state.cluster_state import CommandResult
 from managers.state.commands import CommandPayload, TakeRole, YieldRole
 from managers.state.members import RoleLease
 from managers.state.ports import StateSource
@@ -10,15 +10,17 @@ from managers.state.proposer import Clock
 from ringrift_core.errors import StorageError
 
 LEASE_S = 400.0
-RENEWED_S = 300.0  # a lease that ends sooner is renewed
+RENEW_BEFORE_S = 300.0  # a lease that ends sooner is renewed
 
-Write = Callable[[CommandPayload], Awaitable[Result]]  # StorageError while the state cannot be written
+WriteCommand = Callable[[CommandPayload], Awaitable[CommandResult]]  # StorageError while the state cannot be written
 
 
-class ClusterRole:
+class ExclusiveRole:
     """A role in the replicated state, as one session of a node sees it."""
 
-    def __init__(self, name: str, node: str, session: int, source: StateSource, write: Write, clock: Clock) -> None:
+    def __init__(
+        self, name: str, node: str, session: int, source: StateSource, write: WriteCommand, clock: Clock
+    ) -> None:
         self._name = name
         self._node = node
         self._session = session
@@ -32,26 +34,26 @@ class ClusterRole:
         return self._source.state.roles.get(self._name)
 
     @property
-    def other(self) -> str | None:
+    def other_holder(self) -> str | None:
         """The other node that has the role now; None if there is none."""
         lease = self.lease
         is_other = lease is not None and lease.node != self._node and lease.until > self._clock()
         return lease.node if lease is not None and is_other else None
 
-    async def take(self) -> str:
+    async def acquire(self) -> str:
         """Take the role, or renew its lease when that is due; returns why this node does not get it, "" if it does."""
         lease, now = self.lease, self._clock()
         is_own = lease is not None and (lease.node, lease.session) == (self._node, self._session)
-        if lease is not None and is_own and lease.until - now >= RENEWED_S:
+        if lease is not None and is_own and lease.until - now >= RENEW_BEFORE_S:
             return ""
         claim = TakeRole(role=self._name, node=self._node, session=self._session, lease_s=LEASE_S)
-        return await self._refusal(claim)
+        return await self._try_write(claim)
 
-    async def give_back(self) -> None:
+    async def release(self) -> None:
         """Let another node have the role before the lease ends; if that cannot be written, it waits for the end."""
-        await self._refusal(YieldRole(role=self._name, node=self._node, session=self._session))
+        await self._try_write(YieldRole(role=self._name, node=self._node, session=self._session))
 
-    async def _refusal(self, payload: CommandPayload) -> str:
+    async def _try_write(self, payload: CommandPayload) -> str:
         try:
             return (await self._write(payload)).reason
         except StorageError as error:

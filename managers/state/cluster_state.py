@@ -6,22 +6,22 @@ from typing import Literal
 from pydantic import Field
 
 from managers.state.experiments import Experiment
-from managers.state.jobs import Jobs
+from managers.state.jobs import JobTable
 from managers.state.learners import Learner
-from managers.state.members import LEADER, Halt, Member, Origin, RoleLease
+from managers.state.members import LEADER, Halt, Member, NodeOrigin, RoleLease
 from managers.state.record import ClusterId, Count, Name, StateRecord, Text, Time
 from managers.state.refusal import CommandRefusal
-from managers.state.schema import SCHEMA_NEWEST, since
+from managers.state.schema import SCHEMA_NEWEST, added_in
 from managers.state.settings import ClusterSettings
 from managers.state.tokens import AdminTokenRecord, PendingGuest, ViewToken
 
 
-def state_format(schema_version: int) -> str:
+def snapshot_format(schema_version: int) -> str:
     """The format name of a snapshot, which is where the state stores its schema version."""
     return f"ringrift.state/{schema_version}"
 
 
-STATE_FORMATS = {state_format(version): version for version in range(1, SCHEMA_NEWEST + 1)}
+STATE_FORMATS = {snapshot_format(version): version for version in range(1, SCHEMA_NEWEST + 1)}
 
 
 class TransitionKind(StrEnum):
@@ -63,13 +63,13 @@ class StateTransition(StateRecord):
     node: Name | None = None
 
 
-class Result(StateRecord):
+class CommandResult(StateRecord):
     """The answer to a command."""
 
     accepted: bool
     seq: Count  # of the state after the command
     reason: Text = ""  # why it was refused, for people; the state stores only `refusal`
-    refusal: CommandRefusal | None = since(2, None)  # None also if a voter rejected it before it reached the log
+    refusal: CommandRefusal | None = added_in(2, None)  # None also if a voter rejected it before it reached the log
     job: Name | None = None  # the job that it queued
     transitions: tuple[StateTransition, ...] = ()
 
@@ -78,32 +78,32 @@ class LatestResponse(StateRecord):
     """The latest command of a client and the answer to it."""
 
     sequence: Count
-    result: Result  # without transitions, so that a repeated command does not report them again
+    result: CommandResult  # without transitions, so that a repeated command does not report them again
 
 
 class ClusterState(StateRecord):
     """The replicated state: the same on every node that has applied the same commands."""
 
-    form: str = state_format(SCHEMA_NEWEST)
+    form: str = snapshot_format(SCHEMA_NEWEST)
     seq: Count = 0  # accepted commands: fences, epochs and reigns are seqs
     cluster_id: ClusterId | Literal[""] = ""  # "": not assigned yet
     now: Time = 0.0  # the latest time that an accepted command carried
-    jobs: Jobs = Jobs()
+    jobs: JobTable = JobTable()
     learners: dict[str, Learner] = Field(default_factory=dict)  # by config key
     members: dict[str, Member] = Field(default_factory=dict)
     roles: dict[str, RoleLease] = Field(default_factory=dict)
     voters: tuple[Name, ...] = ()  # members that should vote in the consensus; none in a cluster of one
     halt: Halt | None = None
-    settings: ClusterSettings | None = since(2, None)  # None: not seeded, so each node uses its own
+    settings: ClusterSettings | None = added_in(2, None)  # None: not seeded, so each node uses its own
     answered: dict[str, LatestResponse] = Field(default_factory=dict)  # by client
-    invitations: dict[str, PendingGuest] = since(2, {})
-    view_tokens: dict[str, ViewToken] = since(2, {})
-    admin_token: AdminTokenRecord | None = since(2, None)
-    former_members: dict[str, Origin] = since(2, {})  # those whose games are counted
-    unconfirmed_rentals: tuple[Name, ...] = since(2, ())  # guests from schema 1 that may in fact have been invited
-    experiments: dict[int, Experiment] = since(2, {})  # oldest first
-    schema1_members: dict[str, tuple[int, Member]] = since(2, {})  # private to schema1/members.py, and never written
-    schema1_roles: dict[str, tuple[int, RoleLease]] = since(2, {})  # likewise
+    invitations: dict[str, PendingGuest] = added_in(2, {})
+    view_tokens: dict[str, ViewToken] = added_in(2, {})
+    admin_token: AdminTokenRecord | None = added_in(2, None)
+    former_members: dict[str, NodeOrigin] = added_in(2, {})  # those whose games are counted
+    unconfirmed_rentals: tuple[Name, ...] = added_in(2, ())  # guests from schema 1 that may in fact have been invited
+    experiments: dict[int, Experiment] = added_in(2, {})  # oldest first
+    schema1_members: dict[str, tuple[int, Member]] = added_in(2, {})  # private to schema1/members.py, and never written
+    schema1_roles: dict[str, tuple[int, RoleLease]] = added_in(2, {})  # likewise
 
     @property
     def search_version(self) -> int:
@@ -118,30 +118,30 @@ class ClusterState(StateRecord):
         """The record of a node that may sign calls: a member, or a guest that has yet to join."""
         return self.members.get(node) or self.invitations.get(node)
 
-    def origin(self, node: str, default: Origin = Origin.INVITED) -> Origin:
+    def origin(self, node: str, default: NodeOrigin = NodeOrigin.INVITED) -> NodeOrigin:
         """The origin of a present, future or former member; by default an unknown node is trusted least."""
         record = self.find_node(node)
         return self.former_members.get(node, default) if record is None else record.origin
 
     def is_guest(self, node: str) -> bool:
         """Whether a node must be treated as a guest, as an unknown one must."""
-        return self.origin(node) is not Origin.OWN
+        return self.origin(node) is not NodeOrigin.OWN
 
     def is_known_guest(self, node: str) -> bool:
         """Whether a node is recorded as a guest; not for deciding whether to trust it."""
-        return self.origin(node, default=Origin.OWN) is not Origin.OWN
+        return self.origin(node, default=NodeOrigin.OWN) is not NodeOrigin.OWN
 
     def is_rented(self, node: str) -> bool:
         """Whether the cluster pays, or paid, for a node."""
-        return self.origin(node) is Origin.RENTED
+        return self.origin(node) is NodeOrigin.RENTED
 
-    def guest_origins(self, game: str) -> set[Origin]:
+    def guest_origins(self, game: str) -> set[NodeOrigin]:
         """The origins of all present guests, and of former ones that have played a configuration."""
-        former = (self.former_members.get(node, Origin.OWN) for node in self.learner(game).data)
-        return {*(member.origin for member in self.members.values()), *former} - {Origin.OWN}
+        former = (self.former_members.get(node, NodeOrigin.OWN) for node in self.learner(game).data)
+        return {*(member.origin for member in self.members.values()), *former} - {NodeOrigin.OWN}
 
     @property
-    def names_in_use(self) -> int:
+    def used_name_count(self) -> int:
         """The number of members, invitations and view tokens, which share one limit."""
         return len(self.members) + len(self.invitations) + len(self.view_tokens)
 

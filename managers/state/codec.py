@@ -5,8 +5,8 @@ import secrets
 from pydantic import ValidationError
 
 from managers.state.apply import apply
-from managers.state.cluster_state import STATE_FORMATS, ClusterState, Result
-from managers.state.commands import Command, Finalize, decode, encode
+from managers.state.cluster_state import STATE_FORMATS, ClusterState, CommandResult
+from managers.state.commands import Command, FinalizeUpgrade, decode, encode
 from managers.state.schema import SCHEMA_NEWEST, require_schema, required_schema
 from managers.state.schema1 import convert, members, training
 from managers.state.schema_marks import SchemaTooNewError, read_snapshot_schema
@@ -21,7 +21,7 @@ class InvalidCommandError(ValueError):
 
 def encode_command(command: Command, state: ClusterState) -> bytes:
     """Encode a command in the schema of a state; NotFinalizedError if that schema cannot express it."""
-    if isinstance(command.body, Finalize):
+    if isinstance(command.body, FinalizeUpgrade):
         return encode(command.model_copy(update={"version": command.body.schema_version}))
     version = state.schema_version
     payload = training.upgrade_command(command.body)  # programs may pass JobManager.run_training a task of schema 1
@@ -37,7 +37,7 @@ def decode_command(content: bytes, state: ClusterState) -> Command:
     try:
         command = decode(content)
     except ValidationError as error:
-        raise InvalidCommandError(_first_problem(error)) from None
+        raise InvalidCommandError(_format_first_error(error)) from None
     # Nodes of an older release cannot parse such a command, so it must have no effect here either.
     if 1 <= command.version < SCHEMA_NEWEST and (needed := required_schema(command)) > command.version:
         raise InvalidCommandError(f"version: it is {command.version}, but the content needs {needed}")
@@ -46,7 +46,7 @@ def decode_command(content: bytes, state: ClusterState) -> Command:
     return command
 
 
-def apply_command(state: ClusterState, command: Command) -> tuple[ClusterState, Result]:
+def apply_command(state: ClusterState, command: Command) -> tuple[ClusterState, CommandResult]:
     """Apply a decoded command, with the result that every release that has the state's schema computes."""
     return members.apply_command(state, command) if state.schema_version == 1 else apply(state, command)
 
@@ -61,12 +61,12 @@ def is_listed_as_guest(node: str) -> bool:
     return members.is_guest_name(node)
 
 
-def encode_result(result: Result, command: Command) -> Result:
+def encode_result(result: CommandResult, command: Command) -> CommandResult:
     """A result as the node that sent the command can read it."""
     return convert.downgrade_result(result) if command.version == 1 else result
 
 
-def decode_result(result: Result) -> Result:
+def decode_result(result: CommandResult) -> CommandResult:
     """A result that a voter has sent in any version, with typed fields."""
     return explain_result(convert.upgrade_result(result))
 
@@ -84,13 +84,13 @@ def decode_state(content: bytes) -> ClusterState:
     try:
         state = ClusterState.model_validate_json(content)
     except ValidationError as error:
-        raise StorageError(f"no state: {_first_problem(error)}") from None
+        raise StorageError(f"no state: {_format_first_error(error)}") from None
     if state.form not in STATE_FORMATS:
         raise StorageError(f"a state of the form {state.form[:40]}, which this version does not read")
     return convert.upgrade_state(state) if state.schema_version == 1 else state
 
 
-def migrate(state: ClusterState, previous_schema: int) -> ClusterState:
+def finish_migration(state: ClusterState, previous_schema: int) -> ClusterState:
     """Finish the change of schema in a state that has just been finalized.
 
     A replica that has replayed the log knows details that a snapshot of schema 1 drops. All replicas drop them here,
@@ -99,6 +99,6 @@ def migrate(state: ClusterState, previous_schema: int) -> ClusterState:
     return convert.upgrade_state(convert.downgrade_state(state)) if previous_schema == 1 else state
 
 
-def _first_problem(error: ValidationError) -> str:
+def _format_first_error(error: ValidationError) -> str:
     first = error.errors(include_url=False, include_input=False)[0]
     return f"{'.'.join(map(str, first['loc']))}: {first['msg']}"

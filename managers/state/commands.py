@@ -13,7 +13,7 @@ from config.sections import SyncStrategyName
 from managers.state.experiments import ExperimentPlan, ExperimentStatus
 from managers.state.jobs import ReportedCause, TrainingPace
 from managers.state.learners import DataCount, UserBaseline
-from managers.state.members import MEMBERS_MAX, Origin
+from managers.state.members import MEMBERS_MAX, NodeOrigin
 from managers.state.net_labels import NetName, NetNote
 from managers.state.record import (
     Address,
@@ -30,7 +30,7 @@ from managers.state.record import (
     Time,
 )
 from managers.state.run_history import LossCurve
-from managers.state.schema import SCHEMA_NEWEST, since
+from managers.state.schema import SCHEMA_NEWEST, added_in
 from managers.state.settings import KEYS_MAX, ChangeSource, SettingKey, SettingValues
 from managers.state.tasks import GateOptions, JobOutcome, Task
 from managers.state.tokens import Expiry, GuestName, GuestOrigin, TokenDigest
@@ -47,7 +47,7 @@ class Enqueue(StateRecord):
     priority: Annotated[int, Field(ge=0, le=1000)]
     cores: Annotated[int, Field(ge=1, le=1024)] = 1
     attempts_max: Annotated[int, Field(ge=1, le=100)] = 3
-    pinned_node: Name | None = since(2, None)
+    pinned_node: Name | None = added_in(2, None)
 
 
 class Assign(StateRecord):
@@ -67,7 +67,7 @@ class Start(StateRecord):
     fence: Count
 
 
-class ReportPace(StateRecord):
+class ReportTrainingPace(StateRecord):
     """Report how long a training run would take without helpers."""
 
     SINCE = 2
@@ -85,7 +85,7 @@ class Complete(StateRecord):
     job: Name
     fence: Count
     outcome: JobOutcome
-    curve: LossCurve = since(2, ())  # of a training; not part of the outcome, which stays with thousands of jobs
+    curve: LossCurve = added_in(2, ())  # of a training; not part of the outcome, which stays with thousands of jobs
 
 
 class Fail(StateRecord):
@@ -96,8 +96,8 @@ class Fail(StateRecord):
     fence: Count
     reason: Text
     retry_after_s: Annotated[float, Field(ge=0, le=1e6)] | None = 5.0
-    cause: ReportedCause | None = since(2, None)
-    available: DataCount | None = since(2, None)  # of a training that lacks counted games: all that it can read
+    cause: ReportedCause | None = added_in(2, None)
+    available: DataCount | None = added_in(2, None)  # of a training that lacks counted games: all that it can read
 
 
 class Release(StateRecord):
@@ -107,7 +107,7 @@ class Release(StateRecord):
     job: Name
     fence: Count
     reason: Text
-    cause: ReportedCause | None = since(2, None)
+    cause: ReportedCause | None = added_in(2, None)
 
 
 class Cancel(StateRecord):
@@ -118,14 +118,14 @@ class Cancel(StateRecord):
     reason: Text
 
 
-class Found(StateRecord):
+class FoundCluster(StateRecord):
     """Give the cluster its id, which never changes afterwards."""
 
     kind: Literal["found"] = "found"
     cluster_id: ClusterId
 
 
-class Finalize(StateRecord):
+class FinalizeUpgrade(StateRecord):
     """Raise the schema version. Nodes that do not support the new one can no longer take part."""
 
     SINCE = 2
@@ -149,7 +149,7 @@ class Join(StateRecord):
     spot: bool = False
     protocol: Count = 0
     rules: Name | Literal[""] = ""
-    origin: Origin = since(2, Origin.OWN)  # applies only to a node that is neither a member nor invited
+    origin: NodeOrigin = added_in(2, NodeOrigin.OWN)  # applies only to a node that is neither a member nor invited
 
 
 class ReportNetwork(StateRecord):
@@ -218,7 +218,7 @@ class RevokeAdminToken(StateRecord):
     session: Count
 
 
-class Expire(StateRecord):
+class ExpireLeases(StateRecord):
     """Take all jobs from a node that has not renewed its lease."""
 
     kind: Literal["expire"] = "expire"
@@ -268,7 +268,7 @@ class SetVoters(StateRecord):
     voters: Annotated[tuple[Name, ...], Field(max_length=7)]
 
 
-class CountData(StateRecord):
+class ReportDataCount(StateRecord):
     """Report how much selfplay data of a configuration a node has ever had."""
 
     kind: Literal["count_data"] = "count_data"
@@ -277,7 +277,7 @@ class CountData(StateRecord):
     count: DataCount
 
 
-class Qualify(StateRecord):
+class QualifyCandidate(StateRecord):
     """Report the first games of a gauntlet against the champion, so that the candidate may become the current net."""
 
     kind: Literal["qualify"] = "qualify"
@@ -308,7 +308,7 @@ class AddNet(StateRecord):
     parent: Digest | None
     evaluations: Count = 0
     samples_total: Count = 0
-    arch: NetSize = since(2, "nano")  # as its checkpoint names it
+    arch: NetSize = added_in(2, "nano")  # as its checkpoint names it
 
 
 class LabelNet(StateRecord):
@@ -415,7 +415,7 @@ class StartExperiment(StateRecord):
     plan: ExperimentPlan
 
 
-class MeterExperiment(StateRecord):
+class ReportExperimentUsage(StateRecord):
     """Report how many slots an experiment is using now, and how many the cluster has."""
 
     SINCE = 2
@@ -459,11 +459,11 @@ class AdoptVariant(StateRecord):
 
 
 CommandPayload = Annotated[
-    Enqueue | Assign | Start | Complete | Fail | Release | Cancel | Found | Join | Expire | Drain | Leave | ReportPace
+    Enqueue | Assign | Start | Complete | Fail | Release | Cancel | FoundCluster | Join | ExpireLeases | Drain | Leave | ReportTrainingPace
     | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken | ReportNetwork | SetSyncStrategy
-    | StartExperiment | MeterExperiment | DiscardTrials | EndExperiment | AdoptVariant
-    | TakeRole | YieldRole | SetVoters | CountData | Qualify | QueueGauntlet | AddNet | Promote | RollBack | HoldRollbacks
-    | HaltAll | ResumeAll | ChangeSettings | SetBaseline | LabelNet | Finalize,
+    | StartExperiment | ReportExperimentUsage | DiscardTrials | EndExperiment | AdoptVariant
+    | TakeRole | YieldRole | SetVoters | ReportDataCount | QualifyCandidate | QueueGauntlet | AddNet | Promote | RollBack | HoldRollbacks
+    | HaltAll | ResumeAll | ChangeSettings | SetBaseline | LabelNet | FinalizeUpgrade,
     Field(discriminator="kind"),
 ]  # fmt: skip
 

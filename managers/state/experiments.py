@@ -32,7 +32,7 @@ class ExperimentStatus(StrEnum):
     FAILED = "failed"
 
 
-class Arm(StateRecord):
+class ExperimentArm(StateRecord):
     """The base or a variant, as people know it."""
 
     label: Text
@@ -43,20 +43,20 @@ class ExperimentPlan(StateRecord):
     """Everything that is fixed at the start. A slot is a GPU, or a core of a machine that has none."""
 
     name: Text
-    arms: tuple[Arm, ...]  # the base first
+    arms: tuple[ExperimentArm, ...]  # the base first
     design: TrialDesign
     share: Annotated[float, Field(gt=0, le=1)]  # of the slots, averaged over time
     budget_s: Time  # slot-seconds
     trial_s: Time  # estimated
 
     @model_validator(mode="after")
-    def _names_each_player(self) -> Self:
+    def _check_arm_count(self) -> Self:
         if len(self.arms) != len(self.design.players):
             raise ValueError("each arm needs one player")
         return self
 
     @property
-    def unit(self) -> Literal["GPU", "core"]:
+    def slot_unit(self) -> Literal["GPU", "core"]:
         """What its slots are."""
         return "GPU" if self.design.needs_gpu else "core"
 
@@ -143,7 +143,7 @@ def require_open_trial(experiments: Experiments, task: TrialTask) -> None:
         raise CommandRefused(RefusalCode.JOB_ENDED, job=result.job, status="succeeded")
 
 
-def add_result(experiment: Experiment, job: Job, number: int, outcome: TrialOutcome, now: float) -> Experiment:
+def add_trial_result(experiment: Experiment, job: Job, number: int, outcome: TrialOutcome, now: float) -> Experiment:
     """Store the result of a trial; CommandRefused unless it has exactly the planned games."""
     design = experiment.plan.design
     shape, variants = (ConfigKey.parse(design.game).players + 1, design.blocks), len(design.players) - 1

@@ -5,7 +5,7 @@ from typing import TypeVar
 from managers.state import members
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import AddViewToken, ConfirmRentals, Invite, RevokeAdminToken, SetAdminToken
-from managers.state.members import Member, Origin
+from managers.state.members import Member, NodeOrigin
 from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.tokens import AdminTokenRecord, PendingGuest, ViewToken
 
@@ -13,7 +13,7 @@ T = TypeVar("T")
 Node = TypeVar("Node", Member, PendingGuest)
 
 
-def invite(state: ClusterState, payload: Invite, now: float) -> ClusterState:
+def add_invitation(state: ClusterState, payload: Invite, now: float) -> ClusterState:
     """Add an invitation."""
     _require_free_name(state, payload.node)
     invitation = PendingGuest(**payload.model_dump(exclude={"kind"}), created_at=now)
@@ -38,8 +38,8 @@ def join(state: ClusterState, member: Member) -> ClusterState:
         _require_free_name(state, node)
     tables = {
         "members": members.join(state.members, member),
-        "invitations": _without(state.invitations, node),
-        "former_members": _without(state.former_members, node),
+        "invitations": _without_key(state.invitations, node),
+        "former_members": _without_key(state.former_members, node),
     }
     return state.model_copy(update=tables)
 
@@ -55,9 +55,9 @@ def drain(state: ClusterState, node: str, *, draining: bool) -> ClusterState:
 def leave(state: ClusterState, name: str) -> ClusterState:
     """Remove a member, an invitation or a view token. A member's origin is remembered if its games are counted."""
     if name in state.invitations:
-        return state.model_copy(update={"invitations": _without(state.invitations, name)})
+        return state.model_copy(update={"invitations": _without_key(state.invitations, name)})
     if name in state.view_tokens:
-        return state.model_copy(update={"view_tokens": _without(state.view_tokens, name)})
+        return state.model_copy(update={"view_tokens": _without_key(state.view_tokens, name)})
     remaining, former = members.leave(state.members, name), state.former_members
     if any(name in learner.data for learner in state.learners.values()):
         former = {**former, name: state.members[name].origin}
@@ -69,8 +69,8 @@ def confirm_rentals(state: ClusterState, payload: ConfirmRentals, _now: float) -
     unlisted = set(state.unconfirmed_rentals) - set(payload.nodes)
 
     def demote(table: dict[str, Node]) -> dict[str, Node]:
-        nodes = (node for node in unlisted if node in table and table[node].origin is Origin.RENTED)
-        return table | {node: table[node].model_copy(update={"origin": Origin.INVITED}) for node in nodes}
+        nodes = (node for node in unlisted if node in table and table[node].origin is NodeOrigin.RENTED)
+        return table | {node: table[node].model_copy(update={"origin": NodeOrigin.INVITED}) for node in nodes}
 
     tables = {"members": demote(state.members), "invitations": demote(state.invitations), "unconfirmed_rentals": ()}
     return state.model_copy(update=tables)
@@ -78,7 +78,7 @@ def confirm_rentals(state: ClusterState, payload: ConfirmRentals, _now: float) -
 
 def set_admin_token(state: ClusterState, payload: SetAdminToken, _now: float) -> ClusterState:
     """Set or replace the admin token."""
-    members.known_member(state.members, payload.node, payload.session)
+    members.require_member(state.members, payload.node, payload.session)
     return state.model_copy(update={"admin_token": AdminTokenRecord(**payload.model_dump(exclude={"kind"}))})
 
 
@@ -91,9 +91,9 @@ def revoke_admin_token(state: ClusterState, payload: RevokeAdminToken, _now: flo
 def _require_free_name(state: ClusterState, name: str) -> None:
     if name in state.members or name in state.invitations or name in state.view_tokens:
         raise CommandRefused(RefusalCode.NAME_IN_USE, name=name)
-    if state.names_in_use >= members.MEMBERS_MAX:
+    if state.used_name_count >= members.MEMBERS_MAX:
         raise CommandRefused(RefusalCode.TOO_MANY_MEMBERS, limit=members.MEMBERS_MAX)
 
 
-def _without(table: dict[str, T], name: str) -> dict[str, T]:
+def _without_key(table: dict[str, T], name: str) -> dict[str, T]:
     return {key: value for key, value in table.items() if key != name} if name in table else table

@@ -13,21 +13,21 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from config.net_types import NetSize
-from managers.state.record import Count, Name, StateRecord, Text, Time, with_newest
+from managers.state.record import Count, Name, StateRecord, Text, Time, append_bounded
 from managers.state.refusal import CommandRefused, RefusalCode
-from managers.state.schema import since
+from managers.state.schema import added_in
 from managers.state.tasks import (
     ChildTask,
     GauntletOutcome,
+    GauntletPartTask,
     GauntletTask,
     HelperTask,
     JobOutcome,
-    PartTask,
     SelfplayTask,
     Task,
     TrainingTask,
     TrialTask,
-    process_task,
+    effective_task,
 )
 
 FINISHED_MAX = 10_000  # ended jobs that the state remembers
@@ -48,7 +48,7 @@ class JobStatus(StrEnum):
     LOST = "lost"  # given up because too many nodes were lost while they had it; a part or child at the first
 
 
-class JobCause(StrEnum):
+class JobEndCause(StrEnum):
     """The causes of an attempt's end that the state or a decider knows; wording.py has the text for people."""
 
     OUT_OF_MEMORY = "out_of_memory"
@@ -60,7 +60,7 @@ class JobCause(StrEnum):
 
 
 # A command may name these; only the state finds that a node is lost
-ReportedCause = Literal[JobCause.OUT_OF_MEMORY, JobCause.SLOW_GROUP]
+ReportedCause = Literal[JobEndCause.OUT_OF_MEMORY, JobEndCause.SLOW_GROUP]
 ASSIGNED = frozenset({JobStatus.LEASED, JobStatus.RUNNING})
 
 
@@ -93,10 +93,10 @@ class Job(StateRecord):
     ended_at: Time | None = None
     outcome: JobOutcome | None = None
     reason: Text = ""  # the message of the command that requeued or ended it; show it with `wording.job_reason`
-    cause: JobCause | None = since(2, None)
-    exhausted_node: Name | None = since(2, None)  # while it is queued: where its latest attempt ran out of memory
-    pace: TrainingPace | None = since(2, None)  # of a training job, in its present assignment
-    pinned_node: Name | None = since(2, None)  # the only node that may run it, at a user's request
+    cause: JobEndCause | None = added_in(2, None)
+    exhausted_node: Name | None = added_in(2, None)  # while it is queued: where its latest attempt ran out of memory
+    pace: TrainingPace | None = added_in(2, None)  # of a training job, in its present assignment
+    pinned_node: Name | None = added_in(2, None)  # the only node that may run it, at a user's request
 
     @property
     def kind(self) -> str:
@@ -106,7 +106,7 @@ class Job(StateRecord):
     @property
     def process_kind(self) -> str:
         """The kind of process that it runs: helpers, rivals and trials with runs count as training."""
-        return process_task(self.task).kind
+        return effective_task(self.task).kind
 
     @property
     def game(self) -> str:
@@ -114,7 +114,7 @@ class Job(StateRecord):
         return self.task.game
 
 
-class Jobs(StateRecord):
+class JobTable(StateRecord):
     """All jobs, oldest first in both tables."""
 
     active: dict[str, Job] = Field(default_factory=dict)
@@ -124,16 +124,16 @@ class Jobs(StateRecord):
         """A job, ended or not."""
         return self.active.get(job) or self.finished.get(job)
 
-    def of_game(self, game: str, kind: str | None = None) -> tuple[Job, ...]:
+    def for_game(self, game: str, kind: str | None = None) -> tuple[Job, ...]:
         """The jobs of a configuration that have not ended."""
         return tuple(job for job in self.active.values() if job.game == game and kind in {None, job.kind})
 
-    def trials(self, experiment: int | None = None) -> list[Job]:
+    def active_trials(self, experiment: int | None = None) -> list[Job]:
         """The jobs of one experiment, or of all, that have not ended."""
         active = self.active.values()
         return [job for job in active if job.task.kind == "trial" and experiment in {None, job.task.experiment}]
 
-    def recent(self, start: float) -> Iterator[Job]:
+    def recent_jobs(self, start: float) -> Iterator[Job]:
         """The active jobs, then those that have ended since a time, the latest first."""
         ended = takewhile(lambda job: (job.ended_at or 0.0) >= start, reversed(self.finished.values()))
         return chain(self.active.values(), ended)
@@ -160,24 +160,24 @@ class Jobs(StateRecord):
         return found
 
 
-def enqueue(jobs: Jobs, job: Job) -> Jobs:
+def enqueue(jobs: JobTable, job: Job) -> JobTable:
     """Add a new job; Refused when another job that has not ended does the same work."""
     if len(jobs.active) >= QUEUED_MAX:
         raise CommandRefused(RefusalCode.QUEUE_FULL, limit=QUEUED_MAX)
-    others = () if isinstance(job.task, SelfplayTask) else jobs.of_game(job.game, job.kind)  # thousands play
-    twin = next((other for other in others if same_work(other.task, job.task)), None)
+    others = () if isinstance(job.task, SelfplayTask) else jobs.for_game(job.game, job.kind)  # thousands play
+    twin = next((other for other in others if is_same_work(other.task, job.task)), None)
     if twin is not None:
         raise CommandRefused(RefusalCode.DUPLICATE_JOB, job=twin.id)
-    return _with(jobs, job)
+    return _update_job(jobs, job)
 
 
-def same_work(one: Task, other: Task) -> bool:
+def is_same_work(one: Task, other: Task) -> bool:
     """Whether two jobs of the same kind and configuration do the same work, so that only one may exist."""
     if isinstance(one, SelfplayTask):
         return False
     if isinstance(one, GauntletTask) and isinstance(other, GauntletTask):
         return one.candidate == other.candidate
-    if isinstance(one, PartTask) and isinstance(other, PartTask):
+    if isinstance(one, GauntletPartTask) and isinstance(other, GauntletPartTask):
         return (one.gauntlet, one.row, one.first) == (other.gauntlet, other.row, other.first)
     if isinstance(one, HelperTask) and isinstance(other, HelperTask):
         return one.rank == other.rank
@@ -186,7 +186,7 @@ def same_work(one: Task, other: Task) -> bool:
     return True
 
 
-def refuse_part(jobs: Jobs, task: PartTask) -> None:
+def validate_part(jobs: JobTable, task: GauntletPartTask) -> None:
     """Refuse a part unless its gauntlet is assigned to a node and still has the task that the part names."""
     whole = jobs.active.get(task.gauntlet)
     if whole is None or whole.status not in ASSIGNED or whole.task != task.of:
@@ -195,78 +195,80 @@ def refuse_part(jobs: Jobs, task: PartTask) -> None:
         raise CommandRefused(RefusalCode.EMPTY_BLOCK_RANGE, first=task.first, last=task.last)
 
 
-def assign(jobs: Jobs, job: str, *, node: str, session: int, fence: int, now: float) -> Jobs:
+def assign(jobs: JobTable, job: str, *, node: str, session: int, fence: int, now: float) -> JobTable:
     """Lease a queued job to a node."""
-    known = _active(jobs, job)
+    known = _require_active(jobs, job)
     if known.status is not JobStatus.QUEUED:
         raise CommandRefused(RefusalCode.JOB_NOT_QUEUED, job=job, status=known.status)
     if known.not_before > now:
         raise CommandRefused(RefusalCode.JOB_IN_BACKOFF, job=job, seconds=round(known.not_before - now))
-    return _with(jobs, known, status=JobStatus.LEASED, node=node, session=session, fence=fence, **NO_REASON)
+    return _update_job(jobs, known, status=JobStatus.LEASED, node=node, session=session, fence=fence, **NO_REASON)
 
 
-def start(jobs: Jobs, job: str, fence: int, now: float) -> Jobs:
+def start(jobs: JobTable, job: str, fence: int, now: float) -> JobTable:
     """Mark a leased job as running."""
-    known = assigned_job(jobs, job, fence)
+    known = require_assigned(jobs, job, fence)
     if known.status is not JobStatus.LEASED:
         raise CommandRefused(RefusalCode.JOB_NOT_LEASED, job=job, status=known.status)
-    return _with(jobs, known, status=JobStatus.RUNNING, started_at=now)
+    return _update_job(jobs, known, status=JobStatus.RUNNING, started_at=now)
 
 
-def record_pace(jobs: Jobs, job: str, fence: int, pace: TrainingPace) -> Jobs:
+def record_pace(jobs: JobTable, job: str, fence: int, pace: TrainingPace) -> JobTable:
     """Store the pace of a training run: once, and in a contest again for the larger net."""
-    run = assigned_job(jobs, job, fence)
+    run = require_assigned(jobs, job, fence)
     if not isinstance(run.task, TrainingTask):
         raise CommandRefused(RefusalCode.TRAINING_NOT_RUNNING, job=job)
     if run.pace is not None and (pace.size == run.pace.size or pace.size != run.task.rival_size):
         raise CommandRefused(RefusalCode.NO_CHANGE)
-    return _with(jobs, run, pace=pace)
+    return _update_job(jobs, run, pace=pace)
 
 
-def complete(jobs: Jobs, job: str, fence: int, outcome: JobOutcome, now: float) -> Jobs:
+def complete(jobs: JobTable, job: str, fence: int, outcome: JobOutcome, now: float) -> JobTable:
     """End a job that has succeeded, and keep its outcome."""
-    known = assigned_job(jobs, job, fence)
+    known = require_assigned(jobs, job, fence)
     if outcome.kind != known.kind:
         raise CommandRefused(RefusalCode.WRONG_OUTCOME_KIND, job=job, kind=known.kind, given=outcome.kind)
-    return _end(jobs, known, JobStatus.SUCCEEDED, now, outcome=outcome)
+    return _finish_job(jobs, known, JobStatus.SUCCEEDED, now, outcome=outcome)
 
 
 def fail(
-    jobs: Jobs, job: str, fence: int, reason: str, now: float, *, cause: JobCause | None, retry_at: float | None
-) -> Jobs:
+    jobs: JobTable, job: str, fence: int, reason: str, now: float, *, cause: JobEndCause | None, retry_at: float | None
+) -> JobTable:
     """Count a failed attempt; the job is retried from `retry_at` on, or ends if that is None or no attempt is left."""
-    known = assigned_job(jobs, job, fence)
+    known = require_assigned(jobs, job, fence)
     attempts = known.attempts + 1
     if retry_at is None or attempts >= known.attempts_max:
-        return _end(jobs, known, JobStatus.FAILED, now, attempts=attempts, reason=reason, cause=cause)
+        return _finish_job(jobs, known, JobStatus.FAILED, now, attempts=attempts, reason=reason, cause=cause)
     return _requeue(jobs, known, cause, attempts=attempts, not_before=retry_at, reason=reason)
 
 
-def release(jobs: Jobs, job: str, fence: int, reason: str, cause: JobCause | None) -> Jobs:
+def release(jobs: JobTable, job: str, fence: int, reason: str, cause: JobEndCause | None) -> JobTable:
     """Return a job to the queue without counting a failed attempt."""
-    return _requeue(jobs, assigned_job(jobs, job, fence), cause, reason=reason)
+    return _requeue(jobs, require_assigned(jobs, job, fence), cause, reason=reason)
 
 
-def cancel(jobs: Jobs, job: str, reason: str, now: float) -> Jobs:
+def cancel(jobs: JobTable, job: str, reason: str, now: float) -> JobTable:
     """End a job that is no longer wanted."""
-    return _end(jobs, _active(jobs, job), JobStatus.CANCELLED, now, reason=reason)
+    return _finish_job(jobs, _require_active(jobs, job), JobStatus.CANCELLED, now, reason=reason)
 
 
-def end_leases(jobs: Jobs, node: str, session: int, cause: JobCause, now: float) -> tuple[Jobs, tuple[str, ...]]:
+def end_leases(
+    jobs: JobTable, node: str, session: int, cause: JobEndCause, now: float
+) -> tuple[JobTable, tuple[str, ...]]:
     """Take from a node all jobs leased to its sessions before `session`; also return their names."""
     gone = [job for job in jobs.on(node) if job.session < session]
     for job in gone:
         losses = job.losses + 1
-        if losses > LOSSES_MAX or isinstance(job.task, PartTask | ChildTask):  # their parents do without them
-            jobs = _end(jobs, job, JobStatus.LOST, now, losses=losses, cause=cause)
+        if losses > LOSSES_MAX or isinstance(job.task, GauntletPartTask | ChildTask):  # their parents do without them
+            jobs = _finish_job(jobs, job, JobStatus.LOST, now, losses=losses, cause=cause)
         else:
             jobs = _requeue(jobs, job, cause, losses=losses)
     return jobs, tuple(job.id for job in gone)
 
 
-def assigned_job(jobs: Jobs, job: str, fence: int) -> Job:
+def require_assigned(jobs: JobTable, job: str, fence: int) -> Job:
     """Return an assigned job; Refused when the fence is not that of its latest assignment."""
-    known = _active(jobs, job)
+    known = _require_active(jobs, job)
     if known.status not in ASSIGNED:
         raise CommandRefused(RefusalCode.JOB_NOT_ASSIGNED, job=job, status=known.status)
     if known.fence != fence:
@@ -274,7 +276,7 @@ def assigned_job(jobs: Jobs, job: str, fence: int) -> Job:
     return known
 
 
-def _active(jobs: Jobs, job: str) -> Job:
+def _require_active(jobs: JobTable, job: str) -> Job:
     known = jobs.active.get(job)
     if known is None:
         if ended := jobs.finished.get(job):
@@ -283,19 +285,19 @@ def _active(jobs: Jobs, job: str) -> Job:
     return known
 
 
-def _requeue(jobs: Jobs, job: Job, cause: JobCause | None, **changes: object) -> Jobs:
-    changes |= {"cause": cause, "exhausted_node": job.node if cause is JobCause.OUT_OF_MEMORY else None}
-    return _with(jobs, job, status=JobStatus.QUEUED, node=None, session=0, started_at=None, pace=None, **changes)
+def _requeue(jobs: JobTable, job: Job, cause: JobEndCause | None, **changes: object) -> JobTable:
+    changes |= {"cause": cause, "exhausted_node": job.node if cause is JobEndCause.OUT_OF_MEMORY else None}
+    return _update_job(jobs, job, status=JobStatus.QUEUED, node=None, session=0, started_at=None, pace=None, **changes)
 
 
-def _with(jobs: Jobs, job: Job, **changes: object) -> Jobs:
+def _update_job(jobs: JobTable, job: Job, **changes: object) -> JobTable:
     changed = job.model_copy(update=changes)
     return jobs.model_copy(update={"active": {**jobs.active, job.id: changed}})
 
 
-def _end(jobs: Jobs, job: Job, status: JobStatus, now: float, **changes: object) -> Jobs:
+def _finish_job(jobs: JobTable, job: Job, status: JobStatus, now: float, **changes: object) -> JobTable:
     ended = job.model_copy(update={"status": status, "ended_at": now, **NO_REASON, **changes})
     active = jobs.active.copy()
     del active[job.id]
-    finished = with_newest(jobs.finished, job.id, ended, FINISHED_MAX)
+    finished = append_bounded(jobs.finished, job.id, ended, FINISHED_MAX)
     return jobs.model_copy(update={"active": active, "finished": finished})

@@ -5,10 +5,10 @@ command is applied. From then on all its commands carry the epoch, the seq of th
 when another node takes over are refused.
 """
 
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import TakeRole
 from managers.state.members import LEADER
-from managers.state.ports import LedConsensus
+from managers.state.ports import LeaderAwareConsensus
 
 LEASE_S = 86_400.0  # matters only without elections, in a cluster of one; otherwise a later term overrides the lease
 
@@ -16,13 +16,13 @@ LEASE_S = 86_400.0  # matters only without elections, in a cluster of one; other
 class Leadership:
     """The leadership, as seen by one session of one node."""
 
-    def __init__(self, consensus: LedConsensus[ClusterState, Result], node: str, session: int) -> None:
+    def __init__(self, consensus: LeaderAwareConsensus[ClusterState, CommandResult], node: str, session: int) -> None:
         self._consensus = consensus
         self._node = node
         self._session = session
 
     @property
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         """Whether this node holds the leadership and may decide."""
         return self.epoch is not None
 
@@ -34,11 +34,11 @@ class Leadership:
             return None
         return role.seq
 
-    def claim_due(self, now: float) -> TakeRole | None:
+    def next_claim(self, now: float) -> TakeRole | None:
         """The command to propose, if any: it claims the leadership after a won election, or renews the lease."""
         term, role = self._consensus.leader_term, self._consensus.state.roles.get(LEADER)
         if term is None:
             return None
-        if self.leads and role is not None and role.until - now > LEASE_S / 2:
+        if self.is_leader and role is not None and role.until - now > LEASE_S / 2:
             return None
         return TakeRole(role=LEADER, node=self._node, session=self._session, lease_s=LEASE_S, term=term)

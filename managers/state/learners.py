@@ -13,8 +13,8 @@ from pydantic import Field
 
 from config.net_types import NetSize
 from config.sections import SyncStrategyName
-from managers.state.bounds import total_of
-from managers.state.jobs import Job, JobCause, JobStatus
+from managers.state.bounds import bounded_sum
+from managers.state.jobs import Job, JobEndCause, JobStatus
 from managers.state.record import (
     ELO_MAX,
     Count,
@@ -30,7 +30,7 @@ from managers.state.record import (
 )
 from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.run_history import RunHistory, apply_ratings
-from managers.state.schema import since
+from managers.state.schema import added_in
 from managers.state.tasks import (
     AgentRating,
     CanaryBlocks,
@@ -72,7 +72,7 @@ class AbortedGauntlet(StateRecord):
 
     job: Name
     status: JobStatus
-    cause: JobCause | None
+    cause: JobEndCause | None
 
 
 class UserBaseline(StateRecord):
@@ -81,7 +81,7 @@ class UserBaseline(StateRecord):
     SINCE = 2
 
     elo: Elo | None  # None: the metrics have none
-    search: SearchVersion = since(2, 1)  # of the ratings when it was set
+    search: SearchVersion = added_in(2, 1)  # of the ratings when it was set
 
 
 class NetRecord(StateRecord):
@@ -98,12 +98,12 @@ class NetRecord(StateRecord):
     status: NetStatus = NetStatus.CANDIDATE
     gauntlet: Stem | None = None  # the stored result
     against: Digest | None = None  # the champion it met there
-    reason: Text = ""  # the message of its gauntlet or rollback; show it with `wording.net_reason`
-    aborted: AbortedGauntlet | None = since(2, None)  # its latest gauntlet, until the next one or a rollback
-    arch: NetSize = since(2, "nano")  # as its checkpoint names it
-    user_baseline: UserBaseline | None = since(2, None)
-    name: str = since(2, "")  # given by a user, like the note (net_labels.py)
-    note: str = since(2, "")
+    reason: Text = ""  # the message of its gauntlet or rollback; show it with `wording.net_status_reason`
+    aborted: AbortedGauntlet | None = added_in(2, None)  # its latest gauntlet, until the next one or a rollback
+    arch: NetSize = added_in(2, "nano")  # as its checkpoint names it
+    user_baseline: UserBaseline | None = added_in(2, None)
+    name: str = added_in(2, "")  # given by a user, like the note (net_labels.py)
+    note: str = added_in(2, "")
 
 
 class Reign(StateRecord):
@@ -117,10 +117,10 @@ class Reign(StateRecord):
     evidence: Stem | None
     reason: Text
     elo: Elo | None = None  # its rating when the reign began
-    search: SearchVersion = since(2, 1)  # of `elo`, and of the baselines and all canary games of the reign
+    search: SearchVersion = added_in(2, 1)  # of `elo`, and of the baselines and all canary games of the reign
 
 
-class Rollback(StateRecord):
+class RollbackRecord(StateRecord):
     """The replacement of a champion by an earlier one."""
 
     from_sha256: Digest
@@ -132,23 +132,23 @@ class Rollback(StateRecord):
     metrics: dict[Name, float | None] = Field(default_factory=dict)
 
 
-class SeenBlocks(CanaryBlocks):
+class ReportedCanaryBlocks(CanaryBlocks):
     """Canary blocks and when they were reported."""
 
     at: Time
-    node: Name | None = since(2, None)  # that played them; None: schema 1 did not keep it
+    node: Name | None = added_in(2, None)  # that played them; None: schema 1 did not keep it
 
 
-class JobGames(StateRecord):
+class CanaryJobGames(StateRecord):
     """The games of one canary job, and how many of them failed."""
 
     at: Time
     games: Annotated[int, Field(ge=1)]
     failed: Count
-    node: Name | None = since(2, None)  # that played them; None: schema 1 did not keep it
+    node: Name | None = added_in(2, None)  # that played them; None: schema 1 did not keep it
 
 
-class Baseline(StateRecord):
+class ChampionBaseline(StateRecord):
     """The champion's result against one opponent in the gauntlet that it was promoted by."""
 
     opponent: Digest
@@ -184,22 +184,22 @@ class Learner(StateRecord):
     trained_rows: Count = 0  # rows that existed when the latest completed training was queued
     trained_games: Count = 0
     trained_at: Time | None = None
-    lost_rows: Count = since(2, 0)  # counted since then, but deleted or lost with their machines
-    lost_games: Count = since(2, 0)
-    baselines: tuple[Baseline, ...] = ()
-    seen: tuple[SeenBlocks, ...] = ()  # canary blocks of this reign
-    job_games: tuple[JobGames, ...] = ()  # of this reign
+    lost_rows: Count = added_in(2, 0)  # counted since then, but deleted or lost with their machines
+    lost_games: Count = added_in(2, 0)
+    baselines: tuple[ChampionBaseline, ...] = ()
+    seen: tuple[ReportedCanaryBlocks, ...] = ()  # canary blocks of this reign
+    job_games: tuple[CanaryJobGames, ...] = ()  # of this reign
     canaries: Count = 0  # that were queued in this reign
     canary_at: Time | None = None  # when the latest was queued
-    rollbacks: tuple[Rollback, ...] = ()
+    rollbacks: tuple[RollbackRecord, ...] = ()
     held: Text = ""  # why automatic rollbacks are suspended until a person has looked; "": they are not
     ratings: tuple[AgentRating, ...] = ()
     rated_at: Time | None = None
-    rated_search: SearchVersion = since(2, 1)  # of all nets in `ratings`
-    search_gain: Elo = since(2, 0.0)  # what the champion gained when `rated_search` last changed
+    rated_search: SearchVersion = added_in(2, 1)  # of all nets in `ratings`
+    search_gain: Elo = added_in(2, 0.0)  # what the champion gained when `rated_search` last changed
     tally: dict[Name, Count] = Field(default_factory=dict)  # counts over all time (tally.py)
-    sync_override: SyncOverride | None = since(2, None)  # the latest
-    history: RunHistory = since(2, ())
+    sync_override: SyncOverride | None = added_in(2, None)  # the latest
+    history: RunHistory = added_in(2, ())
 
     @property
     def reign(self) -> Reign | None:
@@ -231,32 +231,32 @@ class Learner(StateRecord):
         return next((it for it in earlier if it != self.champion and it not in self.blocked), None)
 
     @property
-    def total(self) -> DataCount:
+    def total_data(self) -> DataCount:
         """The data of all nodes, without counts that no node reaches: an older version may have let them in."""
-        return self.total_without(())
+        return self.total_data_without(())
 
-    def total_without(self, nodes: Collection[str]) -> DataCount:
+    def total_data_without(self, nodes: Collection[str]) -> DataCount:
         """The same as `total`, without the data of some nodes."""
         counts = [count for node, count in self.data.items() if node not in nodes]
         return DataCount(
-            games=total_of([it.games for it in counts], "games"),
-            rows=total_of([it.rows for it in counts], "rows"),
-            evaluations=total_of([it.evaluations for it in counts], "evaluations"),
+            games=bounded_sum([it.games for it in counts], "games"),
+            rows=bounded_sum([it.rows for it in counts], "rows"),
+            evaluations=bounded_sum([it.evaluations for it in counts], "evaluations"),
             newest_at=max([it.newest_at for it in counts], default=0.0),
         )
 
     @property
-    def untrained(self) -> DataCount:
+    def untrained_data(self) -> DataCount:
         """The games and rows that have come since the latest completed training was queued, and are not lost.
 
         All of them if more were there then than now: the training counted what `total` leaves out.
         """
-        total = self.total
+        total = self.total_data
         games, rows = total.games - self.trained_games, total.rows - self.trained_rows
         games, rows = total.games if games < 0 else games, total.rows if rows < 0 else rows
         return DataCount(games=max(0, games - self.lost_games), rows=max(0, rows - self.lost_rows))
 
-    def version_of(self, sha256: str) -> int | None:
+    def net_version(self, sha256: str) -> int | None:
         """The version number by which people know a net; None if the state does not have it."""
         net = self.nets.get(sha256)
         return None if net is None else net.version
@@ -266,11 +266,11 @@ class Learner(StateRecord):
         found = [rating for rating in self.ratings if rating.sha256 == sha256]
         return max(found, key=lambda rating: rating.sims or 0, default=None)
 
-    def is_comparable(self, search: int) -> bool:
+    def is_elo_comparable(self, search: int) -> bool:
         """Whether an Elo that was measured with this search version may be compared with the ratings."""
         return not self.ratings or search == self.rated_search
 
-    def anchors(self, most: int) -> tuple[str, ...]:
+    def anchor_nets(self, most: int) -> tuple[str, ...]:
         """Up to `most` former champions that candidates also play against, latest first; blocked ones are left out."""
         found: list[str] = []
         for reign in reversed(self.reigns):
@@ -279,7 +279,7 @@ class Learner(StateRecord):
         return tuple(found[:most])
 
 
-def count_data(learner: Learner, node: str, count: DataCount) -> Learner:
+def update_data_count(learner: Learner, node: str, count: DataCount) -> Learner:
     """Update the counts of a node; they only grow, so an outdated report is refused."""
     if node not in learner.data and len(learner.data) >= COUNTED_MAX:
         raise CommandRefused(RefusalCode.TOO_MANY_DATA_NODES, limit=COUNTED_MAX)
@@ -297,7 +297,7 @@ def count_data(learner: Learner, node: str, count: DataCount) -> Learner:
 
 def record_lost_games(learner: Learner, task: TrainingTask, available: DataCount) -> Learner:
     """Write off the new games that a run was queued for, except those that are `available`."""
-    total = learner.total
+    total = learner.total_data
     games = min(task.games_made, total.games) - learner.trained_games - available.games
     rows = min(task.rows_made, total.rows) - learner.trained_rows - available.rows
     return learner.model_copy(update={"lost_games": max(0, games), "lost_rows": max(0, rows)})
@@ -321,18 +321,18 @@ def add_candidate(learner: Learner, made: TrainingOutcome, *, parent: str | None
     return learner if learner.champion else learner.model_copy(update={"current": made.candidate})
 
 
-def gauntlet_of(
+def build_gauntlet_task(
     learner: Learner, candidate: str, gate: GateOptions, seed: int, search: int
 ) -> tuple[Learner, GauntletTask]:
     """Make the task of this reign's next gauntlet, for a known candidate, and count it."""
-    net = known_net(learner, candidate)
+    net = require_net(learner, candidate)
     if candidate == learner.champion:
-        raise CommandRefused(RefusalCode.CANDIDATE_IS_CHAMPION, net=_short(candidate))
+        raise CommandRefused(RefusalCode.CANDIDATE_IS_CHAMPION, net=_short_id(candidate))
     task = GauntletTask(
         game=learner.game,
         candidate=candidate,
         champion=learner.champion,
-        anchors=learner.anchors(gate.anchors_max),
+        anchors=learner.anchor_nets(gate.anchors_max),
         candidate_number=learner.judged + 1,
         seed=seed,
         form=gate,
@@ -344,7 +344,7 @@ def gauntlet_of(
     return with_net(learner, waiting).model_copy(update={"judged": learner.judged + 1}), task
 
 
-def qualify(learner: Learner, task: GauntletTask, *, games: int, wins: int) -> Learner:
+def qualify_candidate(learner: Learner, task: GauntletTask, *, games: int, wins: int) -> Learner:
     """Make a candidate the current net after the first games of its gauntlet.
 
     Refused when they are a disaster (DISASTER_ELO), or when a newer net is the current one.
@@ -356,9 +356,9 @@ def qualify(learner: Learner, task: GauntletTask, *, games: int, wins: int) -> L
         raise CommandRefused(RefusalCode.UNEXPECTED_QUALIFICATION, wins=wins, games=games)
     if games < task.form.qualify_games or wins > games:
         raise CommandRefused(RefusalCode.INVALID_QUALIFICATION, wins=wins, games=games, minimum=task.form.qualify_games)
-    net = known_net(learner, candidate)
+    net = require_net(learner, candidate)
     if candidate in learner.blocked:
-        raise CommandRefused(RefusalCode.NET_BLOCKED, net=_short(candidate), reason=learner.blocked[candidate])
+        raise CommandRefused(RefusalCode.NET_BLOCKED, net=_short_id(candidate), reason=learner.blocked[candidate])
     least = share_of_elo(DISASTER_ELO, ConfigKey.parse(learner.game).players)
     if wins <= least * games:
         raise CommandRefused(RefusalCode.CANDIDATE_TOO_WEAK, wins=wins, games=games)
@@ -372,7 +372,7 @@ def record_verdict(learner: Learner, task: GauntletTask, outcome: GauntletOutcom
     """Record a gauntlet's verdict on its candidate, and its ratings; of a dry run only the ratings."""
     if task.form.dry_run:
         return replace_ratings(learner, outcome.ratings, task.search, at)
-    net = known_net(learner, task.candidate)
+    net = require_net(learner, task.candidate)
     status = NetStatus.PASSED if outcome.verdict == "passed" else NetStatus.NOT_PASSED
     if net.status in {NetStatus.PROMOTED, NetStatus.ROLLED_BACK}:  # by a person, while the gauntlet ran
         status = net.status
@@ -388,7 +388,7 @@ def record_verdict(learner: Learner, task: GauntletTask, outcome: GauntletOutcom
     return replace_ratings(with_net(learner, updated), outcome.ratings, task.search, at)
 
 
-def give_up(learner: Learner, candidate: str, gauntlet: Job) -> Learner:
+def abort_gauntlet(learner: Learner, candidate: str, gauntlet: Job) -> Learner:
     """Mark a candidate as unjudged because its gauntlet ended without a verdict."""
     net = learner.nets.get(candidate)
     if net is None or net.status is not NetStatus.CANDIDATE:
@@ -398,41 +398,45 @@ def give_up(learner: Learner, candidate: str, gauntlet: Job) -> Learner:
     return with_net(learner, net.model_copy(update=changes))
 
 
-def promote(learner: Learner, reign: Reign, *, expected: str | None, baselines: tuple[Baseline, ...]) -> Learner:
+def promote(
+    learner: Learner, reign: Reign, *, expected: str | None, baselines: tuple[ChampionBaseline, ...]
+) -> Learner:
     """Make a net champion. Refused unless the champion is `expected` and, for the gate, the net passed against it."""
     if learner.champion != expected:
-        raise CommandRefused(RefusalCode.WRONG_CHAMPION, current=_short(learner.champion), given=_short(expected))
+        raise CommandRefused(RefusalCode.WRONG_CHAMPION, current=_short_id(learner.champion), given=_short_id(expected))
     if reign.sha256 == learner.champion:
-        raise CommandRefused(RefusalCode.ALREADY_CHAMPION, net=_short(reign.sha256))
-    net = known_net(learner, reign.sha256)
+        raise CommandRefused(RefusalCode.ALREADY_CHAMPION, net=_short_id(reign.sha256))
+    net = require_net(learner, reign.sha256)
     if reign.kind == "gate":
         if reign.sha256 in learner.blocked:
             raise CommandRefused(
-                RefusalCode.NET_BLOCKED, net=_short(reign.sha256), reason=learner.blocked[reign.sha256]
+                RefusalCode.NET_BLOCKED, net=_short_id(reign.sha256), reason=learner.blocked[reign.sha256]
             )
         if net.status is not NetStatus.PASSED or net.gauntlet != reign.evidence or net.against != expected:
-            raise CommandRefused(RefusalCode.GAUNTLET_NOT_PASSED, net=_short(reign.sha256), champion=_short(expected))
-    changes: dict[str, object] = {"blocked": _without(learner.blocked, reign.sha256)}
+            raise CommandRefused(
+                RefusalCode.GAUNTLET_NOT_PASSED, net=_short_id(reign.sha256), champion=_short_id(expected)
+            )
+    changes: dict[str, object] = {"blocked": _remove_blocked(learner.blocked, reign.sha256)}
     if learner.current is None:
         changes["current"] = reign.sha256
     promoted = net.model_copy(update={"status": NetStatus.PROMOTED})
-    return _crowned(with_net(learner, promoted), reign, baselines).model_copy(update=changes)
+    return _start_reign(with_net(learner, promoted), reign, baselines).model_copy(update=changes)
 
 
-def roll_back(learner: Learner, rollback: Rollback, search: int) -> Learner:
+def roll_back(learner: Learner, rollback: RollbackRecord, search: int) -> Learner:
     """Make a former champion champion again; the net that it replaces is blocked and no longer plays selfplay."""
     if learner.champion != rollback.from_sha256:
         raise CommandRefused(
-            RefusalCode.WRONG_CHAMPION, current=_short(learner.champion), given=_short(rollback.from_sha256)
+            RefusalCode.WRONG_CHAMPION, current=_short_id(learner.champion), given=_short_id(rollback.from_sha256)
         )
     if rollback.to_sha256 == rollback.from_sha256:
         raise CommandRefused(RefusalCode.ROLLBACK_TO_CHAMPION)
     if all(reign.sha256 != rollback.to_sha256 for reign in learner.reigns):
-        raise CommandRefused(RefusalCode.NEVER_CHAMPION, net=_short(rollback.to_sha256))
-    bad = known_net(learner, rollback.from_sha256).model_copy(
+        raise CommandRefused(RefusalCode.NEVER_CHAMPION, net=_short_id(rollback.to_sha256))
+    bad = require_net(learner, rollback.from_sha256).model_copy(
         update={"status": NetStatus.ROLLED_BACK, "reason": rollback.reason, "aborted": None}
     )
-    good = known_net(learner, rollback.to_sha256).model_copy(update={"status": NetStatus.PROMOTED})
+    good = require_net(learner, rollback.to_sha256).model_copy(update={"status": NetStatus.PROMOTED})
     learner = with_net(with_net(learner, bad), good)
     reign = Reign(
         sha256=rollback.to_sha256,
@@ -444,10 +448,10 @@ def roll_back(learner: Learner, rollback: Rollback, search: int) -> Learner:
         reason=rollback.reason,
         search=search,
     )
-    blocked = _blocked(_without(learner.blocked, rollback.to_sha256), rollback.from_sha256, rollback.reason)
+    blocked = _add_blocked(_remove_blocked(learner.blocked, rollback.to_sha256), rollback.from_sha256, rollback.reason)
     current = rollback.to_sha256 if learner.current == rollback.from_sha256 else learner.current
     rollbacks = (*learner.rollbacks, rollback)[-ROLLBACKS_MAX:]
-    return _crowned(learner, reign, ()).model_copy(
+    return _start_reign(learner, reign, ()).model_copy(
         update={"blocked": blocked, "current": current, "rollbacks": rollbacks}
     )
 
@@ -462,7 +466,7 @@ def add_canary_blocks(
     learner = replace_ratings(learner, outcome.ratings, task.search, at)
     if task.model != learner.champion:
         return learner
-    seen = tuple(SeenBlocks(at=at, node=node, **blocks.model_dump()) for blocks in outcome.blocks)
+    seen = tuple(ReportedCanaryBlocks(at=at, node=node, **blocks.model_dump()) for blocks in outcome.blocks)
     return learner.model_copy(update={"seen": (*learner.seen, *seen)[-BLOCKS_MAX:]})
 
 
@@ -474,7 +478,7 @@ def add_canary_games(learner: Learner, task: CanaryTask, node: str | None, *, fa
     if task.model != learner.champion:
         return learner
     games = task.games * len(task.opponents)
-    job = JobGames(at=at, node=node, games=games, failed=games if failed else 0)
+    job = CanaryJobGames(at=at, node=node, games=games, failed=games if failed else 0)
     return learner.model_copy(update={"job_games": (*learner.job_games, job)[-BLOCKS_MAX:]})
 
 
@@ -490,11 +494,11 @@ def replace_ratings(learner: Learner, ratings: tuple[AgentRating, ...], search: 
     return rated.model_copy(update={"search_gain": max(-ELO_MAX, min(ELO_MAX, after.elo - before.elo))})
 
 
-def known_net(learner: Learner, sha256: str) -> NetRecord:
+def require_net(learner: Learner, sha256: str) -> NetRecord:
     """Return a net of the configuration; Refused when there is none with this digest."""
     net = learner.nets.get(sha256)
     if net is None:
-        raise CommandRefused(RefusalCode.UNKNOWN_NET, game=learner.game, net=_short(sha256))
+        raise CommandRefused(RefusalCode.UNKNOWN_NET, game=learner.game, net=_short_id(sha256))
     return net
 
 
@@ -509,7 +513,7 @@ def with_net(learner: Learner, net: NetRecord) -> Learner:
     return learner.model_copy(update={"nets": nets})
 
 
-def _crowned(learner: Learner, reign: Reign, baselines: tuple[Baseline, ...]) -> Learner:
+def _start_reign(learner: Learner, reign: Reign, baselines: tuple[ChampionBaseline, ...]) -> Learner:
     """Begin a new reign, with no canary results yet and its candidates counted from one."""
     rating = learner.rating(reign.sha256) if reign.search == learner.rated_search else None
     begun = reign.model_copy(update={"elo": None if rating is None else rating.elo})
@@ -527,16 +531,16 @@ def _crowned(learner: Learner, reign: Reign, baselines: tuple[Baseline, ...]) ->
     )
 
 
-def _blocked(blocked: dict[str, str], sha256: str, reason: str) -> dict[str, str]:
+def _add_blocked(blocked: dict[str, str], sha256: str, reason: str) -> dict[str, str]:
     grown = {**blocked, sha256: blocked.get(sha256, reason)}
     for name in list(grown)[: max(0, len(grown) - BLOCKED_MAX)]:
         del grown[name]
     return grown
 
 
-def _without(blocked: dict[str, str], sha256: str) -> dict[str, str]:
+def _remove_blocked(blocked: dict[str, str], sha256: str) -> dict[str, str]:
     return {name: reason for name, reason in blocked.items() if name != sha256}
 
 
-def _short(digest: str | None) -> str:
+def _short_id(digest: str | None) -> str:
     return "none" if digest is None else digest[:16]

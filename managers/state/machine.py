@@ -4,9 +4,16 @@ machine = StateMachine()
 state, result = machine.apply(machine.initial(), encode(Command(client="a", sequence=1, at=now, body=...)))
 """
 
-from managers.state.apply import refuse
-from managers.state.cluster_state import ClusterState, Result, state_format
-from managers.state.codec import InvalidCommandError, apply_command, decode_command, decode_state, encode_state, migrate
+from managers.state.apply import refusal_result
+from managers.state.cluster_state import ClusterState, CommandResult, snapshot_format
+from managers.state.codec import (
+    InvalidCommandError,
+    apply_command,
+    decode_command,
+    decode_state,
+    encode_state,
+    finish_migration,
+)
 from managers.state.refusal import RefusalCode
 from managers.state.wording import explain_result
 
@@ -16,17 +23,17 @@ class StateMachine:
 
     def initial(self) -> ClusterState:
         """The empty state before the first command; every log begins in schema 1."""
-        return ClusterState(form=state_format(1))
+        return ClusterState(form=snapshot_format(1))
 
-    def apply(self, state: ClusterState, body: bytes) -> tuple[ClusterState, Result]:
+    def apply(self, state: ClusterState, body: bytes) -> tuple[ClusterState, CommandResult]:
         """Apply an encoded command; bytes that hold no valid command are refused and change nothing."""
         try:
             command = decode_command(body, state)
         except InvalidCommandError as error:
-            return state, explain_result(refuse(state, RefusalCode.INVALID_COMMAND, problem=str(error)))
+            return state, explain_result(refusal_result(state, RefusalCode.INVALID_COMMAND, problem=str(error)))
         after, result = apply_command(state, command)
         if after.schema_version != state.schema_version:
-            after = migrate(after, state.schema_version)
+            after = finish_migration(after, state.schema_version)
         return after, explain_result(result)
 
     def dump(self, state: ClusterState) -> bytes:

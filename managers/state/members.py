@@ -6,22 +6,22 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from managers.state.bounds import are_real, excess_of
+from managers.state.bounds import find_violation, within_bounds
 from managers.state.record import Address, Count, IpAddress, Name, PublicKey, StateRecord, Text, Time
 from managers.state.refusal import CommandRefused, RefusalCode
-from managers.state.schema import since
+from managers.state.schema import added_in
 
 MEMBERS_MAX = 10_000
 ROLES_MAX = 100
 CLOCK_SESSION_MIN = 100_000_000_000  # a lower session number is not a start time in milliseconds
-MACHINE = ("cores", "gpus", "memory_bytes")  # fields of a member record
+HARDWARE_FIELDS = ("cores", "gpus", "memory_bytes")  # fields of a member record
 LEADER = "LEADER"  # the role of the node that decides for the cluster
 RENTER = "RENTER"  # that of the node that rents machines for it
 DISTILLATION_LEADER = "DISTILLATION_LEADER"  # that of the node that trains small nets
 EXTERNAL_SYNC_LEADER = "EXTERNAL_SYNC_LEADER"  # that of the node that writes a backup, maybe to a shared folder
 
 
-class Origin(StrEnum):
+class NodeOrigin(StrEnum):
     """How a machine came into the cluster, which decides how far it is trusted; the most trusted first."""
 
     OWN = "own"  # with the cluster token
@@ -45,24 +45,24 @@ class Member(StateRecord):
     spot: bool = False  # a spot instance: may be taken away at any time
     protocol: Count = 0  # version of the protocol that it uses with other nodes
     rules: Name | Literal[""] = ""  # digest of the rules it plays by
-    origin: Origin = since(2, Origin.OWN)
-    trusted_address: IpAddress = since(2, "")  # in `training.trusted_network`, as last reported in this session
-    gpu_model: Name | Literal[""] = since(2, "")  # reported with that address
+    origin: NodeOrigin = added_in(2, NodeOrigin.OWN)
+    trusted_address: IpAddress = added_in(2, "")  # in `training.trusted_network`, as last reported in this session
+    gpu_model: Name | Literal[""] = added_in(2, "")  # reported with that address
 
     @property
     def is_guest(self) -> bool:
         """Whether it joined with a token of its own: it computes, and never votes."""
-        return self.origin is not Origin.OWN
+        return self.origin is not NodeOrigin.OWN
 
     @property
     def is_rented(self) -> bool:
         """Whether the cluster pays for its time, traffic and disk."""
-        return self.origin is Origin.RENTED
+        return self.origin is NodeOrigin.RENTED
 
     @property
     def is_real(self) -> bool:
         """Whether there are machines like this; a record that an older version let in may claim anything."""
-        return are_real(self, MACHINE)
+        return within_bounds(self, HARDWARE_FIELDS)
 
 
 class RoleLease(StateRecord):
@@ -84,12 +84,12 @@ class Halt(StateRecord):
     at: Time
 
 
-def unreal_text(member: Member) -> str:
+def describe_implausible(member: Member) -> str:
     """What is wrong with the record of a member that is not real, and what to do."""
-    return f"its record is not true, {excess_of(member)}: {remedy_for(member.node)}"
+    return f"its record is not true, {find_violation(member)}: {removal_advice(member.node)}"
 
 
-def remedy_for(node: str) -> str:
+def removal_advice(node: str) -> str:
     """What a person should do about a member that writes what no real node writes."""
     return f"remove it (ringrift-p2p nodes remove {node})"
 
@@ -110,16 +110,16 @@ def join(members: dict[str, Member], member: Member) -> dict[str, Member]:
 
 def drain(members: dict[str, Member], node: str, *, draining: bool) -> dict[str, Member]:
     """Stop or resume assigning new jobs to a node."""
-    return {**members, node: known_member(members, node).model_copy(update={"draining": draining})}
+    return {**members, node: require_member(members, node).model_copy(update={"draining": draining})}
 
 
 def leave(members: dict[str, Member], node: str) -> dict[str, Member]:
     """Remove a node from the members."""
-    known_member(members, node)
+    require_member(members, node)
     return {name: member for name, member in members.items() if name != node}
 
 
-def session_after(members: Mapping[str, Member], node: str, now: float) -> int:
+def next_session(members: Mapping[str, Member], node: str, now: float) -> int:
     """The number of a session that begins at `now` (unix seconds), greater than that of any earlier one.
 
     It comes from the clock, in milliseconds, because a returning node may not have received its latest session yet.
@@ -128,7 +128,7 @@ def session_after(members: Mapping[str, Member], node: str, now: float) -> int:
     return max(int(1000 * now), 1 if known is None else known.session + 1)
 
 
-def known_member(members: dict[str, Member], node: str, session: int | None = None) -> Member:
+def require_member(members: dict[str, Member], node: str, session: int | None = None) -> Member:
     """Return a member; Refused when there is none, or when it is not in the given session."""
     member = members.get(node)
     if member is None:
@@ -157,7 +157,7 @@ def take_role(roles: dict[str, RoleLease], role: RoleLease, now: float) -> dict[
 def set_voters(members: dict[str, Member], before: tuple[str, ...], voters: tuple[str, ...]) -> tuple[str, ...]:
     """Check the new voters and return them in alphabetical order."""
     for node in voters:
-        if not known_member(members, node).raft_address:
+        if not require_member(members, node).raft_address:
             raise CommandRefused(RefusalCode.NO_RAFT_ADDRESS, node=node)
     wanted = tuple(sorted(set(voters)))
     if wanted == before:

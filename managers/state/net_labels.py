@@ -8,7 +8,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.state.learners import Learner, NetRecord, known_net, with_net
+from managers.state.learners import Learner, NetRecord, require_net, with_net
 from managers.state.refusal import CommandRefused, RefusalCode
 from ringrift_core.errors import InvalidArgumentError
 
@@ -24,7 +24,7 @@ NetNote = Annotated[str, Field(max_length=NOTE_CHARS_MAX)]
 def label_net(learners: Mapping[str, Learner], game: str, sha256: str, name: str | None, note: str | None) -> Learner:
     """Set the name and the note of a net; None leaves one unchanged, and "" removes it."""
     learner = learners.get(game) or Learner(game=game)
-    net = known_net(learner, sha256)
+    net = require_net(learner, sha256)
     if name and (other := find_named_net(learners.values(), name)) is not None and other.sha256 != sha256:
         raise CommandRefused(RefusalCode.NET_NAME_IN_USE, name=name, net=other.sha256[:16])
     if (name or note) and not (net.name or net.note) and not has_label_capacity(learner):

@@ -20,7 +20,7 @@ S_co = TypeVar("S_co", covariant=True)  # the replicated state, an immutable val
 R_co = TypeVar("R_co", covariant=True)  # the result of applying one command, for its proposer
 JOB_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,99}")  # also the name of files
 GPU_NAME = re.compile(r"[0-9]{1,3}|(GPU|MIG)-[A-Za-z0-9/-]{1,120}")
-Report = dict[str, object]  # one JSON line of a job, with at least a text "event" (docs/formats/job.md)
+JobMessage = dict[str, object]  # one JSON line of a job, with at least a text "event" (docs/formats/job.md)
 
 
 class BusyError(RingriftError):
@@ -57,7 +57,7 @@ class Consensus(Protocol[S_co, R_co]):
         """Wait up to `timeout_s` until the version exceeds the given one; return the version in any case."""
 
 
-class LedConsensus(Consensus[S_co, R_co], Protocol[S_co, R_co]):
+class LeaderAwareConsensus(Consensus[S_co, R_co], Protocol[S_co, R_co]):
     """A consensus that also reports whether this node leads and why commands cannot be written."""
 
     @property
@@ -89,7 +89,7 @@ class JobInputs(Protocol):
     async def fetch(self, job: "Job") -> None:
         """Return when all files are on this node. LaunchError when one cannot be fetched: which, and from whom."""
 
-    async def net(self, game: str, sha256: str, holder: str | None = None) -> None:
+    async def fetch_net(self, game: str, sha256: str, holder: str | None = None) -> None:
         """Return when a net is on this node; `holder` is asked first. RingriftError when it cannot be fetched."""
 
 
@@ -99,14 +99,14 @@ class NoJobInputs:
     async def fetch(self, job: "Job") -> None:
         """Return at once."""
 
-    async def net(self, game: str, sha256: str, holder: str | None = None) -> None:
+    async def fetch_net(self, game: str, sha256: str, holder: str | None = None) -> None:
         """Return at once."""
 
 
 NO_INPUTS = NoJobInputs()
 
 
-class EndCause(StrEnum):
+class ExitCause(StrEnum):
     """Why a job's process ended. If the launcher ended it for several reasons, the first one counts."""
 
     DONE = "done"  # on its own, with exit code 0; its reports hold the result
@@ -145,10 +145,10 @@ class LaunchRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class Ending:
+class JobExit:
     """How a job's process ended."""
 
-    cause: EndCause
+    cause: ExitCause
     code: int | None  # exit code, None when a signal ended it
     signal: int | None
     error: str  # one or a few lines for a person; empty for DONE and STOPPED
@@ -157,7 +157,7 @@ class Ending:
 
 
 @dataclass(frozen=True, slots=True)
-class Usage:
+class JobUsage:
     """Resources that a job uses, as last sampled."""
 
     rss_bytes: int  # of all its processes; shared pages count more than once
@@ -166,7 +166,7 @@ class Usage:
 
 
 @dataclass(frozen=True, slots=True)
-class Leftover:
+class LeftoverJob:
     """A job from before this node's last restart whose processes were still running."""
 
     name: str
@@ -175,7 +175,7 @@ class Leftover:
     ended: bool  # False: they could not be ended
 
 
-class Child(Protocol):
+class JobProcess(Protocol):
     """A job's process."""
 
     @property
@@ -186,32 +186,32 @@ class Child(Protocol):
     def pid(self) -> int:
         """Id of the job's first process; valid until that has ended."""
 
-    def reports(self) -> AsyncIterator[Report]:
+    def reports(self) -> AsyncIterator[JobMessage]:
         """Yield the job's reports in order, for a single reader; ends after the process has ended.
 
         Of `progress` and of `alive` only the newest unread report is kept. When too many others are unread, the job
         is blocked until they are read.
         """
 
-    async def wait(self) -> Ending:
+    async def wait(self) -> JobExit:
         """Wait for the end and return how it ended. By then no process is left and all reports can be read."""
 
     async def stop(self, grace_s: float) -> None:
         """Ask the job to end and kill it after `grace_s`; return when it has ended, or cannot be killed."""
 
-    def usage(self) -> Usage:
+    def usage(self) -> JobUsage:
         """The latest sample of the resources it uses."""
 
 
 class Launcher(Protocol):
     """Starts jobs as processes on this node."""
 
-    async def start(self, request: LaunchRequest) -> Child:
+    async def start(self, request: LaunchRequest) -> JobProcess:
         """Start a job. StorageError when its files cannot be written, LaunchError when no process can be started.
 
         RulesError when this node cannot run the order, such as a job that runs already. A start that is cancelled
         leaves no process.
         """
 
-    async def sweep(self) -> list[Leftover]:
+    async def sweep(self) -> list[LeftoverJob]:
         """Stop the processes that jobs left behind before this node's restart; call it before the first start."""

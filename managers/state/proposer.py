@@ -8,7 +8,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.codec import encode_command
 from managers.state.commands import Command, CommandPayload
 from managers.state.leadership import Leadership
@@ -29,7 +29,7 @@ class Proposer:
 
     def __init__(
         self,
-        consensus: Consensus[ClusterState, Result],
+        consensus: Consensus[ClusterState, CommandResult],
         client: str,
         clock: Clock,
         leadership: Leadership | None = None,
@@ -40,17 +40,17 @@ class Proposer:
         self._clock = clock
         self._leadership = leadership
         self._sequence = 0
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     @property
     def epoch(self) -> int | None:
         """The epoch that commands carry now; None: they are valid in any epoch."""
         return None if self._leadership is None else self._leadership.epoch
 
-    async def propose(self, payload: CommandPayload) -> Result:
+    async def propose(self, payload: CommandPayload) -> CommandResult:
         """Propose a command and return its result; retries for as long as the command cannot be written."""
-        async with self._turn:
-            command = self._next(payload)
+        async with self._lock:
+            command = self._build_command(payload)
             pause_s = PAUSE_FIRST_S
             while True:
                 try:
@@ -67,35 +67,35 @@ class Proposer:
                 pause_s = backoff_s(pause_s, 1, PAUSE_MAX_S)
                 command = command.model_copy(update={"at": self._clock()})
 
-    async def propose_once(self, payload: CommandPayload) -> Result:
+    async def propose_once(self, payload: CommandPayload) -> CommandResult:
         """Propose a command without retries; StorageError when it cannot be written, so the caller can decide again."""
-        async with self._turn:
-            return await self._once(payload.kind, self._next(payload))
+        async with self._lock:
+            return await self._send_once(payload.kind, self._build_command(payload))
 
-    async def propose_together(self, bodies: Sequence[CommandPayload]) -> list[Result]:
+    async def propose_batch(self, payloads: Sequence[CommandPayload]) -> list[CommandResult]:
         """Like `propose_once`, but without waiting for each answer, so that the commands share writes to the disk.
 
         A command that is overtaken by a later one is refused. Use it only on the leader, where that is rare, and for
         decisions that the next pass repeats.
         """
-        async with self._turn:
-            pending = [self._once(payload.kind, self._next(payload)) for payload in bodies]
+        async with self._lock:
+            pending = [self._send_once(payload.kind, self._build_command(payload)) for payload in payloads]
             results = await asyncio.gather(*pending, return_exceptions=True)
         for result in results:
             if isinstance(result, BaseException):
                 raise result
-        return [result for result in results if isinstance(result, Result)]
+        return [result for result in results if isinstance(result, CommandResult)]
 
-    async def _once(self, kind: str, command: Command) -> Result:
+    async def _send_once(self, kind: str, command: Command) -> CommandResult:
         try:
             return await self._send(command)
         except (BusyError, TimeoutError) as error:
             raise StorageError(f"{kind} cannot be written: {error_text(error)}") from error
 
-    async def _send(self, command: Command) -> Result:
+    async def _send(self, command: Command) -> CommandResult:
         return await self._consensus.propose(encode_command(command, self._consensus.state), PROPOSE_S)
 
-    def _next(self, payload: CommandPayload) -> Command:
+    def _build_command(self, payload: CommandPayload) -> Command:
         self._sequence += 1
         return Command(client=self._client, sequence=self._sequence, at=self._clock(), epoch=self.epoch, body=payload)
 

@@ -6,7 +6,7 @@ from managers.state.learners import Learner
 from managers.state.tasks import AgentRating
 
 
-def rating_of(ratings: Iterable[AgentRating], sha256: str) -> AgentRating | None:
+def find_rating(ratings: Iterable[AgentRating], sha256: str) -> AgentRating | None:
     """A net's rating at its highest simulation count, the one that the gate plays with."""
     return max((it for it in ratings if it.sha256 == sha256), key=lambda it: it.sims or 0, default=None)
 
@@ -17,7 +17,7 @@ def promotion_elo(learner: Learner, sha256: str | None, seq: int | None = None) 
     return next((it.elo for it in reigns if it.elo is not None), None)
 
 
-def learned_elo(learner: Learner) -> float | None:
+def search_adjusted_elo(learner: Learner) -> float | None:
     """The champion's Elo at its promotion, without what it owes to a change of the search version."""
     reign = learner.reign
     if reign is None or reign.elo is None:

@@ -21,7 +21,7 @@ class StateRecord(BaseModel):
     SINCE: ClassVar[int] = 1  # the schema version that adds this kind of record
 
 
-def known_game(value: str) -> str:
+def validate_game(value: str) -> str:
     """Check a config key. Raises ValueError, which pydantic reports together with the record's other errors."""
     try:
         ConfigKey.parse(value)
@@ -30,12 +30,12 @@ def known_game(value: str) -> str:
     return value
 
 
-def shortened(text: str) -> str:
+def truncate(text: str) -> str:
     """Truncate a string to TEXT_MAX characters."""
     return text if len(text) <= TEXT_MAX else f"{text[: TEXT_MAX - 1]}…"
 
 
-def with_newest(table: dict[str, T], name: str, row: T, rows_max: int) -> dict[str, T]:
+def append_bounded(table: dict[str, T], name: str, row: T, rows_max: int) -> dict[str, T]:
     """A copy of a table with a row at its end, and without the oldest rows beyond `rows_max`."""
     kept = table.copy()  # many times faster than a comprehension, and every node does this for every command
     kept.pop(name, None)
@@ -45,7 +45,7 @@ def with_newest(table: dict[str, T], name: str, row: T, rows_max: int) -> dict[s
     return kept
 
 
-Game = Annotated[str, AfterValidator(known_game)]  # config key
+Game = Annotated[str, AfterValidator(validate_game)]  # config key
 Digest = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
 ClusterId = Annotated[str, Field(pattern="^[0-9a-f]{32}$")]  # 128 random bits
 PublicKey = Annotated[  # Ed25519: 32 bytes as base64url without padding; "": none is known
@@ -55,7 +55,7 @@ Address = Annotated[str, Field(pattern=r"^(\[[0-9A-Fa-f:.]{2,45}\]|[A-Za-z0-9._-
 IpAddress = Annotated[str, Field(pattern="^[0-9a-f:.]{0,45}$")]  # "": none
 Stem = Annotated[str, Field(pattern="^[0-9a-f]{16}$")]  # of a stored match or gauntlet
 Name = Annotated[str, Field(min_length=1, max_length=200)]  # of a node, a client, a role, a job
-Text = Annotated[str, AfterValidator(shortened)]
+Text = Annotated[str, AfterValidator(truncate)]
 Count = Annotated[int, Field(ge=0, lt=1 << 62)]
 Saturated = AfterValidator(lambda number: min(number, COUNT_MAX))  # what voters have always accepted, as a `Count`
 Time = Annotated[float, Field(ge=0, lt=1e12)]  # unix seconds, by the proposer's clock

@@ -96,7 +96,7 @@ class CommandRefusal(StateRecord):
     params: dict[Name, Text]
 
     @classmethod
-    def create(cls, code: RefusalCode, /, **params: str | int) -> Self:
+    def from_code(cls, code: RefusalCode, /, **params: str | int) -> Self:
         """Parameters are sorted, so that their order at a call site does not affect the state's digest."""
         return cls(code=code, params={name: str(params[name]) for name in sorted(params)})
 
@@ -106,4 +106,4 @@ class CommandRefused(Exception):  # noqa: N818 - the response to a command, not 
 
     def __init__(self, code: RefusalCode, /, **params: str | int) -> None:
         super().__init__(code)
-        self.refusal = CommandRefusal.create(code, **params)
+        self.refusal = CommandRefusal.from_code(code, **params)

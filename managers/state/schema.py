@@ -41,7 +41,7 @@ def require_schema(current: int, needed: int, feature: str) -> None:
         raise NotFinalizedError(feature, needed, current)
 
 
-def since(version: int, default: object) -> Any:  # noqa: ANN401 - like `Field`, it stands for a value of any type
+def added_in(version: int, default: object) -> Any:  # noqa: ANN401 - like `Field`, it stands for a value of any type
     """Declare a field that a schema version adds. At its default, which must never change, it is not written."""
     return Field(default=default, exclude_if=lambda value: value == default, json_schema_extra={SINCE_KEY: version})
 

@@ -33,7 +33,7 @@ class ChangeSource(StrEnum):
     UNDO = "undo"
 
     @property
-    def is_node(self) -> bool:
+    def is_from_node(self) -> bool:
         """Whether the values come from the local settings of a node, not from an admin request."""
         return self in {ChangeSource.SEED, ChangeSource.RESTART}
 
@@ -46,7 +46,7 @@ class Provenance(StateRecord):
     source: ChangeSource
 
 
-class Revision(StateRecord):
+class SettingsRevision(StateRecord):
     """One change. A key that only one of `before` and `after` has was unset on the other side."""
 
     origin: Provenance
@@ -70,13 +70,13 @@ class ClusterSettings(StateRecord):
     revision: Count = 0
     values: dict[SettingKey, SettingValue] = Field(default_factory=dict)
     origins: dict[SettingKey, Provenance] = Field(default_factory=dict)  # of each value; they outlast the history
-    history: tuple[Revision, ...] = ()  # oldest first
+    history: tuple[SettingsRevision, ...] = ()  # oldest first
 
-    def find_revision(self, number: int) -> Revision | None:
+    def find_revision(self, number: int) -> SettingsRevision | None:
         """A revision, if the history has it."""
         return next((revision for revision in self.history if revision.origin.revision == number), None)
 
-    def select(self, keys: Collection[str]) -> dict[str, SettingValue]:
+    def select_values(self, keys: Collection[str]) -> dict[str, SettingValue]:
         """The explicit values of these keys."""
         return {key: value for key, value in self.values.items() if key in keys}
 
@@ -93,9 +93,9 @@ def add_revision(
     """Set and unset values in one step; CommandRefused unless `origin` names the next revision."""
     if origin.revision != settings.revision + 1:
         raise CommandRefused(RefusalCode.STALE_SETTINGS, current=settings.revision, given=origin.revision - 1)
-    before = settings.select({*values, *unset})
-    revision = Revision(origin=origin, at=at, reason=reason, before=before, after=dict(values))
-    merged = {**settings.select(settings.values.keys() - set(unset)), **values}
+    before = settings.select_values({*values, *unset})
+    revision = SettingsRevision(origin=origin, at=at, reason=reason, before=before, after=dict(values))
+    merged = {**settings.select_values(settings.values.keys() - set(unset)), **values}
     changed = ClusterSettings(
         revision=origin.revision,
         values=merged,

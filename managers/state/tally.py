@@ -9,25 +9,25 @@ from managers.state.learners import Learner
 from managers.state.tasks import GauntletOutcome, is_dry_run
 
 
-def counted(state: ClusterState, transitions: tuple[StateTransition, ...]) -> ClusterState:
+def count_transitions(state: ClusterState, transitions: tuple[StateTransition, ...]) -> ClusterState:
     """Add a command's transitions to the tallies of their configurations."""
     for transition in transitions:
         if transition.game is None:
             continue
         learner = state.learner(transition.game)
-        name = _name_of(state, learner, transition)
+        name = _counter_name(state, learner, transition)
         if name is not None:
-            learners = {**state.learners, learner.game: _with_one_more(learner, name)}
+            learners = {**state.learners, learner.game: _increment_counter(learner, name)}
             state = state.model_copy(update={"learners": learners})
     return state
 
 
-def promotions_of(learner: Learner) -> int:
+def count_promotions(learner: Learner) -> int:
     """How many promotions there have been, including those that were rolled back."""
     return learner.tally.get("promotion.gate", 0) + learner.tally.get("promotion.manual", 0)
 
 
-def _name_of(state: ClusterState, learner: Learner, transition: StateTransition) -> str | None:
+def _counter_name(state: ClusterState, learner: Learner, transition: StateTransition) -> str | None:
     """The tally's name for a transition; None: it is not counted."""
     if transition.what is TransitionKind.CHAMPION_PROMOTED and learner.reign is not None:
         return f"promotion.{learner.reign.kind}"
@@ -41,5 +41,5 @@ def _name_of(state: ClusterState, learner: Learner, transition: StateTransition)
     return f"verdict.{job.outcome.verdict}" if isinstance(job.outcome, GauntletOutcome) else None
 
 
-def _with_one_more(learner: Learner, name: str) -> Learner:
+def _increment_counter(learner: Learner, name: str) -> Learner:
     return learner.model_copy(update={"tally": {**learner.tally, name: learner.tally.get(name, 0) + 1}})

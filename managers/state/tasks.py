@@ -10,7 +10,7 @@ from pydantic import Field
 from config.hyperparameters import Hyperparameters
 from config.net_types import NetSize, NetVersion
 from managers.state.record import Count, Digest, Elo, Game, Name, Saturated, SearchVersion, StateRecord, Stem, Text
-from managers.state.schema import since
+from managers.state.schema import added_in
 
 ATTEMPTS_MAX = 3  # default for gauntlets
 NET_FREE_EVALUATORS = ("heuristic", "random")  # players that need no net
@@ -20,7 +20,9 @@ TRIALS_MAX = 64
 CHILD_KINDS = frozenset({"helper", "rival"})
 Model = Annotated[str, Field(pattern="^(heuristic|random|[0-9a-f]{64})$")]
 Share = Annotated[float, Field(ge=0, le=1)]
-Engine = Literal["ddp", "diloco"]  # gradients through torch.distributed in each step, or weight averaging in rounds
+TrainingEngine = Literal[
+    "ddp", "diloco"
+]  # gradients through torch.distributed in each step, or weight averaging in rounds
 Seed = Annotated[int, Field(ge=0, lt=1 << 62)]
 
 
@@ -44,8 +46,8 @@ class SelfplayTask(StateRecord):
     opening_max: Annotated[int, Field(ge=0, le=1000)] = 6
     drawn_decisions: Count = 20
     opponents: tuple[SelfplayOpponent, ...] = ()
-    search_version: SearchVersion = since(2, 1)
-    target_weight: Annotated[float, Field(gt=0, le=1000)] | None = since(2, None)
+    search_version: SearchVersion = added_in(2, 1)
+    target_weight: Annotated[float, Field(gt=0, le=1000)] | None = added_in(2, None)
 
 
 class GateOptions(StateRecord):
@@ -61,10 +63,10 @@ class GateOptions(StateRecord):
     priority: Annotated[int, Field(ge=0, le=1000)] = 80
     attempts_max: Annotated[int, Field(ge=1, le=100)] = ATTEMPTS_MAX
     asked: bool = False  # requested by a person: not cancelled for a newer candidate, never makes its net current
-    dry_run: bool = since(2, default=False)  # the verdict is not recorded with the net, so it leads to no promotion
+    dry_run: bool = added_in(2, default=False)  # the verdict is not recorded with the net, so it leads to no promotion
 
 
-class TrainingRun(StateRecord):
+class TrainingTaskBase(StateRecord):
     """The fields of a TrainingTask that are stored before its other hyperparameters."""
 
     kind: Literal["training"] = "training"
@@ -81,16 +83,16 @@ class TrainingRun(StateRecord):
     ema: Annotated[float, Field(ge=0, lt=1)] = 0.999
 
 
-class TrainingTask(Hyperparameters, TrainingRun):
+class TrainingTask(Hyperparameters, TrainingTaskBase):
     """Train a candidate; without a gate it is not judged (RINGRIFT_SKIP_GAUNTLET)."""
 
     root_share: Share = 0.2  # released versions read a command without it this way
     save_every: Annotated[int, Field(ge=1)] = 200
     precision: Literal["auto", "fp32", "bf16"] = "auto"
     gate: GateOptions | None = None
-    rival_size: Name | None = since(2, None)  # of a larger net that competes with `size` in this run
-    sized_for: Literal["gpu", "cpu"] | None = since(2, None)  # None: its steps do not depend on the device
-    net_version: NetVersion = since(2, 1)  # of a new net, or to which an older parent is converted
+    rival_size: Name | None = added_in(2, None)  # of a larger net that competes with `size` in this run
+    sized_for: Literal["gpu", "cpu"] | None = added_in(2, None)  # None: its steps do not depend on the device
+    net_version: NetVersion = added_in(2, 1)  # of a new net, or to which an older parent is converted
 
     @property
     def recent_window(self) -> bool:
@@ -119,7 +121,7 @@ class HelperTask(ChildTask):
     run_fence: Count  # a group belongs to one assignment of the run
     rank: Annotated[int, Field(ge=1, lt=WORLD_SIZE_MAX)]
     world_size: Annotated[int, Field(ge=2, le=WORLD_SIZE_MAX)]  # machines planned; fewer may take part
-    engine: Engine = "diloco"
+    engine: TrainingEngine = "diloco"
     devices: Annotated[int, Field(ge=0, le=256)] = 0  # with DDP, the GPUs on each machine; 0: all train on CPUs
 
 
@@ -141,10 +143,10 @@ class GauntletTask(StateRecord):
     candidate_number: Annotated[int, Field(ge=1)]
     seed: Seed
     form: GateOptions
-    search: SearchVersion = since(2, 1)
+    search: SearchVersion = added_in(2, 1)
 
 
-class PartTask(StateRecord):
+class GauntletPartTask(StateRecord):
     """Play some blocks of a gauntlet in advance for the node that runs the gauntlet."""
 
     kind: Literal["part"] = "part"
@@ -170,7 +172,7 @@ class CanaryTask(StateRecord):
     number: Count  # within the reign; each number has its own openings
     games: Annotated[int, Field(ge=2, le=10_000)]  # against each of them, in whole blocks
     seed: Seed
-    search: SearchVersion = since(2, 1)
+    search: SearchVersion = added_in(2, 1)
 
 
 class TrialPlayer(StateRecord):
@@ -210,12 +212,12 @@ class TrialTask(TrialDesign):
 
 
 Task = Annotated[
-    SelfplayTask | TrainingTask | GauntletTask | PartTask | CanaryTask | HelperTask | RivalTask | TrialTask,
+    SelfplayTask | TrainingTask | GauntletTask | GauntletPartTask | CanaryTask | HelperTask | RivalTask | TrialTask,
     Field(discriminator="kind"),
 ]
 
 
-def nets_of(task: Task) -> tuple[str, ...]:
+def required_nets(task: Task) -> tuple[str, ...]:
     """The digests of the nets that a job names, each once."""
     named: list[str | None]
     match task:
@@ -225,7 +227,7 @@ def nets_of(task: Task) -> tuple[str, ...]:
             named = [task.parent]
         case GauntletTask():
             named = [task.candidate, task.champion, *task.anchors]
-        case PartTask():
+        case GauntletPartTask():
             named = [task.of.candidate, task.of.champion, *task.of.anchors]
         case CanaryTask():
             named = [task.model, *task.opponents]
@@ -265,7 +267,7 @@ class TrainingOutcome(StateRecord):
     rows: Count  # of its window
     evaluations: Count  # positions that nets evaluated in the selfplay it was trained on
     losses: dict[Name, float] = Field(default_factory=dict)  # on validation games, which are never trained on
-    arch: NetSize = since(2, "nano")  # as its checkpoint names it
+    arch: NetSize = added_in(2, "nano")  # as its checkpoint names it
 
 
 class RivalOutcome(StateRecord):
@@ -307,7 +309,7 @@ class GauntletOutcome(StateRecord):
     ratings: tuple[AgentRating, ...] = ()
 
 
-class PartOutcome(StateRecord):
+class GauntletPartOutcome(StateRecord):
     """A played part of a gauntlet, stored as a separate match on the node that played it."""
 
     kind: Literal["part"] = "part"
@@ -342,7 +344,13 @@ class TrialOutcome(StateRecord):
 
 
 JobOutcome = Annotated[
-    SelfplayOutcome | TrainingOutcome | GauntletOutcome | PartOutcome | CanaryOutcome | RivalOutcome | TrialOutcome,
+    SelfplayOutcome
+    | TrainingOutcome
+    | GauntletOutcome
+    | GauntletPartOutcome
+    | CanaryOutcome
+    | RivalOutcome
+    | TrialOutcome,
     Field(discriminator="kind"),
 ]
 
@@ -352,18 +360,18 @@ def is_dry_run(task: Task) -> TypeGuard[GauntletTask]:
     return isinstance(task, GauntletTask) and task.form.dry_run
 
 
-def is_contest(task: Task) -> TypeGuard[TrainingTask]:
+def is_size_contest(task: Task) -> TypeGuard[TrainingTask]:
     """Whether a task is a training run in which two sizes compete."""
     return isinstance(task, TrainingTask) and task.rival_size is not None
 
 
-def is_child(task: Task) -> TypeGuard[HelperTask | RivalTask]:
+def is_child_task(task: Task) -> TypeGuard[HelperTask | RivalTask]:
     """Whether a task belongs to a training job; faster than `isinstance`, for loops over all jobs."""
     return task.kind in CHILD_KINDS
 
 
-def process_task(task: Task) -> Task:
+def effective_task(task: Task) -> Task:
     """The task that a job's process runs, which determines the resources and files that it needs."""
     if task.kind == "trial" and task.runs:
         return max(task.runs, key=lambda run: run.steps * run.batch)
-    return task.training if is_child(task) else task
+    return task.training if is_child_task(task) else task

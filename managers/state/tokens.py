@@ -5,14 +5,14 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from managers.state.members import Member, Origin
+from managers.state.members import Member, NodeOrigin
 from managers.state.record import Count, Name, PublicKey, StateRecord, Time
 from managers.state.refusal import CommandRefused, RefusalCode
 
 GUEST_NAME = re.compile(r"guest\.[0-9a-f]{8}")  # the syntax that manifests and ledgers require; it grants nothing
 
 GuestName = Annotated[str, Field(pattern=f"^{GUEST_NAME.pattern}$")]
-GuestOrigin = Literal[Origin.RENTED, Origin.INVITED]
+GuestOrigin = Literal[NodeOrigin.RENTED, NodeOrigin.INVITED]
 Expiry = Annotated[int, Field(ge=1, lt=100_000_000_000)]  # unix seconds
 TokenDigest = Annotated[str, Field(max_length=200)]
 

@@ -5,7 +5,7 @@ Versions that predate bounds.py accepted such values.
 
 from collections.abc import Mapping
 
-from managers.state.bounds import excess_of
+from managers.state.bounds import find_violation
 from managers.state.cluster_state import ClusterState
 
 
@@ -13,12 +13,12 @@ def find_implausible_records(state: ClusterState) -> Mapping[str, str]:
     """By member: the first field of its record or its counts of games that is beyond its bound, and the bound."""
     records = [(member.node, member) for member in state.members.values()]
     counts = [(node, count) for learner in state.learners.values() for node, count in learner.data.items()]
-    found = ((node, excess_of(record)) for node, record in (*counts, *records) if node in state.members)
-    return {node: excess for node, excess in found if excess}
+    found = ((node, find_violation(record)) for node, record in (*counts, *records) if node in state.members)
+    return {node: violation for node, violation in found if violation}
 
 
 def find_implausible_outcomes(state: ClusterState) -> Mapping[str, str]:
     """The same for the outcomes of the jobs that members had; looks at thousands."""
     ended = [it for it in state.jobs.finished.values() if it.outcome is not None and it.node in state.members]
-    found = ((it.node or "", it.id, excess_of(it.outcome)) for it in ended if it.outcome is not None)
-    return {node: f"outcome of {job}: {excess}" for node, job, excess in found if excess}
+    found = ((it.node or "", it.id, find_violation(it.outcome)) for it in ended if it.outcome is not None)
+    return {node: f"outcome of {job}: {violation}" for node, job, violation in found if violation}

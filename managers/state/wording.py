@@ -3,10 +3,10 @@
 from collections import defaultdict
 from collections.abc import Mapping
 
-from managers.state.cluster_state import Result
-from managers.state.jobs import Job, JobCause
+from managers.state.cluster_state import CommandResult
+from managers.state.jobs import Job, JobEndCause
 from managers.state.learners import NetRecord
-from managers.state.record import shortened
+from managers.state.record import truncate
 from managers.state.refusal import RefusalCode
 
 REFUSALS: Mapping[RefusalCode, str] = {
@@ -87,14 +87,14 @@ REFUSALS: Mapping[RefusalCode, str] = {
     RefusalCode.SETTINGS_TOO_LARGE: "the settings would exceed {keys} values or {bytes} bytes",
     RefusalCode.NOT_HALTED: "nothing is halted",
 }
-JOB_CAUSES: Mapping[JobCause | None, str] = {
+JOB_CAUSES: Mapping[JobEndCause | None, str] = {
     None: "",
-    JobCause.OUT_OF_MEMORY: "out of memory",
-    JobCause.LEASE_EXPIRED: "the node did not renew its lease",
-    JobCause.NODE_RESTARTED: "the node was restarted",
-    JobCause.NODE_LEFT: "the node has left",
-    JobCause.SLOW_GROUP: "the group was training more slowly than one machine",
-    JobCause.GAMES_LOST: "the games to train on were deleted or lost",
+    JobEndCause.OUT_OF_MEMORY: "out of memory",
+    JobEndCause.LEASE_EXPIRED: "the node did not renew its lease",
+    JobEndCause.NODE_RESTARTED: "the node was restarted",
+    JobEndCause.NODE_LEFT: "the node has left",
+    JobEndCause.SLOW_GROUP: "the group was training more slowly than one machine",
+    JobEndCause.GAMES_LOST: "the games to train on were deleted or lost",
 }
 
 
@@ -103,16 +103,16 @@ def job_reason(job: Job) -> str:
     return job.reason or JOB_CAUSES[job.cause]
 
 
-def net_reason(net: NetRecord) -> str:
+def net_status_reason(net: NetRecord) -> str:
     """Why a net has its status; may be empty."""
     if net.aborted is None:
         return net.reason
-    return shortened(f"{net.aborted.job} {net.aborted.status}: {net.reason or JOB_CAUSES[net.aborted.cause]}")
+    return truncate(f"{net.aborted.job} {net.aborted.status}: {net.reason or JOB_CAUSES[net.aborted.cause]}")
 
 
-def explain_result(result: Result) -> Result:
+def explain_result(result: CommandResult) -> CommandResult:
     """Put the text for a result's refusal into its `reason`."""
     if result.refusal is None:
         return result
     params = defaultdict(lambda: "?", result.refusal.params)  # a result from another node may lack some
-    return result.model_copy(update={"reason": shortened(REFUSALS[result.refusal.code].format_map(params))})
+    return result.model_copy(update={"reason": truncate(REFUSALS[result.refusal.code].format_map(params))})

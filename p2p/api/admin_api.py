@@ -9,7 +9,7 @@ POST /admin/daemons/NAME/ACTION      start, stop or restart
 from aiohttp import web
 
 from managers.report.status import build_daemon_row
-from managers.state.cluster_state import Result
+from managers.state.cluster_state import CommandResult
 from managers.state.commands import HaltAll, ResumeAll
 from p2p.api.answers import CommandResponse, DaemonResponse, DaemonsResponse
 from p2p.api.forms import NO_REASON, EmptyBody, HaltRequest
@@ -59,7 +59,7 @@ def admin_handlers(node: NodeFacade) -> Handlers:
     }
 
 
-def command_response(result: Result) -> web.Response:
+def command_response(result: CommandResult) -> web.Response:
     """The response with the result of a command."""
     code = "" if result.refusal is None else result.refusal.code
     return json_response(

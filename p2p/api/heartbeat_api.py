@@ -5,7 +5,7 @@ from aiohttp import web
 from managers.cluster.leader_summary import trim_summary
 from managers.cluster.membership import is_current_session
 from managers.cluster.sightings import NodeReport
-from managers.state.bounds import OUT_OF_BOUNDS, excess_of
+from managers.state.bounds import OUT_OF_BOUNDS, find_violation
 from p2p.api.guard import SENDER
 from p2p.api.node_facade import NodeFacade
 from p2p.membership.heartbeat import EXTENDED_QUERY, GAUGES, Clocks, HeartbeatResponse
@@ -20,7 +20,7 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
 
     async def heartbeat(request: web.Request) -> web.Response:
         report, node = await body_of(request, NodeReport), request[SENDER]
-        if excess := excess_of(report):
+        if excess := find_violation(report):
             raise RequestError(f"the heartbeat of {node} is implausible: {excess}", code=OUT_OF_BOUNDS)
         if not leader.local.is_leader:
             raise RequestError("this node is not the leader", 409, code="not_leader")

@@ -45,7 +45,7 @@ class NodeChampions:
             return None
         rating = learner.rating(sha256)
         elo = promotion_elo(learner, sha256) if rating is None else rating.elo
-        return ServedPlayer(name=CHAMPION, sha256=sha256, version=learner.version_of(sha256), elo=elo)
+        return ServedPlayer(name=CHAMPION, sha256=sha256, version=learner.net_version(sha256), elo=elo)
 
     async def champion(self, game: str) -> Champion | None:
         """The champion with its net; the previous one until the new net has reached this node, else StorageError."""

@@ -108,7 +108,7 @@ class PlayApi:
         path = self._node.folder.net(net.sha256)
         if not await asyncio.to_thread(path.exists):
             try:
-                await self._node.intake.inputs.net(str(key), net.sha256)
+                await self._node.intake.inputs.fetch_net(str(key), net.sha256)
             except RingriftError as error:
                 raise RequestError(f"the file of this net cannot be fetched: {error}", 503) from error
         row = SeatInfo(

@@ -21,7 +21,7 @@ def describe_sources(
         origin = cluster.origins.get(key)
         if origin is None or cluster.values[key] != value:  # this release cannot use the cluster's value
             sources[key] = DEFAULT
-        elif not origin.source.is_node or (key, value) not in explicit.items():
+        elif not origin.source.is_from_node or (key, value) not in explicit.items():
             sources[key] = f"cluster revision {origin.revision}: {origin.source} by {origin.by}"
         if key in MACHINE_OVERRIDES and explicit.get(key, value) != value:
             sources[key] += f"; jobs on this node use {format_yaml(explicit[key])} from {local_sources[key]}"

@@ -151,7 +151,7 @@ class SettingsApi:
                 result = await self._node.local.write(wrap(command))
                 if not result.accepted:
                     raise RequestError(f"nothing was changed: {result.reason}; try again", 409, code=CONFLICT)
-        changes = _list_changes(settings.select((*patch.values, *patch.unset)), patch.values)
+        changes = _list_changes(settings.select_values((*patch.values, *patch.unset)), patch.values)
         revision = settings.revision + changed
         return json_response(
             records.ConfigResult(changed=changed, revision=revision, dry_run=body.dry_run, changes=changes)

@@ -25,7 +25,7 @@ from managers.runtime.every import periodic_service
 from managers.runtime.node_store import HOUR_S, SAMPLES_S, ResourceSample
 from managers.runtime.service import Service
 from managers.state.cluster_state import ClusterState
-from managers.state.members import LEADER, Member, Origin
+from managers.state.members import LEADER, Member, NodeOrigin
 from p2p.api.answers import ClusterUsageResponse, NodesResponse, NodeUsageResponse, NodeUsageRow
 from p2p.api.cluster_api import in_thread, made
 from p2p.api.elsewhere import Elsewhere
@@ -40,7 +40,7 @@ FRESH_S = 1.0
 RECENT_MINUTES_MIN, RECENT_MINUTES_MAX = 5, 60
 RECENT_SAMPLES_MAX = 10_000  # of all machines in one response
 DEFAULT_HOURS = 24
-NON_VOTER_ROLES = {Origin.OWN: "worker", Origin.RENTED: "rented", Origin.INVITED: "guest"}
+NON_VOTER_ROLES = {NodeOrigin.OWN: "worker", NodeOrigin.RENTED: "rented", NodeOrigin.INVITED: "guest"}
 
 
 class UsageApi:

@@ -18,7 +18,7 @@ from managers.runtime.duty import DutyRegistry, DutySpec
 from managers.runtime.every import every
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
-from managers.state.cluster_role import ClusterRole
+from managers.state.cluster_role import ExclusiveRole
 from managers.state.proposer import Clock
 from p2p.backup.drive import describe_unmounted
 from p2p.backup.head import HEADER
@@ -54,7 +54,7 @@ class ExternalSync:
         data_dir: Path,
         target: Path,
         hours: float,
-        role: ClusterRole,
+        role: ExclusiveRole,
         clock: Clock,
         duties: DutyRegistry,
     ) -> None:
@@ -94,7 +94,7 @@ class ExternalSync:
             if await self._is_due(beat) and await self._may_write():
                 result = await self._run_child(beat)
                 self._record_result(*result)
-                await self._role.give_back()
+                await self._role.release()
         except (StorageError, OSError) as error:
             if not self._attempts or self._clock() >= self._due_at:
                 self._record_result(1, [str(error)])
@@ -133,8 +133,8 @@ class ExternalSync:
 
     async def _may_write(self) -> bool:
         """Take the role or renew its lease; False if another node has it. Without a majority a backup matters most."""
-        await self._role.take()
-        return self._role.other is None
+        await self._role.acquire()
+        return self._role.other_holder is None
 
     def _record_result(self, exit_code: int, lines: Sequence[str]) -> None:
         self._has_tried, self._attempts = True, self._attempts + 1 if exit_code else 0

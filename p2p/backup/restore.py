@@ -64,7 +64,7 @@ def restore(backup: Path, folder: NodeFolder) -> Restored:
     earlier = (path.name for path in list_folder(contents.root / PREVIOUS))
     write_lineage(folder, new.cluster_id, {latest.cluster_id, *earlier})
     _write_log(folder, StateMachine().dump(new))
-    games = sorted(game for game, learner in new.learners.items() if learner.nets or learner.total.games)
+    games = sorted(game for game, learner in new.learners.items() if learner.nets or learner.total_data.games)
     return Restored(new.cluster_id, copied, tuple(contents.problems), tuple(games), new.settings is not None)
 
 
@@ -92,7 +92,9 @@ def for_new_cluster(state: ClusterState, cluster_id: str) -> ClusterState:
 
 def _merge_node_data_counts(learner: Learner, cluster_id: str) -> Learner:
     """Count the data of all old nodes under one name, since a new node with an old name counts from zero."""
-    return learner.model_copy(update={"data": {f"{CLIENT}.{cluster_id}": learner.total}}) if learner.data else learner
+    return (
+        learner.model_copy(update={"data": {f"{CLIENT}.{cluster_id}": learner.total_data}}) if learner.data else learner
+    )
 
 
 def _drop_merged_parts(files: list[DataFile]) -> list[DataFile]:

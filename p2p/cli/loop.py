@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from config.schema import Settings
     from config.yaml_file import Plain
     from managers.report.status_records import NodeStatus
-    from managers.state.cluster_state import Result
+    from managers.state.cluster_state import CommandResult
     from managers.state.commands import CommandPayload
     from p2p.node.running import NodeRunOptions
 
@@ -275,7 +275,7 @@ def ordered(settings: "Settings", name: str, reason: str, url: str | None = None
     return result.accepted, result.reason
 
 
-async def written(settings: "Settings", payload: "CommandPayload") -> "Result":
+async def written(settings: "Settings", payload: "CommandPayload") -> "CommandResult":
     """Write a command into the log of a folder in which no loop runs."""
     import secrets
 

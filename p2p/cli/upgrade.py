@@ -102,7 +102,7 @@ def _read_stored_status(settings: "Settings") -> "UpgradeStatus":
 
 
 def _finalize_stored(settings: "Settings", *, ignore_offline: bool) -> "FinalizeResponse":
-    from managers.state.commands import Finalize
+    from managers.state.commands import FinalizeUpgrade
     from p2p.cli.loop import run_coroutine, written
     from p2p.membership.upgrade_status import build_finalize_response, describe_blockers, select_members
     from ringrift_core.errors import RingriftError
@@ -112,7 +112,7 @@ def _finalize_stored(settings: "Settings", *, ignore_offline: bool) -> "Finalize
         return build_finalize_response(changed=False)
     if describe_blockers(report.members, ignore_offline=ignore_offline):
         raise RingriftError(report.text)
-    result = run_coroutine(written(settings, Finalize(schema_version=report.newest_schema)))
+    result = run_coroutine(written(settings, FinalizeUpgrade(schema_version=report.newest_schema)))
     if not result.accepted:
         raise RingriftError(f"the upgrade was not finalized: {result.reason}")
     return build_finalize_response(changed=True, ignored=select_members(report.members, "offline"))

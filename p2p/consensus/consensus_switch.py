@@ -14,7 +14,7 @@ from typing import Generic, Protocol, Self, TypeVar
 
 from managers.log.replica import LISTENERS_MAX, Listener, RecordListener, SnapshotListener
 from managers.runtime.task_group import exit_task_group
-from managers.state.ports import LedConsensus
+from managers.state.ports import LeaderAwareConsensus
 from ringrift_core.errors import PreconditionError, StorageError
 
 S = TypeVar("S")
@@ -26,7 +26,7 @@ PASSING_S = 10.0  # only a change that takes longer is reported as trouble
 CHANGING = "this node is switching consensus modes; try again"
 
 
-class ConsensusEngine(LedConsensus[S_co, R_co], AbstractAsyncContextManager[object], Protocol[S_co, R_co]):
+class ConsensusEngine(LeaderAwareConsensus[S_co, R_co], AbstractAsyncContextManager[object], Protocol[S_co, R_co]):
     """An implementation of the consensus; it runs inside `async with`."""
 
     def on_record(self, listener: RecordListener) -> None:
@@ -45,7 +45,7 @@ class SwitchRequest(Generic[S, R]):
 
 
 class ConsensusSwitch(Generic[S, R]):
-    """A `LedConsensus` whose engine can be replaced; it runs inside `async with`.
+    """A `LeaderAwareConsensus` whose engine can be replaced; it runs inside `async with`.
 
     The block is cancelled, and the node stops, when an engine fails or a new one cannot start.
     """

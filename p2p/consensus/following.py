@@ -23,10 +23,10 @@ from pydantic import ValidationError
 from managers.cluster.size import is_large_cluster
 from managers.log.replica import Replica, ReplicatedMachine
 from managers.runtime.task_group import exit_task_group
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.codec import decode_result
 from managers.state.members import LEADER
-from managers.state.ports import BusyError, LedConsensus
+from managers.state.ports import BusyError, LeaderAwareConsensus
 from managers.state.record import Count, StateRecord
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.consensus.effects import Outdated
@@ -64,7 +64,7 @@ class Calls(Protocol):
 class Proposed(StateRecord):
     """A voter's answer to a command: its result, and a version that includes it."""
 
-    result: Result
+    result: CommandResult
     version: Count
 
 
@@ -106,12 +106,12 @@ class _Reach:
     behind_s: float | None = None  # since when all voters that answer have an older state
 
 
-class NonVoterConsensus(Replica[ClusterState, Result], LedConsensus[ClusterState, Result]):
+class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsensus[ClusterState, CommandResult]):
     """The replicated state as copied from voters; `async with`, once only, loads the state and follows it."""
 
     def __init__(
         self,
-        machine: ReplicatedMachine[ClusterState, Result],
+        machine: ReplicatedMachine[ClusterState, CommandResult],
         calls: Calls,
         contacts: Iterable[str],
         node: str,
@@ -174,7 +174,7 @@ class NonVoterConsensus(Replica[ClusterState, Result], LedConsensus[ClusterState
 
     # ---- proposals ----
 
-    async def propose(self, body: bytes, timeout_s: float) -> Result:
+    async def propose(self, body: bytes, timeout_s: float) -> CommandResult:
         """Send a command to a voter; return its result once it is applied here too (managers/state/ports.py).
 
         A command that this node has no right to is returned as refused.
@@ -216,7 +216,7 @@ class NonVoterConsensus(Replica[ClusterState, Result], LedConsensus[ClusterState
                 return await self._propose_to(voter, body, left_s)
             except CallRefused as error:
                 if error.status == NOT_YOURS:
-                    refused = Result(accepted=False, seq=self._state.seq, reason=str(error))
+                    refused = CommandResult(accepted=False, seq=self._state.seq, reason=str(error))
                     return Proposed(result=refused, version=0)
                 busy += error.code == BUSY
                 missed.append(str(error))

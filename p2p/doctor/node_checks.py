@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from managers.runtime.condition import Condition, Severity, sort_by_severity
-from managers.state.members import remedy_for
+from managers.state.members import removal_advice
 from managers.state.schema import FINALIZE_COMMAND, SCHEMA_NEWEST
 from p2p.doctor.facts import (
     FolderFacts,
@@ -157,7 +157,7 @@ def check_log(facts: FolderFacts) -> Condition:
         return warn("log", "; ".join(facts.damaged), "an older snapshot is used instead: check the disk")
     if facts.untrue:
         text = "; ".join(f"{node} has reported implausible data, {reason}" for node, reason in facts.untrue.items())
-        return warn("log", text, f"start the node and {remedy_for(next(iter(facts.untrue)))}")
+        return warn("log", text, f"start the node and {removal_advice(next(iter(facts.untrue)))}")
     if facts.held:
         return ok("log", "in use by a running node")
     if not facts.used:

@@ -30,7 +30,7 @@ from config.sections import SyncStrategyName
 from managers.cluster.net_reports import SENDERS_MAX, NetDownloadReceipt
 from managers.files.ref import SIZE_MAX, FileKind, FileRef
 from managers.runtime.machine_conditions import wall_time
-from managers.state.record import with_newest
+from managers.state.record import append_bounded
 from p2p.exchange.arriving import ArrivingFile, ArrivingFiles
 from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.download import Download, FetchError, HolderLimits, Throttle, unpaced
@@ -163,7 +163,7 @@ class Fetcher:
     def _record_receipt(self, wanted: _Wanted, arriving: ArrivingFile) -> None:
         bytes_from = dict(arriving.bytes_from.most_common(SENDERS_MAX))
         receipt = NetDownloadReceipt(strategy=wanted.strategy, at=round(wall_time(), 2), bytes_from=bytes_from)
-        self.receipts = with_newest(self.receipts, wanted.sha256, receipt, RECEIPTS_MAX)
+        self.receipts = append_bounded(self.receipts, wanted.sha256, receipt, RECEIPTS_MAX)
 
     def _pace(self, kind: FileKind, throttle: Throttle) -> Throttle:
         """Return a throttle that also gives way to more urgent files."""

@@ -15,9 +15,9 @@ from managers.jobs.job_progress import get_number
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.state.commands import Fail
-from managers.state.jobs import ASSIGNED, Job, JobCause, JobStatus, ReportedCause
+from managers.state.jobs import ASSIGNED, Job, JobEndCause, JobStatus, ReportedCause
 from managers.state.line import one_line
-from managers.state.ports import Report
+from managers.state.ports import JobMessage
 from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
 from p2p.exchange.round_transfer import READY_S, ROUND_S, WeightsRef, fetch_weights, offer_weights
 from ringrift_core.errors import RingriftError
@@ -46,7 +46,7 @@ class HelperTeam:
         self._dropped: dict[int, Fail] = {}  # by the fence of a helper job
         self._joined, self._begun = asyncio.Event(), asyncio.Event()
 
-    def on_report(self, report: Report) -> None:
+    def on_report(self, report: JobMessage) -> None:
         """Take a report of the run."""
         if report["event"] == "round":
             self._begun.set()
@@ -72,7 +72,7 @@ class HelperTeam:
         text = f"the group of {self.job.id} is training at {relative_speed:.0%} of the speed of one machine"
         if node.settings.training.machines == "auto":
             for job in self._list_assigned():
-                self._drop(job, text, JobCause.SLOW_GROUP)
+                self._drop(job, text, JobEndCause.SLOW_GROUP)
         elif not self.conditions:
             remedy = "use a faster network or equal machines, or set training.machines to auto"
             self.conditions = (

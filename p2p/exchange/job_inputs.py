@@ -22,7 +22,7 @@ from managers.jobs.lost_games import GamesLostError, count_required_samples
 from managers.state.jobs import Job
 from managers.state.learners import DataCount
 from managers.state.ports import LaunchError
-from managers.state.tasks import HelperTask, TrainingTask, nets_of, process_task
+from managers.state.tasks import HelperTask, TrainingTask, effective_task, required_nets
 from p2p.exchange.audits.guest_shards import GuestShards
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import local_path
@@ -56,11 +56,11 @@ class ExchangeInputs:
         is_alone = not self._files.others()
         try:
             async with asyncio.timeout(READY_S):
-                for sha256 in () if is_alone else nets_of(job.task):
+                for sha256 in () if is_alone else required_nets(job.task):
                     await self._net_of(job, sha256)
                 if isinstance(job.task, HelperTask) and job.task.engine == "ddp":
                     await self._fetch_group_window(job, await fetch_invitation(self._files, job, job.task))
-                elif isinstance(task := process_task(job.task), TrainingTask):
+                elif isinstance(task := effective_task(job.task), TrainingTask):
                     if job.kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):  # only these runs are copied
                         await self._runs.bring(job)
                     if await self._continues(job):
@@ -73,19 +73,19 @@ class ExchangeInputs:
         except (FetchError, StorageError) as error:
             raise LaunchError(f"{job.id} cannot start here: {error}") from error
 
-    async def net(self, game: str, sha256: str, holder: str | None = None) -> None:
+    async def fetch_net(self, game: str, sha256: str, holder: str | None = None) -> None:
         """Fetch a net that is not here, first from `holder`; FetchError when no node sends it."""
         await self._files.fetch_net(game, sha256, holder)
 
     async def _net_of(self, job: Job, sha256: str) -> None:
         """Fetch a net of a job; in a large cluster, ask all nodes who has it if the usual ones do not."""
         try:
-            await self.net(job.game, sha256)
+            await self.fetch_net(job.game, sha256)
         except FetchError:
             if job.kind == "selfplay" or not is_large_cluster(self._node.state):  # all nodes play, and must not all ask
                 raise
             await self._refresh(self._files.others())
-            await self.net(job.game, sha256)
+            await self.fetch_net(job.game, sha256)
 
     async def _continues(self, job: Job) -> bool:
         """Fetch the shards in the window of a run that has begun; False if none has, or one is lost.
@@ -149,7 +149,7 @@ class ExchangeInputs:
     async def fetch_window(self, game: str) -> tuple[list[FileRef], list[str]]:
         """Fetch a configuration's whole replay window; return its shards, and the errors of those that did not come."""
         locations = await self._find_holders(game) if self._files.others() else {}
-        return await self._fetch_choice(game, ShardChoice(self._node.state.learner(game).total.rows), locations)
+        return await self._fetch_choice(game, ShardChoice(self._node.state.learner(game).total_data.rows), locations)
 
     async def _fetch_choice(
         self, game: str, choice: ShardChoice, locations: Holders

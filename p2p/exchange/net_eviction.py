@@ -10,7 +10,7 @@ from managers.deciders.promotion_controller import passed_nets
 from managers.deciders.trust import trainer_node
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetStatus
-from managers.state.tasks import nets_of
+from managers.state.tasks import required_nets
 
 NEWEST = 20  # nets of a configuration that stay on an own node, whatever became of them
 NEWEST_MIN = 2  # where more would exceed NEWEST_BYTES
@@ -58,7 +58,7 @@ def _pinned_on_rented(state: ClusterState, node: str) -> Iterator[str | None]:
     """The nets of a node's jobs and of experiments, and those that it has trained and the leader may not have."""
     yield from experiment_nets(state)
     for job in state.jobs.on(node):
-        yield from (*nets_of(job.task), state.learner(job.game).player)
+        yield from (*required_nets(job.task), state.learner(job.game).player)
     for game, learner in state.learners.items():
         yield from (net for net in _pending(learner) if net and trainer_node(state, game, net) == node)
 
@@ -70,11 +70,11 @@ def _pending(learner: Learner) -> Iterator[str | None]:
 
 
 def _in_use(learner: Learner) -> set[str | None]:
-    return {*_pending(learner), learner.champion, *learner.anchors(ANCHORS)}
+    return {*_pending(learner), learner.champion, *learner.anchor_nets(ANCHORS)}
 
 
 def _named_by_jobs(state: ClusterState) -> set[str]:
-    return {sha256 for job in state.jobs.active.values() for sha256 in nets_of(job.task)}
+    return {sha256 for job in state.jobs.active.values() for sha256 in required_nets(job.task)}
 
 
 def _take(nets: Iterable[str], sizes: Mapping[str, int], wanted_bytes: int) -> list[str]:

@@ -9,7 +9,7 @@ import asyncio
 from managers.deciders.sync_strategy import is_ephemeral
 from managers.runtime.every import periodic_service
 from managers.state.jobs import Job
-from managers.state.ports import Report
+from managers.state.ports import JobMessage
 from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.replicas import takers
 from ringrift_core.selfplay.manifest import ARRAYS
@@ -31,7 +31,7 @@ class NewShards:
         self._wake = asyncio.Event()
         self.service = periodic_service("NEW_SHARDS", IDLE_S, self.offer, timeout_s=STEP_S, wake=self._wake)
 
-    def on_report(self, _job: Job, report: Report) -> None:
+    def on_report(self, _job: Job, report: JobMessage) -> None:
         """Offer the shard that a job reports, if it does."""
         if report.get("event") != "shard":
             return

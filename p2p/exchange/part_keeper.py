@@ -13,7 +13,7 @@ from managers.deciders.gauntlet_parts import find_parts
 from managers.runtime.every import periodic_service
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import ASSIGNED, Job
-from managers.state.tasks import PartOutcome, PartTask
+from managers.state.tasks import GauntletPartOutcome, GauntletPartTask
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import target_of
 from p2p.exchange.node_files import NodeFiles
@@ -91,7 +91,7 @@ class GauntletPartFetcher:
 
     def _offered(self, parts: tuple[Job, ...]) -> Iterator[OfferedPart]:
         for part in parts:
-            assert isinstance(part.task, PartTask), "they are parts"
+            assert isinstance(part.task, GauntletPartTask), "they are parts"
             path = self._path(part)
             is_here = path is not None and path.exists()
             if is_here or part.status in ASSIGNED or self._can_fetch(part):
@@ -128,4 +128,4 @@ class GauntletPartFetcher:
 
 def _digest(part: Job) -> str | None:
     """Return the digest of a finished part's file; None before it is finished."""
-    return part.outcome.sha256 if isinstance(part.outcome, PartOutcome) else None
+    return part.outcome.sha256 if isinstance(part.outcome, GauntletPartOutcome) else None

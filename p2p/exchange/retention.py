@@ -60,7 +60,7 @@ class Retention:
         listed = self._files.peers.holders_by_digest("shard")
         elsewhere = {sha256 for sha256, found in listed.items() if not self._node.state.is_guest(found[0][0])}
         chosen, missing = list[FileRef](), lacking + FREED_GB * GB
-        samples_made = {game: self._node.state.learner(game).total.rows for game in {it.game for it in mine}}
+        samples_made = {game: self._node.state.learner(game).total_data.rows for game in {it.game for it in mine}}
         for ref in unneeded(mine, elsewhere, samples_made):
             if missing <= 0:
                 break

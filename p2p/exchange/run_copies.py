@@ -13,7 +13,7 @@ from managers.deciders.net_traffic import run_copy_interval_s
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.jobs import Job
-from managers.state.ports import Report
+from managers.state.ports import JobMessage
 from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.refs import RunRef
 from p2p.exchange.replicas import LivingNodes, keepers
@@ -43,7 +43,7 @@ class RunCopies:
         self._wake = asyncio.Event()
         self.service = Service(name="RUN_COPIES", run=self._run, progress_s=2 * STEP_S)
 
-    def on_report(self, job: Job, report: Report) -> None:
+    def on_report(self, job: Job, report: JobMessage) -> None:
         """Offer the state that a training reports as saved."""
         if job.kind == "training" and report.get("event") == "saved":
             self._saved.add(job.id)

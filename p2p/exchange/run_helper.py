@@ -4,7 +4,7 @@ import asyncio
 
 from managers.jobs.job_manager import ActiveJob
 from managers.state.jobs import Job
-from managers.state.ports import LaunchError, Report
+from managers.state.ports import JobMessage, LaunchError
 from managers.state.tasks import HelperTask
 from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.round_transfer import ROUND_S, WeightsRef, fetch_weights, offer_weights
@@ -18,7 +18,7 @@ class RunHelper:
         self._files, self._node = files, files.node
         self._rounds: dict[str, asyncio.Future[None]] = {}  # by helper job; done when the change is written
 
-    def on_report(self, job: Job, report: Report) -> None:
+    def on_report(self, job: Job, report: JobMessage) -> None:
         """Take a report of a job."""
         if report.get("event") == "ready" and (trained := self._rounds.get(job.id)) and not trained.done():
             trained.set_result(None)

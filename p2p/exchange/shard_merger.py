@@ -91,7 +91,7 @@ class ShardMerger:
 
     def _oldest_training(self, game: str) -> float:
         """When the oldest training that has not ended was queued; infinity if there is none."""
-        jobs = (*self._node.state.jobs.of_game(game, "training"), *self._node.jobs.training_jobs)
+        jobs = (*self._node.state.jobs.for_game(game, "training"), *self._node.jobs.training_jobs)
         return min((job.queued_at for job in jobs if job.game == game), default=inf)
 
     async def _found_in(self, merged: FileRef, nodes: list[str], parts: Sequence[FileRef]) -> Sequence[FileRef]:

@@ -9,9 +9,9 @@ from pydantic import ValidationError
 from managers.runtime.condition import Condition
 from managers.runtime.service import Beat, Service
 from managers.state.child_jobs import assigned_helpers
-from managers.state.commands import ReportPace
+from managers.state.commands import ReportTrainingPace
 from managers.state.jobs import Job, TrainingPace
-from managers.state.ports import LaunchError, Report
+from managers.state.ports import JobMessage, LaunchError
 from p2p.exchange.group_invitation import GroupInvitation, build_invitation
 from p2p.exchange.helper_team import CLIENT, HelperTeam
 from p2p.exchange.node_files import NodeFiles
@@ -33,7 +33,7 @@ class SharedRuns:
         self._group: asyncio.TaskGroup | None = None  # while the service is running
         self.service = Service(name="SHARED_RUNS", run=self._run)
 
-    def on_report(self, job: Job, report: Report) -> None:
+    def on_report(self, job: Job, report: JobMessage) -> None:
         """Take a report of a job."""
         if report.get("event") == "pace" and self._group is not None:
             try:
@@ -89,9 +89,9 @@ class SharedRuns:
 
     async def _share(self, team: HelperTeam, pace: TrainingPace) -> None:
         job = team.job
-        while self._node.state.schema_version < ReportPace.SINCE:  # noqa: ASYNC110 - /advice reports this wait
+        while self._node.state.schema_version < ReportTrainingPace.SINCE:  # noqa: ASYNC110 - /advice reports this wait
             await asyncio.sleep(CHECK_S)
-        result = await self._node.proposer(CLIENT).propose(ReportPace(job=job.id, fence=job.fence, pace=pace))
+        result = await self._node.proposer(CLIENT).propose(ReportTrainingPace(job=job.id, fence=job.fence, pace=pace))
         if result.accepted:
             await team.run()
         else:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated
 from pydantic import Field, ValidationError
 
 from managers.cluster.versions import PROTOCOL, PROTOCOL_OLDEST
-from managers.state.bounds import OUT_OF_BOUNDS, excess_of
+from managers.state.bounds import OUT_OF_BOUNDS, find_violation
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
 from managers.state.members import MEMBERS_MAX, Member
@@ -169,7 +169,7 @@ class Admission:
             return Refusal(
                 "other_audience", 401, f"this node is {self._node.name}, but the request is for {request.audience}"
             )
-        if excess := excess_of(record):
+        if excess := find_violation(record):
             return Refusal(OUT_OF_BOUNDS, 403, f"the record of {record.node} is implausible: {excess}")
         return self._late(request) or _protocol(record) or self._against(record)
 
@@ -199,7 +199,7 @@ class Admission:
         state = self._node.state
         known = state.members.get(record.node)
         if known is None:
-            if state.names_in_use >= MEMBERS_MAX:
+            if state.used_name_count >= MEMBERS_MAX:
                 return Refusal("too_many_members", 503, f"the cluster already has the maximum of {MEMBERS_MAX} members")
             return None
         if known.public_key not in {"", record.public_key}:

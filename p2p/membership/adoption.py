@@ -8,8 +8,8 @@ import logging
 
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
-from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Finalize, Found
+from managers.state.cluster_state import ClusterState, CommandResult
+from managers.state.commands import FinalizeUpgrade, FoundCluster
 from managers.state.ports import Consensus
 from managers.state.proposer import Proposer
 from managers.state.schema import SCHEMA_NEWEST
@@ -21,7 +21,7 @@ logger = logging.getLogger(__name__)
 
 
 async def adopt(
-    consensus: Consensus[ClusterState, Result],
+    consensus: Consensus[ClusterState, CommandResult],
     store: StateManager,
     founder: Proposer,
     folder: NodeFolder,
@@ -41,9 +41,9 @@ async def adopt(
             "to continue with the log"
         )
     if consensus.state.seq == 0 and schema > 1:  # a new cluster has no earlier release to go back to
-        await founder.propose(Finalize(schema_version=schema))
+        await founder.propose(FinalizeUpgrade(schema_version=schema))
     if not found:
-        result = await founder.propose(Found(cluster_id=new_id))
+        result = await founder.propose(FoundCluster(cluster_id=new_id))
         if not result.accepted:
             raise RingriftError(f"cannot create the cluster: {result.reason}")
         found = consensus.state.cluster_id

@@ -23,8 +23,8 @@ from managers.cluster.sightings import EXTENDED_FIELDS, OPTIONAL_FIELDS, SECONDS
 from managers.log.replica import Listener, SnapshotListener
 from managers.runtime.every import every
 from managers.runtime.service import Beat
-from managers.state.bounds import OUT_OF_BOUNDS, excess_of
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.bounds import OUT_OF_BOUNDS, find_violation
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.members import LEADER, RoleLease
 from managers.state.record import Count, StateRecord
 from p2p.consensus.following import Calls
@@ -63,7 +63,7 @@ class Followed(Protocol):
     def state(self) -> ClusterState:
         """The latest state."""
 
-    def on_applied(self, listener: Listener[ClusterState, Result]) -> None:
+    def on_applied(self, listener: Listener[ClusterState, CommandResult]) -> None:
         """Call `listener` after each command."""
 
     def on_snapshot(self, listener: SnapshotListener[ClusterState]) -> None:
@@ -200,7 +200,7 @@ class Heartbeat:
             leader, "POST", PATH, body, timeout_s=min(self._interval_s, CALL_MAX_S), bytes_max=RESPONSE_BYTES_MAX
         )
         response = HeartbeatResponse.model_validate_json(content)
-        if excess := excess_of(response):
+        if excess := find_violation(response):
             raise CallError(leader, excess)
         if response.reads_gauges:
             self._reads_gauges = session
@@ -221,7 +221,7 @@ class Heartbeat:
         if before.epoch != after.epoch or before.settings != after.settings:
             self.wake()
 
-    def _applied(self, before: ClusterState, after: ClusterState, _result: Result) -> None:
+    def _applied(self, before: ClusterState, after: ClusterState, _result: CommandResult) -> None:
         has_new_leader = before.roles.get(LEADER) != after.roles.get(LEADER) and before.epoch != after.epoch
         if has_new_leader or before.settings is not after.settings:  # the lease may be shorter now
             self.wake()

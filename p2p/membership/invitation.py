@@ -16,7 +16,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.codec import new_guest_name
 from managers.state.commands import Invite
-from managers.state.members import Origin
+from managers.state.members import NodeOrigin
 from managers.state.record import ClusterId, Name, PublicKey, StateRecord, Text, Time
 from managers.state.tokens import Expiry, GuestOrigin
 from p2p.membership.adoption import FACT
@@ -85,7 +85,7 @@ def invite(
     contacts, and its node uses TLS without a configured certificate.
     """
     contacts = tuple(contacts)
-    origin: GuestOrigin = Origin.RENTED if rented else Origin.INVITED
+    origin: GuestOrigin = NodeOrigin.RENTED if rented else NodeOrigin.INVITED
     private, name = secrets.token_bytes(KEY_BYTES), new_guest_name(state, origin)
     content = Invitation(
         cluster_id=state.cluster_id or "",

@@ -15,7 +15,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field, ValidationError
 
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.record import Count, Digest, Name, StateRecord
 from p2p.consensus.consensus_switch import ConsensusSwitch
 from p2p.consensus.following import Calls, NonVoterConsensus
@@ -46,7 +46,7 @@ class StateCheck:
     def __init__(
         self,
         node: str,
-        consensus: ConsensusSwitch[ClusterState, Result],
+        consensus: ConsensusSwitch[ClusterState, CommandResult],
         calls: Calls,
         serialize: Callable[[ClusterState], bytes],
         monotonic: Callable[[], float],
@@ -101,7 +101,7 @@ class StateCheck:
             self._latest, self._agreeing = latest, {self._node}
         return 2 * len(self._agreeing & {*voters}) > len(voters)
 
-    def _note(self, before: ClusterState, after: ClusterState, _result: Result) -> None:
+    def _note(self, before: ClusterState, after: ClusterState, _result: CommandResult) -> None:
         """Keep the last state of a period. Commands carry the time, so all nodes keep the same states."""
         period_s = PERIOD_S * self._slowness
         if after.now // period_s > before.now // period_s:

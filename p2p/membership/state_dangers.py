@@ -7,7 +7,7 @@ from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import COUNTED_MAX
-from managers.state.members import MEMBERS_MAX, remedy_for
+from managers.state.members import MEMBERS_MAX, removal_advice
 from managers.state.untrue import find_implausible_records
 
 NEAR = 0.9  # share of a limit at which a warning is shown
@@ -45,12 +45,12 @@ def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Seque
     for it, reason in find_implausible_records(state).items():
         if members[it].is_real:  # else it is unfit
             text = f"{it} has reported implausible data, {reason}"
-            yield Condition(type=ConditionType.IMPLAUSIBLE_DATA, message=text, remedy=remedy_for(it), node=it)
+            yield Condition(type=ConditionType.IMPLAUSIBLE_DATA, message=text, remedy=removal_advice(it), node=it)
 
 
 def near_limits(state: ClusterState) -> Iterator[Condition]:
     """What the state will soon have no room for."""
-    if (count := state.names_in_use) > NEAR * MEMBERS_MAX:
+    if (count := state.used_name_count) > NEAR * MEMBERS_MAX:
         text = f"the cluster has {count:,} members and invitations, and the maximum is {MEMBERS_MAX:,}"
         yield Condition(
             type=ConditionType.MEMBER_LIMIT_NEAR,

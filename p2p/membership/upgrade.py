@@ -12,7 +12,7 @@ from contextlib import suppress
 from pydantic import ValidationError
 
 from managers.local_node import LocalNode
-from managers.state.commands import Finalize
+from managers.state.commands import FinalizeUpgrade
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.consensus.following import Calls
 from p2p.membership.upgrade_status import (
@@ -68,7 +68,7 @@ class ClusterUpgrade:
         if self._local.state.schema_version >= SCHEMA_NEWEST:
             return build_finalize_response(changed=False)
         status = await self.require_ready(ignore_offline=ignore_offline)
-        result = await self._local.write(Finalize(schema_version=SCHEMA_NEWEST))
+        result = await self._local.write(FinalizeUpgrade(schema_version=SCHEMA_NEWEST))
         if self._local.state.schema_version < SCHEMA_NEWEST:
             raise RequestError(f"the upgrade was not finalized: {result.reason}", 409)
         return build_finalize_response(changed=result.accepted, ignored=select_members(status.members, "offline"))

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Literal
 
 from pydantic import ValidationError
 
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.line import one_line
 from managers.state.members import LEADER, Member
 from p2p.consensus.consensus_switch import ConsensusSwitch
@@ -35,7 +35,7 @@ class VoterView:
     def __init__(
         self,
         node: "LocalNode",
-        seat: ConsensusSwitch[ClusterState, Result],
+        seat: ConsensusSwitch[ClusterState, CommandResult],
         calls: Calls,
         monotonic: Callable[[], float],
     ) -> None:

@@ -14,11 +14,11 @@ from typing import Any
 from config.changes import SettingsPatch, validate_patch
 from config.environment import ConfigError
 from managers.state import commands as asked
-from managers.state.bounds import OUT_OF_BOUNDS, excess_of
+from managers.state.bounds import OUT_OF_BOUNDS, find_violation
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Command
 from managers.state.learners import DataCount
-from managers.state.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, RENTER, Origin
+from managers.state.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, RENTER, NodeOrigin
 from managers.state.settings import ChangeSource, ClusterSettings
 from managers.state.tasks import HelperTask
 from p2p.net.refusal import Refusal
@@ -45,12 +45,12 @@ def _is_trusted(_: asked.SetBaseline, node: str, state: ClusterState) -> bool:
     return not state.is_guest(node)
 
 
-def _made_there(payload: asked.CountData, node: str, state: ClusterState) -> bool:
+def _made_there(payload: asked.ReportDataCount, node: str, state: ClusterState) -> bool:
     return payload.node == node or (not state.is_guest(node) and state.is_known_guest(payload.node))
 
 
 def _refuse_guest_count(
-    payload: asked.CountData, state: ClusterState, now: float, *, may_count: bool
+    payload: asked.ReportDataCount, state: ClusterState, now: float, *, may_count: bool
 ) -> Refusal | None:
     """Counts never shrink and size the replay window, so one absurd count would last for good."""
     member = state.members.get(payload.node)
@@ -84,7 +84,7 @@ def _itself_or_its_guest(payload: asked.Leave, node: str, state: ClusterState) -
 
 def _joins_itself(payload: asked.Join, node: str, state: ClusterState) -> bool:
     """A guest may be removed before its `join` is applied, and then gets the origin that it has claimed."""
-    return payload.node == node and payload.origin is (Origin.INVITED if state.is_guest(node) else Origin.OWN)
+    return payload.node == node and payload.origin is (NodeOrigin.INVITED if state.is_guest(node) else NodeOrigin.OWN)
 
 
 def _is_latest_renter(_: asked.ConfirmRentals, node: str, state: ClusterState) -> bool:
@@ -92,7 +92,12 @@ def _is_latest_renter(_: asked.ConfirmRentals, node: str, state: ClusterState) -
 
 
 def _about_its_job(
-    payload: asked.Start | asked.Complete | asked.Fail | asked.Release | asked.Qualify | asked.ReportPace,
+    payload: asked.Start
+    | asked.Complete
+    | asked.Fail
+    | asked.Release
+    | asked.QualifyCandidate
+    | asked.ReportTrainingPace,
     node: str,
     state: ClusterState,
 ) -> bool:
@@ -133,14 +138,14 @@ RIGHTS: Mapping[type, Right] = {
     asked.Leave: _itself_or_its_guest,
     asked.Drain: _about_its_guest,
     asked.TakeRole: _to_work,
-    asked.CountData: _made_there,
+    asked.ReportDataCount: _made_there,
     asked.YieldRole: _about_itself,
     asked.Start: _about_its_job,
     asked.Complete: _about_its_job,
     asked.Fail: _about_its_job_or_helper,
-    asked.ReportPace: _about_its_job,
+    asked.ReportTrainingPace: _about_its_job,
     asked.Release: _about_its_job,
-    asked.Qualify: _about_its_job,
+    asked.QualifyCandidate: _about_its_job,
     asked.ChangeSettings: _its_own_restart,
 }
 
@@ -166,10 +171,10 @@ def refusal_of(
         return _not_allowed(f"{node} is not allowed to send the command {kind}")
     if not right(command.body, node, state):
         return _not_allowed(f"the command {kind} concerns another node, or a job that is not assigned to {node}")
-    if excess := excess_of(command):
+    if excess := find_violation(command):
         return Refusal(OUT_OF_BOUNDS, 403, f"{excess}, which is implausible")
     refusal = None
-    if isinstance(command.body, asked.CountData) and state.is_guest(node):
+    if isinstance(command.body, asked.ReportDataCount) and state.is_guest(node):
         refusal = _refuse_guest_count(command.body, state, clock, may_count=may_count)
     elif isinstance(command.body, asked.ChangeSettings):
         refusal = _refuse_settings(command.body, state.settings or ClusterSettings())

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
-from managers.state.members import Origin
+from managers.state.members import NodeOrigin
 from managers.state.tokens import PendingGuest, ViewToken
 
 DAY_S = 86_400
@@ -60,7 +60,7 @@ def token_conditions(state: ClusterState, now: float) -> Iterator[Condition]:
 
     Tokens of rented machines, and those created for NOTICE_S or less, are meant to expire soon and are left out.
     """
-    invitations = {name: token for name, token in state.invitations.items() if token.origin is not Origin.RENTED}
+    invitations = {name: token for name, token in state.invitations.items() if token.origin is not NodeOrigin.RENTED}
     for kind, option, tokens in (("view token", " --look", state.view_tokens), ("join token", "", invitations)):
         expiring = [
             (not _is_relied_on(token), token.expires_at, name)

@@ -14,7 +14,7 @@ from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus
 from managers.log.log_files import DiskFolder
 from managers.runtime.circuit_breaker import CircuitBreaker
-from managers.state.cluster_state import ClusterState, Result, TransitionKind
+from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
 from managers.state.machine import StateMachine
 from p2p.consensus.consensus_switch import ConsensusEngine, ConsensusSwitch
 from p2p.consensus.following import NonVoterConsensus
@@ -39,7 +39,7 @@ CONTROL_REST_S = 10.0  # a leader that wakes from sleep must get a heartbeat wit
 PROVE_S = 10.0  # for a busy node to prove that it is at an address
 ADDRESSES_MAX = 4  # kept per node, of those learned from other nodes
 RNG = secrets.SystemRandom()
-ClusterEngine = ConsensusEngine[ClusterState, Result]
+ClusterEngine = ConsensusEngine[ClusterState, CommandResult]
 
 
 class ClusterLink:
@@ -88,7 +88,7 @@ class ClusterLink:
         self.calls = create_calls(self.breaker, lane=Lane.CONTROL)
         file_breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=REST_S)
         self.file_calls = create_calls(file_breaker, lane=Lane.FILE)
-        self.consensus: ConsensusSwitch[ClusterState, Result] = ConsensusSwitch(begin(self))
+        self.consensus: ConsensusSwitch[ClusterState, CommandResult] = ConsensusSwitch(begin(self))
         self.consensus.on_applied(self._joined)
 
     @asynccontextmanager
@@ -166,7 +166,7 @@ class ClusterLink:
     def _gossiped(self, node: str) -> tuple[str, ...]:
         return () if self._gossip is None else self._gossip.addresses_of(node)
 
-    def _joined(self, _before: ClusterState, _after: ClusterState, result: Result) -> None:
+    def _joined(self, _before: ClusterState, _after: ClusterState, result: CommandResult) -> None:
         """Call a node that joins again at once, whatever failed before: jobs may wait for files that only it has."""
         for transition in result.transitions:
             if transition.what is TransitionKind.MEMBER_JOINED and transition.node is not None:

@@ -17,7 +17,7 @@ from managers.runtime.folder_formats import check_format_versions
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from managers.runtime.steady_clock import SteadyClock
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.machine import StateMachine
 from p2p.consensus.store import RaftStore
 from p2p.membership.recovery import RECOVERED
@@ -56,7 +56,7 @@ class NodeBasics:
 
 
 @asynccontextmanager
-async def opened_state(settings: Settings) -> AsyncIterator[LocalConsensus[ClusterState, Result]]:
+async def opened_state(settings: Settings) -> AsyncIterator[LocalConsensus[ClusterState, CommandResult]]:
     """Open the replicated state in the folder of a single-node cluster that is not running.
 
     StorageError if another process uses the folder, or if it belongs to a node of a larger cluster.

@@ -22,7 +22,7 @@ from managers.runtime.gpu_probe import create_gpu_probe
 from managers.runtime.resource_watch import ResourceMonitor
 from managers.runtime.state_manager import StateManager
 from managers.state.commands import Join
-from managers.state.members import Origin
+from managers.state.members import NodeOrigin
 from p2p.api.access import Access
 from p2p.api.cluster_reach_api import cluster_reach_handlers
 from p2p.api.probes import probe_handlers
@@ -155,7 +155,7 @@ async def own_record(basics: NodeBasics, session: int, *, is_known_guest: bool =
         spot=node.spot or basics.is_guest,
         protocol=OWN_VERSIONS.protocol,
         rules=OWN_VERSIONS.rules,
-        origin=Origin.INVITED if basics.is_guest or is_known_guest else Origin.OWN,
+        origin=NodeOrigin.INVITED if basics.is_guest or is_known_guest else NodeOrigin.OWN,
     )
 
 

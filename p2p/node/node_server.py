@@ -138,7 +138,7 @@ class NodeServer:
             services = await self._services(gate, metrics)
             parts = ServerParts(
                 self.handlers(gate, metrics), self._access, gate, metrics, self._streams, link.take_voter, link.relays,
-                members=lambda: link.state.names_in_use,
+                members=lambda: link.state.used_name_count,
             )  # fmt: skip
             async with (
                 self.incidents.recording(),

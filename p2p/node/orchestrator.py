@@ -33,7 +33,7 @@ from managers.runtime.service import Beat, Service
 from managers.runtime.state_manager import StateManager
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.machine import StateMachine
-from managers.state.members import EXTERNAL_SYNC_LEADER, session_after
+from managers.state.members import EXTERNAL_SYNC_LEADER, next_session
 from managers.state.ports import Launcher
 from managers.state.proposer import Proposer
 from managers.state.schema import SCHEMA_NEWEST
@@ -152,7 +152,7 @@ async def working(link: ClusterLink, duty: frozenset[str], paths: PathWatch | No
     settings, folder, consensus = basics.settings, basics.folder, link.consensus
     name, state, clock = settings.node.node_id, consensus.state, SteadyClock(at_least=consensus.state.now)
     own = await own_record(
-        basics, session_after(state.members, name, clock()), is_known_guest=state.is_known_guest(name)
+        basics, next_session(state.members, name, clock()), is_known_guest=state.is_known_guest(name)
     )
     link.journal.begin(state.seq)
     live = LiveSettings(settings, consensus, prefer_local=duty != EVERYTHING)

@@ -11,7 +11,7 @@ from managers.cluster.size import is_large_cluster
 from managers.pipeline import Pipeline
 from managers.runtime.health import compute_health
 from managers.state.jobs import Job
-from managers.state.ports import Report
+from managers.state.ports import JobMessage
 from p2p.exchange.exchange import Exchange
 from p2p.gossip.member import ADDRESSES_MAX, Description, Health, Reach
 from p2p.membership.heartbeat import HeartbeatTimes
@@ -80,7 +80,7 @@ class OwnReport:
     def wakes(self, wake: Callable[[], None]) -> None:
         """Call `wake` when a gauntlet begins its next games: the leader gives parts of the rest to other nodes."""
 
-        def on_report(_job: Job, report: Report) -> None:
+        def on_report(_job: Job, report: JobMessage) -> None:
             if report.get("event") == "playing":
                 wake()
 

@@ -27,8 +27,8 @@ from managers.promotion.promotion_result import GauntletPlan, PromotionResult, d
 from managers.promotion.promotion_ticket import PromotionRequest
 from managers.runtime.live_settings import resolve_settings
 from managers.runtime.node_folder import NodeFolder
-from managers.state.cluster_state import ClusterState, Result
-from managers.state.ports import Report
+from managers.state.cluster_state import ClusterState, CommandResult
+from managers.state.ports import JobMessage
 from managers.state.tasks import GauntletOutcome, GauntletTask
 from p2p.api.promotion_forms import RollbackSection
 from p2p.client.node_http import NodeHttp
@@ -87,9 +87,9 @@ def dry_run(settings: Settings, request: PromotionRequest, show_message: ShowMes
     assert isinstance(spec, GauntletSpec), "a gauntlet is planned"
     work = folder.dry_run(job.id)
     make_folder(work)
-    done: list[Report] = []
+    done: list[JobMessage] = []
 
-    def emit(report: Report) -> None:
+    def emit(report: JobMessage) -> None:
         done.append(report) if report["event"] == "done" else _show_report(show_message, report)
 
     run_gauntlet(
@@ -172,7 +172,7 @@ async def _own_node(settings: Settings, duty: frozenset[str]) -> AsyncIterator[P
             await asyncio.to_thread(log_file.__exit__, None, None, None)
 
 
-def _logged(_before: ClusterState, after: ClusterState, result: Result) -> None:
+def _logged(_before: ClusterState, after: ClusterState, result: CommandResult) -> None:
     for outcome in describe_transitions(after, result):
         log(outcome)
 
@@ -210,7 +210,7 @@ def _refused(request: PromotionRequest, reason: str) -> PromotionResult:
     return PromotionResult(game=str(request.config_key), promoted=False, dry_run=True, failure_reason=reason)
 
 
-def _show_report(show_message: ShowMessage, report: Report) -> None:
+def _show_report(show_message: ShowMessage, report: JobMessage) -> None:
     if report.get("event") == "progress":
         show_message(f"against {report.get('opponent')}: {report.get('wins')} of {report.get('games')} games won")
 
@@ -242,7 +242,7 @@ async def _evaluate(settings: Settings, interval_s: float, show_message: ShowMes
             show_message(_status_line(node.node))
 
 
-def _applied(show_message: ShowMessage, _before: ClusterState, after: ClusterState, result: Result) -> None:
+def _applied(show_message: ShowMessage, _before: ClusterState, after: ClusterState, result: CommandResult) -> None:
     for outcome in describe_transitions(after, result):
         if outcome.event in {"champion_promoted", "champion_rolled_back"}:
             show_message(f"{outcome.game}: {outcome.text}")

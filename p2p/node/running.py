@@ -22,8 +22,8 @@ from config.schema import Settings
 from managers.local_node import LocalNode
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.state.commands import Join
-from managers.state.ports import Child
-from managers.state.tally import promotions_of
+from managers.state.ports import JobProcess
+from managers.state.tally import count_promotions
 from p2p.api.access import access_of
 from p2p.membership.addresses import own_addresses, strangers
 from p2p.membership.bootstrap import Entry
@@ -187,7 +187,7 @@ async def _until(node: Node, limits: NodeRunOptions, stop: Stop) -> bool:
 async def _promoted_enough(node: LocalNode, champions: int) -> None:
     """Wait until every configuration has had so many champions and the last ones are installed here."""
     consensus = node.consensus
-    while not all(promotions_of(consensus.state.learner(game)) >= champions for game in _awaited_games(node)):
+    while not all(count_promotions(consensus.state.learner(game)) >= champions for game in _awaited_games(node)):
         await consensus.changed(consensus.version, CHANGE_S)
     for _ in range(INSTALL_CHECKS_MAX):
         if await asyncio.to_thread(_installed, node):
@@ -222,7 +222,7 @@ def killing(node: LocalNode) -> Callable[[], None]:
     """Create what a second signal calls: it kills all running jobs, whose end the stopping pipeline waits for."""
     tasks: set[asyncio.Task[None]] = set()
 
-    async def kill(child: Child) -> None:
+    async def kill(child: JobProcess) -> None:
         await child.stop(0.0)
 
     def kill_all() -> None:

@@ -54,7 +54,7 @@ class StartedSettings(StateRecord):
         if self.pending is None or self.pending.revision > settings.revision:
             return self.values
         revision = settings.find_revision(self.pending.revision)
-        is_written = revision is None or (revision.origin.by == node and revision.origin.source.is_node)
+        is_written = revision is None or (revision.origin.by == node and revision.origin.source.is_from_node)
         return self.pending.values if is_written else self.values
 
 

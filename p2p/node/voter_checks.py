@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Collection, Sequence, Set
 
 from managers.local_node import LocalNode
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from p2p.consensus.consensus_switch import ConsensusSwitch
 from p2p.consensus.following import Calls, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
@@ -35,7 +35,7 @@ class VoterChecks:
         self,
         local: LocalNode,
         calls: Calls,
-        consensus: ConsensusSwitch[ClusterState, Result],
+        consensus: ConsensusSwitch[ClusterState, CommandResult],
         heartbeat: Heartbeat,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:

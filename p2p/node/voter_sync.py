@@ -15,7 +15,7 @@ from managers.deciders.voter_policy import next_voters
 from managers.local_node import LocalNode
 from managers.log.local_consensus import LocalConsensus
 from managers.runtime.node_folder import NodeFolder
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.members import LEADER
 from p2p.consensus.effects import VoterStatus
 from p2p.consensus.pipe import RaftPeer
@@ -64,7 +64,7 @@ class VoterSync:
         self._consensus.problem_hint = self._removal.message
         return removed
 
-    def _update_peers(self, engine: RaftConsensus[ClusterState, Result], state: ClusterState) -> None:
+    def _update_peers(self, engine: RaftConsensus[ClusterState, CommandResult], state: ClusterState) -> None:
         """Give the Raft process the addresses and keys of the other voters, and of those that are to be added."""
         known = () if engine.voter_status is None else engine.voter_status.voters
         leader = state.roles.get(LEADER)  # it may add this node to the group only to leave it then
@@ -74,7 +74,7 @@ class VoterSync:
             engine.peers(peers)
             self._sent_peers = peers
 
-    async def _change_group(self, engine: RaftConsensus[ClusterState, Result], state: ClusterState) -> None:
+    async def _change_group(self, engine: RaftConsensus[ClusterState, CommandResult], state: ClusterState) -> None:
         """Add or remove one voter; later looks change the next ones."""
         if engine.voter_status is None:
             return
@@ -95,7 +95,7 @@ class VoterSync:
                 logger.info("voters: %s; retrying", error)
             self._last_problem = str(error)
 
-    async def _leave_out(self, engine: RaftConsensus[ClusterState, Result], node: str) -> None:
+    async def _leave_out(self, engine: RaftConsensus[ClusterState, CommandResult], node: str) -> None:
         if node != self._node:
             await engine.remove_voter(node)
             logger.info("voters: removing %s", node)

@@ -10,7 +10,7 @@ from managers.deciders.trust import TrustPolicy
 from managers.local_node import LocalNode
 from managers.rental.ledger import Ledger
 from managers.state.commands import ConfirmRentals
-from managers.state.members import RENTER, Origin
+from managers.state.members import RENTER, NodeOrigin
 from managers.state.schema import FINALIZE_COMMAND
 from ringrift_core.errors import StorageError
 
@@ -38,7 +38,7 @@ async def confirm_rentals(node: LocalNode, ledger: Ledger, providers: Collection
 
 def _bar_guests(node: LocalNode, guests: frozenset[str]) -> None:
     trust, reliance = TrustPolicy.from_settings(node.settings), node.membership.reliability
-    if trust.trained_by is trust.judged_by is Origin.INVITED:
+    if trust.trained_by is trust.judged_by is NodeOrigin.INVITED:
         guests = frozenset()
     for guest in sorted(guests - reliance.not_rented - node.silent_nodes.keys()):
         logger.warning(

@@ -28,7 +28,7 @@ from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
-from managers.state.cluster_role import ClusterRole
+from managers.state.cluster_role import ExclusiveRole
 from managers.state.members import RENTER, RoleLease
 from p2p.consensus.following import Calls
 from p2p.membership.member_orders import MemberAdmin
@@ -74,7 +74,7 @@ class Renting:
         """`keys`: by provider; without one this node never rents. `withdrawn`: guests that failed verification."""
         self._node = node
         self._orders = orders
-        self._role = ClusterRole(RENTER, node.name, node.session, node, node.write, node.clock)
+        self._role = ExclusiveRole(RENTER, node.name, node.session, node, node.write, node.clock)
         self._keys = keys
         self._file = LedgerFile(node.folder.rental)
         self._calls = calls
@@ -174,7 +174,7 @@ class Renting:
     @property
     def other(self) -> str | None:
         """The other node that rents now; None if there is none."""
-        return self._role.other
+        return self._role.other_holder
 
     async def maintain_role(self) -> None:
         """Take or renew the role while there is something to rent or to end; else copy the ledger of who has it."""
@@ -187,7 +187,7 @@ class Renting:
 
     async def _rent(self) -> None:
         before = self._role.lease
-        if reason := await self._role.take():
+        if reason := await self._role.acquire():
             logger.warning("this node is not allowed to rent machines right now: %s", reason)
             return
         role = self._node.state.roles[RENTER]

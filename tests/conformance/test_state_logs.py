@@ -13,9 +13,9 @@ from typing import get_args
 
 import pytest
 
-from managers.state.cluster_state import Result
+from managers.state.cluster_state import CommandResult
 from managers.state.codec import decode_command, decode_result, encode_command, encode_result
-from managers.state.commands import Command, CommandPayload, Finalize, ResumeAll
+from managers.state.commands import Command, CommandPayload, FinalizeUpgrade, ResumeAll
 from managers.state.machine import StateMachine
 from managers.state.refusal import RefusalCode
 from managers.state.schema1.refusals import SENTENCES
@@ -24,7 +24,9 @@ FIXTURE = Path(__file__).parents[1] / "released" / "state_logs.json.xz"
 RECORDING = json.loads(lzma.decompress(Path(os.environ.get("STATE_LOGS", FIXTURE)).read_bytes()))
 MACHINE = StateMachine()
 OLD_COMMAND = Command(version=1, client="old", sequence=1, at=0, body=ResumeAll(by="old"))
-FINALIZE = encode_command(Command(client="new", sequence=1, at=0, body=Finalize(schema_version=2)), MACHINE.initial())
+FINALIZE = encode_command(
+    Command(client="new", sequence=1, at=0, body=FinalizeUpgrade(schema_version=2)), MACHINE.initial()
+)
 FINALIZE_EVERY = 50  # commands
 IN_FLIGHT = 15  # commands of version 1 that follow a finalization
 ENCODINGS = {  # how a snapshot shows each fact in schema 1 (None: only by inference) and in schema 2
@@ -79,7 +81,7 @@ def test_commands_results_and_snapshots_have_the_released_bytes(log, restarts):
         if result.accepted:
             assert encode_command(decode_command(command.encode(), state), state).decode() == command
         else:
-            assert decode_result(Result.model_validate_json(released_result)).refusal.code is result.refusal.code
+            assert decode_result(CommandResult.model_validate_json(released_result)).refusal.code is result.refusal.code
         state = MACHINE.load(snapshot) if restarts else after
 
 
@@ -120,7 +122,7 @@ def test_the_logs_have_every_released_command_and_refusal():
     kinds, codes = set(), set()
     for log in RECORDING["logs"].values():
         for command, released_result, _ in log:
-            result = decode_result(Result.model_validate_json(released_result))
+            result = decode_result(CommandResult.model_validate_json(released_result))
             if result.accepted:
                 kinds.add(json.loads(command)["body"]["kind"])
             else:

@@ -17,7 +17,7 @@ from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import CountData
+from managers.state.commands import ReportDataCount
 from p2p.api.audits_api import audits_handlers
 from p2p.api.new_shards_api import new_shards_handlers
 from p2p.api.run_copies_api import run_copies_handlers
@@ -114,7 +114,7 @@ class World:
     def count(self, name: str) -> int | None:
         """The games that a node would tell to the state now; None when nothing new."""
         bodies = self[name].counter.decide(self.mesh.state).commands
-        told = [body.count.games for body in bodies if isinstance(body, CountData)]
+        told = [body.count.games for body in bodies if isinstance(body, ReportDataCount)]
         return told[0] if told else None
 
 

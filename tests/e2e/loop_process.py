@@ -24,10 +24,10 @@ from managers.deciders.training_coordinator import gate_options
 from managers.jobs.local_launcher import LocalLauncher
 from managers.log.durable_log import DurableLog
 from managers.pipeline import Pipeline
-from managers.state.cluster_state import ClusterState, Result, StateTransition, TransitionKind
+from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
 from managers.state.commands import CommandPayload, HaltAll, Promote, ResumeAll
 from managers.state.jobs import Job
-from managers.state.ports import Leftover, Report
+from managers.state.ports import JobMessage, LeftoverJob
 from managers.state.tasks import GateOptions
 from p2p.node.running import running_node
 
@@ -93,14 +93,14 @@ def fact_of(transition: StateTransition, state: ClusterState) -> Fact:
     return fact
 
 
-def applied(_before: ClusterState, after: ClusterState, result: Result) -> None:
+def applied(_before: ClusterState, after: ClusterState, result: CommandResult) -> None:
     """A listener of the consensus: the command is durable and in the state."""
     if result.accepted:
         facts = [fact_of(it, after) for it in result.transitions]
         say({"seq": result.seq, "facts": facts})
 
 
-def reported(job: Job, report: Report) -> None:
+def reported(job: Job, report: JobMessage) -> None:
     """A listener of the jobs."""
     say({"report": report["event"], "job": job.id, "kind": job.kind, "name": report.get("name")})
 
@@ -156,7 +156,7 @@ def late(append: Any) -> Any:
     return later
 
 
-async def unswept(_self: LocalLauncher) -> list[Leftover]:
+async def unswept(_self: LocalLauncher) -> list[LeftoverJob]:
     """A sweep that ends nothing."""
     return []
 

@@ -12,7 +12,7 @@ from managers.cluster import membership, versions
 from managers.deciders import voter_policy
 from managers.jobs.local_launcher import LocalLauncher
 from managers.state import machine
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, HaltAll
 from p2p.cli.node import main
 from p2p.consensus import raft_child
@@ -22,7 +22,7 @@ def miss_a_halt() -> None:
     """Apply every command but the first halt."""
     apply, missed = machine.apply_command, list[Command]()
 
-    def missing(state: ClusterState, command: Command) -> tuple[ClusterState, Result]:
+    def missing(state: ClusterState, command: Command) -> tuple[ClusterState, CommandResult]:
         after, result = apply(state, command)
         if isinstance(command.body, HaltAll) and not missed:
             missed.append(command)

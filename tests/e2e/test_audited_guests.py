@@ -80,7 +80,7 @@ async def count(world: World) -> None:
 
 async def fetch_for_training(world: World, node: str) -> set[str]:
     cluster = world.mesh.cluster
-    (job,) = cluster.state.jobs.of_game(GAME, "training") or [cluster.job(cluster.queued(training()))]
+    (job,) = cluster.state.jobs.for_game(GAME, "training") or [cluster.job(cluster.queued(training()))]
     await world[node].exchange.inputs.fetch(job)
     return world[node].shards()
 
@@ -91,7 +91,7 @@ def test_games_count_and_reach_a_trainer_without_the_owner(tmp_path, questions):
         await world.look()
         stems = {play(world, guest) for guest in (A, B)}
         await count(world)
-        assert world.mesh.state.learner(GAME).total.games == 8
+        assert world.mesh.state.learner(GAME).total_data.games == 8
         assert await fetch_for_training(world, C) == stems
         assert (world[OWNER].shards(), questions) == (set(), [])
 
@@ -126,7 +126,7 @@ def test_the_last_machine_hands_over_as_much_as_the_archive_takes(tmp_path, monk
         await count(world)
         assert await handover.only_at(A) == ()
         assert len(world[OWNER].shards()) == archived
-        assert world.mesh.state.learner(GAME).total.games == 20
+        assert world.mesh.state.learner(GAME).total_data.games == 20
 
     monkeypatch.setattr(guest_shards, "ARCHIVE_BURST_BYTES", burst * guest_shards.ARCHIVE_FILE_BYTES)
     run(tmp_path, test, (OWNER, A))

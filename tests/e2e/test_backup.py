@@ -79,7 +79,7 @@ def test_a_new_cluster_goes_on_with_what_the_old_one_had(old: Path, tmp_path: Pa
                     await asyncio.sleep(0.1)
             assert state.cluster_id != old_state["cluster_id"]
             assert list(state.members) == ["other"]
-            assert state.learner(GAME).total.games == sum(
+            assert state.learner(GAME).total_data.games == sum(
                 it["games"] for it in old_state["learners"][GAME]["data"].values()
             )
             assert all(job.status is JobStatus.QUEUED for job in state.jobs.active.values())

@@ -12,7 +12,7 @@ import pytest
 from config.node_section import NodeSettings
 from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
 from managers.runtime.state_manager import StateManager
-from managers.state.commands import Found, Join
+from managers.state.commands import FoundCluster, Join
 from p2p.api.access import Access
 from p2p.api.cluster_join_api import cluster_join_handlers
 from p2p.api.cluster_reach_api import cluster_reach_handlers
@@ -66,7 +66,7 @@ async def reached(node: NodeSettings) -> tuple[str, ...] | None:
 async def member(stack: AsyncExitStack, node: NodeSettings, cluster_id: str, *, tries: bool = False) -> Commanded:
     """A member that lets others in, at its port; one of an earlier version does not try where they are reached."""
     cluster = Commanded()
-    cluster.do(Found(cluster_id=cluster_id))
+    cluster.do(FoundCluster(cluster_id=cluster_id))
     cluster.do(Join(node=node.node_id, session=1, cores=1, public_key=key_of(node.node_id).text))
     gate = access().gate(wall, time.monotonic)
     handlers = cluster_join_handlers(admission_of(cluster, node.node_id, wall))

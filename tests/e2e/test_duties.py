@@ -170,7 +170,7 @@ async def repeat(work):
 
 async def selfplay(harness):
     await harness.check("selfplay")
-    await until(lambda: harness.local.state.jobs.of_game(GAME, "training"), limit_s=WAIT_S)
+    await until(lambda: harness.local.state.jobs.for_game(GAME, "training"), limit_s=WAIT_S)
     (harness.faults / "selfplay").write_text("hang")  # further games would only slow the test down
 
 

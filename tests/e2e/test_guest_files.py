@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from managers.files.ref import FileRef
-from managers.state.commands import CountData
+from managers.state.commands import ReportDataCount
 from p2p.exchange import replicas
 from p2p.exchange.replicas import Holders
 from p2p.exchange.shard_keeper import REFUSED_PASSES
@@ -45,7 +45,7 @@ def real(node: Node, number: int) -> str:
 def counted(node: Node, world: World) -> dict[str, int]:
     """The games that a node would report now, by their maker."""
     bodies = node.counter.decide(world.mesh.state).commands
-    return {body.node: body.count.games for body in bodies if isinstance(body, CountData)}
+    return {body.node: body.count.games for body in bodies if isinstance(body, ReportDataCount)}
 
 
 async def rounds(world: World, count: int = 3) -> None:

@@ -19,7 +19,7 @@ from managers.jobs.leftovers import RECORD_FILE, SPEC_FILE
 from managers.jobs.local_child import LocalChild
 from managers.jobs.local_launcher import LauncherSettings, LocalLauncher
 from managers.jobs.memory_kills import OomKillDetector
-from managers.state.ports import Child, EndCause, Ending, Launcher, LaunchError, LaunchRequest, Report
+from managers.state.ports import ExitCause, JobExit, JobMessage, JobProcess, Launcher, LaunchError, LaunchRequest
 from ringrift_core.errors import InvariantError, RulesError, StorageError
 from tests.killer import killed
 from tests.tidy import ROOT
@@ -61,24 +61,24 @@ def run(work: Coroutine[Any, Any, Any]) -> Any:
     return asyncio.run(bounded())
 
 
-async def read(child: Child) -> list[Report]:
+async def read(child: JobProcess) -> list[JobMessage]:
     return [report async for report in child.reports()]
 
 
-async def first(child: Child) -> Report:
+async def first(child: JobProcess) -> JobMessage:
     return await anext(child.reports())
 
 
-def lived(folder: Path, program: str, settings: LauncherSettings | None = None) -> tuple[list[Report], Ending]:
+def lived(folder: Path, program: str, settings: LauncherSettings | None = None) -> tuple[list[JobMessage], JobExit]:
     """The reports and the ending of one job."""
 
-    async def work() -> tuple[list[Report], Ending]:
+    async def work() -> tuple[list[JobMessage], JobExit]:
         node = Node(folder, program, settings)
         async with node.launcher:
             child = await node.start()
             return await read(child), await child.wait()
 
-    found: tuple[list[Report], Ending] = run(work())
+    found: tuple[list[JobMessage], JobExit] = run(work())
     return found
 
 
@@ -90,7 +90,7 @@ def gone(pid: int) -> bool:
         return True
 
 
-def typed(launcher: LocalLauncher, child: LocalChild) -> tuple[Launcher, Child]:
+def typed(launcher: LocalLauncher, child: LocalChild) -> tuple[Launcher, JobProcess]:
     """mypy checks that the classes fit their protocols."""
     return launcher, child
 
@@ -107,7 +107,7 @@ sys.stdout.write('{"event": "cut')
     reports, ending = lived(tmp_path, program)
     assert [report.get("n") for report in reports[:-1]] == list(range(100))
     assert reports[-1] == {"event": "done", "spec": {}, "marked": 32}
-    assert (ending.cause, ending.code, ending.error) == (EndCause.DONE, 0, "")
+    assert (ending.cause, ending.code, ending.error) == (ExitCause.DONE, 0, "")
     assert ending.cpu_s > 0
     log = (tmp_path / "logs" / "job.log").read_text().splitlines()
     told = [line[DATED:] for line in log if line[:DATED].startswith("20")]
@@ -120,11 +120,11 @@ sys.stdout.write('{"event": "cut')
 @pytest.mark.parametrize(
     ("program", "cause", "code", "number", "error"),
     [
-        ("sys.exit('noise\\nerror: no disk\\nnoise')", EndCause.FAILED, 1, None, "no disk"),
-        ("sys.exit(3)", EndCause.FAILED, 3, None, "the process exited with code 3"),
-        ("os.kill(os.getpid(), 11)", EndCause.FAILED, None, 11, "the process crashed (SIGSEGV)"),
-        ("os.kill(os.getpid(), 15)", EndCause.KILLED, None, 15, "the process was killed with SIGTERM"),
-        ("os.kill(os.getpid(), 9)", EndCause.KILLED, None, 9, "the process was killed with SIGKILL"),
+        ("sys.exit('noise\\nerror: no disk\\nnoise')", ExitCause.FAILED, 1, None, "no disk"),
+        ("sys.exit(3)", ExitCause.FAILED, 3, None, "the process exited with code 3"),
+        ("os.kill(os.getpid(), 11)", ExitCause.FAILED, None, 11, "the process crashed (SIGSEGV)"),
+        ("os.kill(os.getpid(), 15)", ExitCause.KILLED, None, 15, "the process was killed with SIGTERM"),
+        ("os.kill(os.getpid(), 9)", ExitCause.KILLED, None, 9, "the process was killed with SIGKILL"),
     ],
 )
 def test_how_a_job_ended(tmp_path: Path, program, cause, code, number, error):
@@ -138,14 +138,14 @@ def test_a_job_that_the_kernel_ended_for_lack_of_memory_is_told_from_one_that_a_
     count = tmp_path / "oom_kill"
     count.write_text("0")
 
-    async def work() -> Ending:
+    async def work() -> JobExit:
         node = Node(tmp_path, f"open({str(count)!r}, 'w').write('1'); os.kill(os.getpid(), 9)")
         node.launcher._oom_detector = OomKillDetector(lambda: int(count.read_text() or 0))
         async with node.launcher:
             return await (await node.start()).wait()
 
     ending = run(work())
-    assert ending.cause is EndCause.KILLED
+    assert ending.cause is ExitCause.KILLED
     assert ending.out_of_memory
 
 
@@ -162,7 +162,7 @@ def test_a_job_reports_a_lack_of_memory_by_an_event(tmp_path: Path, program, out
 
 
 def test_a_job_that_is_stopped_may_say_its_last_words(tmp_path: Path):
-    async def work() -> tuple[list[Report], Ending]:
+    async def work() -> tuple[list[JobMessage], JobExit]:
         node = Node(tmp_path, "signal.pthread_sigmask(0, [15]); say('up'); signal.sigwait([15]); say('stopped')")
         async with node.launcher:
             child = await node.start()
@@ -172,7 +172,7 @@ def test_a_job_that_is_stopped_may_say_its_last_words(tmp_path: Path):
 
     reports, ending = run(work())
     assert reports == [{"event": "stopped"}]
-    assert (ending.cause, ending.code) == (EndCause.STOPPED, 0)
+    assert (ending.cause, ending.code) == (ExitCause.STOPPED, 0)
 
 
 FAMILY = """
@@ -185,7 +185,11 @@ say("up", pids=pids)
 
 @pytest.mark.parametrize(
     ("rest", "grace_s", "cause"),
-    [("time.sleep(60)", 0.2, EndCause.STOPPED), ("time.sleep(60)", 0.0, EndCause.STOPPED), ("", None, EndCause.DONE)],
+    [
+        ("time.sleep(60)", 0.2, ExitCause.STOPPED),
+        ("time.sleep(60)", 0.0, ExitCause.STOPPED),
+        ("", None, ExitCause.DONE),
+    ],
 )
 def test_nothing_of_a_job_is_left_when_it_has_ended(tmp_path: Path, rest, grace_s, cause):
     """Neither of one that ignores SIGTERM nor of one that ends before its children."""
@@ -213,7 +217,7 @@ def test_leaving_the_launcher_ends_its_jobs(tmp_path: Path):
             await first(children[0])
         with pytest.raises(InvariantError, match="not running"):
             await node.start()
-        assert {(await child.wait()).cause for child in children} == {EndCause.STOPPED}
+        assert {(await child.wait()).cause for child in children} == {ExitCause.STOPPED}
         return children
 
     assert all(gone(child.pid) for child in run(work()))
@@ -259,7 +263,7 @@ time.sleep(60)
             other = await node.start("other", memory_bytes_max=50 << 20)
             eater = await node.start("eater", b'["eat"]', 50 << 20)
             ending = await eater.wait()
-            assert ending.cause is EndCause.MEMORY
+            assert ending.cause is ExitCause.MEMORY
             assert "more than the 0.05 GB that jobs.memory_gb_max.selfplay allows" in ending.error
             assert 0 < other.usage().rss_bytes < 50 << 20
             assert not gone(other.pid)
@@ -274,11 +278,11 @@ def test_a_job_without_a_sign_of_work_is_hanging(tmp_path: Path, beats):
     assert reports
     if beats == "0":
         assert (ending.cause, ending.error) == (
-            EndCause.HANG,
+            ExitCause.HANG,
             "the job showed no activity for 1 seconds (jobs.hang_seconds)",
         )
     else:
-        assert ending.cause is EndCause.DONE
+        assert ending.cause is ExitCause.DONE
 
 
 def test_a_job_whose_reader_is_slow_waits_and_is_not_hanging(tmp_path: Path):
@@ -291,7 +295,7 @@ def test_a_job_whose_reader_is_slow_waits_and_is_not_hanging(tmp_path: Path):
             assert child._queue.is_full
             assert not child.exited.done()
             assert [report["n"] for report in await read(child)] == list(range(4000))
-            assert (await child.wait()).cause is EndCause.DONE
+            assert (await child.wait()).cause is ExitCause.DONE
 
     run(work())
 
@@ -308,7 +312,7 @@ thread.join()
 sys.exit("error: too much")
 """
 
-    async def work() -> tuple[list[Report], Ending]:
+    async def work() -> tuple[list[JobMessage], JobExit]:
         node = Node(tmp_path, program, LauncherSettings(log_bytes_max=200_000))
         async with node.launcher:
             child = await node.start()
@@ -318,7 +322,7 @@ sys.exit("error: too much")
 
     reports, ending = run(work())
     assert reports == [{"event": "progress", "n": 19999}, {"event": "shard"}]
-    assert (ending.cause, ending.error) == (EndCause.FAILED, "too much")
+    assert (ending.cause, ending.error) == (ExitCause.FAILED, "too much")
     assert sum(path.stat().st_size for path in (tmp_path / "logs").iterdir()) <= 200_000 + (64 << 10)
 
 
@@ -328,7 +332,7 @@ def test_a_full_disk_costs_the_log_and_not_the_job(tmp_path: Path, caplog):
     with caplog.at_level(logging.WARNING):
         reports, ending = lived(tmp_path, "for _ in range(100): print('noise', flush=True)\nsay('done')")
     assert reports == [{"event": "done"}]
-    assert ending.cause is EndCause.DONE
+    assert ending.cause is ExitCause.DONE
     assert [record.getMessage() for record in caplog.records] == [
         f"{tmp_path / 'logs' / 'job.log'}: No space left on device; the job continues, but its log has a gap"
     ]
@@ -421,7 +425,7 @@ def test_the_event_loop_starts_nothing_waits_for_nothing_and_writes_nothing(tmp_
             child = await node.start()
             await first(child)
             await child.stop(0.1)
-            assert (await child.wait()).cause is EndCause.STOPPED
+            assert (await child.wait()).cause is ExitCause.STOPPED
             await node.launcher.sweep()
 
     run(work())
@@ -463,11 +467,11 @@ def test_a_job_takes_the_place_of_what_an_earlier_attempt_left(tmp_path: Path):
 
 
 def test_a_real_job_says_what_is_wrong_with_its_spec(tmp_path: Path):
-    async def work() -> Ending:
+    async def work() -> JobExit:
         async with LocalLauncher(tmp_path / "jobs", tmp_path / "logs") as launcher:
             order = LaunchRequest("real", 7, "selfplay", b'{"game": "chess_2p"}', tmp_path / "jobs" / "real")
             return await (await launcher.start(order)).wait()
 
     ending = run(work())
-    assert (ending.cause, ending.code) == (EndCause.FAILED, 2)
+    assert (ending.cause, ending.code) == (ExitCause.FAILED, 2)
     assert ending.error.startswith("unknown game 'chess_2p'; choose one of ")

@@ -29,7 +29,7 @@ from managers.runtime.steady_clock import SteadyClock
 from managers.state.commands import AddNet, HaltAll, Promote, ResumeAll
 from managers.state.jobs import Job, JobStatus
 from managers.state.machine import StateMachine
-from managers.state.ports import Report
+from managers.state.ports import JobMessage
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import digest_of
 from ringrift_core.selfplay.shard import write_shard
@@ -54,7 +54,7 @@ class World:
     speed: float = 1.0  # of the clock by which jobs are watched
     wall: Callable[[], float] = time.time
     disk_full: bool = False  # for the log
-    reports: list[tuple[str, Report]] = field(default_factory=list)
+    reports: list[tuple[str, JobMessage]] = field(default_factory=list)
     _then: float = field(default_factory=time.monotonic)
     _watched: float = 0.0
 
@@ -103,7 +103,7 @@ async def node(settings: Settings, world: World, session: int = 1) -> AsyncItera
     folder = NodeFolder(settings.node.data_dir)
     watch = LauncherSettings(hang_s=settings.jobs.hang_seconds, stop_s=settings.jobs.stop_seconds, sample_s=0.5)
 
-    def on_report(job: Job, report: Report) -> None:
+    def on_report(job: Job, report: JobMessage) -> None:
         world.reports.append((job.id, report))
 
     consensus = LocalConsensus(StateMachine(), DurableLog(FullFiles(folder.log, world)))
@@ -248,7 +248,7 @@ def test_shards_that_cannot_be_counted_are_told_and_counted_later(tmp_path: Path
         async with node(settings, World()) as pipeline:
             await until(lambda: "shards.sqlite" in waits(pipeline, "data"))
             folder.shard_index.rmdir()
-            await until(lambda: pipeline.consensus.state.learner(GAME).total.games == 16)
+            await until(lambda: pipeline.consensus.state.learner(GAME).total_data.games == 16)
             assert pipeline.supervisor.status()["DATA_COUNTER"].restarts == 0
 
     asyncio.run(run())

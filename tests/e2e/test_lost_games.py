@@ -58,12 +58,12 @@ def test_lost_games_are_played_again(tmp_path, loss, left, has_net):
             node.counter.decide(cluster.state)
 
         for _ in range(job.attempts_max):
-            assert cluster.learner().untrained.games == 8, "their machine may return"
+            assert cluster.learner().untrained_data.games == 8, "their machine may return"
             with pytest.raises(GamesLostError) as raised:
                 await node.exchange.inputs.fetch(job)
             fence, available = cluster.leased(job.id), raised.value.available
             cluster.do(Fail(job=job.id, fence=fence, reason="", retry_after_s=0, available=available))
-        assert cluster.learner().untrained.games == left
+        assert cluster.learner().untrained_data.games == left
         assert not queue_training(cluster)
         assert not list(SelfplayScheduler(SETTINGS).pause_conditions(cluster.state, cluster.now))
 

@@ -20,7 +20,7 @@ from managers.cluster.sightings import NodeReport
 from managers.cluster.versions import OWN_VERSIONS
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import Command, CommandPayload, Complete, CountData, Join, Start
+from managers.state.commands import Command, CommandPayload, Complete, Join, ReportDataCount, Start
 from managers.state.learners import DataCount
 from managers.state.tasks import GauntletOutcome, GauntletTask, TrainingOutcome
 from p2p.api.cluster_reach_api import cluster_reach_handlers
@@ -163,7 +163,7 @@ async def the_story(cluster: Cluster, folder: Path) -> None:
     async with joined(cluster, folder) as liar:
         count = DataCount(games=10**8, rows=10**10, evaluations=1, newest_at=time.time())
         with pytest.raises(CallRefused, match="403"):
-            await liar.say(CountData(node=liar.name, game=GAME, count=count))
+            await liar.say(ReportDataCount(node=liar.name, game=GAME, count=count))
         training = await liar.job("training")
         net = saved_net(folder, 1)
         admit(liar.folder.models, net.path, KEY, NOW)

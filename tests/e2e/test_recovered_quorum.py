@@ -10,7 +10,7 @@ import pytest
 
 from config.schema import Settings
 from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import AddNet, Command, CommandPayload, Found, Promote, encode
+from managers.state.commands import AddNet, Command, CommandPayload, FoundCluster, Promote, encode
 from p2p.node.data_folder import opened_state
 from ringrift_core.registry import ModelRegistry
 from tests.commanded import GAME
@@ -38,7 +38,7 @@ def crowned(folder: Path) -> str:
     net = saved_net(folder.parent, 1)
     ModelRegistry(NodeFolder(folder).models).register(net.path, NOW)
     bodies: tuple[CommandPayload, ...] = (
-        Found(cluster_id=OLD),
+        FoundCluster(cluster_id=OLD),
         AddNet(game=GAME, sha256=net.sha256, version=1, parent=None, size_bytes=1, evaluations=0, samples_total=0),
         Promote(game=GAME, candidate=net.sha256, expected=None, how="manual", reason="a test", evidence=None),
     )

@@ -14,7 +14,7 @@ from managers.deciders.training_groups import decide_helpers
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from managers.state.commands import Cancel, HaltAll, TakeRole
-from managers.state.ports import EndCause, LaunchError
+from managers.state.ports import ExitCause, LaunchError
 from managers.state.proposer import Proposer
 from p2p.api.run_helper_api import group_handlers, run_helper_handlers
 from p2p.exchange import helper_team
@@ -169,7 +169,7 @@ def test_a_round_ends_without_a_helper_that_fails_and_another_is_asked(team, mon
     async def test():
         good, bad = await team.begin()
         if fault == "crashes":
-            bad.child.end(EndCause.FAILED, "the GPU failed")
+            bad.child.end(ExitCause.FAILED, "the GPU failed")
         await good.answer()
         assert await team.changes() == {good.name: f"by {good.name}"}
         await until(lambda: len(team.started()) == 3 and not bad.jobs.running)

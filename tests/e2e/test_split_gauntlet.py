@@ -5,7 +5,7 @@ import hashlib
 from pathlib import Path
 
 from managers.state.commands import Assign, Cancel, Complete, Enqueue
-from managers.state.tasks import GauntletTask, PartOutcome, PartTask
+from managers.state.tasks import GauntletPartOutcome, GauntletPartTask, GauntletTask
 from ringrift_core.evaluation.part_offer import OfferedPart, read_offer
 from ringrift_core.evaluation.stored_match import write_match
 from ringrift_core.storage import make_folder
@@ -33,13 +33,13 @@ class Judged:
     def part(self, first: int) -> tuple[str, int]:
         """A part that n2 plays, and its fence."""
         assert isinstance(self.job.task, GauntletTask)
-        task = PartTask(gauntlet=self.job.id, of=self.job.task, row=0, first=first, last=first + 3)
+        task = GauntletPartTask(gauntlet=self.job.id, of=self.job.task, row=0, first=first, last=first + 3)
         name = self.cluster.do(Enqueue(task=task, priority=80, attempts_max=1)).job
         assert name is not None
         return name, self.leased(name, "n2")
 
     def played(self, part: tuple[str, int], sha256: str) -> None:
-        self.cluster.do(Complete(job=part[0], fence=part[1], outcome=PartOutcome(sha256=sha256, games=6)))
+        self.cluster.do(Complete(job=part[0], fence=part[1], outcome=GauntletPartOutcome(sha256=sha256, games=6)))
 
     def write(self, node: str) -> tuple[str, Path]:
         """A chunk in a node's folder: its digest and where it is."""

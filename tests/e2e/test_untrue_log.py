@@ -14,7 +14,7 @@ from managers.log.durable_log import DurableLog
 from managers.log.log_files import DiskFolder
 from managers.runtime.node_folder import NodeFolder
 from managers.state.bounds import COUNT_MAX
-from managers.state.commands import Assign, Command, CommandPayload, Complete, CountData, Enqueue, Join, encode
+from managers.state.commands import Assign, Command, CommandPayload, Complete, Enqueue, Join, ReportDataCount, encode
 from managers.state.learners import DataCount
 from managers.state.tasks import GateOptions
 from tests.commanded import GAME, GAME_OF_THREE, digest, gauntlet_outcome, training, training_outcome
@@ -31,8 +31,8 @@ def claims() -> Iterator[CommandPayload]:
     most = DataCount(games=COUNT_MAX, rows=COUNT_MAX, evaluations=COUNT_MAX)
     yield Join(node="w", session=1, cores=COUNT_MAX, gpus=COUNT_MAX, memory_bytes=COUNT_MAX)
     yield Join(node="x", session=1, cores=1)
-    yield CountData(game=GAME, node="w", count=most)
-    yield CountData(game=GAME, node="x", count=DataCount(games=1, rows=1))
+    yield ReportDataCount(game=GAME, node="w", count=most)
+    yield ReportDataCount(game=GAME, node="x", count=DataCount(games=1, rows=1))
     task = training(GAME_OF_THREE, gate=GateOptions(), rows_made=COUNT_MAX)  # nobody could play on with its net
     yield Enqueue(task=task, priority=50)
     yield Assign(job=f"training-{GAME_OF_THREE}-5", node="w", session=1)

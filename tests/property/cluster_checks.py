@@ -4,7 +4,7 @@ from pydantic import ValidationError
 
 from managers.events.event_source import derive_events
 from managers.state import commands as asked
-from managers.state.cluster_state import ClusterState, Result, TransitionKind
+from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.learners import Learner, NetStatus
 from managers.state.machine import StateMachine
@@ -13,7 +13,7 @@ from managers.state.schema1 import canary_players
 ENDED = {JobStatus.SUCCEEDED, JobStatus.FAILED, JobStatus.CANCELLED, JobStatus.LOST}
 
 
-def check_step(before: ClusterState, command: asked.Command | None, after: ClusterState, result: Result) -> None:
+def check_step(before: ClusterState, command: asked.Command | None, after: ClusterState, result: CommandResult) -> None:
     """One command; None: bytes that hold none."""
     assert result.refusal is None or result.refusal.code != "internal_error"
     assert result.accepted == (result.reason == "")
@@ -115,7 +115,7 @@ def check_learner(learner: Learner, seq: int) -> None:
     assert {reign.sha256 for reign in learner.reigns} <= set(learner.nets)
 
 
-def check_told(before: ClusterState, after: ClusterState, result: Result) -> None:
+def check_told(before: ClusterState, after: ClusterState, result: CommandResult) -> None:
     """Whoever follows the transitions learns of every change that is somebody's business."""
     told = {(it.what, it.game) for it in result.transitions}
     old, new = all_jobs(before), all_jobs(after)
@@ -136,7 +136,7 @@ def check_told(before: ClusterState, after: ClusterState, result: Result) -> Non
     assert (set(before.members) - set(after.members) != set()) == (TransitionKind.MEMBER_LEFT in whats)
 
 
-def check_events(before: ClusterState, after: ClusterState, result: Result) -> None:
+def check_events(before: ClusterState, after: ClusterState, result: CommandResult) -> None:
     """Whatever happened can be told, and bears the names that every node gives it."""
     try:
         events = derive_events(before, after, result)

@@ -35,8 +35,8 @@ from managers.jobs.job_manager import NodeIdentity
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import encode_status
 from managers.runtime.live_settings import LiveSettings
-from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Command, CommandPayload, Found, Join, TakeRole, encode
+from managers.state.cluster_state import ClusterState, CommandResult
+from managers.state.commands import Command, CommandPayload, FoundCluster, Join, TakeRole, encode
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from managers.state.schema import SCHEMA_NEWEST
@@ -99,10 +99,10 @@ class Log:
     async def changed(self, version: int, _timeout_s: float) -> int:
         return max(self.version, version)
 
-    async def propose(self, content: bytes, _timeout_s: float) -> Result:
+    async def propose(self, content: bytes, _timeout_s: float) -> CommandResult:
         return self.apply(content)
 
-    def apply(self, content: bytes) -> Result:
+    def apply(self, content: bytes) -> CommandResult:
         before = self.state
         self.state, result = self.machine.apply(before, content)
         self.version += 1
@@ -145,7 +145,7 @@ class Leader:
         self._sequence = 0
         jobs: Any = SimpleNamespace(pause_reason="", running={}, usage=dict, device_mismatch="")
         self.membership = Membership(
-            NodeIdentity("v", SESSION), LiveSettings(self.settings), jobs, SimpleNamespace(leads=True), NoGossip()
+            NodeIdentity("v", SESSION), LiveSettings(self.settings), jobs, SimpleNamespace(is_leader=True), NoGossip()
         )
         consensus: Any = self.log
         feed: Any = None
@@ -168,7 +168,7 @@ class Leader:
         }
         self._admission = Admission(node, voters, clock, clock)
         self._deciders = self._all_deciders()
-        self.do(Found(cluster_id=CLUSTER))
+        self.do(FoundCluster(cluster_id=CLUSTER))
         self.do(Join(node="v", session=SESSION, cores=8, public_key=key_of("v").text, raft_address="v:1"))
         self.do(TakeRole(role=LEADER, node="v", session=SESSION, lease_s=3600, term=1))
 
@@ -198,14 +198,14 @@ class Leader:
             lambda state: seen.decide_revocations(state, self.at),
         )
 
-    def do(self, body: CommandPayload) -> Result:
+    def do(self, body: CommandPayload) -> CommandResult:
         """A command of the leader itself."""
         self._sequence += 1
         return self.log.apply(
             encode(Command(version=SCHEMA_NEWEST, client="v/1/X", sequence=self._sequence, at=self.at, body=body))
         )
 
-    async def _admit(self, body: CommandPayload) -> Result:
+    async def _admit(self, body: CommandPayload) -> CommandResult:
         return self.do(body)
 
     async def post(self, path: str, sender: str, content: bytes) -> bool:

@@ -19,9 +19,9 @@ from managers.state import commands as asked
 from managers.state.bounds import BOUNDS, COUNT_MAX
 from managers.state.jobs import Job, TrainingPace
 from managers.state.learners import DataCount
-from managers.state.members import RENTER, Origin
+from managers.state.members import RENTER, NodeOrigin
 from managers.state.schema import SCHEMA_NEWEST
-from managers.state.tasks import JobOutcome, PartOutcome, TrainingOutcome
+from managers.state.tasks import GauntletPartOutcome, JobOutcome, TrainingOutcome
 from p2p.membership.event_spread import SharedEvent
 from tests.commanded import canary_outcome, digest, gauntlet_outcome, rating, selfplay_outcome
 from tests.mesh_nodes import key_of
@@ -179,7 +179,7 @@ class Member:
                 return asked.TakeRole(role=RENTER, node=self.name, session=self.session, lease_s=60.0)
             case 3:
                 return asked.Invite(
-                    node=GUEST, origin=Origin.RENTED, public_key="", expires_at=int(self._leader.at) + 60
+                    node=GUEST, origin=NodeOrigin.RENTED, public_key="", expires_at=int(self._leader.at) + 60
                 )
             case 4:
                 return asked.Drain(node=GUEST)
@@ -188,7 +188,7 @@ class Member:
         data = self._leader.log.state.learner(GAME).data.get(self.name, DataCount())
         games, rows = min(COUNT_MAX, data.games + 1000), min(COUNT_MAX, data.rows + 70_000)
         more = DataCount(games=games, rows=rows, newest_at=self._leader.at)
-        return asked.CountData(game=GAME, node=self.name, count=more)
+        return asked.ReportDataCount(game=GAME, node=self.name, count=more)
 
     def _about(self, job: Job) -> asked.CommandPayload:
         match int(self._rng.integers(8)):
@@ -199,9 +199,11 @@ class Member:
             case 2:
                 return asked.Release(job=job.id, fence=job.fence, reason="a break")
             case 3 if job.kind == "training":
-                return asked.ReportPace(job=job.id, fence=job.fence, pace=TrainingPace(size="nano", alone_s=500.0))
+                return asked.ReportTrainingPace(
+                    job=job.id, fence=job.fence, pace=TrainingPace(size="nano", alone_s=500.0)
+                )
             case 3 if job.kind == "gauntlet":
-                return asked.Qualify(job=job.id, fence=job.fence, games=64, wins=40)
+                return asked.QualifyCandidate(job=job.id, fence=job.fence, games=64, wins=40)
         return asked.Complete(job=job.id, fence=job.fence, outcome=self._outcome(job))
 
     def _outcome(self, job: Job) -> JobOutcome:
@@ -216,7 +218,7 @@ class Member:
             case "gauntlet":
                 return gauntlet_outcome(ratings=(rating(digest(5)),))
             case "part":
-                return PartOutcome(sha256=digest(9), games=8)
+                return GauntletPartOutcome(sha256=digest(9), games=8)
         return canary_outcome(ratings=(rating(digest(5)),))
 
     def _report(self, mine: Sequence[Job]) -> NodeReport:

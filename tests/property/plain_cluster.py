@@ -110,7 +110,7 @@ class PlainCluster(PlainExperiments):
         for job in [job for job in children if not self.has_parent(job["task"], job["status"])]:
             self.end(job, "cancelled")
 
-    def report_pace(self, body: asked.ReportPace) -> None:
+    def report_pace(self, body: asked.ReportTrainingPace) -> None:
         job = self.held(body.job, body.fence)
         need(job["task"]["kind"] == "training")
         need("pace" not in job or job["pace"]["size"] != body.pace.size == job["task"].get("rival_size"))
@@ -267,11 +267,11 @@ class PlainCluster(PlainExperiments):
                 else:
                     self.back(job)
 
-    def found(self, body: asked.Found) -> None:
+    def found(self, body: asked.FoundCluster) -> None:
         need(self.cluster_id == "")
         self.cluster_id = body.cluster_id
 
-    def finalize(self, body: asked.Finalize) -> None:
+    def finalize(self, body: asked.FinalizeUpgrade) -> None:
         """Schema 1 knows the player of canary games only from a job that ended at their time."""
         need(body.schema_version > self.schema)
         self.schema = body.schema_version
@@ -318,7 +318,7 @@ class PlainCluster(PlainExperiments):
         if self.admin_token == body.model_dump(exclude={"kind"}):
             self.admin_token = None
 
-    def expire(self, body: asked.Expire) -> None:
+    def expire(self, body: asked.ExpireLeases) -> None:
         self.member(body.node, body.session)
         self.lose(body.node, "lease_expired", before=float("inf"))
 
@@ -417,7 +417,7 @@ class PlainCluster(PlainExperiments):
         assert {*form, "dry_run"} == set(GateOptions.model_fields)
         return self.next_gauntlet(self.learners[body.game], body.candidate, form)
 
-    def count_data(self, body: asked.CountData) -> None:
+    def count_data(self, body: asked.ReportDataCount) -> None:
         known = self.learners[body.game]["data"]
         need(body.node in self.members and (body.node in known or len(known) < LEAST["counted"]))
         blank_count = {"games": 0, "rows": 0, "evaluations": 0, "newest_at": 0.0}
@@ -433,7 +433,7 @@ class PlainCluster(PlainExperiments):
             row = {"at": self.now, "games": played, "failed": played if failed else 0, "node": job["node"]}
             learner["job_games"] = [*learner["job_games"], row][-LEAST["blocks"] :]
 
-    def qualify(self, body: asked.Qualify) -> None:
+    def qualify(self, body: asked.QualifyCandidate) -> None:
         task = self.held(body.job, body.fence)["task"]
         need(task["kind"] == "gauntlet")
         learner = self.learners[game_in(task)]

@@ -24,7 +24,7 @@ from managers.state.jobs import ASSIGNED, Job
 from managers.state.learners import DataCount
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
-from managers.state.record import with_newest
+from managers.state.record import append_bounded
 from managers.state.schema import SCHEMA_NEWEST
 from managers.state.tasks import (
     CanaryOutcome,
@@ -142,7 +142,7 @@ class Commands(RuleBasedStateMachine):
         """Usually a cluster, two members, a third one that wants a name of theirs, and champions or none."""
         dice = self.roll(seed)
         if dice.often():
-            self.ask(asked.Found(cluster_id=dice.one(CLUSTERS)))
+            self.ask(asked.FoundCluster(cluster_id=dice.one(CLUSTERS)))
         for node in ("n1", "n2", "n1"):
             self.ask(asked.Join(node=node, session=self.session(node) + 1, cores=4, public_key=dice.one(KEYS)))
         for game in GAMES:
@@ -156,7 +156,7 @@ class Commands(RuleBasedStateMachine):
 
     @rule()
     def finalize(self) -> None:
-        self.ask(asked.Finalize(schema_version=SCHEMA_NEWEST))
+        self.ask(asked.FinalizeUpgrade(schema_version=SCHEMA_NEWEST))
 
     def session(self, node: str) -> int:
         return self.state.members[node].session if node in self.state.members else 1
@@ -191,8 +191,8 @@ class Commands(RuleBasedStateMachine):
                 node=node, session=session + off, cores=8, gpus=1, public_key=self.key(node), raft_address="h:1"
             ),
             asked.Join(node=node, session=session + off, cores=4, public_key=dice.one(KEYS)),
-            asked.Found(cluster_id=dice.one(CLUSTERS)),
-            asked.Expire(node=node, session=session + off // 2),
+            asked.FoundCluster(cluster_id=dice.one(CLUSTERS)),
+            asked.ExpireLeases(node=node, session=session + off // 2),
             asked.Leave(node=node),
             asked.SetVoters(voters=(node,)),
             asked.SetVoters(voters=()),
@@ -270,7 +270,7 @@ class Commands(RuleBasedStateMachine):
         if kind == "canary":
             task = commanded.canary(learner.champion if learner.champion and dice.often() else dice.one(NETS), game)
         if kind == "gauntlet":
-            task = next((it.task for it in self.state.jobs.of_game(game, kind)), task)
+            task = next((it.task for it in self.state.jobs.for_game(game, kind)), task)
         self.ask(asked.Enqueue(task=task, priority=5, attempts_max=dice.one((1, 1, 2))))
 
     @rule(seed=seeds)
@@ -317,7 +317,7 @@ class Commands(RuleBasedStateMachine):
             self.ask(asked.Start(job=found.id, fence=fence))
         ends: Sequence[asked.CommandPayload] = (
             asked.Join(node=node, session=session + 1, cores=4, public_key=self.key(node)),
-            asked.Expire(node=node, session=session),
+            asked.ExpireLeases(node=node, session=session),
             asked.Leave(node=node),
         )
         if dice.one((True, False)):
@@ -339,11 +339,13 @@ class Commands(RuleBasedStateMachine):
             )
         )
         node = self.ready()
-        for run in self.state.jobs.of_game(task.game, "training"):
+        for run in self.state.jobs.for_game(task.game, "training"):
             self.ask(asked.Assign(job=run.id, node=node, session=self.session(node)))
             fence = self.state.jobs.active[run.id].fence
             for size in ("nano", dice.one(("nano", "micro"))):
-                self.ask(asked.ReportPace(job=run.id, fence=fence, pace=jobs.TrainingPace(size=size, alone_s=9)))
+                self.ask(
+                    asked.ReportTrainingPace(job=run.id, fence=fence, pace=jobs.TrainingPace(size=size, alone_s=9))
+                )
                 helper = HelperTask(run=run.id, training=task, run_fence=fence, rank=dice.one((1, 2)), world_size=3)
                 child = dice.one((helper, RivalTask(run=run.id, training=task, node=node)))
                 if (name := self.ask(asked.Enqueue(task=child, priority=5))) and dice.often():
@@ -366,7 +368,7 @@ class Commands(RuleBasedStateMachine):
     def learn_from(self, game: str, net: str, verdict: str, result: str) -> None:
         """A training and its gauntlet, from the queue to the verdict, as far as the state allows."""
         self.ask(asked.Enqueue(task=commanded.training(game, gate=GateOptions(anchors_max=2)), priority=5))
-        job: str | None = next((it.id for it in self.state.jobs.of_game(game, "training")), None)
+        job: str | None = next((it.id for it in self.state.jobs.for_game(game, "training")), None)
         for _ in range(2):
             found = self.state.jobs.active.get(job or "")
             if found is None or found.status in ASSIGNED:
@@ -375,18 +377,20 @@ class Commands(RuleBasedStateMachine):
             self.ask(asked.Assign(job=found.id, node=node, session=self.session(node)))
             fence = self.state.jobs.active[found.id].fence
             if found.kind == "gauntlet":
-                self.ask(asked.Qualify(job=found.id, fence=fence, games=64, wins=self.dice.one((10, 17, 20, 40))))
+                self.ask(
+                    asked.QualifyCandidate(job=found.id, fence=fence, games=64, wins=self.dice.one((10, 17, 20, 40)))
+                )
             outcome = self.outcome(found, net, verdict, result)
             job = self.ask(asked.Complete(job=found.id, fence=fence, outcome=outcome))
 
     @rule(seed=seeds)
     def qualify(self, seed: int) -> None:
         dice = self.roll(seed)
-        gauntlets = [it for game in GAMES for it in self.state.jobs.of_game(game, "gauntlet")]
+        gauntlets = [it for game in GAMES for it in self.state.jobs.for_game(game, "gauntlet")]
         if gauntlets:
             found = dice.one([it for it in gauntlets if it.status in ASSIGNED] or gauntlets)
             fence, wins = found.fence + dice.one((0, 0, 1)), dice.one((10, 17, 20, 40))
-            self.ask(asked.Qualify(job=found.id, fence=fence, games=64, wins=wins))
+            self.ask(asked.QualifyCandidate(job=found.id, fence=fence, games=64, wins=wins))
 
     @rule(seed=seeds)
     def judge(self, seed: int) -> None:
@@ -407,7 +411,7 @@ class Commands(RuleBasedStateMachine):
         if old is not None and not blocked and dice.one((True, False)):
             self.ask(commanded.promotion(net, expected=old, how="manual", game=learner.game))
             self.ask(commanded.rollback(expected=net, to=old, game=learner.game))
-        self.ask(asked.Qualify(job=job.id, fence=fence, games=64, wins=40))
+        self.ask(asked.QualifyCandidate(job=job.id, fence=fence, games=64, wins=40))
         outcome = self.outcome(job, net, "passed" if blocked else dice.one(VERDICTS), STEMS[0])
         self.ask(asked.Complete(job=job.id, fence=fence, outcome=outcome))
         self.ask(commanded.promotion(net, expected=old, evidence=STEMS[0], game=learner.game))
@@ -448,7 +452,7 @@ class Commands(RuleBasedStateMachine):
         if learner.champion is None:
             return
         self.ask(asked.Enqueue(task=commanded.canary(learner.champion, learner.game), priority=5, attempts_max=2))
-        found = next((it for it in self.state.jobs.of_game(learner.game, "canary") if it.status not in ASSIGNED), None)
+        found = next((it for it in self.state.jobs.for_game(learner.game, "canary") if it.status not in ASSIGNED), None)
         if found is None:
             return
         node = self.ready()
@@ -464,7 +468,7 @@ class Commands(RuleBasedStateMachine):
         game, net, number = dice.one(list(GAMES)), dice.one(NETS), dice.one(range(4))
         data = DataCount(games=number, rows=3 - number, evaluations=number, newest_at=number / 2)
         bodies: Sequence[asked.CommandPayload] = (
-            asked.CountData(game=game, node=dice.one(NODES), count=data),
+            asked.ReportDataCount(game=game, node=dice.one(NODES), count=data),
             asked.AddNet(game=game, sha256=net, size_bytes=3, version=0, parent=None),
             asked.HoldRollbacks(game=game, reason=dice.one(("", "two in a day", "three in a day"))),
         )
@@ -558,21 +562,21 @@ def plant(monkeypatch: pytest.MonkeyPatch, function: Callable[..., Any], old: st
 BUGS: dict[str, tuple[Callable[..., Any], str, str]] = {
     "a node's end takes the jobs of all": (jobs.end_leases, "jobs.on(node)", "jobs.active.values()"),
     "an assignment keeps the old fence": (jobs.assign, "fence=fence, ", ""),
-    "an ended job stays in the queue": (jobs._end, "del active[job.id]", "pass"),
+    "an ended job stays in the queue": (jobs._finish_job, "del active[job.id]", "pass"),
     "the gate promotes who is blocked": (learners.promote, "reign.sha256 in learner.blocked", "False"),
     "a helper outlives its run": (reducer._cancel_orphans, "find_orphans(change.state.jobs)", "()"),
-    "a reign goes on counting": (learners._crowned, '"judged": 0,', ""),
+    "a reign goes on counting": (learners._start_reign, '"judged": 0,', ""),
     "a refusal half way leaves traces": (
         reducer.apply,
         "change.state, result = state, Result(",
         "result = Result(",
     ),
     "a repetition is done again": (reducer.apply, "command.sequence <= known", "command.sequence < known"),
-    "who asks often is forgotten": (with_newest, "kept.pop(name, None)", "pass"),
-    "a new life keeps the old one's leases": (reducer._join, "body.session,", "0,"),
-    "a cluster is founded twice": (reducer._found, "if change.state.cluster_id:", "if False:"),
+    "who asks often is forgotten": (append_bounded, "kept.pop(name, None)", "pass"),
+    "a new life keeps the old one's leases": (reducer._join_member, "body.session,", "0,"),
+    "a cluster is founded twice": (reducer._found_cluster, "if change.state.cluster_id:", "if False:"),
     "anybody takes a node's name": (members.join, 'known.public_key not in {"", member.public_key}', "False"),
-    "a current net is not told": (reducer.WorkingState.learner, "learner.current != before.current", "False"),
+    "a current net is not told": (reducer.WorkingState.set_learner, "learner.current != before.current", "False"),
 }
 
 

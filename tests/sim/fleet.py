@@ -20,7 +20,7 @@ from managers.rental.provider import MachineOrder
 from managers.rental.traffic import GB, INSTALL_GB, READING_S, TrafficReading
 from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.commands import CommandPayload, Drain, Invite, Leave
-from managers.state.members import Origin
+from managers.state.members import NodeOrigin
 from p2p.exchange.net_retention import ENDED_RUNS_BYTES
 from p2p.rental.renter import POLL_S, Renter
 from tests.clouds.account import Account
@@ -88,7 +88,7 @@ class Fleet:
     async def invite(self, for_s: float) -> tuple[str, str]:
         node = f"guest.{self.rng.randrange(1 << 28, 1 << 32):08x}"
         await self._write(
-            Invite(node=node, origin=Origin.RENTED, public_key="", expires_at=int(self.sim.now() + for_s))
+            Invite(node=node, origin=NodeOrigin.RENTED, public_key="", expires_at=int(self.sim.now() + for_s))
         )
         return node, f"token of {node}"
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from managers.cluster.size import SMALL_CLUSTER_MAX
 from managers.pipeline import PASS_MIN_S, WAKE_S_PER_MEMBER
-from managers.state.cluster_state import Result, TransitionKind
+from managers.state.cluster_state import CommandResult, TransitionKind
 from p2p.membership.heartbeat import BEATS_PER_LEASE
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ class LeaderLoad:
         self.timed_s[name] += took_s * (passes - self._passes.get(name, passes - 1))
         self._passes[name], self.slowest_s[name] = passes, max(took_s, self.slowest_s.get(name, 0.0))
 
-    def record_command(self, result: Result) -> None:
+    def record_command(self, result: CommandResult) -> None:
         sim, kinds = self._sim, {transition.what for transition in result.transitions}
         self._commands += 1
         if TransitionKind.MEMBER_JOINED in kinds and sim.state.members[result.transitions[0].node].cores:

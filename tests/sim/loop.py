@@ -38,7 +38,7 @@ from managers.pipeline import PASS_S, ROLLBACK_S
 from managers.runtime.condition import Condition
 from managers.runtime.live_settings import LiveSettings
 from managers.state.apply import apply
-from managers.state.cluster_state import ClusterState, Result, TransitionKind
+from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
 from managers.state.commands import AddNet, Cancel, Command, CommandPayload, HaltAll, Promote, ResumeAll, decode, encode
 from managers.state.learners import NetStatus
 from managers.state.machine import StateMachine
@@ -64,7 +64,7 @@ WOKEN_BY_SELFPLAY = {
     TransitionKind.JOB_QUEUED: ("DISPATCHER",), TransitionKind.JOB_LEASED: (), TransitionKind.JOB_STARTED: (),
 }  # fmt: skip
 Decide = Callable[[ClusterState, float], Decision]
-Told = Callable[[ClusterState, ClusterState, Result], None]
+Told = Callable[[ClusterState, ClusterState, CommandResult], None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +77,7 @@ class Faults:
     failing_share: float = 0.15  # of attempts that fail or hang
 
 
-def nobody(_before: ClusterState, _after: ClusterState, _result: Result) -> None:
+def nobody(_before: ClusterState, _after: ClusterState, _result: CommandResult) -> None:
     """Who listens where nobody does."""
 
 
@@ -117,7 +117,7 @@ class Loop(Timeline):
         self.world = plan.machines.world(plan.seed)
         self.checks = Checks(plan.settings, self.world)
         self.waits: dict[str, tuple[Condition, ...]] = {}
-        self.history: list[tuple[float, Command, Result]] = []
+        self.history: list[tuple[float, Command, CommandResult]] = []
         self._ahead_s = 0.0  # of the loop's clock, after jumps
         self.nodes = {
             name: FakeNode(self, name, cores, plan.machines, plan.gpus.get(name, 0), plan.memory_bytes.get(name, 0))
@@ -147,7 +147,7 @@ class Loop(Timeline):
         """Whether things still go wrong."""
         return self.t < self.plan.faults.until_s
 
-    def apply(self, content: bytes) -> Result:
+    def apply(self, content: bytes) -> CommandResult:
         """Bring a command to the state, as the log does."""
         command, before = decode(content), self.state
         self.state, result = apply(before, command)
@@ -159,7 +159,7 @@ class Loop(Timeline):
         self._notify(result)
         return result
 
-    def _notify(self, result: Result) -> None:
+    def _notify(self, result: CommandResult) -> None:
         """Wake the deciders, and the nodes that a command concerns."""
         if result.accepted and self.plan.wakes:
             self.control.wake(result)
@@ -259,7 +259,7 @@ class Client:
         self._name = name
         self._reachable = reachable
         self._sequence = 0
-        self._queue: list[tuple[CommandPayload, Callable[[Result], None]]] = []
+        self._queue: list[tuple[CommandPayload, Callable[[CommandResult], None]]] = []
         self._asking = False
         self.ended = False  # nobody asks any more; what was sent may still arrive
 
@@ -268,7 +268,7 @@ class Client:
         """Whether something is asked that has no answer yet."""
         return bool(self._queue)
 
-    def propose(self, body: CommandPayload, then: Callable[[Result], None] = lambda _: None) -> None:
+    def propose(self, body: CommandPayload, then: Callable[[CommandResult], None] = lambda _: None) -> None:
         """Ask, and go on with the answer."""
         self._queue.append((body, then))
         if not self._asking:
@@ -355,7 +355,7 @@ class Control:
         for name in self._deciders:
             self._look_by(name, self._process_id, float(sim.rng.uniform(0, sim.plan.wake_s)))
 
-    def wake(self, result: Result) -> None:
+    def wake(self, result: CommandResult) -> None:
         """Something has changed: the deciders that it may concern run soon, each at its own pace."""
         wake_s = self._sim.plan.wake_s
         first = result.transitions[0] if len(result.transitions) == 1 else None
@@ -421,5 +421,5 @@ class Control:
         return self._rollback.decide(state.model_copy(update={"learners": due}), now)
 
 
-def void(_result: Result) -> None:
+def void(_result: CommandResult) -> None:
     """Nobody listens to this answer."""

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from config.schema import Settings
 from managers.deciders.job_memory import job_memory_bytes
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.state.cluster_state import ClusterState, Result, TransitionKind
+from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
 from managers.state.commands import Assign, Command, CommandPayload, Complete, Enqueue, Promote, RollBack
 from managers.state.jobs import Job
 from managers.state.learners import Learner
@@ -27,7 +27,7 @@ class Checks:
     late: int = 0  # completions that came with another fence, or for a job that had ended
     repeated: int = 0
 
-    def applied(self, before: ClusterState, command: Command, after: ClusterState, result: Result) -> None:
+    def applied(self, before: ClusterState, command: Command, after: ClusterState, result: CommandResult) -> None:
         """Look at one command and what it did."""
         body = command.body
         known = before.answered.get(command.client)
@@ -75,14 +75,14 @@ class Checks:
         if isinstance(job.task, TrainingTask):
             learner = after.learner(job.game)
             made = next(net for net in learner.nets.values() if net.job == job.id)
-            allowed = self.settings.training.passes * learner.total.rows
+            allowed = self.settings.training.passes * learner.total_data.rows
             assert made.samples_total <= allowed, f"{made.samples_total} samples drawn, {allowed:.0f} are allowed"
 
     def _training_queued(self, before: ClusterState, task: TrainingTask) -> None:
         learner = before.learner(task.game)
-        assert learner.total.games > learner.trained_games, "a training without new games"
+        assert learner.total_data.games > learner.trained_games, "a training without new games"
         if learner.nets:
-            new = learner.total.games - learner.trained_games
+            new = learner.total_data.games - learner.trained_games
             assert new >= self.settings.training.trigger_threshold_games, f"a training after {new} new games"
         running = [job for job in before.jobs.active.values() if job.kind == "training"]
         assert len(running) < (self.settings.training.concurrency_limit or len(self.settings.games)), (

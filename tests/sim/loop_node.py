@@ -18,11 +18,11 @@ from managers.jobs.data_counter import report_interval_s
 from managers.jobs.gpu_grants import GpuAllocator
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.runtime.gpu_probe import Gpu
-from managers.state.cluster_state import Result
-from managers.state.commands import Complete, CountData, Fail, Join, Qualify, ReportNetwork, Start
+from managers.state.cluster_state import CommandResult
+from managers.state.commands import Complete, Fail, Join, QualifyCandidate, ReportDataCount, ReportNetwork, Start
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.learners import DataCount
-from managers.state.members import Origin
+from managers.state.members import NodeOrigin
 from managers.state.tasks import (
     CanaryTask,
     GauntletTask,
@@ -31,8 +31,8 @@ from managers.state.tasks import (
     RivalTask,
     TrainingOutcome,
     TrainingTask,
-    is_child,
-    nets_of,
+    is_child_task,
+    required_nets,
 )
 from p2p.exchange.retention import SPARE_GB
 from ringrift_core.selfplay.spool import PACK_S
@@ -131,13 +131,13 @@ class FakeNode:
         self.grants.devices = lambda: tuple(map(Gpu, range(self.gpus)))
         join = Join(
             node=self.name, session=self.session, cores=self.cores, gpus=self.gpus, memory_bytes=self.memory_bytes,
-            spot=self.is_guest, origin=Origin.INVITED if self.is_guest else Origin.OWN,
+            spot=self.is_guest, origin=NodeOrigin.INVITED if self.is_guest else NodeOrigin.OWN,
         )  # fmt: skip
         self._client("JOIN").propose(join, self._joined)
 
     @property
     def is_guest(self) -> bool:
-        return named_origin(self.name) is not Origin.OWN
+        return named_origin(self.name) is not NodeOrigin.OWN
 
     def machine(self) -> ReportedCapacity:
         """What the dispatcher reads of its heartbeats."""
@@ -181,7 +181,7 @@ class FakeNode:
         self.cut_until_t = max(self.cut_until_t, self.sim.t + seconds)
         self.sim.after(seconds, self.wake)
 
-    def _joined(self, result: Result) -> None:
+    def _joined(self, result: CommandResult) -> None:
         assert result.accepted, result.reason
         self.joined = True
         session = self.session
@@ -229,12 +229,12 @@ class FakeNode:
         gpus = self.grants.try_allocate(job.id, job.process_kind) if uses_gpu(job.task) else ()
         attempt = self.running[job.id] = Attempt(job, client, sim.t, gpus[0].index if gpus else None)
         self._capacity = self._report = None
-        ready_t = max((sim.nets.fetch(self, job.game, net) for net in nets_of(job.task)), default=sim.t)
+        ready_t = max((sim.nets.fetch(self, job.game, net) for net in required_nets(job.task)), default=sim.t)
         if job.kind == "training":
             attempt.run = start_run(self, job)
             self.volume.add(attempt.run.folder_bytes)
             ready_t = max(ready_t, attempt.run.ready_t)
-        elif is_child(job.task):
+        elif is_child_task(job.task):
             _, ready_t = sim.shards.fetch_window(job.task.training, self)
             ready_t = max(ready_t, sim.t + HELPER_BEGIN_S * (job.kind == "helper"))
         self._later(attempt, ready_t - sim.t, lambda: self._start(attempt))
@@ -271,7 +271,7 @@ class FakeNode:
     def _play_matches(self, attempt: Attempt) -> Iterator[float]:
         """A gauntlet or a shadow tournament on a GPU; yields the seconds that pass."""
         task = attempt.job.task
-        size, attempt.outcome = self.sim.world.net_size(nets_of(task)[0]), self._outcome(attempt.job)
+        size, attempt.outcome = self.sim.world.net_size(required_nets(task)[0]), self._outcome(attempt.job)
         yield self.machines.start_s
         if isinstance(task, CanaryTask):
             yield from self.sharing.play_match(attempt, task.games * len(task.opponents), size)
@@ -324,13 +324,13 @@ class FakeNode:
         job = attempt.job
         assert isinstance(job.task, GauntletTask)
         games, wins = self.sim.world.qualifying(job.task)
-        attempt.client.propose(Qualify(job=job.id, fence=job.fence, games=games, wins=wins))
+        attempt.client.propose(QualifyCandidate(job=job.id, fence=job.fence, games=games, wins=wins))
 
     def _done(self, attempt: Attempt) -> None:
         job = attempt.job
         self._end(attempt)
 
-        def answered(result: Result) -> None:
+        def answered(result: CommandResult) -> None:
             if result.accepted:
                 if attempt.run:
                     self.sim.shards.record_run(job.task, attempt.run.window)
@@ -471,5 +471,5 @@ class FakeNode:
             known = sim.state.learner(game).data.get(self.name)
             if output.games > (0 if known is None else known.games):
                 count = DataCount(games=output.games, rows=output.rows, newest_at=output.newest_at)
-                counter.propose(CountData(game=game, node=self.name, count=count))
+                counter.propose(ReportDataCount(game=game, node=self.name, count=count))
                 self._count_t += report_interval_s(sim.state, self.name)

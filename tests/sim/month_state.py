@@ -16,9 +16,9 @@ from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import encode_status
 from managers.state.apply import CLIENTS_MAX
-from managers.state.cluster_state import ClusterState, LatestResponse, Result
+from managers.state.cluster_state import ClusterState, CommandResult, LatestResponse
 from managers.state.commands import Cancel, Command, encode
-from managers.state.jobs import FINISHED_MAX, Job, Jobs, JobStatus
+from managers.state.jobs import FINISHED_MAX, Job, JobStatus, JobTable
 from managers.state.learners import NETS_MAX, DataCount, Learner, NetRecord, NetStatus, Reign
 from managers.state.machine import StateMachine
 from managers.state.members import Member
@@ -57,14 +57,14 @@ def month_state(machines: int, now: float = NOW) -> ClusterState:
         for it in champions
     ]
     data = dict.fromkeys(names, DataCount(games=10**7, rows=6 * 10**8, newest_at=now))
-    answer = LatestResponse(sequence=2, result=Result(accepted=True, seq=10**7))
+    answer = LatestResponse(sequence=2, result=CommandResult(accepted=True, seq=10**7))
     return ClusterState(
         seq=10**8,
         now=now,
         members={
             it: Member(node=it, session=1, cores=CORES, gpus=1, memory_bytes=1 << 36, joined_at=0) for it in names
         },
-        jobs=Jobs(
+        jobs=JobTable(
             active=dict(job(FINISHED_MAX + it, None) for it in range(machines)),
             finished=dict(job(it, now - (FINISHED_MAX - it) * JOB_S / machines) for it in range(FINISHED_MAX)),
         ),

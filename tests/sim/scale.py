@@ -59,7 +59,7 @@ class LastHour:
 
 def last_hour(sim: Loop, count: int) -> LastHour:
     """Let a loop go on for an hour."""
-    rows, commands, began = sim.state.learner(GAME).total.rows, len(sim.history), sim.now()
+    rows, commands, began = sim.state.learner(GAME).total_data.rows, len(sim.history), sim.now()
     busy_s = all_s = 0.0
     for _ in range(int(HOUR_S / LOOK_S)):
         sim.run(LOOK_S)
@@ -74,7 +74,7 @@ def last_hour(sim: Loop, count: int) -> LastHour:
         hours=round(sim.t / HOUR_S, 1),
         longest_without_net_s=round(max(after.at - before.at for before, after in pairwise(learner.nets.values()))),
         nets=len(made),
-        samples_per_row=round((made[-1].samples_total - made[0].samples_total) / (learner.total.rows - rows), 2),
+        samples_per_row=round((made[-1].samples_total - made[0].samples_total) / (learner.total_data.rows - rows), 2),
         lost=round(1 - (busy_s - BEGIN_S * begun) / all_s, 4),
         commands_per_s=round((len(sim.history) - commands) / HOUR_S, 2),
         simulations=max(getattr(job.task, "sims", 0) for job in jobs.active.values()),

@@ -189,7 +189,7 @@ class Shards:
                 for replica in choose_evicted(unused, starts, node.missing_bytes):
                     self._delete(node, replica.shard)
             elif node.up and node.missing_bytes > 0:
-                rows = {game: sim.state.learner(game).total.rows for game in self.by_game}
+                rows = {game: sim.state.learner(game).total_data.rows for game in self.by_game}
                 for shard in unneeded(held, (), rows):
                     if node.missing_bytes > 0:
                         self._delete(node, shard)

@@ -99,7 +99,7 @@ def told(sim: Loop) -> str:
     for game in sim.settings.games:
         learner = sim.state.learner(game)
         elos = [f"{reign.kind} {sim.world.elo[reign.sha256]:.0f}" for reign in learner.reigns]
-        lines.append(f"{game}: {learner.total.games} games, {len(learner.nets)} nets, reigns {elos}")
+        lines.append(f"{game}: {learner.total_data.games} games, {len(learner.nets)} nets, reigns {elos}")
     lines += [f"{job.id}: {job.status} {job.node} {job.reason}" for job in sim.state.jobs.active.values()]
     lines += [
         f"{name}: {wait.game} {wait.subject} {wait.message}" for name, waits in sim.waits.items() for wait in waits

@@ -10,7 +10,7 @@ from managers.events.event import Event
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter, PublishResult
 from managers.events.node_events import NodeEventPublisher
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import HaltAll
 from ringrift_core.errors import RulesError
 from tests.sim.loop import Faults, Loop, Plan, Told, nobody
@@ -107,7 +107,7 @@ def test_a_listener_that_meddles_is_found(unheard):
     """What a subscriber that the loop hangs on would look like: the runs differ."""
     made: list[Loop] = []
 
-    def meddle(before: ClusterState, after: ClusterState, result: Result) -> None:
+    def meddle(before: ClusterState, after: ClusterState, result: CommandResult) -> None:
         if result.accepted and not before.learners and after.learners:
             made[0].people.propose(HaltAll(by="a listener", reason="it heard something"))
 

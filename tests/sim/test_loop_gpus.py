@@ -83,6 +83,6 @@ def test_a_slow_network_is_tried_once():
     sim = lan(100)
     run, _ = run_until_grouped(sim)
     sim.run(1800)
-    jobs = list(sim.state.jobs.recent(run.queued_at))
+    jobs = list(sim.state.jobs.recent_jobs(run.queued_at))
     assert sum(job.kind == "training" for job in jobs) > 2
     assert {job.task.run for job in jobs if job.kind == "helper"} == {run.id}

@@ -36,7 +36,7 @@ def happened(sim: Loop, what: TransitionKind) -> int:
 
 
 def played(sim: Loop) -> bool:
-    return sim.state.learner(GAME).total.games > 0
+    return sim.state.learner(GAME).total_data.games > 0
 
 
 def trained(sim: Loop) -> bool:
@@ -170,9 +170,9 @@ def test_a_halt_stops_everything_and_its_end_starts_it_again():
     sim.halt()
     sim.run(60)
     assert not any(node.running for node in sim.nodes.values())
-    before = sim.state.learner(GAME).total.games
+    before = sim.state.learner(GAME).total_data.games
     sim.run(600)
-    assert sim.state.learner(GAME).total.games == before
+    assert sim.state.learner(GAME).total_data.games == before
     sim.resume()
     assert sim.run(LONG_S, lambda: crowned(sim))
 

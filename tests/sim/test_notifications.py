@@ -13,7 +13,7 @@ from managers.runtime.condition import Condition, ConditionRegistry, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutyStatus
 from managers.state.cluster_state import ClusterState
-from managers.state.members import LEADER, Member, Origin, RoleLease
+from managers.state.members import LEADER, Member, NodeOrigin, RoleLease
 from p2p.net.node_calls import CallRefused, Unreachable
 from p2p.node.cluster_sender import ClusterSender
 from p2p.notify.notifier import Notifier, Sender, standalone_service
@@ -188,7 +188,7 @@ async def test_a_follower_reports_the_only_voter(world):
     assert "a is down" in text
 
 
-@pytest.mark.parametrize("origin", [Origin.OWN, Origin.RENTED])
+@pytest.mark.parametrize("origin", [NodeOrigin.OWN, NodeOrigin.RENTED])
 @virtual
 async def test_99_of_100_workers_dying_is_one_message(world, origin):
     world.join(WORKERS, origin=origin)
@@ -270,7 +270,7 @@ async def test_a_starting_cluster_opens_no_incident(world):
 
 @virtual
 async def test_a_night_with_rented_machines_and_a_sleeping_owner_is_quiet(world):
-    world.join(WORKERS[:10], origin=Origin.RENTED)
+    world.join(WORKERS[:10], origin=NodeOrigin.RENTED)
     await world.form("a", cores=0)
     world.kill(WORKERS[:2])
     await sleep(400)
@@ -285,7 +285,7 @@ async def test_a_night_with_rented_machines_and_a_sleeping_owner_is_quiet(world)
     await sleep(150)
     world.down = set()
     await sleep(100)
-    world.join(WORKERS[:10], origin=Origin.RENTED, draining=True)
+    world.join(WORKERS[:10], origin=NodeOrigin.RENTED, draining=True)
     world.kill(WORKERS[:10])
     await sleep(400)
     world.remove(WORKERS[:10])

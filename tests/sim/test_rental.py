@@ -24,7 +24,7 @@ def test_no_machine_is_left_and_the_bill_is_within_the_budget():
 def test_a_seed_replays_everything():
     one, other = run(1), run(1)
     assert one.sim.state == other.sim.state
-    assert one.sim.state.learner("hex8_2p").total.games > 0
+    assert one.sim.state.learner("hex8_2p").total_data.games > 0
     assert one.renter.ledger == other.renter.ledger
 
 

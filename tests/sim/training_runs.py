@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from managers.deciders.net_traffic import helper_traffic_bytes
 from managers.deciders.trusted_network import local_gpu_count
 from managers.state.child_jobs import assigned_helpers
-from managers.state.commands import Fail, ReportPace
-from managers.state.jobs import Job, JobCause, JobStatus, TrainingPace
+from managers.state.commands import Fail, ReportTrainingPace
+from managers.state.jobs import Job, JobEndCause, JobStatus, TrainingPace
 from managers.state.tasks import TrainingTask
 from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
 from ringrift_core.training.round_files import ROUNDS
@@ -87,7 +87,7 @@ def _depth_worth(window: list[Shard]) -> float:
 def _make_steps(node: "FakeNode", attempt: "Attempt", pace: TrainingPace) -> Iterator[float]:
     """Train one net, with the helper jobs that are running at each time."""
     sim, job = node.sim, attempt.job
-    attempt.client.propose(ReportPace(job=job.id, fence=job.fence, pace=pace))
+    attempt.client.propose(ReportTrainingPace(job=job.id, fence=job.fence, pace=pace))
     left_s, helped_s, ddp_group, diloco_team = pace.alone_s, 0.0, [], {}
     while left_s > 0:
         helpers = {"ddp": [], "diloco": []}
@@ -107,7 +107,7 @@ def _make_steps(node: "FakeNode", attempt: "Attempt", pace: TrainingPace) -> Ite
         diloco_team |= dict.fromkeys(helpers["diloco"])
         if ddp_speed < 1 and sim.settings.training.machines == "auto":
             for helper in assigned_helpers(sim.state.jobs, job):
-                attempt.client.propose(Fail(job=helper.id, fence=helper.fence, reason="", cause=JobCause.SLOW_GROUP))
+                attempt.client.propose(Fail(job=helper.id, fence=helper.fence, reason="", cause=JobEndCause.SLOW_GROUP))
     helped_worth = 1 - (1 - HELPED_WORTH) * helped_s / pace.alone_s
     sim.world.worth[job.task.seed, pace.size] = helped_worth * _depth_worth(attempt.run.window)
     for helper in diloco_team:

@@ -16,9 +16,9 @@ from typing import Any
 from managers.deciders.promotion_controller import PromotionController
 from managers.runtime import resource_watch
 from managers.state import jobs as queue
-from managers.state.cluster_state import Result
+from managers.state.cluster_state import CommandResult
 from managers.state.commands import CommandPayload, Complete
-from managers.state.jobs import Job, Jobs
+from managers.state.jobs import Job, JobTable
 from managers.state.leadership import Leadership
 from managers.state.members import LEADER
 from managers.state.proposer import Proposer
@@ -37,7 +37,7 @@ OWN_JOBS = (sys.executable, "-m", "tests.soak.cluster_job")
 def plant(bugs: Collection[str]) -> None:
     """Let this process have bugs."""
     if "twice" in bugs:
-        setattr(queue, "assigned_job", lax)  # noqa: B010 - mypy refuses to assign to a function
+        setattr(queue, "require_assigned", lax)  # noqa: B010 - mypy refuses to assign to a function
         setattr(Proposer, "propose", twice(Proposer.propose))  # noqa: B010
     if "acting" in bugs:
         setattr(Leadership, "epoch", property(acting))  # noqa: B010
@@ -47,7 +47,7 @@ def plant(bugs: Collection[str]) -> None:
         setattr(resource_watch, "usable_memory", lambda: LITTLE)  # noqa: B010
 
 
-def lax(jobs: Jobs, job: str, _fence: int) -> Job:
+def lax(jobs: JobTable, job: str, _fence: int) -> Job:
     """A job, whoever has it and whether it has ended or not."""
     known = jobs.get(job)
     if known is None:
@@ -58,8 +58,8 @@ def lax(jobs: Jobs, job: str, _fence: int) -> Job:
 def twice(propose: Any) -> Any:
     """A proposer that has each completion written twice."""
 
-    async def proposed(self: Proposer, body: CommandPayload) -> Result:
-        answer: Result = await propose(self, body)
+    async def proposed(self: Proposer, body: CommandPayload) -> CommandResult:
+        answer: CommandResult = await propose(self, body)
         return await propose(self, body) if isinstance(body, Complete) else answer
 
     return proposed
@@ -71,7 +71,7 @@ def acting(office: Any) -> int | None:
     return None if office._consensus.leader_term is None or role is None else int(role.seq)
 
 
-def dropping(jobs: Jobs, node: str, session: int, _reason: str, _now: float) -> tuple[Jobs, tuple[str, ...]]:
+def dropping(jobs: JobTable, node: str, session: int, _reason: str, _now: float) -> tuple[JobTable, tuple[str, ...]]:
     """What a node had when it was lost is nobody's any more."""
     active = {name: it for name, it in jobs.active.items() if it.node != node or it.session >= session}
     return jobs.model_copy(update={"active": active}), ()

@@ -131,6 +131,8 @@ def unsound(folder: NodeFolder, state: ClusterState) -> list[str]:
     faults += [verdict.reason for verdict in verdicts if verdict.fault is not None]
     games = sum(verdict.manifest.counts.games for verdict in verdicts if verdict.manifest is not None)
     index = ShardIndex(folder.shard_index)
-    if verdicts and not games == index.totals(key).games == learner.total.games:
-        faults.append(f"{games} games on disk, {index.totals(key).games} in the index, {learner.total.games} counted")
+    if verdicts and not games == index.totals(key).games == learner.total_data.games:
+        faults.append(
+            f"{games} games on disk, {index.totals(key).games} in the index, {learner.total_data.games} counted"
+        )
     return faults

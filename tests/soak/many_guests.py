@@ -31,12 +31,12 @@ from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import OWN_VERSIONS
 from managers.jobs.data_counter import report_interval_s
 from managers.jobs.job_progress import ProgressMetrics, build_job_progress
-from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Command, Complete, CountData, Join, Start, encode
+from managers.state.cluster_state import ClusterState, CommandResult
+from managers.state.commands import Command, Complete, Join, ReportDataCount, Start, encode
 from managers.state.jobs import JobStatus
 from managers.state.learners import DataCount
 from managers.state.machine import StateMachine
-from managers.state.members import Origin
+from managers.state.members import NodeOrigin
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.consensus.following import FollowTiming, NonVoterConsensus
 from p2p.membership.heartbeat import BEATS_PER_LEASE, Clocks, Heartbeat
@@ -60,7 +60,7 @@ RESOURCES = NodeResources(
     gpus=1,
 )  # fmt: skip
 MACHINE = MachineReport(processor="AMD EPYC 7543 32-Core Processor", cores=64, boot_id="b" * 36)
-APPLIED = Result(accepted=True, seq=0)
+APPLIED = CommandResult(accepted=True, seq=0)
 
 
 class Fleet:
@@ -129,7 +129,7 @@ class Guest:
     async def join(self) -> None:
         record = Join(
             node=self.name, session=self.session, cores=16, gpus=1, memory_bytes=64 * GB, public_key=self.key.text,
-            origin=Origin.INVITED, spot=True, protocol=OWN_VERSIONS.protocol, rules=OWN_VERSIONS.rules,
+            origin=NodeOrigin.INVITED, spot=True, protocol=OWN_VERSIONS.protocol, rules=OWN_VERSIONS.rules,
         )  # fmt: skip
         await self.propose("MEMBERSHIP", record)
 
@@ -167,7 +167,7 @@ class Guest:
                 if monotonic() >= count_at:
                     games += random.randrange(1000, 2000)
                     count = DataCount(games=games, rows=31 * games, evaluations=756 * games, newest_at=wall())
-                    await self.propose("DATA_COUNTER", CountData(game=GAME, node=self.name, count=count))
+                    await self.propose("DATA_COUNTER", ReportDataCount(game=GAME, node=self.name, count=count))
                     count_at = monotonic() + max(SHARD_S, pause_s(self.fleet.state))
 
 

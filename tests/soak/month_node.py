@@ -20,7 +20,7 @@ from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LogSettings
 from managers.log.log_files import DiskFolder
 from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import Command, CountData, encode
+from managers.state.commands import Command, ReportDataCount, encode
 from managers.state.learners import DataCount
 from managers.state.machine import StateMachine
 from p2p.net.node_client import request
@@ -40,7 +40,7 @@ def write_state(folder: Path, machines: int) -> list[str]:
 
     def count(number: int) -> bytes:
         more = last.model_copy(update={"games": last.games + number})
-        body = CountData(game=GAME, node=nodes[number % machines], count=more)
+        body = ReportDataCount(game=GAME, node=nodes[number % machines], count=more)
         return encode(Command(client="counts", sequence=number, at=state.now, body=body))
 
     log.recover()

@@ -14,7 +14,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Self
 
-from managers.state.ports import EndCause, Ending, LaunchRequest, Leftover, Report, Usage
+from managers.state.ports import ExitCause, JobExit, JobMessage, JobUsage, LaunchRequest, LeftoverJob
 from p2p.cli.node import main
 from p2p.node import orchestrator
 from tests.exchange_files import NOON, put_shard
@@ -33,7 +33,7 @@ class Pretender:
         self._out = Path(json.loads(order.spec)["out"]) if order.kind == "selfplay" else None
         self._stopped = asyncio.Event()
 
-    async def reports(self) -> AsyncIterator[Report]:
+    async def reports(self) -> AsyncIterator[JobMessage]:
         """A report every second, until it is stopped."""
         while not (self._stopped.is_set() or Path(GO).exists()):  # noqa: ASYNC110, ASYNC240 - another process makes it
             await asyncio.sleep(1.0)
@@ -49,18 +49,18 @@ class Pretender:
                 yield {"event": "shard", "name": f"{made.stem}.npz"}
             yield {"event": "progress", "games": games}
 
-    async def wait(self) -> Ending:
+    async def wait(self) -> JobExit:
         """It ends only when it is stopped."""
         await self._stopped.wait()
-        return Ending(EndCause.STOPPED, 0, None, "", 0.0)
+        return JobExit(ExitCause.STOPPED, 0, None, "", 0.0)
 
     async def stop(self, _grace_s: float) -> None:
         """End at once."""
         self._stopped.set()
 
-    def usage(self) -> Usage:
+    def usage(self) -> JobUsage:
         """Nothing."""
-        return Usage(0, 0.0, 0.0)
+        return JobUsage(0, 0.0, 0.0)
 
 
 class PretendingLauncher:
@@ -79,7 +79,7 @@ class PretendingLauncher:
         """Start nothing."""
         return Pretender(order)
 
-    async def sweep(self) -> list[Leftover]:
+    async def sweep(self) -> list[LeftoverJob]:
         """Nothing was left."""
         return []
 

@@ -1,6 +1,6 @@
 """Converts commands, results and states between schema 1 and typed fields, subject by subject."""
 
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandPayload, Complete
 from managers.state.schema1 import canary_players, job_causes, members, net_archs, refusals, training
 
@@ -23,12 +23,12 @@ def downgrade_command(payload: CommandPayload, state: ClusterState) -> CommandPa
     return training.downgrade_command(payload)
 
 
-def upgrade_result(result: Result) -> Result:
+def upgrade_result(result: CommandResult) -> CommandResult:
     """A result as a voter sends it for a command of version 1, with typed fields."""
     return refusals.upgrade_result(result)
 
 
-def downgrade_result(result: Result) -> Result:
+def downgrade_result(result: CommandResult) -> CommandResult:
     """A result as schema 1 encodes it."""
     return refusals.downgrade_result(result)
 

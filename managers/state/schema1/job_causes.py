@@ -8,17 +8,17 @@ from collections.abc import Mapping
 
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload, Fail, Release
-from managers.state.jobs import Job, JobCause, JobStatus
+from managers.state.jobs import Job, JobEndCause, JobStatus
 from managers.state.learners import AbortedGauntlet, NetRecord
-from managers.state.record import shortened
+from managers.state.record import truncate
 from managers.state.schema1.records import map_jobs, map_nets
 
-LOSS_SENTENCES: Mapping[JobCause | None, str] = {
-    JobCause.LEASE_EXPIRED: "the node did not renew its lease",
-    JobCause.NODE_RESTARTED: "the node began anew",
-    JobCause.NODE_LEFT: "the node has left",
+LOSS_MESSAGES: Mapping[JobEndCause | None, str] = {
+    JobEndCause.LEASE_EXPIRED: "the node did not renew its lease",
+    JobEndCause.NODE_RESTARTED: "the node began anew",
+    JobEndCause.NODE_LEFT: "the node has left",
 }
-LOSS_CAUSES = {sentence: cause for cause, sentence in LOSS_SENTENCES.items()}
+LOSS_CAUSES = {sentence: cause for cause, sentence in LOSS_MESSAGES.items()}
 MEMORY_PREFIX = "out of memory: "
 MEMORY_PHRASES = (  # of release 0.1.0, which has no prefix
     "not enough memory",
@@ -33,7 +33,7 @@ ABORTED_GAUNTLET = re.compile(r"(gauntlet-[a-z0-9_]{1,20}-[0-9]{1,20}) (failed|c
 def upgrade_command(payload: CommandPayload) -> CommandPayload:
     """Name the cause of a failure whose message says that memory ran out."""
     if isinstance(payload, Fail | Release) and _is_out_of_memory(payload.reason):
-        return payload.model_copy(update={"cause": JobCause.OUT_OF_MEMORY})
+        return payload.model_copy(update={"cause": JobEndCause.OUT_OF_MEMORY})
     return payload
 
 
@@ -59,7 +59,7 @@ def _upgrade_job(job: Job, reporter: str | None) -> Job:
     reason, cause = _decode_reason(job.reason, job.status)
     if cause is None:
         return job
-    exhausted_node = reporter if cause is JobCause.OUT_OF_MEMORY and job.status is JobStatus.QUEUED else None
+    exhausted_node = reporter if cause is JobEndCause.OUT_OF_MEMORY and job.status is JobStatus.QUEUED else None
     return job.model_copy(update={"reason": reason, "cause": cause, "exhausted_node": exhausted_node})
 
 
@@ -84,22 +84,22 @@ def _downgrade_net(net: NetRecord, _game: str) -> NetRecord:
     if net.aborted is None:
         return net
     reason = f"{net.aborted.job} {net.aborted.status}: {_encode_reason(net.reason, net.aborted.cause)}"
-    return net.model_copy(update={"reason": shortened(reason), "aborted": None})
+    return net.model_copy(update={"reason": truncate(reason), "aborted": None})
 
 
-def _decode_reason(reason: str, status: JobStatus) -> tuple[str, JobCause | None]:
+def _decode_reason(reason: str, status: JobStatus) -> tuple[str, JobEndCause | None]:
     """The message and the cause in a job's reason. A person may have written that of a cancelled job."""
     if status in {JobStatus.QUEUED, JobStatus.LOST} and reason in LOSS_CAUSES:
         return "", LOSS_CAUSES[reason]
     if status in {JobStatus.QUEUED, JobStatus.FAILED} and _is_out_of_memory(reason):
-        return reason, JobCause.OUT_OF_MEMORY
+        return reason, JobEndCause.OUT_OF_MEMORY
     return reason, None
 
 
-def _encode_reason(message: str, cause: JobCause | None) -> str:
-    if cause is JobCause.OUT_OF_MEMORY and not _is_out_of_memory(message):
-        return shortened(f"{MEMORY_PREFIX}{message}")
-    return LOSS_SENTENCES.get(cause, message)
+def _encode_reason(message: str, cause: JobEndCause | None) -> str:
+    if cause is JobEndCause.OUT_OF_MEMORY and not _is_out_of_memory(message):
+        return truncate(f"{MEMORY_PREFIX}{message}")
+    return LOSS_MESSAGES.get(cause, message)
 
 
 def _is_out_of_memory(reason: str) -> bool:

@@ -16,7 +16,7 @@ from functools import lru_cache
 from typing import TypeVar
 
 from managers.state.apply import apply
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import (
     AddViewToken,
     Command,
@@ -30,7 +30,7 @@ from managers.state.commands import (
     TakeRole,
     YieldRole,
 )
-from managers.state.members import Member, Origin, RoleLease
+from managers.state.members import Member, NodeOrigin, RoleLease
 from managers.state.tokens import AdminTokenRecord, GuestOrigin, PendingGuest, ViewToken
 
 GUEST_NAME = re.compile(r"guest\.[0-9a-f]{8}")
@@ -52,7 +52,7 @@ def is_guest_name(node: str) -> bool:
 
 def new_guest_name(origin: GuestOrigin) -> str:
     """A random name that encodes an origin."""
-    first_byte = 0 if origin is Origin.INVITED else 1 + secrets.randbelow(255)
+    first_byte = 0 if origin is NodeOrigin.INVITED else 1 + secrets.randbelow(255)
     return f"guest.{first_byte:02x}{secrets.token_hex(3)}"
 
 
@@ -62,7 +62,7 @@ def new_guest_name(origin: GuestOrigin) -> str:
 def upgrade_command(payload: CommandPayload) -> CommandPayload:
     """The typed command for one that has exactly the old encoding."""
     typed: CommandPayload = payload
-    if isinstance(payload, Join) and _is_token(payload):
+    if isinstance(payload, Join) and _is_token_entry(payload):
         if payload.spot:
             origin = _decode_guest_origin(payload.node, is_renting=True)
             typed = Invite(node=payload.node, origin=origin, public_key=payload.public_key, expires_at=payload.session)
@@ -76,7 +76,7 @@ def upgrade_command(payload: CommandPayload) -> CommandPayload:
     if typed is not payload and downgrade_command(typed) == payload:
         return typed
     if isinstance(payload, Join) and is_guest_name(payload.node):
-        return payload.model_copy(update={"origin": Origin.INVITED})
+        return payload.model_copy(update={"origin": NodeOrigin.INVITED})
     return payload
 
 
@@ -84,7 +84,7 @@ def downgrade_command(payload: CommandPayload) -> CommandPayload:
     """The old encoding of a command."""
     match payload:
         case Join() if is_guest_name(payload.node):
-            return payload.model_copy(update={"origin": Origin.OWN})
+            return payload.model_copy(update={"origin": NodeOrigin.OWN})
         case Invite() if payload.origin is _decode_guest_origin(payload.node, is_renting=True):
             return Join(
                 node=payload.node, session=payload.expires_at, cores=0, public_key=payload.public_key, spot=True
@@ -100,19 +100,19 @@ def downgrade_command(payload: CommandPayload) -> CommandPayload:
             return payload
 
 
-def apply_command(state: ClusterState, command: Command) -> tuple[ClusterState, Result]:
+def apply_command(state: ClusterState, command: Command) -> tuple[ClusterState, CommandResult]:
     """Apply a command to a state of schema 1."""
     payload = downgrade_command(command.body) if command.version == 1 else command.body
     names_token = getattr(payload, "node", None) in state.schema1_members
     if names_token or isinstance(payload, Join | Leave | TakeRole | YieldRole | SetVoters):
-        merged, result = apply(_merge_tables(state), command.model_copy(update={"body": payload}))
+        merged, result = apply(_merge_token_tables(state), command.model_copy(update={"body": payload}))
         after = upgrade_state(merged)
         if after.members == state.members:  # readers cache by the identity of this table
             after = after.model_copy(update={"members": state.members})
         return after, result
     after, result = apply(state, command)
     if after.schema_version == 1 and _is_renting(after) != _is_renting(state):
-        after = upgrade_state(_merge_tables(after))
+        after = upgrade_state(_merge_token_tables(after))
     return after, result
 
 
@@ -125,10 +125,10 @@ def upgrade_state(state: ClusterState) -> ClusterState:
     members, invitations, view_tokens = dict[str, Member](), dict[str, PendingGuest](), dict[str, ViewToken]()
     token_entries = dict[str, tuple[int, Member]]()
     for position, (name, member) in enumerate(state.members.items()):
-        if not _is_token(member):
+        if not _is_token_entry(member):
             members[name] = _with_origin(member, _decode_origin(name, is_renting=is_renting))
             continue
-        token_entries[name] = position, _with_origin(member, Origin.OWN)
+        token_entries[name] = position, _with_origin(member, NodeOrigin.OWN)
         if member.spot:
             invitations[name] = PendingGuest(
                 node=name, origin=_decode_guest_origin(name, is_renting=is_renting), public_key=member.public_key,
@@ -141,7 +141,7 @@ def upgrade_state(state: ClusterState) -> ClusterState:
     roles = enumerate(state.roles.items())
     admin_entries = {name: (position, role) for position, (name, role) in roles if name.startswith(ADMIN_ROLE_PREFIX)}
     former = set[str]().union(*(learner.data for learner in state.learners.values())) - members.keys()
-    rented = (name for name, node in (members | invitations).items() if node.origin is Origin.RENTED)
+    rented = (name for name, node in (members | invitations).items() if node.origin is NodeOrigin.RENTED)
     return state.model_copy(
         update={
             "members": members,
@@ -159,12 +159,12 @@ def upgrade_state(state: ClusterState) -> ClusterState:
 
 def downgrade_state(state: ClusterState) -> ClusterState:
     """Move the typed facts back into the tables of members and roles."""
-    merged = _merge_tables(state)
-    members = {name: _with_origin(member, Origin.OWN) for name, member in merged.members.items()}
+    merged = _merge_token_tables(state)
+    members = {name: _with_origin(member, NodeOrigin.OWN) for name, member in merged.members.items()}
     return merged.model_copy(update={"members": members})
 
 
-def _merge_tables(state: ClusterState) -> ClusterState:
+def _merge_token_tables(state: ClusterState) -> ClusterState:
     """The typed fields decide which tokens exist, because a restore or a recovery removes tokens there."""
     tokens = {name: state.schema1_members[name] for name in (*state.invitations, *state.view_tokens)}
     return state.model_copy(
@@ -189,7 +189,7 @@ def _insert_entries(table: dict[str, T], entries: dict[str, tuple[int, T]]) -> d
     return dict(items)
 
 
-def _is_token(record: Member | Join) -> bool:
+def _is_token_entry(record: Member | Join) -> bool:
     """A record with cores stays a member, because an earlier leader may have assigned jobs to it."""
     return record.session < SESSION_MIN and not record.cores and is_guest_name(record.node)
 
@@ -199,13 +199,13 @@ def _is_renting(state: ClusterState) -> bool:
     return role is not None and state.now < role.until + RENTER_ABSENCE_MAX_S
 
 
-def _decode_origin(node: str, *, is_renting: bool) -> Origin:
-    return _decode_guest_origin(node, is_renting=is_renting) if is_guest_name(node) else Origin.OWN
+def _decode_origin(node: str, *, is_renting: bool) -> NodeOrigin:
+    return _decode_guest_origin(node, is_renting=is_renting) if is_guest_name(node) else NodeOrigin.OWN
 
 
 def _decode_guest_origin(node: str, *, is_renting: bool) -> GuestOrigin:
     """Release 0.2.0 named invited guests like rented ones; in a cluster that does not rent, all are invited."""
-    return Origin.RENTED if is_renting and not node.startswith(INVITED_PREFIX) else Origin.INVITED
+    return NodeOrigin.RENTED if is_renting and not node.startswith(INVITED_PREFIX) else NodeOrigin.INVITED
 
 
 def _decode_admin_token(roles: Iterable[RoleLease]) -> AdminTokenRecord | None:
@@ -215,5 +215,5 @@ def _decode_admin_token(roles: Iterable[RoleLease]) -> AdminTokenRecord | None:
     return AdminTokenRecord(digest=role.name.removeprefix(ADMIN_ROLE_PREFIX), node=role.node, session=role.session)
 
 
-def _with_origin(member: Member, origin: Origin) -> Member:
+def _with_origin(member: Member, origin: NodeOrigin) -> Member:
     return member if member.origin is origin else member.model_copy(update={"origin": origin})

@@ -5,8 +5,8 @@ from collections.abc import Callable, Mapping
 from functools import cache
 from string import Formatter
 
-from managers.state.cluster_state import ClusterState, Result
-from managers.state.record import shortened
+from managers.state.cluster_state import ClusterState, CommandResult
+from managers.state.record import truncate
 from managers.state.refusal import CommandRefusal, RefusalCode
 
 SENTENCES: Mapping[RefusalCode, str] = {
@@ -76,22 +76,24 @@ SENTENCES: Mapping[RefusalCode, str] = {
 FREE_TEXT = frozenset({"problem", "reason", "client", "job", "node", "role", "by"})  # other parameters are one word
 
 
-def upgrade_result(result: Result) -> Result:
+def upgrade_result(result: CommandResult) -> CommandResult:
     """Replace a refusal's sentence by its code. An unknown sentence stays, so that nothing is lost."""
     if result.accepted or result.refusal is not None:
         return result
     for code in SENTENCES:
-        if match := _compile_sentence(code).fullmatch(result.reason):
-            return result.model_copy(update={"reason": "", "refusal": CommandRefusal.create(code, **match.groupdict())})
+        if match := _sentence_pattern(code).fullmatch(result.reason):
+            return result.model_copy(
+                update={"reason": "", "refusal": CommandRefusal.from_code(code, **match.groupdict())}
+            )
     return result
 
 
-def downgrade_result(result: Result) -> Result:
+def downgrade_result(result: CommandResult) -> CommandResult:
     """Replace a refusal's code by its sentence. A newer code, for a command in flight at finalization, has none."""
     if result.refusal is None:
         return result
     sentence = SENTENCES.get(result.refusal.code)
-    reason = result.reason if sentence is None else shortened(sentence.format_map(result.refusal.params))
+    reason = result.reason if sentence is None else truncate(sentence.format_map(result.refusal.params))
     return result.model_copy(update={"reason": reason, "refusal": None})
 
 
@@ -105,7 +107,7 @@ def downgrade_state(state: ClusterState) -> ClusterState:
     return _convert_refusals(state, downgrade_result)
 
 
-def _convert_refusals(state: ClusterState, convert: Callable[[Result], Result]) -> ClusterState:
+def _convert_refusals(state: ClusterState, convert: Callable[[CommandResult], CommandResult]) -> ClusterState:
     answered = {
         client: latest if latest.result.accepted else latest.model_copy(update={"result": convert(latest.result)})
         for client, latest in state.answered.items()
@@ -114,7 +116,7 @@ def _convert_refusals(state: ClusterState, convert: Callable[[Result], Result]) 
 
 
 @cache
-def _compile_sentence(code: RefusalCode) -> re.Pattern[str]:
+def _sentence_pattern(code: RefusalCode) -> re.Pattern[str]:
     """The inverse of formatting a sentence: the groups of any match format to the same text again."""
     pattern, seen = "", set[str]()
     for literal, name, _, _ in Formatter().parse(SENTENCES[code]):

@@ -9,8 +9,8 @@ from aiohttp import web
 from managers.promotion.net_intake import VERSION
 from managers.promotion.promotion_result import manual_gate_options
 from managers.report.model_rows import ModelRow
-from managers.state.apply import seed_of
-from managers.state.cluster_state import Result
+from managers.state.apply import derive_seed
+from managers.state.cluster_state import CommandResult
 from managers.state.commands import AddNet, CommandPayload, LabelNet, QueueGauntlet
 from managers.state.net_labels import choose_free_name, find_named_net, has_label_capacity, normalize_name
 from managers.state.schema import require_schema
@@ -108,11 +108,11 @@ class NetsApi:
         require_schema(state.schema_version, 2, "a dry run on the cluster")
         if state.halt is not None:
             raise RequestError(f"cannot start a gauntlet because {state.halt.by} halted all jobs; resume them", 409)
-        for job in state.jobs.of_game(net.game, "gauntlet"):
+        for job in state.jobs.for_game(net.game, "gauntlet"):
             if is_dry_run(job.task) and job.task.candidate == net.sha256:
                 return json_response(QueuedJobResponse(job=job.id), 202)
         gate = manual_gate_options(settings, body.gauntlet_games).model_copy(update={"dry_run": True})
-        seed = seed_of(f"{settings.seed}/dry run/{net.sha256}", state.seq)
+        seed = derive_seed(f"{settings.seed}/dry run/{net.sha256}", state.seq)
         result = await self._write(QueueGauntlet(game=net.game, candidate=net.sha256, seed=seed, form=gate))
         assert result.job is not None, "an accepted Judge queues a job"
         return json_response(QueuedJobResponse(job=result.job), 202)
@@ -121,7 +121,7 @@ class NetsApi:
         """Bypasses the cache of `GET /models`, because the net may just have been added or changed."""
         return one_model(await asyncio.to_thread(list_models, self._node), prefix.lower())
 
-    async def _write(self, command: CommandPayload) -> Result:
+    async def _write(self, command: CommandPayload) -> CommandResult:
         result = await self._node.local.write(command)
         if not result.accepted:
             raise RequestError(result.reason, 409)

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from managers.jobs.gpu_grants import GpuAllocator
-from managers.state.ports import Child, Ending, Report
+from managers.state.ports import JobExit, JobMessage, JobProcess
 
 COUNTS: Mapping[str, tuple[str, ...]] = {"selfplay": ("judged", "decisions"), "training": ("step",)}
 
@@ -15,12 +15,12 @@ class JobWatch:
     """One job on one GPU; `read` runs until the job has ended."""
 
     kind: str
-    child: Child
+    child: JobProcess
     grants: GpuAllocator | None = None  # which get its reports
     device: str = ""  # where its net computed
-    ending: Ending | None = None
-    reports: list[tuple[float, Report]] = field(default_factory=list)  # monotonic seconds and progress
-    last: Report = field(default_factory=dict)
+    ending: JobExit | None = None
+    reports: list[tuple[float, JobMessage]] = field(default_factory=list)  # monotonic seconds and progress
+    last: JobMessage = field(default_factory=dict)
     net_changes: int = 0  # after which it has reported progress
     _nets_loaded: int = 0
     _last_uuid: str = ""  # outlasts the grant of a job that has failed
@@ -74,7 +74,7 @@ class JobWatch:
         return {name: (number(last, name) - number(first, name)) / (ended - began) for name in COUNTS[self.kind]}
 
 
-def number(report: Report, name: str) -> float:
+def number(report: JobMessage, name: str) -> float:
     """A count in a report."""
     value = report.get(name)
     return float(value) if isinstance(value, int | float) else 0.0

@@ -15,7 +15,7 @@ from managers.jobs.next_nets import LINK_FILE, repoint_symlink
 from managers.jobs.selfplay_pool import SelfplayPool
 from managers.runtime.gpu_probe import Gpu
 from managers.state.jobs import Job
-from managers.state.ports import Child, Launcher
+from managers.state.ports import JobProcess, Launcher
 from managers.state.tasks import SelfplayTask, Task, TrainingTask
 from p2p.doctor.gpu.job_watch import JobWatch
 from p2p.doctor.gpu.measured import JobLimit
@@ -115,7 +115,7 @@ class NodeJobs:
         await self._stop(self._watches)
         await asyncio.gather(*self._readers)
 
-    def _watch(self, kind: str, child: Child) -> None:
+    def _watch(self, kind: str, child: JobProcess) -> None:
         self._watches.append(JobWatch(kind, child, self._grants))
         self._readers.append(asyncio.create_task(self._watches[-1].read()))
 

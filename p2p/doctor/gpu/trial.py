@@ -24,7 +24,7 @@ from managers.jobs.local_launcher import JOB_COMMAND, LocalLauncher
 from managers.runtime.gpu_probe import Gpu, GpuProbe, GpuSnapshot
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
-from managers.state.ports import Child, LaunchRequest, Report
+from managers.state.ports import JobMessage, JobProcess, LaunchRequest
 from managers.state.tasks import SelfplayTask, TrainingTask
 from p2p.doctor.facts import Fact
 from p2p.doctor.gpu.job_watch import JobWatch
@@ -198,7 +198,7 @@ class Trial:
             return BareNet(trouble=f"the net does not run on this GPU: {error}; check dmesg and restart the machine")
         return BareNet.model_validate(report["net"])
 
-    async def _done(self, child: Child, limit_s: float) -> Report:
+    async def _done(self, child: JobProcess, limit_s: float) -> JobMessage:
         """The last report of a job that ends on its own; TrialError when it fails or takes too long."""
         watch = JobWatch("", child)
         try:

@@ -18,7 +18,7 @@ from managers.local_node import LocalNode
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import periodic_service
-from managers.state.members import LEADER, Origin
+from managers.state.members import LEADER, NodeOrigin
 from p2p.exchange.refs import Withdrawals
 from p2p.exchange.withdrawn_guests import BYTES_MAX, WithdrawnGuests
 from p2p.net.node_calls import CallError, NodeCalls
@@ -35,7 +35,7 @@ logger = logging.getLogger(__name__)
 class AuditPolicy(PeerMessage):
     """Whose games are used."""
 
-    audited_from: Origin  # the least trusted guests whose games count before they are checked; `own`: none
+    audited_from: NodeOrigin  # the least trusted guests whose games count before they are checked; `own`: none
     withdrawn: Withdrawals = Field(default_factory=dict)
 
 
@@ -44,7 +44,7 @@ class AuditPolicySync:
 
     def __init__(self, node: LocalNode, calls: NodeCalls, withdrawn: WithdrawnGuests) -> None:
         self._node, self._calls, self._withdrawn = node, calls, withdrawn
-        self._leader_choice: Origin | None = None  # matters only while the state has no settings
+        self._leader_choice: NodeOrigin | None = None  # matters only while the state has no settings
         self._polled_at = -inf
         self._outdated_epoch: int | None = None  # of a leader that has no policy, and logs every request for one
         self._probe_at: dict[tuple[str, int], float] = {}  # by member and session; never again once it has responded
@@ -52,7 +52,7 @@ class AuditPolicySync:
         self.service = periodic_service("AUDIT_POLICY", PASS_S, self.update, timeout_s=12 * CALL_S)
 
     @property
-    def audited_from(self) -> Origin:
+    def audited_from(self) -> NodeOrigin:
         """The least trusted guests whose games count before they are checked."""
         if self._node.state.settings is None and self._leader_choice is not None:
             return self._leader_choice
@@ -98,7 +98,7 @@ class AuditPolicySync:
         members = self._node.state.members
         if self._node.is_leader and self._node.state.settings is None:
             await self._probe_members()
-            self._leader_choice = Origin.OWN if self._outdated else self._trust.trained_by
+            self._leader_choice = NodeOrigin.OWN if self._outdated else self._trust.trained_by
             return
         self._probe_at, self._outdated = {}, set()
         if self._node.clock() - self._polled_at >= len(members) / POLLS_PER_S:
@@ -119,7 +119,7 @@ class AuditPolicySync:
             logger.info("cannot fetch the audit policy from %s: %s", leader.node, error)
             return
         if policy is None:
-            self._outdated_epoch, policy = leader.seq, AuditPolicy(audited_from=Origin.OWN)
+            self._outdated_epoch, policy = leader.seq, AuditPolicy(audited_from=NodeOrigin.OWN)
         self._leader_choice = policy.audited_from
         await asyncio.to_thread(self._withdrawn.take, policy.withdrawn)
 

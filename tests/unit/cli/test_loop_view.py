@@ -15,7 +15,7 @@ from managers.promotion.model_installer import file_condition
 from managers.report.status import JobActivity, StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
 from managers.state.commands import HaltAll
-from managers.state.ports import Usage
+from managers.state.ports import JobUsage
 from p2p.cli.loop_screen import WAITING_MAX, BackgroundWriter, JsonLinesDisplay, LiveDisplay, PlainTextDisplay
 from p2p.cli.loop_view import LOOP, view_of
 from tests.commanded import GAME, Commanded, alone, digest
@@ -50,7 +50,7 @@ def test_outcomes_stand_first():
         status(
             loop,
             waits=(build_wait(GAME, "training", "12 of 1500 new games"),),
-            work={job: JobActivity({"games": 31}, Usage(300 << 20, 12.0, 0.0), JobProgress(progress="31 games"))},
+            work={job: JobActivity({"games": 31}, JobUsage(300 << 20, 12.0, 0.0), JobProgress(progress="31 games"))},
             games_per_h={GAME: 900.0},
             uptime_s=200.0,
         )

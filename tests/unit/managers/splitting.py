@@ -3,10 +3,10 @@
 from managers.cluster.versions import PROTOCOL
 from managers.deciders.gauntlet_parts import PendingChunk
 from managers.state.commands import Enqueue, Join
-from managers.state.tasks import GauntletTask, PartOutcome, PartTask
+from managers.state.tasks import GauntletPartOutcome, GauntletPartTask, GauntletTask
 from tests.commanded import A, Commanded, named_origin
 
-PLAYED = PartOutcome(sha256="d" * 64, games=64)
+PLAYED = GauntletPartOutcome(sha256="d" * 64, games=64)
 
 
 class Splitting(Commanded):
@@ -28,8 +28,8 @@ class Splitting(Commanded):
     def member(self, name: str, cores: int = 1, protocol: int = PROTOCOL) -> None:
         self.do(Join(node=name, session=1, cores=cores, protocol=protocol, origin=named_origin(name)))
 
-    def part_task(self, first: int = 25, row: int = 0) -> PartTask:
-        return PartTask(gauntlet=self.gauntlet().id, of=self.task, row=row, first=first, last=first + 32)
+    def part_task(self, first: int = 25, row: int = 0) -> GauntletPartTask:
+        return GauntletPartTask(gauntlet=self.gauntlet().id, of=self.task, row=row, first=first, last=first + 32)
 
     def part(self, first: int = 25, row: int = 0) -> str:
         """A part that waits."""

@@ -3,7 +3,7 @@
 from managers.events.event import Event
 from managers.events.event_source import derive_events
 from managers.state import commands as asked
-from managers.state.cluster_state import Result, TransitionKind
+from managers.state.cluster_state import CommandResult, TransitionKind
 from managers.state.jobs import TrainingPace
 from managers.state.learners import DataCount
 from managers.state.schema import SCHEMA_NEWEST
@@ -35,7 +35,7 @@ class Told(Commanded):
         self.every: list[Event] = []
         self.whats: set[TransitionKind] = set()
 
-    def send(self, command: asked.Command) -> Result:
+    def send(self, command: asked.Command) -> CommandResult:
         """One command as it is."""
         before = self.state
         result = super().send(command)
@@ -69,26 +69,26 @@ def everything() -> Told:
     """A cluster to which everything has happened."""
     cluster = Told(schema=1)
     cluster.join()
-    cluster.do(asked.Finalize(schema_version=SCHEMA_NEWEST))
+    cluster.do(asked.FinalizeUpgrade(schema_version=SCHEMA_NEWEST))
     cluster.do(asked.TakeRole(role="LEADER", node="n1", session=1, lease_s=30))
     cluster.do(asked.SetVoters(voters=("n1",)))
     cluster.do(asked.SetVoters(voters=()))
-    cluster.do(asked.CountData(game=GAME, node="n1", count=DataCount(games=5, rows=50)))
+    cluster.do(asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=5, rows=50)))
     job = cluster.queued(selfplay())
     cluster.do(asked.Fail(job=job, fence=cluster.running(job), reason="no", retry_after_s=0))
     cluster.do(asked.Release(job=job, fence=cluster.running(job), reason=""))
     cluster.running(job)
-    cluster.do(asked.Expire(node="n1", session=1))
+    cluster.do(asked.ExpireLeases(node="n1", session=1))
     cluster.do(asked.Complete(job=job, fence=cluster.running(job), outcome=selfplay_outcome()))
     job = cluster.queued(training())
     fence = cluster.running(job)
-    cluster.do(asked.ReportPace(job=job, fence=fence, pace=TrainingPace(size="nano", alone_s=9)))
+    cluster.do(asked.ReportTrainingPace(job=job, fence=fence, pace=TrainingPace(size="nano", alone_s=9)))
     cluster.do(asked.Fail(job=job, fence=fence, reason="no", retry_after_s=None))
     for net in (A, B):
         cluster.crowned(net)
     job = cluster.candidate(C)
     fence = cluster.running(job)
-    cluster.do(asked.Qualify(job=job, fence=fence, games=64, wins=40))
+    cluster.do(asked.QualifyCandidate(job=job, fence=fence, games=64, wins=40))
     cluster.do(asked.Complete(job=job, fence=fence, outcome=gauntlet_outcome("failed", ratings=(rating(C),))))
     job = cluster.queued(canary(B))
     cluster.do(asked.Complete(job=job, fence=cluster.running(job), outcome=canary_outcome(ratings=(rating(B),))))

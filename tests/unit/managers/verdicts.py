@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 
 from managers.log.local_consensus import LocalConsensus
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Assign, CommandPayload, Complete, Join, QueueGauntlet
 from managers.state.jobs import Job, JobStatus
 from managers.state.proposer import Proposer
@@ -89,7 +89,7 @@ class Gated(Commanded):
         return told(self.stored[stem], stem)
 
 
-Consensus = LocalConsensus[ClusterState, Result]
+Consensus = LocalConsensus[ClusterState, CommandResult]
 
 
 async def umpire(

@@ -12,7 +12,7 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.state.commands import CommandPayload, Found, Join, Leave, SetVoters, TakeRole
+from managers.state.commands import CommandPayload, FoundCluster, Join, Leave, SetVoters, TakeRole
 from managers.state.members import LEADER
 from p2p.api.access import access_of
 from p2p.api.node_api import node_app
@@ -32,7 +32,7 @@ CLUSTER = "c" * 32
 FAR = {"X-Forwarded-For": "203.0.113.9"}  # as one from outside, who has to show something
 OWN_KEY, OTHER_KEY = NodeKey(b"o" * 32), NodeKey(b"n" * 32)
 BEGINNING = (
-    Found(cluster_id=CLUSTER),
+    FoundCluster(cluster_id=CLUSTER),
     Join(node="here", session=1, cores=1, public_key=OWN_KEY.text),
     Join(node="other", session=1, cores=1, public_key=OTHER_KEY.text),
     Join(node="old", session=1, cores=1),  # of a version without keys

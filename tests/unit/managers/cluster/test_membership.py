@@ -9,7 +9,7 @@ from managers.cluster.observation import GossipObservation, champions_digest
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import OWN_VERSIONS
 from managers.jobs.job_progress import JobProgress, build_job_progress
-from managers.state.commands import Expire, Join, TakeRole
+from managers.state.commands import ExpireLeases, Join, TakeRole
 from managers.state.members import LEADER
 from p2p.membership.heartbeat import RESPONSE_BYTES_MAX, HeartbeatResponse
 from tests.commanded import GAME, Commanded, digest, selfplay
@@ -91,8 +91,8 @@ def test_the_leader_tells_of_silent_and_unfit_nodes_and_of_the_jobs_that_nodes_h
     assert told.silent_s == {"c": 40.0}
     assert told.unfit["b"].startswith("plays by other rules")
     assert told.jobs == {name: progress}
-    assert membership.decide_revocations(cluster.state, 1060.0).commands == (Expire(node="b", session=1),)
-    membership._leadership = SimpleNamespace(leads=False)
+    assert membership.decide_revocations(cluster.state, 1060.0).commands == (ExpireLeases(node="b", session=1),)
+    membership._leadership = SimpleNamespace(is_leader=False)
     assert not membership.decide_revocations(cluster.state, 1060.0).commands
 
 

@@ -9,7 +9,17 @@ from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_groups import HELPERS_MAX, decide_helpers
 from managers.report.condition_rows import render_wait_row
 from managers.report.job_view import DispatchContext, explain_job_status
-from managers.state.commands import Cancel, Complete, Drain, Enqueue, Expire, Fail, HaltAll, Release, ReportPace
+from managers.state.commands import (
+    Cancel,
+    Complete,
+    Drain,
+    Enqueue,
+    ExpireLeases,
+    Fail,
+    HaltAll,
+    Release,
+    ReportTrainingPace,
+)
 from managers.state.jobs import TrainingPace
 from managers.state.schema import NotFinalizedError
 from tests.commanded import GAME, OTHER_GAME, A, Commanded, selfplay, training, training_outcome
@@ -31,7 +41,7 @@ class SharedRun(Commanded):
             self.do(self.pace("nano"))
 
     def pace(self, size):
-        return ReportPace(job=self.run, fence=self.fence, pace=TrainingPace(size=size, alone_s=500))
+        return ReportTrainingPace(job=self.run, fence=self.fence, pace=TrainingPace(size=size, alone_s=500))
 
     def decide(self, unfit=(), doubted=()):
         """One pass by a leader that remembers nothing; returns the helper jobs."""
@@ -39,7 +49,7 @@ class SharedRun(Commanded):
         dispatcher = Dispatcher(self.settings, SelfplayScheduler(self.settings), lambda: dict(doubted))
         self.decision = dispatcher.decide(self.state, self.now, dict(unfit))
         self.follow(self.decision)
-        return self.state.jobs.of_game(GAME, "helper")
+        return self.state.jobs.for_game(GAME, "helper")
 
 
 def failure(job):
@@ -103,7 +113,7 @@ def test_helpers_end_in_the_command_that_ends_their_run(ending, unfit):
         "fail": failure(run),
         "cancel": Cancel(job=run.id, reason=""),
         "release": Release(job=run.id, fence=run.fence, reason=""),
-        "expire": Expire(node="a", session=1),
+        "expire": ExpireLeases(node="a", session=1),
         "second net": cluster.pace("micro"),
     }
     cluster.do(bodies[ending])
@@ -116,7 +126,11 @@ def test_helpers_end_in_the_command_that_ends_their_run(ending, unfit):
 def test_another_node_takes_over_the_rank_and_the_run_is_untouched(fault):
     cluster = SharedRun()
     (first,), run = cluster.decide(), cluster.job(cluster.run)
-    bodies = {"fail": failure(first), "expire": Expire(node=first.node, session=1), "drain": Drain(node=first.node)}
+    bodies = {
+        "fail": failure(first),
+        "expire": ExpireLeases(node=first.node, session=1),
+        "drain": Drain(node=first.node),
+    }
     cluster.do(bodies[fault])
     cluster.decide()
     (second,) = cluster.decide()

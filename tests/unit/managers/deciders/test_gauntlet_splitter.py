@@ -5,9 +5,9 @@ import pytest
 from managers.deciders.gauntlet_parts import PENDING_MAX, PendingChunk, count_chunks_by_node, parse_pending_chunks
 from managers.deciders.gauntlet_splitter import GauntletSplitter
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.state.commands import Cancel, Complete, Drain, Enqueue, Expire, Fail, HaltAll, Release
+from managers.state.commands import Cancel, Complete, Drain, Enqueue, ExpireLeases, Fail, HaltAll, Release
 from managers.state.jobs import JobStatus
-from managers.state.tasks import PartTask
+from managers.state.tasks import GauntletPartTask
 from tests.commanded import GAME, gauntlet_outcome, training
 from tests.game_settings import settings_of
 from tests.unit.managers.splitting import PLAYED, Splitting, ahead
@@ -16,7 +16,7 @@ from tests.unit.managers.splitting import PLAYED, Splitting, ahead
 def told(cluster: Splitting, chunks: tuple[PendingChunk, ...] | None, unfit: str = "", split_max: int = 8) -> list[str]:
     """What the splitter would do: +first block of a part that is queued, -job that ends; carried out."""
     settings = settings_of(GAME, evaluation={"split_max": split_max})
-    job = cluster.gauntlet().id if cluster.state.jobs.of_game(GAME, "gauntlet") else ""
+    job = cluster.gauntlet().id if cluster.state.jobs.for_game(GAME, "gauntlet") else ""
     known = {} if chunks is None else {job: chunks}
     splitter = GauntletSplitter(settings, SelfplayScheduler(settings))
     decision = splitter.decide(cluster.state, cluster.now, known, dict.fromkeys(unfit, "silent"))
@@ -25,7 +25,7 @@ def told(cluster: Splitting, chunks: tuple[PendingChunk, ...] | None, unfit: str
         match body:
             case Cancel():
                 said.append(f"-{body.job}")
-            case Enqueue(task=PartTask() as task):
+            case Enqueue(task=GauntletPartTask() as task):
                 assert (body.priority, body.attempts_max, body.cores) == (80, 1, 1)
                 said.append(f"+{task.first}")
             case _:
@@ -43,7 +43,7 @@ def test_each_other_node_gets_one_chunk_of_those_that_the_judge_will_need_next()
 def test_a_chunk_that_was_played_makes_room_for_the_next():
     cluster = Splitting("b")
     assert told(cluster, ahead(25, 57)) == ["+25"]
-    cluster.done(next(iter(cluster.state.jobs.of_game(GAME, "part"))).id, PLAYED)
+    cluster.done(next(iter(cluster.state.jobs.for_game(GAME, "part"))).id, PLAYED)
     assert told(cluster, ahead(25, 57)) == ["+57"]
     assert count_chunks_by_node(cluster.state, cluster.gauntlet()) == {"a": 1}
 
@@ -72,14 +72,14 @@ def test_nodes_that_cannot_play_now_are_not_counted():
 def test_a_part_that_failed_or_was_lost_is_not_tried_again():
     cluster = Splitting("b")
     assert told(cluster, ahead(25, 57, 89)) == ["+25"]
-    part = cluster.state.jobs.of_game(GAME, "part")[0].id
+    part = cluster.state.jobs.for_game(GAME, "part")[0].id
     cluster.do(Fail(job=part, fence=cluster.running(part, "b"), reason="no"))
     assert cluster.job(part).status is JobStatus.FAILED
     cluster.later(100)
     assert told(cluster, ahead(25, 57, 89)) == ["+57"]
-    part = cluster.state.jobs.of_game(GAME, "part")[0].id
+    part = cluster.state.jobs.for_game(GAME, "part")[0].id
     cluster.running(part, "b")
-    cluster.do(Expire(node="b", session=1))
+    cluster.do(ExpireLeases(node="b", session=1))
     assert cluster.job(part).status is JobStatus.LOST
     cluster.later(1000)
     assert told(cluster, ahead(25, 57, 89)) == ["+89"]
@@ -88,7 +88,7 @@ def test_a_part_that_failed_or_was_lost_is_not_tried_again():
 def test_after_a_failure_parts_rest_as_other_jobs_do():
     cluster = Splitting("b")
     told(cluster, ahead(25, 57))
-    cluster.failed(cluster.state.jobs.of_game(GAME, "part")[0].id)
+    cluster.failed(cluster.state.jobs.for_game(GAME, "part")[0].id)
     assert told(cluster, ahead(25, 57)) == []
     cluster.later(61)
     assert told(cluster, ahead(25, 57)) == ["+57"]
@@ -97,7 +97,7 @@ def test_after_a_failure_parts_rest_as_other_jobs_do():
 def test_a_part_that_the_judge_needs_no_more_ends():
     cluster = Splitting("b", "c")
     told(cluster, ahead(25, 57))
-    waiting, running = (job.id for job in cluster.state.jobs.of_game(GAME, "part"))
+    waiting, running = (job.id for job in cluster.state.jobs.for_game(GAME, "part"))
     cluster.running(running, "b")
     assert told(cluster, None) == [], "a leader who has not heard the judge ends nothing"
     assert told(cluster, ahead(89, row=1)) == [f"-{waiting}", f"-{running}", "+89"]
@@ -107,7 +107,7 @@ def test_the_parts_of_a_gauntlet_that_is_over_or_given_back_end():
     for end in ("over", "back"):
         cluster = Splitting("b")
         told(cluster, ahead(25))
-        part, gauntlet = cluster.state.jobs.of_game(GAME, "part")[0].id, cluster.gauntlet().id
+        part, gauntlet = cluster.state.jobs.for_game(GAME, "part")[0].id, cluster.gauntlet().id
         if end == "over":
             outcome = gauntlet_outcome("failed")
             cluster.do(Complete(job=gauntlet, fence=cluster.fence, outcome=outcome))
@@ -119,7 +119,7 @@ def test_the_parts_of_a_gauntlet_that_is_over_or_given_back_end():
 def test_a_part_that_came_to_the_judge_itself_ends():
     cluster = Splitting("b")
     told(cluster, ahead(25))
-    part = cluster.state.jobs.of_game(GAME, "part")[0].id
+    part = cluster.state.jobs.for_game(GAME, "part")[0].id
     cluster.running(part, "a")
     assert told(cluster, ahead(25)) == [f"-{part}"]
 

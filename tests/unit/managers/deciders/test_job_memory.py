@@ -15,7 +15,7 @@ from managers.deciders.job_memory import (
     process_memory_bytes,
 )
 from managers.jobs.process_ending import StderrTail, classify_exit, memory_limit_message
-from managers.state.ports import EndCause
+from managers.state.ports import ExitCause
 from ringrift_core.jobs.__main__ import NO_MEMORY
 from tests.commanded import A, Commanded, selfplay, training
 from tests.unit.managers.jobs.test_job_manager import Node, run, until
@@ -45,7 +45,7 @@ def test_the_state_knows_where_a_job_ran_out_of_memory(tmp_path: Path, schema):
     async def main(group: asyncio.TaskGroup) -> None:
         await node.started(group, 2)
         for child in node.launcher.children:
-            child.end(EndCause.MEMORY if child.name == name else EndCause.FAILED, "any words")
+            child.end(ExitCause.MEMORY if child.name == name else ExitCause.FAILED, "any words")
         await until(lambda: not node.manager.running)
 
     run(main)

@@ -1,7 +1,7 @@
 """Nodes that are silent lose their jobs."""
 
 from managers.deciders.job_reaper import expire_silent_leases
-from managers.state.commands import Expire
+from managers.state.commands import ExpireLeases
 from tests.commanded import Commanded, selfplay
 
 
@@ -12,7 +12,7 @@ def test_silent_nodes_with_jobs_lose_them_once_and_the_jobs_wait_again():
     for node in "ab":
         cluster.running(cluster.queued(selfplay()), node)
     decision = expire_silent_leases(cluster.state, {"b", "c", "stranger"})
-    assert decision.commands == (Expire(node="b", session=1),)
+    assert decision.commands == (ExpireLeases(node="b", session=1),)
     cluster.follow(decision)
     assert {job.status for job in cluster.state.jobs.on("a")} == {"running"}
     assert sorted(job.status for job in cluster.state.jobs.active.values()) == ["queued", "running"]

@@ -3,7 +3,7 @@
 import pytest
 
 from managers.deciders.node_selector import NodeSelector, job_throughput, rival_holder
-from managers.state.commands import Complete, CountData, Drain, Fail
+from managers.state.commands import Complete, Drain, Fail, ReportDataCount
 from managers.state.jobs import Job
 from managers.state.learners import DataCount
 from managers.state.tasks import JobOutcome, SelfplayOutcome, TrainingOutcome
@@ -122,7 +122,7 @@ def test_what_is_busy_with_more_than_selfplay_comes_later(cluster: Commanded):
 
 def test_a_training_goes_where_its_games_are(cluster: Commanded):
     cluster.counted(100)
-    cluster.do(CountData(game=GAME, node="b", count=DataCount(games=300, rows=3000)))
+    cluster.do(ReportDataCount(game=GAME, node="b", count=DataCount(games=300, rows=3000)))
     wanted = cluster.queued(training())
     assert ranked(cluster, wanted) == ["b", "a", "c"]
 

@@ -9,7 +9,7 @@ from managers.deciders.decision import Decision
 from managers.deciders.rollback_manager import RollbackManager, get_rollback_history
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import HoldRollbacks, RollBack
-from managers.state.learners import Baseline, JobGames, Learner, SeenBlocks
+from managers.state.learners import CanaryJobGames, ChampionBaseline, Learner, ReportedCanaryBlocks
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.registry import Trigger
 from tests.commanded import GAME, NETS, START, alone, digest
@@ -36,8 +36,8 @@ def with_learner(world: Gated, **changes: object) -> ClusterState:
     return world.state.model_copy(update={"learners": {GAME: learner}})
 
 
-def seen(wins: tuple[int, ...], opponent: str = A) -> tuple[SeenBlocks, ...]:
-    return (SeenBlocks(at=START + 300.0, opponent=opponent, wins=wins, match="0" * 16),)
+def seen(wins: tuple[int, ...], opponent: str = A) -> tuple[ReportedCanaryBlocks, ...]:
+    return (ReportedCanaryBlocks(at=START + 300.0, opponent=opponent, wins=wins, match="0" * 16),)
 
 
 def decided(state: ClusterState, now: float = LATER, **changes: object) -> Decision:
@@ -73,7 +73,7 @@ def test_without_the_manager_a_weak_champion_stays():
 
 
 def test_a_champion_whose_games_fail_is_taken_back():
-    failing = (JobGames(at=START + 300.0, games=30, failed=30),) * 20
+    failing = (CanaryJobGames(at=START + 300.0, games=30, failed=30),) * 20
     (body,) = decided(with_learner(reigning(A, B), job_games=failing)).commands
     assert isinstance(body, RollBack)
     assert body.trigger == "auto_error"
@@ -99,7 +99,7 @@ def test_a_restrained_rollback_says_why_it_would_be_and_what_holds_it(changes, h
 
 
 def test_with_nothing_to_go_back_to_a_person_is_called():
-    baseline = Baseline(opponent=HEURISTIC, blocks=(0, 0, 100))
+    baseline = ChampionBaseline(opponent=HEURISTIC, blocks=(0, 0, 100))
     state = with_learner(reigning(A), seen=seen(LOST, HEURISTIC), baselines=(baseline,))
     (body,) = decided(state).commands
     assert isinstance(body, HoldRollbacks)

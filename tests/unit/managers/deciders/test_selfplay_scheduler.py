@@ -7,7 +7,7 @@ import pytest
 
 from config.schema import Settings
 from managers.deciders.selfplay_scheduler import JobTargets, SelfplayScheduler
-from managers.state.commands import Cancel, Enqueue, Qualify, QueueGauntlet
+from managers.state.commands import Cancel, Enqueue, QualifyCandidate, QueueGauntlet
 from managers.state.members import Member
 from managers.state.tasks import AgentRating, CanaryTask, GateOptions, SelfplayOpponent
 from tests.commanded import GAME, OTHER_GAME, A, B, Commanded, gauntlet_outcome, selfplay
@@ -208,7 +208,7 @@ def test_the_current_net_plays_and_not_the_champion(cluster: Commanded):
     cluster.candidate(B)
     assert scheduler_of().choose_model(cluster.state, GAME) == A
     job = cluster.gauntlet()
-    cluster.do(Qualify(job=job.id, fence=cluster.running(job.id), games=64, wins=40))
+    cluster.do(QualifyCandidate(job=job.id, fence=cluster.running(job.id), games=64, wins=40))
     assert (scheduler_of().choose_model(cluster.state, GAME), cluster.learner().champion) == (B, A)
 
 

@@ -29,7 +29,7 @@ def due(cluster: Commanded, decider: ShadowTournament | None = None) -> CanaryTa
 def played(cluster: Commanded, blocks: int) -> None:
     """Queue what is due and play it, with so many blocks."""
     cluster.follow(tournament().decide(cluster.state, cluster.now))
-    (job,) = cluster.state.jobs.of_game(GAME, "canary")
+    (job,) = cluster.state.jobs.for_game(GAME, "canary")
     cluster.done(job.id, canary_outcome((1,) * blocks, A))
 
 
@@ -135,7 +135,7 @@ def test_each_has_openings_of_its_own_and_a_reign_has_its_seed(cluster: Commande
 def test_one_that_fails_is_followed_by_a_pause(cluster: Commanded):
     cluster.crowned(A)
     cluster.follow(tournament().decide(cluster.state, cluster.now))
-    cluster.failed(cluster.state.jobs.of_game(GAME, "canary")[0].id, "no such net")
+    cluster.failed(cluster.state.jobs.for_game(GAME, "canary")[0].id, "no such net")
     decision = tournament().decide(cluster.state, cluster.now)
     assert [wait.message for wait in decision.waits] == ["failed (no such net); next attempt in 60 s"]
     cluster.later(60)
@@ -145,7 +145,7 @@ def test_one_that_fails_is_followed_by_a_pause(cluster: Commanded):
 def test_one_of_a_former_champion_ends_and_makes_way_for_the_new_one(cluster: Commanded):
     cluster.crowned(A)
     cluster.follow(tournament().decide(cluster.state, cluster.now))
-    (old,) = cluster.state.jobs.of_game(GAME, "canary")
+    (old,) = cluster.state.jobs.for_game(GAME, "canary")
     cluster.crowned(B)
     decision = tournament().decide(cluster.state, cluster.now)
     assert decision.commands == (Cancel(job=old.id, reason="the tested net is no longer champion"),)

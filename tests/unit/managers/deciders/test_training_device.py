@@ -10,7 +10,7 @@ from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.deciders.training_device import RESIZED, has_usable_gpu
 from managers.report.condition_rows import render_wait_row
 from managers.state.commands import Fail, Release
-from managers.state.jobs import JobCause
+from managers.state.jobs import JobEndCause
 from tests.commanded import GAME, training
 from tests.game_settings import settings_of
 from tests.unit.managers.deciders.test_learning_pace import Learning
@@ -74,7 +74,7 @@ def test_the_first_cpu_run_replaces_the_speed_of_the_gpu(cluster):
 def test_a_run_that_ran_out_of_memory_returns_to_the_only_gpu(cluster):
     (run,) = cluster.follow(coordinate(cluster, {}))
     fence = cluster.running(run.id, "gpu")
-    cluster.do(Fail(job=run.id, fence=fence, reason="full", retry_after_s=0, cause=JobCause.OUT_OF_MEMORY))
+    cluster.do(Fail(job=run.id, fence=fence, reason="full", retry_after_s=0, cause=JobEndCause.OUT_OF_MEMORY))
     assert assigned(cluster, {}) == ["gpu"]
 
 

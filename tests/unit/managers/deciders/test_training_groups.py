@@ -7,8 +7,16 @@ from managers.deciders.learning_pace import RUN_OVERHEAD_S, LearningPace
 from managers.deciders.training_groups import decide_helpers
 from managers.deciders.trusted_network import SLOW_PAUSE_S
 from managers.report.job_view import DispatchContext, explain_job_status
-from managers.state.commands import Cancel, Complete, CountData, Expire, Fail, ReportNetwork, ReportPace
-from managers.state.jobs import JobCause, TrainingPace
+from managers.state.commands import (
+    Cancel,
+    Complete,
+    ExpireLeases,
+    Fail,
+    ReportDataCount,
+    ReportNetwork,
+    ReportTrainingPace,
+)
+from managers.state.jobs import JobEndCause, TrainingPace
 from managers.state.members import CLOCK_SESSION_MIN
 from p2p.net.command_rights import RIGHTS
 from tests.commanded import GAME, OTHER_GAME, A, Commanded, training, training_outcome
@@ -41,7 +49,7 @@ class Lan(Commanded):
 
     def measure(self, alone_s=ALONE_S):
         pace = TrainingPace(size="nano", alone_s=alone_s)
-        self.do(ReportPace(job=self.run, fence=self.job(self.run).fence, pace=pace))
+        self.do(ReportTrainingPace(job=self.run, fence=self.job(self.run).fence, pace=pace))
         return self.decide()
 
     def why(self):
@@ -120,7 +128,7 @@ def test_another_gpu_model_is_tried_only_in_a_pair_and_for_lack_of_an_equal_one(
 def test_a_group_that_is_slower_than_one_machine_is_retried_hours_later():
     lan = Lan(dict.fromkeys("abcd", 1))
     (helper,) = lan.train(2048)
-    lan.do(Fail(job=helper.id, fence=helper.fence, reason="", cause=JobCause.SLOW_GROUP))
+    lan.do(Fail(job=helper.id, fence=helper.fence, reason="", cause=JobEndCause.SLOW_GROUP))
     assert lan.decide() == ()
     assert "RTX 4090 was slower than on one machine" in lan.findings()
     for pause_s, helpers in ((0, 0), (SLOW_PAUSE_S, 1)):
@@ -133,13 +141,13 @@ def test_a_group_that_is_slower_than_one_machine_is_retried_hours_later():
 def test_the_rest_continue_after_a_lost_helper_and_regroup_after_a_lost_host():
     lan = Lan(dict.fromkeys("abcd", 1), machines=3)
     lost, survivor = lan.train()
-    lan.do(Expire(node=lost.node, session=CLOCK_SESSION_MIN))
+    lan.do(ExpireLeases(node=lost.node, session=CLOCK_SESSION_MIN))
     unchanged, replacement = lan.decide()
     assert (unchanged, replacement.task.rank) == (survivor, lost.task.rank)
-    lan.do(Expire(node="a", session=CLOCK_SESSION_MIN))
+    lan.do(ExpireLeases(node="a", session=CLOCK_SESSION_MIN))
     silent = dict.fromkeys(("a", lost.node), "silent")
     assert lan.decide(silent) == ()
-    lan.do(ReportPace(job=lan.run, fence=lan.job(lan.run).fence, pace=TrainingPace(size="nano", alone_s=9)))
+    lan.do(ReportTrainingPace(job=lan.run, fence=lan.job(lan.run).fence, pace=TrainingPace(size="nano", alone_s=9)))
     nodes = {lan.job(lan.run).node, *(job.node for job in lan.decide(silent) if job.node)}
     assert nodes == {survivor.node, replacement.node}
 
@@ -182,7 +190,7 @@ def test_a_run_goes_where_it_gets_most_gpus_and_prefers_them_in_one_machine(gpus
 def test_the_batch_of_a_long_run_grows_to_fill_its_group():
     lan = Lan(dict.fromkeys("abcd", 1))
     lan.done(lan.queued(training().model_copy(update={"steps": 4})), training_outcome(A))
-    lan.do(CountData(game=GAME, node="a", count={"games": 10**5, "rows": 10**7}))
+    lan.do(ReportDataCount(game=GAME, node="a", count={"games": 10**5, "rows": 10**7}))
     assert LearningPace(lan.settings).choose_run_size(lan.state, GAME).batch == 4096
     assert LearningPace(settings_of()).choose_run_size(lan.state, GAME).batch == 256
 

@@ -18,7 +18,7 @@ from managers.events.event_journal import (
 )
 from managers.events.events import make_event
 from managers.state.apply import apply
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, CommandPayload, Enqueue, HaltAll, Join, ResumeAll
 from managers.state.tasks import SelfplayTask
 from ringrift_core.errors import RulesError
@@ -32,7 +32,7 @@ BODIES: tuple[CommandPayload, ...] = (
 )
 
 
-def steps() -> Iterator[tuple[ClusterState, ClusterState, Result]]:
+def steps() -> Iterator[tuple[ClusterState, ClusterState, CommandResult]]:
     """Four transitions, of which the first tells nothing."""
     state = ClusterState()
     for number, body in enumerate(BODIES):

@@ -288,7 +288,7 @@ def test_jobs_that_are_lost_with_their_node_are_tried_again_until_they_are_given
     job, other = cluster.queued(training()), cluster.queued(selfplay())
     cluster.leased(job)
     cluster.leased(other)
-    expire = asked.Expire(node="n1", session=1)
+    expire = asked.ExpireLeases(node="n1", session=1)
     reason = {"reason": "the node did not renew its lease"}
     assert cluster.told(expire) == [
         ("WORK_LOST", {**work(job, "training"), **reason, "attempts_left": 3}),
@@ -306,7 +306,7 @@ def test_jobs_that_are_lost_with_their_node_are_tried_again_until_they_are_given
 
 def test_counted_games_are_told_as_those_that_are_new(cluster: Told):
     def counted(node: str, games: int, rows: int) -> list[tuple[str, dict[str, object]]]:
-        return cluster.told(asked.CountData(game=GAME, node=node, count=DataCount(games=games, rows=rows)))
+        return cluster.told(asked.ReportDataCount(game=GAME, node=node, count=DataCount(games=games, rows=rows)))
 
     for node in ("n1", "n2"):
         cluster.join(node)
@@ -321,7 +321,7 @@ def test_counted_games_are_told_as_those_that_are_new(cluster: Told):
 def test_another_current_net_says_which_one_it_replaces(cluster: Told):
     cluster.crowned(A)
     job = cluster.candidate(B)
-    qualify = asked.Qualify(job=job, fence=cluster.leased(job), games=64, wins=40)
+    qualify = asked.QualifyCandidate(job=job, fence=cluster.leased(job), games=64, wins=40)
     payload = {"config_key": GAME, "model_sha256": B, "previous_sha256": A}
     assert cluster.told(qualify) == [("CURRENT_NET_CHANGED", payload)]
 
@@ -384,7 +384,7 @@ def test_a_halt_says_who_and_why(cluster: Told):
 
 
 def test_finalizing_is_an_event_except_when_a_cluster_is_founded():
-    finalize, upgraded = asked.Finalize(schema_version=2), Told(schema=1)
+    finalize, upgraded = asked.FinalizeUpgrade(schema_version=2), Told(schema=1)
     upgraded.join()
     assert upgraded.told(finalize) == [("UPGRADE_FINALIZED", {"schema_version": 2})]
     assert Told(schema=1).told(finalize) == []

@@ -17,7 +17,7 @@ from managers.runtime.unschedulable import DISK_PRESSURE
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
-from managers.state.ports import Report
+from managers.state.ports import JobMessage
 from managers.state.tasks import GateOptions, GauntletTask, Task
 from ringrift_core.errors import RulesError
 from tests.commanded import GAME, Commanded, canary, digest, gauntlet_outcome, selfplay, training, training_outcome
@@ -28,8 +28,8 @@ RESOURCES = ResourceSnapshot(
     disk_free_bytes=5, disk_bytes=100, memory_free_bytes=7, memory_bytes=200, cpu_percent=1.0, disk_floor_bytes=10,
     memory_floor_bytes=20, unfit="disk: too little", unfit_reason=DISK_PRESSURE,
 )  # fmt: skip
-TRAINING_STEP: Report = {"event": "progress", "step": 40, "steps": 100, "total": 2.5, "samples_per_s": 9.0}
-GAUNTLET_ROW: Report = {"event": "progress", "opponent": "champion", "games": 40, "wins": 30, "llr": 1.5}
+TRAINING_STEP: JobMessage = {"event": "progress", "step": 40, "steps": 100, "total": 2.5, "samples_per_s": 9.0}
+GAUNTLET_ROW: JobMessage = {"event": "progress", "opponent": "champion", "games": 40, "wins": 30, "llr": 1.5}
 
 
 class Node:
@@ -126,7 +126,7 @@ def test_progress_of_other_jobs_is_no_event(task: Task):
 
 
 @pytest.mark.parametrize("report", [{"event": "saved"}, {"event": "done"}, {}, {"event": None}])
-def test_only_progress_is_told(report: Report):
+def test_only_progress_is_told(report: JobMessage):
     node = Node()
     node.events.publish_progress(job(training()), report)
     assert node.told() == []
@@ -167,7 +167,7 @@ def test_a_share_that_makes_no_sense_is_left_out(games: object, wins: object):
         (gauntlet(), {"event": "progress", "games": [1]}),
     ],
 )
-def test_a_report_that_is_none_is_logged_and_left_out(task: Task, report: Report, caplog: pytest.LogCaptureFixture):
+def test_a_report_that_is_none_is_logged_and_left_out(task: Task, report: JobMessage, caplog: pytest.LogCaptureFixture):
     node = Node()
     with caplog.at_level(logging.ERROR):
         node.events.publish_progress(job(task), report)

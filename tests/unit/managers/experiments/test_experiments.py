@@ -45,17 +45,17 @@ class Lab(Commanded):
 
     def tick(self, seconds=TICK_S):
         now = self.later(seconds)
-        for job in self.state.jobs.trials():
+        for job in self.state.jobs.active_trials():
             if job.started_at and now - job.started_at >= self.trial_s:
                 self.do(self.completion(job))
         for _ in range(2):
             self.follow(decide_experiments(SETTINGS, self.state, now, withdrawn=self.withdrawn))
             unfit = dict.fromkeys(self.withdrawn, "withdrawn")
             self.follow(Dispatcher(SETTINGS, SelfplayScheduler(SETTINGS)).decide(self.state, now, unfit))
-        for job in self.state.jobs.trials():
+        for job in self.state.jobs.active_trials():
             if job.status == "leased":
                 self.do(commands.Start(job=job.id, fence=job.fence))
-        return self.state.jobs.trials()
+        return self.state.jobs.active_trials()
 
     def completion(self, job, extra=0):
         half = job.task.blocks // 2
@@ -144,7 +144,7 @@ def test_the_budget_ends_an_experiment_that_is_slower_than_estimated(trial_s, tr
     lab.trial_s = trial_s
     lab.start(budget_s=3600)
     report = lab.finish()
-    assert (len(report.trials), lab.state.jobs.trials()) == (trials, [])
+    assert (len(report.trials), lab.state.jobs.active_trials()) == (trials, [])
     assert report.used_s <= 3600
     assert "budget" in report.summary
 

@@ -12,7 +12,7 @@ from managers.files.shard_table import ShardTable
 from managers.jobs import data_counter
 from managers.jobs.data_counter import INCOMING_AGE_S, GameCounter
 from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import CountData
+from managers.state.commands import ReportDataCount
 from managers.state.learners import DataCount
 from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S
 from tests.commanded import GAME, START, Commanded
@@ -41,7 +41,7 @@ def test_an_index_that_knows_fewer_games_than_were_counted_is_told(folder: NodeF
     counter = counter_of(settings, folder)
     assert counter.decide(cluster.state).waits == ()
     cluster.join(settings.node.node_id)
-    cluster.do(CountData(game=GAME, node=settings.node.node_id, count=DataCount(games=5, rows=50)))
+    cluster.do(ReportDataCount(game=GAME, node=settings.node.node_id, count=DataCount(games=5, rows=50)))
     decision = counter.decide(cluster.state)
     assert decision.commands == ()
     assert "has 0 games, but 5 were counted before" in decision.waits[0].message
@@ -70,11 +70,11 @@ def test_only_announced_shards_count_and_fetched_ones_never(folder: NodeFolder):
     cluster.join("n2")
     counter.shards.announce([second.stem])
     (body,) = counter.decide(cluster.state).commands
-    assert isinstance(body, CountData)
+    assert isinstance(body, ReportDataCount)
     assert (body.count.games, body.count.rows) == (2, 20)
     counter.shards.announce([first.stem])
     (body,) = counter.decide(cluster.state).commands
-    assert isinstance(body, CountData)
+    assert isinstance(body, ReportDataCount)
     assert (body.count.games, body.count.rows) == (4, 30)
 
 
@@ -84,7 +84,7 @@ def test_shards_that_wait_for_a_copy_are_told(folder: NodeFolder):
     put_shard(folder.shards(GAME), b"games")
     cluster.join("another")
     cluster.join(settings.node.node_id)
-    cluster.do(CountData(game=GAME, node=settings.node.node_id, count=DataCount(games=5, rows=50)))
+    cluster.do(ReportDataCount(game=GAME, node=settings.node.node_id, count=DataCount(games=5, rows=50)))
     assert (
         counter.decide(cluster.state).waits[0].message
         == "1 shards will be counted once another node has verified a copy"
@@ -109,15 +109,15 @@ def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder,
     made = {guest: DataCount(games=5, rows=50), "guest.ffffffff": DataCount(games=7, rows=70)}
     monkeypatch.setattr(GuestShardLog, "counts_by_guest", lambda _games, game: made if game == GAME else {})
     counter = counter_of(settings, folder)
-    assert counter.decide(cluster.state).commands == (CountData(game=GAME, node=guest, count=made[guest]),)
-    cluster.do(CountData(game=GAME, node=guest, count=made[guest]))
+    assert counter.decide(cluster.state).commands == (ReportDataCount(game=GAME, node=guest, count=made[guest]),)
+    cluster.do(ReportDataCount(game=GAME, node=guest, count=made[guest]))
     assert counter.decide(cluster.state).commands == ()
 
     put_shard(folder.shards(GAME), b"games")
     node = settings.node.model_copy(update={"node_id": guest})
     own = counter_of(settings.model_copy(update={"node": node}), folder)
     cluster.join("guest.ffffffff")
-    cluster.do(CountData(game=GAME, node="guest.ffffffff", count=DataCount(games=1)))
+    cluster.do(ReportDataCount(game=GAME, node="guest.ffffffff", count=DataCount(games=1)))
     uncounted = Commanded(guest)
     uncounted.join()
     assert [len(own.decide(uncounted.state).commands) for _ in range(3)] == [1, 0, 0]

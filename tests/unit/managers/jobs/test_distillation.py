@@ -11,10 +11,10 @@ import pytest
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.jobs import own_training
 from managers.jobs.distillation import DAY_S, RETRY_S, DistillationService
-from managers.state.cluster_role import ClusterRole
+from managers.state.cluster_role import ExclusiveRole
 from managers.state.commands import HaltAll, ResumeAll, TakeRole
 from managers.state.members import DISTILLATION_LEADER
-from managers.state.ports import EndCause
+from managers.state.ports import ExitCause
 from managers.state.proposer import Proposer
 from managers.state.tasks import TrainingTask
 from tests.commanded import GAME, A, B, Commanded
@@ -35,7 +35,7 @@ class Trainer(Node):
         super().__init__(root, cluster)
         self.arch = "micro"
         write = Proposer(self.consensus, "a/1/DISTILLATION", lambda: cluster.now).propose_once
-        role = ClusterRole(DISTILLATION_LEADER, "a", 1, cluster, write, lambda: cluster.now)
+        role = ExclusiveRole(DISTILLATION_LEADER, "a", 1, cluster, write, lambda: cluster.now)
         training = own_training.BackgroundTraining(self.manager, self.inputs, cluster, self.machine)
         self.made = DistillationService(training, role, lambda: cluster.now)
         self.made._registry = SimpleNamespace(production=lambda _: SimpleNamespace(arch=self.arch))
@@ -139,7 +139,7 @@ def test_one_that_fails_is_tried_again_after_an_hour(tmp_path: Path, cluster: Co
     node = Trainer(tmp_path, cluster)
 
     async def test() -> None:
-        await node.look(lambda child: child.end(EndCause.FAILED, "no memory"))
+        await node.look(lambda child: child.end(ExitCause.FAILED, "no memory"))
         await node.look(succeed)
         assert len(node.launcher.children) == 1
         cluster.later(RETRY_S + 1)

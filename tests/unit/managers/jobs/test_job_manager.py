@@ -14,7 +14,7 @@ from managers.jobs.job_manager import END_S, PAUSED_STOP_S, PROCESSES_PER_GPU, J
 from managers.runtime.gpu_probe import Gpu
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import (
     Assign,
     Cancel,
@@ -30,15 +30,15 @@ from managers.state.commands import (
 from managers.state.jobs import Job
 from managers.state.machine import StateMachine
 from managers.state.ports import (
-    EndCause,
-    Ending,
+    ExitCause,
+    JobExit,
     JobInputs,
+    JobMessage,
+    JobUsage,
     LaunchError,
     LaunchRequest,
-    Leftover,
+    LeftoverJob,
     NoJobInputs,
-    Report,
-    Usage,
 )
 from managers.state.proposer import Proposer
 from managers.state.tasks import CanaryTask
@@ -71,7 +71,7 @@ class State:
     def version(self) -> int:
         return self.state.seq
 
-    async def propose(self, body: bytes, timeout_s: float) -> Result:
+    async def propose(self, body: bytes, timeout_s: float) -> CommandResult:
         command: Command = decode(body)
         self.bodies.append(command.body)
         await asyncio.sleep(self.slow_s)
@@ -90,30 +90,30 @@ class FakeChild:
     def __init__(self, order: LaunchRequest, *, stuck: bool) -> None:
         self.name, self.pid, self.order, self._stuck = order.name, 2, order, stuck
         self.stops = 0
-        self._reports: asyncio.Queue[Report | None] = asyncio.Queue()
-        self._ended: asyncio.Future[Ending] = asyncio.get_running_loop().create_future()
+        self._reports: asyncio.Queue[JobMessage | None] = asyncio.Queue()
+        self._ended: asyncio.Future[JobExit] = asyncio.get_running_loop().create_future()
 
-    def say(self, report: Report) -> None:
+    def say(self, report: JobMessage) -> None:
         self._reports.put_nowait(report)
 
-    def end(self, cause: EndCause = EndCause.DONE, error: str = "") -> None:
+    def end(self, cause: ExitCause = ExitCause.DONE, error: str = "") -> None:
         self._reports.put_nowait(None)
-        self._ended.set_result(Ending(cause, 0, None, error, 0.0, out_of_memory=cause is EndCause.MEMORY))
+        self._ended.set_result(JobExit(cause, 0, None, error, 0.0, out_of_memory=cause is ExitCause.MEMORY))
 
-    async def reports(self) -> AsyncIterator[Report]:
+    async def reports(self) -> AsyncIterator[JobMessage]:
         while (report := await self._reports.get()) is not None:
             yield report
 
-    async def wait(self) -> Ending:
+    async def wait(self) -> JobExit:
         return await asyncio.shield(self._ended)
 
     async def stop(self, grace_s: float) -> None:
         self.stops += 1
         if not self._ended.done() and not self._stuck:
-            self.end(EndCause.STOPPED)
+            self.end(ExitCause.STOPPED)
 
-    def usage(self) -> Usage:
-        return Usage(0, 0.0, 0.0)
+    def usage(self) -> JobUsage:
+        return JobUsage(0, 0.0, 0.0)
 
 
 @dataclass(slots=True)
@@ -130,7 +130,7 @@ class FakeLauncher:
         self.children.append(FakeChild(order, stuck=self.stuck))
         return self.children[-1]
 
-    async def sweep(self) -> list[Leftover]:
+    async def sweep(self) -> list[LeftoverJob]:
         return []
 
 
@@ -142,7 +142,7 @@ class Node:
     ) -> None:
         self.consensus = State(cluster)
         self.launcher = FakeLauncher()
-        self.reports: list[Report] = []
+        self.reports: list[JobMessage] = []
         self.manager = JobManager(
             NodeIdentity(name, 1),
             LiveSettings(settings_of(**sections)),
@@ -268,7 +268,7 @@ def test_a_pause_leaves_jobs_that_are_ending_already_less_time(tmp_path: Path, c
             node.manager.reconcile(cluster.state, group, node.inputs)
         await until(lambda: child.stops == 2)
         assert node.manager.stop_timeout_s == PAUSED_STOP_S
-        child.end(EndCause.STOPPED)
+        child.end(ExitCause.STOPPED)
 
     run(main)
 
@@ -293,7 +293,7 @@ def test_a_net_that_does_not_compute_on_the_granted_gpu_is_found(
         assert ("is running on CPU cores" in node.manager.device_mismatch) == found
         assert ("is running on CPU cores" in caplog.text) == found
         for it in node.launcher.children:
-            it.end(EndCause.FAILED, "it broke")
+            it.end(ExitCause.FAILED, "it broke")
 
     run(main)
 
@@ -307,7 +307,7 @@ def test_a_report_that_qualifies_nobody_hurts_nobody(tmp_path: Path, cluster: Co
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
         child.say({"event": "qualified", "games": games, "wins": wins})
-        child.end(EndCause.FAILED, "it broke")
+        child.end(ExitCause.FAILED, "it broke")
         await until(lambda: not node.manager.running)
         assert (node.job(name).status, node.job(name).reason) == ("queued", "it broke")
         assert cluster.learner().current == A
@@ -343,7 +343,7 @@ def test_a_part_that_a_gauntlet_refuses_is_named_in_the_log_in_one_line(tmp_path
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
         child.say({"event": "refused", "part": "ab.json", "reason": "it is\nno part" + "!" * 1000})
-        child.end(EndCause.FAILED, "it broke")
+        child.end(ExitCause.FAILED, "it broke")
         await until(lambda: not node.manager.running)
 
     run(main)
@@ -354,10 +354,11 @@ def test_a_part_that_a_gauntlet_refuses_is_named_in_the_log_in_one_line(tmp_path
 
 
 @pytest.mark.parametrize(
-    ("cause", "gpu_fails"), [(None, False), (EndCause.KILLED, False), (EndCause.FAILED, True), (EndCause.FAILED, False)]
+    ("cause", "gpu_fails"),
+    [(None, False), (ExitCause.KILLED, False), (ExitCause.FAILED, True), (ExitCause.FAILED, False)],
 )
 def test_a_canary_that_the_machine_hindered_says_nothing_of_the_champion(
-    tmp_path: Path, cluster: Commanded, cause: EndCause | None, gpu_fails: bool
+    tmp_path: Path, cluster: Commanded, cause: ExitCause | None, gpu_fails: bool
 ):
     cluster.crowned(A)
     task = CanaryTask(game=GAME, model=A, opponents=("heuristic",), number=0, games=16, seed=1)
@@ -374,7 +375,7 @@ def test_a_canary_that_the_machine_hindered_says_nothing_of_the_champion(
                 child.say({"event": "device_failed"})
             child.end(cause, "it broke")
         await asyncio.wait({node.manager.running[name].task})  # a pause takes no time
-        failed = cause is EndCause.FAILED and not gpu_fails
+        failed = cause is ExitCause.FAILED and not gpu_fails
         assert (node.job(name).status, node.job(name).attempts) == ("queued", int(failed))
         assert [it.failed for it in cluster.learner().job_games] == [16] * failed
 
@@ -392,7 +393,7 @@ def test_the_pause_before_another_attempt_ends(tmp_path: Path, cluster: Commande
     cluster.running(name)
 
     async def main(group: asyncio.TaskGroup) -> None:
-        (await node.started(group)).end(EndCause.FAILED, "it broke")
+        (await node.started(group)).end(ExitCause.FAILED, "it broke")
         await until(lambda: not node.manager.running)
         assert node.job(name).not_before == cluster.now + 86_400
 
@@ -406,7 +407,7 @@ def test_a_node_ends_while_its_log_cannot_be_written(tmp_path: Path, cluster: Co
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
         node.consensus.refuses = lambda _: True
-        child.end(EndCause.FAILED, "it broke")
+        child.end(ExitCause.FAILED, "it broke")
         await until(lambda: len(node.consensus.bodies) > 0)
         async with asyncio.timeout(STUCK_S):
             await node.manager.close(cluster.state)
@@ -466,7 +467,7 @@ def test_a_first_run_and_one_on_gpus_may_have_more_threads_than_cores(
         child = await node.started(group)
         assert child.order.cores == 2
         assert f'"threads":{threads}}}'.encode() in child.order.spec
-        child.end(EndCause.FAILED, "it broke")
+        child.end(ExitCause.FAILED, "it broke")
         await until(lambda: not node.manager.running)
 
     run(main)
@@ -479,7 +480,7 @@ def test_a_job_is_granted_no_more_cores_than_the_node_has(tmp_path: Path, cluste
         child = await node.started(group)
         assert child.order.cores == 4
         assert b'"threads":4' in child.order.spec
-        child.end(EndCause.FAILED, "it broke")
+        child.end(ExitCause.FAILED, "it broke")
         await until(lambda: not node.manager.running)
 
     run(main)
@@ -514,7 +515,7 @@ def test_a_job_starts_when_what_it_needs_is_here(tmp_path: Path, cluster: Comman
             await asyncio.sleep(0)
         assert node.launcher.children == []
         inputs.come.set()
-        (await node.started(group)).end(EndCause.FAILED, "enough")
+        (await node.started(group)).end(ExitCause.FAILED, "enough")
         await until(lambda: not node.manager.running)
 
     run(main)

@@ -10,8 +10,8 @@ from managers.state.jobs import Job
 from managers.state.tasks import (
     CanaryTask,
     GateOptions,
+    GauntletPartTask,
     GauntletTask,
-    PartTask,
     SelfplayOpponent,
     SelfplayTask,
     Task,
@@ -51,7 +51,7 @@ TASKS: tuple[Task, ...] = (
     GauntletTask(game=GAME, candidate=A, champion=B, anchors=(C,), candidate_number=3, seed=9,
                  form=GateOptions(games=50, games_max=100, random=0.8, heuristic=0.7, champion=0.6, qualify_games=32)),
     CanaryTask(game=GAME, model=A, opponents=(B, "heuristic"), number=4, games=16, seed=2),
-    PartTask(gauntlet="gauntlet-1", row=2, first=25, last=57, of=GauntletTask(
+    GauntletPartTask(gauntlet="gauntlet-1", row=2, first=25, last=57, of=GauntletTask(
         game=GAME, candidate=A, champion=B, anchors=(C,), candidate_number=3, seed=9,
         form=GateOptions(games=50, games_max=100, random=0.8, heuristic=0.7, champion=0.6, qualify_games=32))),
 )  # fmt: skip

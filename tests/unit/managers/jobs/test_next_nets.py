@@ -10,7 +10,7 @@ import pytest
 from managers.jobs.next_nets import RETRY_S
 from managers.runtime.node_folder import NodeFolder
 from managers.state.jobs import Job
-from managers.state.ports import EndCause
+from managers.state.ports import ExitCause
 from ringrift_core.errors import RulesError
 from tests.commanded import A, B, Commanded, selfplay
 from tests.unit.managers.jobs.test_job_manager import FakeChild, Node, assigned, run, until
@@ -73,7 +73,7 @@ def play(root: Path, jobs: int, main: Callable[[Learning, Inputs, asyncio.TaskGr
         await main(node, node.inputs, group)
         assert [child.stops for child in node.launcher.children] == [0] * jobs
         for child in node.launcher.children:
-            child.end(EndCause.FAILED, "enough")
+            child.end(ExitCause.FAILED, "enough")
         await until(lambda: not node.manager.running)
 
     run(whole)
@@ -141,7 +141,7 @@ def test_the_heuristic_has_no_next_net(tmp_path: Path):
         await node.looks(group, 3)
         assert node.inputs.asked == []
         assert json.loads(child.order.spec)["model"] == "heuristic"
-        child.end(EndCause.FAILED, "enough")
+        child.end(ExitCause.FAILED, "enough")
         await until(lambda: not node.manager.running)
 
     run(main)

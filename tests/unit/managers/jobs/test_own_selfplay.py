@@ -10,7 +10,7 @@ from managers.jobs.own_selfplay import JOB_PREFIX, OFFLINE_MAX_S, START_DELAY_S,
 from managers.runtime.gpu_probe import Gpu
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Cancel, Drain, HaltAll
-from managers.state.ports import EndCause
+from managers.state.ports import ExitCause
 from tests.commanded import A, B, Commanded, selfplay
 from tests.unit.managers.jobs.test_job_manager import FakeChild, Node, assigned, run, until
 
@@ -46,7 +46,7 @@ async def begun(node: Alone, group: asyncio.TaskGroup) -> FakeChild:
     """Its job has ended, and it plays on."""
     child = await node.started(group)
     node.consensus.refuses = lambda _: True
-    child.end(EndCause.FAILED, "killed")
+    child.end(ExitCause.FAILED, "killed")
     await until(lambda: all(it.ended for it in node.manager.running.values()))
     await node.look(group)
     await node.look(group, after_s=START_DELAY_S)
@@ -130,7 +130,7 @@ def test_what_runs_is_left_alone_and_short_troubles_begin_nothing(tmp_path: Path
         await node.look(group)
         await node.look(group, after_s=OFFLINE_MAX_S / 2)
         assert not node.played
-        child.end(EndCause.FAILED, "killed")
+        child.end(ExitCause.FAILED, "killed")
         await until(lambda: not node.manager.running)
         await node.look(group, trouble="")
         await node.look(group)
@@ -204,7 +204,7 @@ def test_one_that_fails_is_begun_again_after_a_while(tmp_path: Path, cluster: Co
 
     async def main(group: asyncio.TaskGroup) -> None:
         own = await begun(node, group)
-        own.end(EndCause.FAILED, "no memory")
+        own.end(ExitCause.FAILED, "no memory")
         await until(lambda: not node.own.processes)
         await node.look(group, after_s=1.0)
         assert len(node.played) == 1

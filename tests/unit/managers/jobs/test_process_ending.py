@@ -5,7 +5,7 @@ import signal
 import pytest
 
 from managers.jobs.process_ending import LINE_BYTES_MAX, LINES_KEPT, StderrTail, classify_exit, memory_limit_message
-from managers.state.ports import EndCause
+from managers.state.ports import ExitCause
 
 
 def tail_of(*chunks: bytes) -> StderrTail:
@@ -18,15 +18,15 @@ def tail_of(*chunks: bytes) -> StderrTail:
 @pytest.mark.parametrize(
     ("status", "said", "cause", "error"),
     [
-        (0, b"a warning", EndCause.DONE, ""),
-        (2, b"noise\nerror: no disk\nmore\n", EndCause.FAILED, "no disk"),
-        (1, b"Traceback\n  x\nKeyError: 'x'", EndCause.FAILED, "Traceback\n  x\nKeyError: 'x'"),
-        (3, b"", EndCause.FAILED, "the process exited with code 3"),
-        (-signal.SIGSEGV, b"", EndCause.FAILED, "the process crashed (SIGSEGV)"),
-        (-signal.SIGABRT, b"out of cheese", EndCause.FAILED, "the process crashed (SIGABRT): out of cheese"),
-        (-signal.SIGTERM, b"", EndCause.KILLED, "the process was killed with SIGTERM"),
-        (-signal.SIGKILL, b"", EndCause.KILLED, "the process was killed with SIGKILL"),
-        (-63, b"", EndCause.KILLED, "the process was killed with signal 63"),
+        (0, b"a warning", ExitCause.DONE, ""),
+        (2, b"noise\nerror: no disk\nmore\n", ExitCause.FAILED, "no disk"),
+        (1, b"Traceback\n  x\nKeyError: 'x'", ExitCause.FAILED, "Traceback\n  x\nKeyError: 'x'"),
+        (3, b"", ExitCause.FAILED, "the process exited with code 3"),
+        (-signal.SIGSEGV, b"", ExitCause.FAILED, "the process crashed (SIGSEGV)"),
+        (-signal.SIGABRT, b"out of cheese", ExitCause.FAILED, "the process crashed (SIGABRT): out of cheese"),
+        (-signal.SIGTERM, b"", ExitCause.KILLED, "the process was killed with SIGTERM"),
+        (-signal.SIGKILL, b"", ExitCause.KILLED, "the process was killed with SIGKILL"),
+        (-63, b"", ExitCause.KILLED, "the process was killed with signal 63"),
     ],
 )
 def test_an_end_that_nobody_asked_for(status, said, cause, error):
@@ -38,21 +38,21 @@ def test_an_end_that_nobody_asked_for(status, said, cause, error):
 @pytest.mark.parametrize(
     ("status", "cause"),
     [
-        (0, EndCause.STOPPED),
-        (-signal.SIGTERM, EndCause.STOPPED),
-        (-signal.SIGKILL, EndCause.STOPPED),
-        (2, EndCause.FAILED),
-        (-signal.SIGSEGV, EndCause.FAILED),
+        (0, ExitCause.STOPPED),
+        (-signal.SIGTERM, ExitCause.STOPPED),
+        (-signal.SIGKILL, ExitCause.STOPPED),
+        (2, ExitCause.FAILED),
+        (-signal.SIGSEGV, ExitCause.FAILED),
     ],
 )
 def test_a_job_that_was_stopped_has_failed_only_by_an_error_of_its_own(status, cause):
-    assert classify_exit(status, 0.0, (EndCause.STOPPED, ""), tail_of(b"error: disk full")).cause is cause
+    assert classify_exit(status, 0.0, (ExitCause.STOPPED, ""), tail_of(b"error: disk full")).cause is cause
 
 
 @pytest.mark.parametrize("status", [0, 2, -signal.SIGKILL])
 def test_why_we_ended_a_job_counts_more_than_what_it_said(status):
-    ending = classify_exit(status, 0.0, (EndCause.MEMORY, "too large"), tail_of(b"error: x"))
-    assert (ending.cause, ending.error) == (EndCause.MEMORY, "too large")
+    ending = classify_exit(status, 0.0, (ExitCause.MEMORY, "too large"), tail_of(b"error: x"))
+    assert (ending.cause, ending.error) == (ExitCause.MEMORY, "too large")
 
 
 def test_the_first_error_line_counts_however_it_arrives():

@@ -10,7 +10,7 @@ from managers.deciders.net_growth import RivalNet, find_rival
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.runtime.gpu_probe import Gpu
 from managers.state.commands import Cancel, Complete
-from managers.state.ports import EndCause
+from managers.state.ports import ExitCause
 from tests.commanded import GAME, A, B, Commanded, training, training_outcome
 from tests.e2e.test_run_helpers import until
 from tests.game_settings import settings_of
@@ -128,7 +128,7 @@ def test_a_contest_gets_the_net_as_it_is(keeper, finishes):
 
 
 def test_a_failure_is_not_repeated_within_an_hour(keeper):
-    assert keeper.trains(lambda: keeper.child.end(EndCause.FAILED, "not enough memory"))
+    assert keeper.trains(lambda: keeper.child.end(ExitCause.FAILED, "not enough memory"))
     keeper.next_run(training(parent=A, rows_made=299_999))
     assert not keeper.trains(keeper.succeed)
     keeper.loop.later(3601)

@@ -16,7 +16,7 @@ from managers.jobs.selfplay_pool import ROTATION_S
 from managers.runtime.gpu_probe import Gpu
 from managers.state.commands import Assign, Enqueue
 from managers.state.jobs import JobStatus
-from managers.state.ports import EndCause
+from managers.state.ports import ExitCause
 from tests.cards.card_speed import process_bytes
 from tests.commanded import A, Commanded, selfplay, training
 from tests.unit.managers.jobs.test_job_manager import Node, run
@@ -97,7 +97,7 @@ def simulate(tmp_path, monkeypatch):
 def fail(child, *events):
     for event in (*events, "device_failed"):
         child.say({"event": event})
-    child.end(EndCause.FAILED, "the GPU failed")
+    child.end(ExitCause.FAILED, "the GPU failed")
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import pytest
 from managers.jobs import job_manager
 from managers.runtime.gpu_probe import Gpu
 from managers.state.commands import Cancel
-from managers.state.ports import EndCause, LaunchError, LaunchRequest
+from managers.state.ports import ExitCause, LaunchError, LaunchRequest
 from tests.commanded import A, Commanded, selfplay
 from tests.unit.managers.jobs.test_job_manager import FakeChild, Node, run, until
 
@@ -62,7 +62,7 @@ def test_a_team_fails_with_the_reason_of_the_process_that_ended_first(tmp_path: 
 
     async def main(group: asyncio.TaskGroup) -> None:
         last = await node.started(group, children=3)
-        last.end(EndCause.FAILED, "it crashed")
+        last.end(ExitCause.FAILED, "it crashed")
         await until(lambda: not node.manager.running)
 
     run(main)

@@ -17,7 +17,7 @@ from managers.promotion.verification_budget import BURST_S, DUTY
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Assign, Complete, QueueGauntlet, Release
-from managers.state.tasks import GauntletOutcome, PartOutcome
+from managers.state.tasks import GauntletOutcome, GauntletPartOutcome
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet, write_gauntlet
 from ringrift_core.evaluation.stored_match import rated_files
 from ringrift_core.storage import make_folder
@@ -44,7 +44,7 @@ class Desk:
             cluster.fence = cluster.do(Assign(job=job.id, node=judge, session=1)).seq
         if helper:
             part = cluster.part()
-            outcome = PartOutcome(sha256="d" * 64, games=64)
+            outcome = GauntletPartOutcome(sha256="d" * 64, games=64)
             cluster.do(Complete(job=part, fence=cluster.running(part, helper), outcome=outcome))
         result = played(cluster.task, blocks)
         self.path = write_gauntlet(self.folder.results(GAME), result)

@@ -51,7 +51,7 @@ def looked(cluster: Commanded, folder: NodeFolder, *games: str, leads: bool = Tr
     desk = Desk()
     intake = NetImporter(folder, lambda: START)
     nets = WarmStarter(
-        LiveSettings(settings_of(*games, **sections)), intake, desk, cluster, SimpleNamespace(leads=leads)
+        LiveSettings(settings_of(*games, **sections)), intake, desk, cluster, SimpleNamespace(is_leader=leads)
     )
 
     async def twice() -> None:

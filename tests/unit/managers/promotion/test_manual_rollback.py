@@ -17,8 +17,8 @@ from managers.report.model_rows import list_model_rows
 from managers.report.status import StatusInputs, build_node_status
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
-from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Finalize, Promote
+from managers.state.cluster_state import ClusterState, CommandResult
+from managers.state.commands import FinalizeUpgrade, Promote
 from managers.state.learners import Learner
 from managers.state.machine import StateMachine
 from managers.state.proposer import Proposer
@@ -47,7 +47,7 @@ def asked(
     for net in nets:
         installer.registry.register(net.path, NOW)
 
-    def applied(_before: ClusterState, after: ClusterState, _result: Result) -> None:
+    def applied(_before: ClusterState, after: ClusterState, _result: CommandResult) -> None:
         installer.install_champions(after, START)
 
     async def main() -> object:
@@ -194,7 +194,7 @@ def test_a_baseline_counts_on_other_nodes_and_callers_choose_their_thresholds(tm
         settings = LiveSettings(Settings())
         installer = ModelInstaller(settings, NodeFolder(tmp_path / "other"))
         other = ManualRollback(settings, rollback._consensus, rollback._proposer, installer, rollback._clock)
-        await rollback._proposer.propose(Finalize(schema_version=2))
+        await rollback._proposer.propose(FinalizeUpgrade(schema_version=2))
         await rollback.set_baseline(GAME, {"elo": 1600})
         assert other.should_rollback(GAME)[0]
         is_due, reason = other.should_rollback(GAME, RollbackThresholds(80, min_games_for_evaluation=7))
@@ -211,7 +211,7 @@ def test_a_rollback_that_cannot_be_written_is_given_up_and_not_carried_out_later
     monkeypatch.setattr("managers.promotion.manual_rollback.WRITE_S", 0.01)
     tried = []
 
-    async def refuse(_content: bytes, _timeout_s: float) -> Result:
+    async def refuse(_content: bytes, _timeout_s: float) -> CommandResult:
         tried.append(asyncio.get_running_loop().time())
         raise StorageError("the disk is full")
 

@@ -26,7 +26,7 @@ def growth(fleet: Fleet) -> tuple[int, str]:
 def test_games_that_wait_for_the_next_run_do_not_stop_renting():
     fleet = Fleet().start_all()
     fleet.run(minutes=24)
-    assert fleet.cluster.learner().untrained.games > Settings().training.trigger_threshold_games
+    assert fleet.cluster.learner().untrained_data.games > Settings().training.trigger_threshold_games
     assert growth(fleet) == (996, "")
 
 

@@ -13,7 +13,7 @@ from managers.rental.spending import POINTS_MAX, SpendingHistory, read_spending
 from managers.report.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
 from managers.report.learning_curves import build_learning_curves
 from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import Finalize
+from managers.state.commands import FinalizeUpgrade
 from managers.state.run_history import RUNS_MAX, SAMPLES_MAX
 from p2p.rental.spending_sync import SpendingSync
 from tests.commanded import GAME, Commanded
@@ -41,7 +41,7 @@ def test_runs_from_before_finalization_are_shown_and_taken_over():
     train_with_curve(cluster, 1, is_rated=True)
     (before,) = build_learning_curves(cluster.state, GAME, SpendingHistory()).runs
     assert (before.elo, before.dollars, cluster.learner().history) == (1200, None, ())
-    cluster.do(Finalize(schema_version=2))
+    cluster.do(FinalizeUpgrade(schema_version=2))
     train_with_curve(cluster, 2)
     first, second = build_learning_curves(cluster.state, GAME, SpendingHistory()).runs
     assert (first, second.samples, len(second.curve)) == (before, 2 * STEPS * BATCH, 32)

@@ -50,7 +50,7 @@ def test_the_leader_passes_on_a_training_however_many_jobs_play(tmp_path: Path):
     names = [cluster.queued(it) for it in (*[selfplay()] * JOBS_MAX, training)]
     jobs = (RunningJob(job=it, fence=cluster.leased(it, "large"), word=JobProgress(gauge=HALF)) for it in names)
     membership = pipeline_of(cluster, tmp_path).node.membership
-    membership._leadership = SimpleNamespace(leads=True)
+    membership._leadership = SimpleNamespace(is_leader=True)
     membership.record_heartbeat("large", NodeReport(session=1, versions=OWN_VERSIONS, jobs=tuple(jobs)), 1.0)
     told = membership.leader_summary(cluster.state, 2.0).jobs
     assert (len(told), told[names[-1]].gauge) == (JOBS_MAX, HALF)

@@ -31,12 +31,12 @@ from managers.runtime.gpu_probe import Gpu, GpuSnapshot
 from managers.runtime.health import compute_health
 from managers.runtime.resource_watch import ResourceSnapshot
 from managers.runtime.service import ServiceState, ServiceStatus
-from managers.state.commands import CountData, Fail, Found, HaltAll, Join, ResumeAll, TakeRole
-from managers.state.jobs import Jobs
+from managers.state.commands import Fail, FoundCluster, HaltAll, Join, ReportDataCount, ResumeAll, TakeRole
+from managers.state.jobs import JobTable
 from managers.state.learners import DataCount
 from managers.state.line import LINE_MAX, one_line
 from managers.state.members import LEADER
-from managers.state.ports import Usage
+from managers.state.ports import JobUsage
 from ringrift_core.registry import ModelRegistry
 from tests.commanded import GAME, Commanded, alone, digest, rollback
 
@@ -111,7 +111,9 @@ def test_jobs_are_shown_with_what_they_take_those_that_run_first():
     job = loop.running_selfplay()
     work = {
         job: JobActivity(
-            {"games": 7}, Usage(rss_bytes=1000, cpu_s=2.5, silent_s=0.0), JobProgress(progress="7 games", silent_s=0.5)
+            {"games": 7},
+            JobUsage(rss_bytes=1000, cpu_s=2.5, silent_s=0.0),
+            JobProgress(progress="7 games", silent_s=0.5),
         )
     }
     first, second = build_node_status(sight(loop, work=work)).jobs
@@ -202,7 +204,7 @@ def test_jobs_are_counted_by_where_they_stand_and_by_kind():
 def test_the_cluster_has_an_id_once_it_is_founded():
     loop = alone()
     assert build_node_status(sight(loop)).cluster_id is None
-    loop.do(Found(cluster_id="a" * 32))
+    loop.do(FoundCluster(cluster_id="a" * 32))
     assert build_node_status(sight(loop)).cluster_id == "a" * 32
 
 
@@ -237,7 +239,7 @@ def test_it_never_is_larger_than_it_may_be():
     name = loop.running_selfplay()
     job = loop.state.jobs.active[name]
     many = {f"job-{number}": job.model_copy(update={"id": f"job-{number}"}) for number in range(1000)}
-    loop.state = loop.state.model_copy(update={"jobs": Jobs(active=many)})
+    loop.state = loop.state.model_copy(update={"jobs": JobTable(active=many)})
     text = "\u4e00" * 400
     status = build_node_status(
         sight(
@@ -353,6 +355,6 @@ def test_games_of_a_withdrawn_guest_leave_the_totals():
     loop, guest = alone(), "guest.00123456"
     loop.counted(40, 400)
     loop.do(Join(node=guest, origin="invited", session=1, cores=1))
-    loop.do(CountData(game=GAME, node=guest, count=DataCount(games=7, rows=70)))
+    loop.do(ReportDataCount(game=GAME, node=guest, count=DataCount(games=7, rows=70)))
     (before,), (after,) = (build_node_status(sight(loop, withdrawn=frozenset(it))).games for it in ((), (guest,)))
     assert (before.games, before.rows, after.games, after.rows) == (47, 470, 40, 400)

@@ -9,8 +9,8 @@ import pytest
 from managers.state import apply as reducer
 from managers.state import commands as asked
 from managers.state import learners
-from managers.state.apply import WorkingState, apply, seed_of
-from managers.state.cluster_state import ClusterState, Result, StateTransition, TransitionKind
+from managers.state.apply import WorkingState, apply, derive_seed
+from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
 from managers.state.learners import DataCount
 from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.tasks import GateOptions
@@ -55,7 +55,7 @@ def test_a_repeated_command_is_answered_alike_however_the_state_went_on(cluster:
     cluster.send(command)
     for body in (RESUME, HALT, RESUME):
         cluster.submit(body, "b")
-    assert cluster.send(command) == Result(accepted=True, seq=1)
+    assert cluster.send(command) == CommandResult(accepted=True, seq=1)
     assert cluster.state.halt is None
 
 
@@ -165,7 +165,7 @@ def test_a_command_that_is_refused_half_way_changes_nothing(cluster: Commanded, 
 
     job = cluster.queued(training(gate=GateOptions()))
     fence = cluster.leased(job)
-    monkeypatch.setattr(learners, "gauntlet_of", refusing)
+    monkeypatch.setattr(learners, "build_gauntlet_task", refusing)
     cluster.refused(asked.Complete(job=job, fence=fence, outcome=training_outcome(digest(1))))
     assert cluster.job(job).status == "leased"
     assert cluster.learner().nets == {}
@@ -178,7 +178,7 @@ def test_a_state_is_never_changed_in_place(cluster: Commanded):
     cluster.train_and_gate(digest(1))
     before, kept = cluster.state, cluster.machine.dump(cluster.state)
     cluster.submit(promotion(digest(1), expected=None))
-    cluster.submit(asked.CountData(game=GAME, node="n1", count=DataCount(games=1)))
+    cluster.submit(asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=1)))
     cluster.submit(asked.Leave(node="n1"))
     assert cluster.machine.dump(before) == kept
 
@@ -186,14 +186,14 @@ def test_a_state_is_never_changed_in_place(cluster: Commanded):
 def test_what_changed_is_told_in_the_answer(cluster: Commanded):
     cluster.join()
     count = DataCount(games=1)
-    result = cluster.do(asked.CountData(game=GAME, node="n1", count=count))
+    result = cluster.do(asked.ReportDataCount(game=GAME, node="n1", count=count))
     assert result.transitions == (StateTransition(what=TransitionKind.DATA_COUNTED, game=GAME, node="n1"),)
 
 
 def test_seeds_belong_to_a_name_and_a_seq():
-    assert seed_of("a", 1) == seed_of("a", 1)
-    assert len({seed_of("a", 1), seed_of("a", 2), seed_of("b", 1)}) == 3
-    assert 0 <= seed_of("a", 1) < 1 << reducer.SEED_BITS
+    assert derive_seed("a", 1) == derive_seed("a", 1)
+    assert len({derive_seed("a", 1), derive_seed("a", 2), derive_seed("b", 1)}) == 3
+    assert 0 <= derive_seed("a", 1) < 1 << reducer.SEED_BITS
 
 
 def test_the_door_and_the_function_agree(cluster: Commanded):

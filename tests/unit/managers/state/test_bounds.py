@@ -6,8 +6,8 @@ import pytest
 from pydantic import BaseModel, TypeAdapter
 
 from managers.cluster.sightings import NodeReport
-from managers.state.bounds import BOUNDS, COUNT_MAX, excess_of
-from managers.state.commands import Command, CountData, Join
+from managers.state.bounds import BOUNDS, COUNT_MAX, find_violation
+from managers.state.commands import Command, Join, ReportDataCount
 from managers.state.learners import DataCount, Learner
 from managers.state.tasks import GauntletOutcome
 from managers.state.untrue import find_implausible_outcomes, find_implausible_records
@@ -29,17 +29,20 @@ REAL = Join(node="w", session=1_790_000_000_000, cores=4096, gpus=16, memory_byt
             training_outcome(digest(1)).model_copy(update={"losses": {str(it): 1.0 for it in range(33)}}),
             "losses has more than 32 entries",
         ),
-        (CountData(game=GAME, node="w", count=DataCount(rows=1 << 60)), "count.rows is beyond 10,000,000,000,000"),
+        (
+            ReportDataCount(game=GAME, node="w", count=DataCount(rows=1 << 60)),
+            "count.rows is beyond 10,000,000,000,000",
+        ),
     ],
 )
 def test_a_refusal_names_the_field_and_the_bound(record: BaseModel, words: str):
-    assert excess_of(record) == words
+    assert find_violation(record) == words
 
 
 def test_nobody_wins_more_games_than_were_played():
     found = gauntlet_outcome()
     row = found.rows[0].model_copy(update={"wins": found.rows[0].games + 1})
-    assert excess_of(found.model_copy(update={"rows": (row,)})) == "rows.wins is more than games"
+    assert find_violation(found.model_copy(update={"rows": (row,)})) == "rows.wins is more than games"
 
 
 def unbounded(schema: object, name: str = "") -> Iterator[str]:
@@ -77,14 +80,16 @@ def told(games: int) -> Learner:
 
 
 def test_the_sum_of_all_games_leaves_out_what_no_node_has_played():
-    assert told(COUNT_MAX).total == DataCount(games=9, rows=500)
-    assert told(100).total == DataCount(games=109, rows=600)
-    assert told(COUNT_MAX).untrained == DataCount(games=9, rows=100), "a training that had counted them is no measure"
+    assert told(COUNT_MAX).total_data == DataCount(games=9, rows=500)
+    assert told(100).total_data == DataCount(games=109, rows=600)
+    assert told(COUNT_MAX).untrained_data == DataCount(games=9, rows=100), (
+        "a training that had counted them is no measure"
+    )
 
 
 def test_the_sum_of_the_most_that_members_may_count_is_a_count():
     most = DataCount(evaluations=int(BOUNDS["evaluations"]))
-    assert Learner(game=GAME, data={str(it): most for it in range(100)}).total.evaluations == COUNT_MAX
+    assert Learner(game=GAME, data={str(it): most for it in range(100)}).total_data.evaluations == COUNT_MAX
 
 
 def test_the_member_and_the_field_are_named_for_what_an_older_voter_let_in():
@@ -92,7 +97,7 @@ def test_the_member_and_the_field_are_named_for_what_an_older_voter_let_in():
     for node in ("v", "w", "x"):
         cluster.join(node)
     cluster.do(Join(node="u", session=1, cores=COUNT_MAX))
-    cluster.do(CountData(game=GAME, node="w", count=DataCount(games=COUNT_MAX)))
+    cluster.do(ReportDataCount(game=GAME, node="w", count=DataCount(games=COUNT_MAX)))
     assert find_implausible_records(cluster.state) == {
         "u": "cores is beyond 4,096",
         "w": "games is beyond 100,000,000,000",

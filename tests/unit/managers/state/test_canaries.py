@@ -3,7 +3,7 @@
 import pytest
 
 from managers.state import commands as asked
-from managers.state.learners import JobGames
+from managers.state.learners import CanaryJobGames
 from managers.state.tasks import CanaryBlocks, CanaryOutcome
 from tests.commanded import (
     GAME,
@@ -60,9 +60,9 @@ def test_the_games_of_a_canary_count_as_played_or_by_each_failed_attempt_as_fail
         cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="it does not load", retry_after_s=0))
     cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome()))
     assert cluster.learner().job_games == (
-        JobGames(at=START + 10, games=8, failed=8, node="n1"),
-        JobGames(at=START + 20, games=8, failed=8, node="n1"),
-        JobGames(at=START + 20, games=8, failed=0, node="n1"),
+        CanaryJobGames(at=START + 10, games=8, failed=8, node="n1"),
+        CanaryJobGames(at=START + 20, games=8, failed=8, node="n1"),
+        CanaryJobGames(at=START + 20, games=8, failed=0, node="n1"),
     )
 
 
@@ -112,7 +112,7 @@ def test_only_a_failed_attempt_of_a_canary_is_held_against_its_champion(cluster:
     job = cluster.queued(canary(A))
     cluster.do(asked.Release(job=job, fence=cluster.leased(job), reason="the node stops"))
     fence = cluster.leased(job)
-    cluster.do(asked.Expire(node="n1", session=1))
+    cluster.do(asked.ExpireLeases(node="n1", session=1))
     assert "assigned to nobody" in cluster.refused(asked.Fail(job=job, fence=fence, reason="too late"))
     cluster.do(asked.Cancel(job=job, reason=""))
     other = cluster.queued(training())

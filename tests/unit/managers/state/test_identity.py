@@ -11,19 +11,19 @@ from managers.state.codec import decode_command, decode_state, encode_state
 from managers.state.commands import (
     Command,
     ConfirmRentals,
-    CountData,
-    Finalize,
-    Found,
+    FinalizeUpgrade,
+    FoundCluster,
     HaltAll,
     Invite,
     Join,
     Leave,
+    ReportDataCount,
     SetAdminToken,
     TakeRole,
     encode,
 )
 from managers.state.machine import StateMachine
-from managers.state.members import RENTER, Origin
+from managers.state.members import RENTER, NodeOrigin
 from managers.state.schema import NotFinalizedError
 from p2p.backup.restore import for_new_cluster
 from p2p.net.command_rights import refusal_of
@@ -34,7 +34,7 @@ from tests.commanded import GAME, Commanded
 SESSION = 1_800_000_000_000
 RENTED, INVITED, INVITED_BY_0_2 = "guest.1000000a", "guest.0000000b", "guest.6154e44b"
 KEY = "A" * 43
-FINALIZE = Finalize(schema_version=2)
+FINALIZE = FinalizeUpgrade(schema_version=2)
 # Of all snapshots that release 0.3.0 computes from `version_1_log`.
 DIGEST_OF_0_3 = "d23ee6bdb7ad4b58bf8037b5bd1f1a8cc1cf733077f99b5c65ce5e77d0d3c8cc"
 
@@ -63,7 +63,7 @@ def version_1_log(seed=1, length=1500):
 
 def start_cluster(schema, *, rents=True):
     cluster = Commanded("owner", schema=schema)
-    cluster.do(Found(cluster_id="c" * 32))
+    cluster.do(FoundCluster(cluster_id="c" * 32))
     cluster.join()
     if rents:
         cluster.do(TakeRole(role=RENTER, node="owner", session=1, lease_s=400.0))
@@ -104,9 +104,9 @@ def test_tokens_survive_finalization_without_their_old_encodings():
         assert (state.admin_token.digest, state.unconfirmed_rentals) == ("d" * 64, (RENTED,))
         assert MemberKeys(lambda state=state: state, "owner").known(RENTED).is_guest
         restored = decode_state(encode_state(for_new_cluster(state, "e" * 32)))
-        assert (restored.names_in_use, restored.admin_token, restored.roles) == (0, None, {})
+        assert (restored.used_name_count, restored.admin_token, restored.roles) == (0, None, {})
     assert "another key" in cluster.refused(Join(node=RENTED, session=SESSION, cores=1))
-    cluster.join(RENTED, public_key=KEY, origin=Origin.INVITED)
+    cluster.join(RENTED, public_key=KEY, origin=NodeOrigin.INVITED)
     assert cluster.state.members[RENTED].is_rented
 
 
@@ -125,9 +125,9 @@ def test_tokens_survive_finalization_without_their_old_encodings():
 )
 def test_a_guest_cannot_raise_its_trust(version, fields, is_allowed, has_joined, is_removed_meanwhile):
     cluster, guest = start_cluster(2), INVITED_BY_0_2
-    cluster.invite(guest, origin=Origin.INVITED)
+    cluster.invite(guest, origin=NodeOrigin.INVITED)
     if has_joined:
-        cluster.join(guest, origin=Origin.OWN)
+        cluster.join(guest, origin=NodeOrigin.OWN)
     body = Join(**{"node": guest, "session": SESSION, "cores": 4, **fields})
     command, has_right = check_rights(cluster, guest, body, version)
     assert has_right == is_allowed
@@ -135,7 +135,7 @@ def test_a_guest_cannot_raise_its_trust(version, fields, is_allowed, has_joined,
         cluster.do(Leave(node=guest))
     if has_right:
         assert cluster.send(command).accepted
-        assert cluster.state.members[guest].origin is Origin.INVITED
+        assert cluster.state.members[guest].origin is NodeOrigin.INVITED
 
 
 @pytest.mark.parametrize("schema", [1, 2])
@@ -143,13 +143,13 @@ def test_origins_outlive_membership_and_an_unknown_node_is_trusted_least(schema)
     cluster, nodes = start_cluster(schema), ("second", RENTED, INVITED)
     for node in nodes:
         cluster.join(node, session=SESSION)
-        cluster.do(CountData(game=GAME, node=node, count={"games": 1}))
+        cluster.do(ReportDataCount(game=GAME, node=node, count={"games": 1}))
         cluster.do(Leave(node=node))
     state = decode_state(encode_state(cluster.state))
-    assert [state.origin(node) for node in nodes] == list(Origin)
-    assert state.guest_origins(GAME) == {Origin.RENTED, Origin.INVITED}
-    assert state.origin("stranger") is Origin.INVITED
-    assert not is_audited(state, "stranger", Origin.INVITED)
+    assert [state.origin(node) for node in nodes] == list(NodeOrigin)
+    assert state.guest_origins(GAME) == {NodeOrigin.RENTED, NodeOrigin.INVITED}
+    assert state.origin("stranger") is NodeOrigin.INVITED
+    assert not is_audited(state, "stranger", NodeOrigin.INVITED)
 
 
 @pytest.mark.parametrize("has_rented", [False, True])
@@ -157,10 +157,10 @@ def test_a_guest_of_release_0_2_is_invited_in_a_cluster_that_does_not_rent(has_r
     cluster = start_cluster(1, rents=has_rented)
     cluster.join(INVITED_BY_0_2, session=SESSION)
     cluster.do(HaltAll(by="owner", reason="two days pass"), after_s=2 * 86_400)
-    assert cluster.state.members[INVITED_BY_0_2].origin is Origin.INVITED
+    assert cluster.state.members[INVITED_BY_0_2].origin is NodeOrigin.INVITED
     cluster.do(FINALIZE)
     cluster.do(TakeRole(role=RENTER, node="owner", session=1, lease_s=400.0))
-    assert cluster.state.members[INVITED_BY_0_2].origin is Origin.INVITED
+    assert cluster.state.members[INVITED_BY_0_2].origin is NodeOrigin.INVITED
 
 
 def test_confirming_rentals_only_lowers_the_trust_of_guests_from_schema_1():
@@ -177,4 +177,4 @@ def test_confirming_rentals_only_lowers_the_trust_of_guests_from_schema_1():
 
 def test_schema_1_refuses_an_invitation_whose_name_would_mean_more_trust():
     with pytest.raises(NotFinalizedError):
-        start_cluster(1).do(Invite(node=RENTED, origin=Origin.INVITED, public_key=KEY, expires_at=2000))
+        start_cluster(1).do(Invite(node=RENTED, origin=NodeOrigin.INVITED, public_key=KEY, expires_at=2000))

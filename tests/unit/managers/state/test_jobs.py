@@ -172,7 +172,7 @@ def test_a_release_costs_nothing_however_often(cluster: Commanded):
 def test_the_loss_of_the_node_costs_a_loss_and_no_attempt(cluster: Commanded):
     job = cluster.queued(selfplay(), attempts_max=1)
     cluster.leased(job)
-    result = cluster.do(asked.Expire(node="n1", session=1))
+    result = cluster.do(asked.ExpireLeases(node="n1", session=1))
     back = cluster.job(job)
     assert (back.status, back.attempts, back.losses, back.node) == (JobStatus.QUEUED, 0, 1, None)
     assert [it.what for it in result.transitions] == [TransitionKind.JOB_LOST]
@@ -182,10 +182,10 @@ def test_a_job_under_which_too_many_nodes_vanished_is_given_up(cluster: Commande
     job = cluster.queued(selfplay())
     for _ in range(queue.LOSSES_MAX):
         cluster.leased(job)
-        cluster.do(asked.Expire(node="n1", session=1))
+        cluster.do(asked.ExpireLeases(node="n1", session=1))
     assert cluster.job(job).status is JobStatus.QUEUED
     cluster.leased(job)
-    cluster.do(asked.Expire(node="n1", session=1))
+    cluster.do(asked.ExpireLeases(node="n1", session=1))
     assert (cluster.job(job).status, cluster.job(job).losses) == (JobStatus.LOST, queue.LOSSES_MAX + 1)
 
 
@@ -193,7 +193,7 @@ def test_a_vanished_node_loses_its_own_jobs_only(cluster: Commanded):
     mine, other, waiting = (cluster.queued(selfplay()) for _ in range(3))
     cluster.leased(mine, "n1")
     cluster.leased(other, "n2")
-    cluster.do(asked.Expire(node="n1", session=1))
+    cluster.do(asked.ExpireLeases(node="n1", session=1))
     assert [cluster.job(it).status for it in (mine, other, waiting)] == ["queued", "leased", "queued"]
 
 
@@ -245,7 +245,7 @@ def test_one_gauntlet_per_candidate_at_once(cluster: Commanded):
     assert f"{job} is already doing this" in cluster.refused(judge)
     assert cluster.learner().judged == 1, "a refused gauntlet is not counted"
     cluster.candidate(digest(2))
-    assert len(cluster.state.jobs.of_game(GAME, "gauntlet")) == 2
+    assert len(cluster.state.jobs.for_game(GAME, "gauntlet")) == 2
 
 
 def test_a_gauntlet_is_queued_with_its_count_only(cluster: Commanded):
@@ -294,14 +294,14 @@ def test_the_jobs_of_a_node_and_of_a_configuration(cluster: Commanded):
     cluster.leased(foreign, "n2")
     jobs = cluster.state.jobs
     assert [job.id for job in jobs.on("n1")] == [mine]
-    assert [job.id for job in jobs.of_game(GAME)] == [mine, waiting]
-    assert [job.id for job in jobs.of_game(GAME, "training")] == [waiting]
+    assert [job.id for job in jobs.for_game(GAME)] == [mine, waiting]
+    assert [job.id for job in jobs.for_game(GAME, "training")] == [waiting]
 
 
 def test_a_verdict_belongs_to_the_assignment_that_counts(cluster: Commanded):
     job = cluster.candidate(digest(1))
     old = cluster.leased(job)
-    cluster.do(asked.Expire(node="n1", session=1))
+    cluster.do(asked.ExpireLeases(node="n1", session=1))
     new = cluster.leased(job, "n2")
     assert "was reassigned" in cluster.refused(asked.Complete(job=job, fence=old, outcome=gauntlet_outcome()))
     cluster.do(asked.Complete(job=job, fence=new, outcome=gauntlet_outcome("failed")))

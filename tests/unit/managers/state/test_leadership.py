@@ -35,21 +35,21 @@ def office(led: Led, node: str = "n1", session: int = 1) -> Leadership:
 
 
 def take(led: Led, node: str = "n1") -> None:
-    wanted = office(led, node).claim_due(led.cluster.now)
+    wanted = office(led, node).next_claim(led.cluster.now)
     assert wanted is not None
     led.cluster.do(wanted)
 
 
 def test_a_won_election_is_no_office_before_its_taking_has_been_applied(led: Led):
-    assert not office(led).leads
+    assert not office(led).is_leader
     take(led)
     assert office(led).epoch == led.state.epoch > 0
-    assert office(led).claim_due(led.cluster.now) is None
+    assert office(led).next_claim(led.cluster.now) is None
 
 
 def test_nobody_wants_an_office_without_an_election(led: Led):
     led.leader_term = None
-    assert office(led).claim_due(led.cluster.now) is None
+    assert office(led).next_claim(led.cluster.now) is None
 
 
 def test_a_lost_election_ends_the_office_at_once(led: Led):
@@ -62,7 +62,7 @@ def test_a_second_election_needs_a_second_taking_and_what_was_decided_before_is_
     take(led)
     before = led.state.epoch
     led.leader_term = 7
-    assert not office(led).leads
+    assert not office(led).is_leader
     take(led)
     assert office(led).epoch == led.state.epoch > before
     assert "the current epoch is" in led.cluster.refused(asked.Drain(node="n2"), epoch=before)
@@ -70,16 +70,16 @@ def test_a_second_election_needs_a_second_taking_and_what_was_decided_before_is_
 
 def test_another_node_or_another_life_does_not_hold_it(led: Led):
     take(led)
-    assert not office(led, "n2").leads
-    assert not office(led, session=2).leads
+    assert not office(led, "n2").is_leader
+    assert not office(led, session=2).is_leader
 
 
 def test_an_office_is_renewed_in_time(led: Led):
     take(led)
     later = led.cluster.now + 0.6 * LEASE_S
-    renewal = office(led).claim_due(later)
+    renewal = office(led).next_claim(later)
     assert renewal is not None
     led.cluster.now = later
     epoch = led.state.epoch
     led.cluster.do(renewal)
-    assert (led.state.epoch, office(led).claim_due(later)) == (epoch, None)
+    assert (led.state.epoch, office(led).next_claim(later)) == (epoch, None)

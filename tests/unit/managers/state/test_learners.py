@@ -5,10 +5,10 @@ import pytest
 from managers.state import commands as asked
 from managers.state import learners as learn
 from managers.state.cluster_state import TransitionKind
-from managers.state.learners import Baseline, DataCount, NetStatus
+from managers.state.learners import ChampionBaseline, DataCount, NetStatus
 from managers.state.record import TEXT_MAX
 from managers.state.tasks import GateOptions, GauntletTask
-from managers.state.wording import net_reason
+from managers.state.wording import net_status_reason
 from ringrift_core.evaluation.odds import share_of_elo
 from tests.commanded import (
     GAME,
@@ -42,9 +42,9 @@ def status(cluster: Commanded, net: str) -> NetStatus:
 
 
 def test_counts_of_data_only_grow(cluster: Commanded):
-    def counted(games: int, rows: int, newest_at: float) -> asked.CountData:
+    def counted(games: int, rows: int, newest_at: float) -> asked.ReportDataCount:
         count = DataCount(games=games, rows=rows, evaluations=rows, newest_at=newest_at)
-        return asked.CountData(game=GAME, node="n1", count=count)
+        return asked.ReportDataCount(game=GAME, node="n1", count=count)
 
     assert cluster.refused(counted(10, 100, 5.0)) == "n1 is not a member of the cluster"
     cluster.join()
@@ -55,13 +55,13 @@ def test_counts_of_data_only_grow(cluster: Commanded):
 
 
 def test_the_data_of_all_nodes_is_added_up(cluster: Commanded):
-    assert cluster.learner().total == DataCount()
+    assert cluster.learner().total_data == DataCount()
     for number, node in enumerate(("n1", "n2"), 1):
         count = DataCount(games=number, rows=10 * number, evaluations=100 * number, newest_at=number)
         cluster.join(node)
-        cluster.do(asked.CountData(game=GAME, node=node, count=count))
-    assert cluster.learner().total == DataCount(games=3, rows=30, evaluations=300, newest_at=2)
-    assert cluster.learner(GAME_OF_THREE).total == DataCount()
+        cluster.do(asked.ReportDataCount(game=GAME, node=node, count=count))
+    assert cluster.learner().total_data == DataCount(games=3, rows=30, evaluations=300, newest_at=2)
+    assert cluster.learner(GAME_OF_THREE).total_data == DataCount()
 
 
 def test_the_data_of_so_many_nodes_is_counted_and_that_of_those_who_left_stays(
@@ -70,11 +70,11 @@ def test_the_data_of_so_many_nodes_is_counted_and_that_of_those_who_left_stays(
     monkeypatch.setattr(learn, "COUNTED_MAX", 1)
     for node in ("n1", "n2"):
         cluster.join(node)
-    cluster.do(asked.CountData(game=GAME, node="n1", count=DataCount(games=1)))
-    assert "at most 1 nodes" in cluster.refused(asked.CountData(game=GAME, node="n2", count=DataCount(games=1)))
-    cluster.do(asked.CountData(game=GAME, node="n1", count=DataCount(games=2)))
+    cluster.do(asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=1)))
+    assert "at most 1 nodes" in cluster.refused(asked.ReportDataCount(game=GAME, node="n2", count=DataCount(games=1)))
+    cluster.do(asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=2)))
     cluster.do(asked.Leave(node="n1"))
-    assert cluster.learner().total.games == 2
+    assert cluster.learner().total_data.games == 2
 
 
 # ---- candidates ----
@@ -173,7 +173,7 @@ def test_with_a_champion_a_candidate_becomes_current_only_when_it_qualifies(clus
     cluster.crowned(A)
     job = cluster.candidate(B)
     assert cluster.learner().current == A
-    result = cluster.do(asked.Qualify(job=job, fence=cluster.leased(job), games=64, wins=32))
+    result = cluster.do(asked.QualifyCandidate(job=job, fence=cluster.leased(job), games=64, wins=32))
     assert cluster.learner().current == B
     assert [it.what for it in result.transitions] == [TransitionKind.CURRENT_CHANGED]
     assert cluster.learner().champion == A
@@ -185,9 +185,9 @@ def test_a_disaster_plays_no_selfplay(cluster: Commanded, game, players):
     job = cluster.candidate(B, game)
     fence = cluster.leased(job)
     wins = int(share_of_elo(-150.0, players) * 1000)
-    assert "too weak" in cluster.refused(asked.Qualify(job=job, fence=fence, games=1000, wins=wins))
+    assert "too weak" in cluster.refused(asked.QualifyCandidate(job=job, fence=fence, games=1000, wins=wins))
     assert cluster.learner(game).current == A
-    cluster.do(asked.Qualify(job=job, fence=fence, games=1000, wins=wins + 1))
+    cluster.do(asked.QualifyCandidate(job=job, fence=fence, games=1000, wins=wins + 1))
     assert cluster.learner(game).current == B
 
 
@@ -197,24 +197,24 @@ def test_an_older_candidate_does_not_replace_a_newer_current_net(cluster: Comman
     cluster.now += 10
     newer = cluster.candidate(C)
     fences = cluster.leased(older), cluster.leased(newer)
-    cluster.do(asked.Qualify(job=newer, fence=fences[1], games=64, wins=40))
-    assert "a newer net" in cluster.refused(asked.Qualify(job=older, fence=fences[0], games=64, wins=40))
+    cluster.do(asked.QualifyCandidate(job=newer, fence=fences[1], games=64, wins=40))
+    assert "a newer net" in cluster.refused(asked.QualifyCandidate(job=older, fence=fences[0], games=64, wins=40))
     assert cluster.learner().current == C
 
 
 def test_games_qualify_for_the_champion_they_met_only(cluster: Commanded):
     first = cluster.candidate(A)
     fence = cluster.leased(first)
-    assert "has no champion" in cluster.refused(asked.Qualify(job=first, fence=fence, games=64, wins=64))
+    assert "has no champion" in cluster.refused(asked.QualifyCandidate(job=first, fence=fence, games=64, wins=64))
     cluster.crowned(B)
     second = cluster.candidate(C)
     fence = cluster.leased(second)
     cluster.sealed(D)
-    late = asked.Qualify(job=second, fence=fence, games=64, wins=64)
+    late = asked.QualifyCandidate(job=second, fence=fence, games=64, wins=64)
     assert "has been replaced" in cluster.refused(late)
     assert "was reassigned" in cluster.refused(late.model_copy(update={"fence": fence + 1}))
     other = cluster.queued(training())
-    no_gauntlet = asked.Qualify(job=other, fence=cluster.leased(other), games=64, wins=64)
+    no_gauntlet = asked.QualifyCandidate(job=other, fence=cluster.leased(other), games=64, wins=64)
     assert "has no champion" in cluster.refused(no_gauntlet)
 
 
@@ -231,7 +231,7 @@ def test_only_the_games_that_a_gauntlet_was_asked_for_qualify(cluster: Commanded
     cluster.crowned(A)
     job = cluster.trained(B, gate=form).job
     assert job is not None
-    body = asked.Qualify(job=job, fence=cluster.leased(job), games=games, wins=wins)
+    body = asked.QualifyCandidate(job=job, fence=cluster.leased(job), games=games, wins=wins)
     assert "invalid result" in cluster.refused(body)
     assert cluster.learner().current == A
 
@@ -242,7 +242,7 @@ def test_a_blocked_net_does_not_become_current_by_games_of_its_gauntlet(cluster:
     fence = cluster.leased(job)
     cluster.do(promotion(B, expected=A, how="manual"))
     cluster.do(rollback(expected=B, to=A))
-    assert "is blocked" in cluster.refused(asked.Qualify(job=job, fence=fence, games=64, wins=40))
+    assert "is blocked" in cluster.refused(asked.QualifyCandidate(job=job, fence=fence, games=64, wins=40))
     assert cluster.learner().current == A
 
 
@@ -273,7 +273,7 @@ def test_a_gauntlet_without_verdict_leaves_its_candidate_unjudged(cluster: Comma
     else:
         cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="too long", retry_after_s=None))
     net = cluster.learner().nets[A]
-    assert (net.status, net_reason(net)) == (NetStatus.UNJUDGED, f"{job} {how}: too long")
+    assert (net.status, net_status_reason(net)) == (NetStatus.UNJUDGED, f"{job} {how}: too long")
 
 
 def test_the_reason_of_a_gauntlet_without_verdict_stays_a_text_that_fits(cluster: Commanded):
@@ -287,7 +287,7 @@ def test_a_gauntlet_that_is_tried_again_keeps_its_candidate_waiting(cluster: Com
     job = cluster.candidate(A)
     cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="", retry_after_s=0))
     cluster.leased(job)
-    cluster.do(asked.Expire(node="n1", session=1))
+    cluster.do(asked.ExpireLeases(node="n1", session=1))
     assert status(cluster, A) is NetStatus.CANDIDATE
 
 
@@ -327,10 +327,10 @@ def test_what_people_did_meanwhile_stands_against_a_verdict(cluster: Commanded, 
 def test_anchors_are_former_champions_that_are_not_blocked(cluster: Commanded):
     for net in (A, B, C, D):
         cluster.crowned(net)
-    assert cluster.learner().anchors(16) == (C, B, A)
-    assert cluster.learner().anchors(2) == (C, B)
+    assert cluster.learner().anchor_nets(16) == (C, B, A)
+    assert cluster.learner().anchor_nets(2) == (C, B)
     cluster.do(rollback(expected=D, to=C))
-    assert cluster.learner().anchors(16) == (B, A)
+    assert cluster.learner().anchor_nets(16) == (B, A)
     task = cluster.job(cluster.candidate(digest(30))).task
     assert isinstance(task, GauntletTask)
     assert (task.champion, task.anchors) == (C, (B, A))
@@ -416,7 +416,7 @@ def test_the_first_champion_is_current_where_nobody_is(cluster: Commanded):
 
 def test_baselines_are_what_it_scored_against_the_frozen_player(cluster: Commanded):
     cluster.crowned(A)
-    assert cluster.learner().baselines == (Baseline(opponent=digest(0xABC), blocks=(2, 6, 12)),)
+    assert cluster.learner().baselines == (ChampionBaseline(opponent=digest(0xABC), blocks=(2, 6, 12)),)
     cluster.sealed(B)
     assert cluster.learner().baselines == ()
 
@@ -453,7 +453,7 @@ def test_a_rollback_takes_its_net_out_of_selfplay(cluster: Commanded):
     cluster.crowned(A)
     cluster.sealed(B)
     job = cluster.candidate(C)
-    cluster.do(asked.Qualify(job=job, fence=cluster.leased(job), games=64, wins=60))
+    cluster.do(asked.QualifyCandidate(job=job, fence=cluster.leased(job), games=64, wins=60))
     cluster.do(promotion(C, expected=B, how="manual"))
     assert cluster.learner().current == C
     result = cluster.do(rollback(expected=C, to=A))
@@ -465,7 +465,7 @@ def test_a_rollback_leaves_selfplay_with_a_candidate_alone(cluster: Commanded):
     cluster.crowned(A)
     cluster.crowned(B)
     job = cluster.candidate(C)
-    cluster.do(asked.Qualify(job=job, fence=cluster.leased(job), games=64, wins=40))
+    cluster.do(asked.QualifyCandidate(job=job, fence=cluster.leased(job), games=64, wins=40))
     cluster.do(rollback(expected=B, to=A))
     assert cluster.learner().current == C
 

@@ -9,11 +9,11 @@ from hypothesis import strategies as st
 from pydantic import BaseModel, ValidationError
 
 from managers.state import commands as asked
-from managers.state.cluster_state import ClusterState, LatestResponse, Result, StateTransition
+from managers.state.cluster_state import ClusterState, CommandResult, LatestResponse, StateTransition
 from managers.state.commands import Command, decode, encode
-from managers.state.experiments import Arm
+from managers.state.experiments import ExperimentArm
 from managers.state.jobs import Job
-from managers.state.learners import DataCount, Learner, NetRecord, SeenBlocks
+from managers.state.learners import DataCount, Learner, NetRecord, ReportedCanaryBlocks
 from managers.state.machine import StateMachine
 from managers.state.record import TEXT_MAX
 from managers.state.tasks import (
@@ -48,7 +48,7 @@ from tests.property.plain_experiments import DESIGN, PLAN
 from tests.run_history import train_with_curve
 
 MACHINE = StateMachine()
-BODY = asked.CountData(game=GAME, node="n1", count=DataCount(games=1))
+BODY = asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=1))
 COMMAND = encode(Command(client="a", sequence=1, at=5.0, body=BODY))
 # the fields of these that the records of a full state leave as they are, and why
 NEVER_OTHER = {
@@ -56,8 +56,8 @@ NEVER_OTHER = {
     *(("ClusterState", name) for name in ("unconfirmed_rentals", "schema1_members", "schema1_roles")),
     ("Learner", "search_gain"),  # likewise (test_search_version.py)
     ("ClusterState", "form"),  # there is one
-    ("Result", "transitions"),  # happened once, are not kept
-    ("Result", "reason"),  # the state stores the code
+    ("CommandResult", "transitions"),  # happened once, are not kept
+    ("CommandResult", "reason"),  # the state stores the code
     *((name, "kind") for name in ("SelfplayTask", "TrainingTask", "GauntletTask", "CanaryTask")),
     *((name, "kind") for name in ("SelfplayOutcome", "TrainingOutcome", "GauntletOutcome", "CanaryOutcome")),
     *((name, "kind") for name in ("TrialTask", "TrialOutcome")),
@@ -69,7 +69,7 @@ def full() -> ClusterState:
     """A state in which every field of every record is something else than its default somewhere."""
     cluster = Commanded()
     a, b, c, d = map(digest, range(4))
-    cluster.do(asked.Found(cluster_id="a" * 32))
+    cluster.do(asked.FoundCluster(cluster_id="a" * 32))
     _join_fully(cluster)
     cluster.do(asked.TakeRole(role="LEADER", node="n1", session=3, lease_s=30, term=2))
     cluster.do(asked.SetVoters(voters=("n1",)))
@@ -85,7 +85,9 @@ def full() -> ClusterState:
     for _ in range(2):
         job = cluster.queued(canary(b, search=2))
         cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome(ratings=(rating(b),))))
-    cluster.do(asked.CountData(game=GAME, node="n1", count=DataCount(games=5, rows=6, evaluations=7, newest_at=8)))
+    cluster.do(
+        asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=5, rows=6, evaluations=7, newest_at=8))
+    )
     cluster.counted(5, game=OTHER_GAME)
     job = cluster.queued_training(OTHER_GAME)
     cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="", retry_after_s=None, available=DataCount()))
@@ -126,7 +128,7 @@ def _join_fully(cluster: Commanded) -> None:
     cluster.do(asked.SetAdminToken(digest=digest(1), node="n1", session=3))
     cluster.join("guest.10000003")
     cluster.join("guest.10000004")
-    cluster.do(asked.CountData(game=GAME, node="guest.10000004", count={"games": 1}))
+    cluster.do(asked.ReportDataCount(game=GAME, node="guest.10000004", count={"games": 1}))
     cluster.do(asked.Leave(node="guest.10000004"))
 
 
@@ -154,7 +156,7 @@ def _train_everything(cluster: Commanded, net: str) -> None:
     )
     job = cluster.queued(task)
     fence = cluster.leased(job)
-    cluster.do(asked.ReportPace(job=job, fence=fence, pace={"size": "nano", "alone_s": 9.5}))
+    cluster.do(asked.ReportTrainingPace(job=job, fence=fence, pace={"size": "nano", "alone_s": 9.5}))
     result = cluster.do(asked.Complete(job=job, fence=fence, outcome=made))
     assert result.job is not None
     outcome = gauntlet_outcome(ratings=(rating(net),))
@@ -165,9 +167,9 @@ def _train_everything(cluster: Commanded, net: str) -> None:
 def _run_experiment(cluster: Commanded, net: str) -> None:
     players = (TrialPlayer(net=net, search=":8"), DESIGN.players[0])
     design = DESIGN.model_copy(update={"players": players, "runs": (training(),) * 2, "needs_gpu": True})
-    arms = (Arm(label="a", settings={"seed": 3}),) * 2
+    arms = (ExperimentArm(label="a", settings={"seed": 3}),) * 2
     cluster.do(asked.StartExperiment(plan=PLAN.model_copy(update={"design": design, "arms": arms})))
-    cluster.do(asked.MeterExperiment(experiment=1, busy=1, slots=2))
+    cluster.do(asked.ReportExperimentUsage(experiment=1, busy=1, slots=2))
     job = cluster.queued(TrialTask(**dict(design), experiment=1, number=1))
     cluster.done(job, TrialOutcome(counts=[(3, 0, 0)], diverged=[1]), took_s=5)
     cluster.do(asked.EndExperiment(experiment=1, status="failed", reason="it broke"))
@@ -194,7 +196,7 @@ def _queue_everything(cluster: Commanded, net: str) -> None:
     cluster.do(asked.LabelNet(game=GAME, sha256=net, name="baseline", note="the first"))
     running = cluster.queued(selfplay())
     cluster.leased(running)
-    cluster.do(asked.Expire(node="n1", session=3))
+    cluster.do(asked.ExpireLeases(node="n1", session=3))
     cluster.do(asked.Start(job=running, fence=cluster.leased(running)))
 
 
@@ -214,7 +216,14 @@ def test_the_round_trip_saw_every_field(full: ClusterState):
             if getattr(record, name) != field.get_default(call_default_factory=True, validated_data={}):
                 other.add((type(record).__name__, name))
     assert known - other == NEVER_OTHER
-    assert {type(it) for it in records_in(full)} >= {Job, NetRecord, SeenBlocks, Learner, LatestResponse, Result}
+    assert {type(it) for it in records_in(full)} >= {
+        Job,
+        NetRecord,
+        ReportedCanaryBlocks,
+        Learner,
+        LatestResponse,
+        CommandResult,
+    }
     assert StateTransition not in {type(it) for it in records_in(full)}
 
 
@@ -381,7 +390,7 @@ def test_logs_and_dumps_from_before_keys_and_cluster_ids_are_read_and_go_on():
     assert state == MACHINE.load(OLD_STATE)
     assert (state.cluster_id, state.members["n1"].public_key) == ("", "")
     bodies: tuple[asked.CommandPayload, ...] = (
-        asked.Found(cluster_id="a" * 32),
+        asked.FoundCluster(cluster_id="a" * 32),
         asked.Join(node="n1", session=2, cores=2, public_key="A" * 43),
     )
     for sequence, body in enumerate(bodies, 1):

@@ -57,13 +57,13 @@ def test_what_is_no_public_key_in_its_one_text_form_is_no_command(text: str):
 
 def test_a_cluster_is_founded_once(cluster: Commanded):
     assert cluster.state.cluster_id == ""
-    assert cluster.do(asked.Found(cluster_id="a" * 32)).transitions == ()
+    assert cluster.do(asked.FoundCluster(cluster_id="a" * 32)).transitions == ()
     for again in ("a" * 32, "b" * 32):
-        assert "the id aaaaaaaa" in cluster.refused(asked.Found(cluster_id=again))
+        assert "the id aaaaaaaa" in cluster.refused(asked.FoundCluster(cluster_id=again))
     assert cluster.state.cluster_id == "a" * 32
     for text in ("", "A" * 32, "a" * 31, "a" * 33):
         with pytest.raises(ValidationError):
-            asked.Found(cluster_id=text)
+            asked.FoundCluster(cluster_id=text)
 
 
 def test_a_life_begins_once_and_only_after_the_one_before(cluster: Commanded):
@@ -88,7 +88,7 @@ def test_a_new_life_loses_what_the_one_before_had(cluster: Commanded):
 def test_an_expired_session_loses_its_jobs_and_stays_a_member(cluster: Commanded):
     job = cluster.queued(selfplay())
     fence = cluster.leased(job)
-    cluster.do(asked.Expire(node="n1", session=1))
+    cluster.do(asked.ExpireLeases(node="n1", session=1))
     assert "assigned to nobody" in cluster.refused(asked.Complete(job=job, fence=fence, outcome=selfplay_outcome()))
     assert "n1" in cluster.state.members
     cluster.leased(job)
@@ -98,8 +98,8 @@ def test_only_the_present_session_expires(cluster: Commanded):
     cluster.join(session=3)
     job = cluster.queued(selfplay())
     cluster.leased(job)
-    assert "session 3, not 2" in cluster.refused(asked.Expire(node="n1", session=2))
-    assert "not a member" in cluster.refused(asked.Expire(node="n9", session=1))
+    assert "session 3, not 2" in cluster.refused(asked.ExpireLeases(node="n1", session=2))
+    assert "not a member" in cluster.refused(asked.ExpireLeases(node="n9", session=1))
     assert cluster.job(job).status == "leased"
 
 

@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, HaltAll, ResumeAll, decode
 from managers.state.machine import StateMachine
 from managers.state.ports import BusyError
@@ -37,7 +37,7 @@ class Disk:
     def version(self) -> int:
         return len(self.asked)
 
-    async def propose(self, body: bytes, timeout_s: float) -> Result:
+    async def propose(self, body: bytes, timeout_s: float) -> CommandResult:
         assert timeout_s == PROPOSE_S
         self.under_way += 1
         assert self.under_way == 1, "one command after the other"
@@ -77,7 +77,7 @@ def proposer(disk: Disk, clock: Callable[[], float] = lambda: 7.0) -> Proposer:
 def test_commands_bear_the_clients_name_its_running_number_and_its_clock():
     disk, times = Disk(), iter([5.0, 6.0])
 
-    async def main() -> list[Result]:
+    async def main() -> list[CommandResult]:
         asks = proposer(disk, lambda: next(times))
         return [await asks.propose(HALT), await asks.propose_once(RESUME)]
 
@@ -157,7 +157,7 @@ def test_after_a_try_that_failed_the_next_command_has_the_next_number():
     """The first one may still come to be applied; the second must not be taken for it."""
     disk = Disk(FULL)
 
-    async def main() -> Result:
+    async def main() -> CommandResult:
         asks = proposer(disk)
         with pytest.raises(StorageError):
             await asks.propose_once(HALT)
@@ -173,7 +173,7 @@ def test_after_a_try_that_failed_the_next_command_has_the_next_number():
 def test_commands_go_one_after_the_other_in_the_order_in_which_they_were_asked():
     disk = Disk(FULL, delay_s=1.0)
 
-    async def main() -> list[Result]:
+    async def main() -> list[CommandResult]:
         asks = proposer(disk)
         return list(await asyncio.gather(asks.propose(HALT), asks.propose(RESUME), asks.propose_once(HALT)))
 
@@ -184,7 +184,7 @@ def test_commands_go_one_after_the_other_in_the_order_in_which_they_were_asked()
 def test_who_gives_up_waiting_lets_the_next_one_go():
     disk = Disk(*[FULL] * 3)
 
-    async def main() -> Result:
+    async def main() -> CommandResult:
         asks = proposer(disk)
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(2.0):
@@ -198,7 +198,7 @@ def test_who_gives_up_waiting_lets_the_next_one_go():
 class SharedWrites(Disk):
     """Takes any number of commands at once."""
 
-    async def propose(self, body: bytes, timeout_s: float) -> Result:
+    async def propose(self, body: bytes, timeout_s: float) -> CommandResult:
         self.asked.append((asyncio.get_running_loop().time(), body))
         await asyncio.sleep(self.delay_s)
         if self.troubles and (trouble := self.troubles.pop(0)) is not None:
@@ -209,13 +209,13 @@ class SharedWrites(Disk):
 
 def test_commands_that_are_proposed_together_do_not_wait_for_each_other_and_keep_their_order():
     disk = SharedWrites()
-    answers = run_virtual(proposer(disk).propose_together([HALT, RESUME, RESUME, HALT]))
+    answers = run_virtual(proposer(disk).propose_batch([HALT, RESUME, RESUME, HALT]))
     assert [it.accepted for it in answers] == [True, True, False, True]
     slow = SharedWrites(delay_s=1.0)
-    run_virtual(proposer(slow).propose_together([HALT, RESUME, HALT]))
+    run_virtual(proposer(slow).propose_batch([HALT, RESUME, HALT]))
     assert slow.pauses_s == [0, 0]
 
 
 def test_one_command_that_cannot_be_written_fails_all_that_were_proposed_with_it():
     with pytest.raises(StorageError, match="resume cannot be written: too many"):
-        run_virtual(proposer(SharedWrites(None, BusyError("too many"))).propose_together([HALT, RESUME, HALT]))
+        run_virtual(proposer(SharedWrites(None, BusyError("too many"))).propose_batch([HALT, RESUME, HALT]))

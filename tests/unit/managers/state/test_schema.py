@@ -3,19 +3,19 @@
 import pytest
 
 from managers.state.codec import encode_command
-from managers.state.commands import Command, Finalize, HaltAll, decode, encode
+from managers.state.commands import Command, FinalizeUpgrade, HaltAll, decode, encode
 from managers.state.machine import StateMachine
 from managers.state.record import StateRecord
-from managers.state.schema import NotFinalizedError, require_schema, required_schema, since
+from managers.state.schema import NotFinalizedError, added_in, require_schema, required_schema
 
 MACHINE = StateMachine()
 OLD = MACHINE.initial()
 HALT = HaltAll(by="owner", reason="maintenance")
-FINALIZE = Finalize(schema_version=2)
+FINALIZE = FinalizeUpgrade(schema_version=2)
 
 
 class Rack(StateRecord):
-    zone: str = since(3, "")
+    zone: str = added_in(3, "")
 
 
 class Site(StateRecord):

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from managers.state.codec import decode_state, encode_state
-from managers.state.commands import Enqueue, Finalize, encode
+from managers.state.commands import Enqueue, FinalizeUpgrade, encode
 from tests.commanded import Commanded, training
 
 CONTEST = training().model_copy(update={"size": "nano", "rival_size": "micro"})
@@ -21,7 +21,7 @@ def test_sizes_are_joined_until_finalization():
     snapshot = encode_state(cluster.state)
     assert (snapshot.count(b'"size":"nano or micro"'), snapshot.count(b"rival_size")) == (2, 0)
     assert decode_state(snapshot).jobs.active[job].task == cluster.job(job).task == CONTEST
-    cluster.do(Finalize(schema_version=2))
+    cluster.do(FinalizeUpgrade(schema_version=2))
     snapshot = encode_state(cluster.state)
     assert (snapshot.count(b" or "), snapshot.count(b'"rival_size":"micro"')) == (0, 2)
 

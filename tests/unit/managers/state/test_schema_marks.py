@@ -10,9 +10,9 @@ from managers.log.local_consensus import LocalConsensus
 from managers.log.log_files import DiskFolder
 from managers.log.log_recovery import read_log_folder
 from managers.runtime.node_folder import NodeFolder
-from managers.state.cluster_state import ClusterState, state_format
+from managers.state.cluster_state import ClusterState, snapshot_format
 from managers.state.codec import encode_command, encode_state
-from managers.state.commands import Command, Finalize, HaltAll
+from managers.state.commands import Command, FinalizeUpgrade, HaltAll
 from managers.state.machine import StateMachine
 from managers.state.schema_marks import SCHEMA_NEWEST, SchemaTooNewError, read_finalized_schema
 from p2p.backup.backup import write_backup
@@ -27,7 +27,7 @@ def encoded(body):
     return encode_command(Command(client=body.kind, sequence=1, at=1.0, body=body), StateMachine().initial())
 
 
-FINALIZE = encoded(Finalize(schema_version=2))
+FINALIZE = encoded(FinalizeUpgrade(schema_version=2))
 HALT = encoded(HaltAll(by="admin", reason=FINALIZE.decode()))
 
 
@@ -71,7 +71,7 @@ def test_a_single_node_locks_its_log_before_it_acknowledges_a_finalization(tmp_p
 def test_a_voter_locks_its_log_for_a_snapshot_or_an_uncommitted_finalization(tmp_path, base, command, schema):
     store = RaftStore(DiskFolder(tmp_path))
     store.open()
-    store.found(1, encode_state(ClusterState(form=state_format(base))), ["a"])
+    store.found(1, encode_state(ClusterState(form=snapshot_format(base))), ["a"])
     store.add(bodies_command([bytes(TAG_BYTES) + command]), 4, 1)
     store.sync()
     assert (store.schema, old_release_opens(tmp_path)) == (schema, schema == 1)
@@ -84,7 +84,7 @@ def test_a_voter_locks_its_log_for_a_snapshot_or_an_uncommitted_finalization(tmp
 
 @pytest.mark.parametrize("schema", [1, 2])
 def test_a_restored_cluster_has_the_schema_of_its_backup(tmp_path, schema):
-    state, restored = ClusterState(form=state_format(schema), cluster_id="c" * 32), NodeFolder(tmp_path / "new")
+    state, restored = ClusterState(form=snapshot_format(schema), cluster_id="c" * 32), NodeFolder(tmp_path / "new")
     (tmp_path / "old").mkdir()
     write_backup(NodeFolder(tmp_path / "old"), state, tmp_path / "backup", 1.0)
     restore(tmp_path / "backup", restored)
@@ -93,7 +93,7 @@ def test_a_restored_cluster_has_the_schema_of_its_backup(tmp_path, schema):
 
 
 def test_a_snapshot_of_a_later_schema_is_refused_with_advice():
-    snapshot = f'{{"form":"{state_format(SCHEMA_NEWEST + 1)}","zones":[]}}'.encode()
+    snapshot = f'{{"form":"{snapshot_format(SCHEMA_NEWEST + 1)}","zones":[]}}'.encode()
     with pytest.raises(SchemaTooNewError, match="upgrade RingRift on this machine"):
         StateMachine().load(snapshot)
 

@@ -5,8 +5,8 @@ import pytest
 from config.schema import Settings
 from managers.deciders.shadow_tournament import ShadowTournament
 from managers.state.codec import encode_state
-from managers.state.commands import Finalize
-from managers.state.ratings import learned_elo
+from managers.state.commands import FinalizeUpgrade
+from managers.state.ratings import search_adjusted_elo
 from managers.state.tasks import AgentRating
 from tests.commanded import GAME, A, B, C, Commanded, canary_outcome, gauntlet_outcome
 
@@ -35,19 +35,19 @@ def test_a_cluster_that_is_not_finalized_stays_on_version_1(cluster):
 
 def test_canaries_keep_the_version_of_a_gauntlet_that_began_before_finalizing(cluster):
     gauntlet = cluster.candidate(B)
-    cluster.do(Finalize(schema_version=2))
+    cluster.do(FinalizeUpgrade(schema_version=2))
     cluster.decided(gauntlet, elo=1550)
     cluster.promoted(B)
     assert queue_canary(cluster).task.search == 1
 
 
 def test_the_step_in_the_ratings_is_neither_undone_nor_counted_as_learning(cluster):
-    cluster.do(Finalize(schema_version=2))
+    cluster.do(FinalizeUpgrade(schema_version=2))
     cluster.done(cluster.candidate(B), gauntlet_outcome(ratings=ratings({A: 1700, B: 1740})))
     cluster.done(queue_canary(cluster).id, canary_outcome().model_copy(update={"ratings": ratings({A: 1510})}))
     learner = cluster.learner()
-    assert (learner.rating(A).elo, learned_elo(learner)) == (1700, 1500)
-    assert not learner.is_comparable(learner.reign.search)
+    assert (learner.rating(A).elo, search_adjusted_elo(learner)) == (1700, 1500)
+    assert not learner.is_elo_comparable(learner.reign.search)
     cluster.promoted(B)
-    assert (cluster.learner().reign.elo, learned_elo(cluster.learner())) == (1740, 1540)
+    assert (cluster.learner().reign.elo, search_adjusted_elo(cluster.learner())) == (1740, 1540)
     assert queue_canary(cluster).task.search == 2

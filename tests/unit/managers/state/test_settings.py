@@ -23,5 +23,5 @@ def test_values_keep_their_types_and_origins_beyond_the_history_and_a_snapshot()
     for revision in range(1, HISTORY_MAX + 1):
         cluster.do(change(revision, seed=revision))
     settings = cluster.machine.load(cluster.machine.dump(cluster.state)).settings
-    assert repr(settings.select(values)) == repr(values)
+    assert repr(settings.select_values(values)) == repr(values)
     assert (len(settings.history), settings.find_revision(1), settings.origins["a"].revision) == (HISTORY_MAX, None, 1)

@@ -1,6 +1,6 @@
 """Counts of what ever happened: each thing once, whatever is forgotten later."""
 
-from managers.state.commands import Cancel, Expire, Fail
+from managers.state.commands import Cancel, ExpireLeases, Fail
 from managers.state.jobs import LOSSES_MAX
 from managers.state.learners import Learner
 from tests.commanded import GAME, NODE, Commanded, alone, digest, rollback
@@ -52,10 +52,10 @@ def test_a_training_that_loses_its_node_is_lost_when_it_is_given_up():
     job = loop.queued_training()
     for _ in range(LOSSES_MAX):
         loop.running(job)
-        loop.do(Expire(node=NODE, session=1))
+        loop.do(ExpireLeases(node=NODE, session=1))
     assert tally(loop) == {}
     loop.running(job)
-    loop.do(Expire(node=NODE, session=1))
+    loop.do(ExpireLeases(node=NODE, session=1))
     assert tally(loop) == {"training.lost": 1}
 
 

@@ -7,10 +7,10 @@ from string import Formatter
 import pytest
 
 import managers.state
-from managers.state.cluster_state import Result
+from managers.state.cluster_state import CommandResult
 from managers.state.codec import decode_result
 from managers.state.commands import Cancel, Drain
-from managers.state.jobs import JobCause
+from managers.state.jobs import JobEndCause
 from managers.state.refusal import CommandRefusal, RefusalCode
 from managers.state.wording import JOB_CAUSES, REFUSALS, job_reason
 from tests.commanded import Commanded
@@ -18,7 +18,7 @@ from tests.commanded import Commanded
 
 def test_every_code_has_a_text():
     assert set(REFUSALS) == set(RefusalCode)
-    assert set(JOB_CAUSES) == {None, *JobCause}
+    assert set(JOB_CAUSES) == {None, *JobEndCause}
 
 
 def test_every_refusal_passes_the_parameters_of_its_text():
@@ -43,8 +43,8 @@ def test_rewording_does_not_change_the_snapshot(monkeypatch, schema):
 
 
 def test_an_unexpected_refusal_from_a_voter_is_still_shown():
-    unknown = Result(accepted=False, seq=1, reason="some other sentence")
-    incomplete = Result(accepted=False, seq=1, refusal=CommandRefusal.create(RefusalCode.UNKNOWN_JOB))
+    unknown = CommandResult(accepted=False, seq=1, reason="some other sentence")
+    incomplete = CommandResult(accepted=False, seq=1, refusal=CommandRefusal.from_code(RefusalCode.UNKNOWN_JOB))
     assert [decode_result(result).reason for result in (unknown, incomplete)] == [unknown.reason, "unknown job ?"]
 
 
@@ -56,6 +56,6 @@ def test_a_cause_is_worded_but_what_a_person_wrote_is_not(schema):
     cluster.do(Cancel(job=cancelled, reason="the node began anew"))
     cluster.state = cluster.machine.load(cluster.machine.dump(cluster.state))
     assert [(job.cause, job_reason(job)) for job in map(cluster.job, (lost, cancelled))] == [
-        (JobCause.NODE_RESTARTED, "the node was restarted"),
+        (JobEndCause.NODE_RESTARTED, "the node was restarted"),
         (None, "the node began anew"),
     ]

@@ -11,7 +11,7 @@ import pytest
 
 from managers.log.local_consensus import LocalConsensus
 from managers.runtime.steady_clock import SteadyClock
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, CommandPayload, HaltAll, Join, Leave, encode
 from managers.state.machine import StateMachine
 from p2p.api.cluster_watch_api import cluster_watch_handlers
@@ -28,7 +28,7 @@ TIMING = FollowTiming(wait_s=2.0, least_s=0.0, begin_s=SOON_S)
 @asynccontextmanager
 async def voter(
     *, serves: bool = True, slept_s: float = 0.0
-) -> AsyncIterator[tuple[LocalConsensus[ClusterState, Result], NodeCalls]]:
+) -> AsyncIterator[tuple[LocalConsensus[ClusterState, CommandResult], NodeCalls]]:
     """A voter v of two members, and the calls of the other one, w."""
     mesh, machine = Mesh(), StateMachine()
     mesh.join("v", "w")

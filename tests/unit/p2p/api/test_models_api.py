@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from managers.state.jobs import Jobs
+from managers.state.jobs import JobTable
 from ringrift_core.evaluation.gauntlet_result import write_gauntlet
 from ringrift_core.registry.admission import admit
 from tests.commanded import GAME, HEURISTIC, KEY, NETS, alone, digest, rollback
@@ -61,7 +61,7 @@ def test_a_gauntlet_that_the_state_has_forgotten_is_read_from_a_file_here_or_els
     stored = write_gauntlet(tmp_path / "data" / "results" / GAME, world.stored[stem])
     learner = world.learner()
     net = learner.nets[NETS[0]].model_copy(update={"gauntlet": stored.stem})
-    forgetful = {"jobs": Jobs(), "learners": {GAME: learner.model_copy(update={"nets": {net.sha256: net}})}}
+    forgetful = {"jobs": JobTable(), "learners": {GAME: learner.model_copy(update={"nets": {net.sha256: net}})}}
     path, loop = f"/models/{NETS[0]}/gate", alone()
     loop.state = world.state
     here, empty = FakeFacade(loop, folder=tmp_path), FakeFacade(loop)

@@ -117,7 +117,7 @@ def test_the_leader_fetches_a_net_first_from_the_node_that_hands_the_order_on(tm
         async def fetch(game: str, sha256: str, holder: str | None) -> None:
             fetched.append((sha256, ConfigKey.parse(game), holder))
 
-        pipeline.intake.inputs = SimpleNamespace(net=fetch)
+        pipeline.intake.inputs = SimpleNamespace(fetch_net=fetch)
         body = {"model_path": version_path(ABSENT), **HEX8, "force": True, "reason": "I know it"}
         answer = await client.post("/admin/promote", json=body, headers={FORWARDED_BY: "b"})
         ticket = await answer.json()

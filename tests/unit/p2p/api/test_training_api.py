@@ -7,7 +7,7 @@ from aiohttp.test_utils import TestClient, TestServer
 from aiohttp.web import Application
 
 from config.schema import Settings
-from managers.state.commands import CountData, Join
+from managers.state.commands import Join, ReportDataCount
 from managers.state.learners import DataCount
 from managers.state.tasks import TrainingTask
 from p2p.api.node_api import mounted
@@ -31,7 +31,7 @@ def test_a_training_is_queued_before_it_is_due_and_only_once(tmp_path: Path):
                 assert (await client.post("/admin/train", json={"board_type": "hex9", "num_players": 2})).status == 400
                 await pipeline.node.proposer("TEST").propose(Join(node="here", session=1, cores=1))
                 count = DataCount(games=100, rows=500_000, newest_at=pipeline.node.clock())
-                await pipeline.node.proposer("TEST").propose(CountData(node="here", game="hex8_2p", count=count))
+                await pipeline.node.proposer("TEST").propose(ReportDataCount(node="here", game="hex8_2p", count=count))
                 assert (
                     pipeline.training.wait_reason(pipeline.consensus.state, "hex8_2p", pipeline.node.clock())
                     is not None

@@ -10,7 +10,7 @@ import pytest
 
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Found
+from managers.state.commands import FoundCluster
 from p2p.backup import lock
 from p2p.backup.backup import MissingChampionError, write_backup
 from p2p.backup.contents import read_contents, verify_backup
@@ -38,7 +38,7 @@ class Source:
         self.stems = [put_shard(self.shards, b"shard %d" % hour, hour=-hour).stem for hour in range(3)]
         self.folder.net(NET).parent.mkdir(parents=True)
         self.folder.net(NET).write_bytes(b"net")
-        self.cluster.do(Found(cluster_id=OLD_ID))
+        self.cluster.do(FoundCluster(cluster_id=OLD_ID))
         self.cluster.counted(games=6)
         self.cluster.crowned(NET)
 

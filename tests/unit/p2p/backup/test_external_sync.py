@@ -10,7 +10,7 @@ import pytest
 
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
-from managers.state.cluster_role import ClusterRole
+from managers.state.cluster_role import ExclusiveRole
 from managers.state.commands import TakeRole
 from managers.state.members import EXTERNAL_SYNC_LEADER
 from p2p.backup import external_sync
@@ -33,7 +33,7 @@ class Node:
         async def write(body):
             return self.cluster.submit(body, client="a/1/X")
 
-        role = ClusterRole(EXTERNAL_SYNC_LEADER, "a", 1, self.cluster, write, lambda: self.cluster.now)
+        role = ExclusiveRole(EXTERNAL_SYNC_LEADER, "a", 1, self.cluster, write, lambda: self.cluster.now)
         self.conditions = ConditionRegistry(lambda: self.now)
         duties = DutyRegistry(self.conditions, lambda: self.now)
         self.sync = ExternalSync(root, self.target, 1, role, lambda: self.now, duties)

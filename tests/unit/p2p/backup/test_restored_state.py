@@ -1,6 +1,6 @@
 """What a new cluster knows of the old one."""
 
-from managers.state.commands import CountData, Found, Join, SetVoters, TakeRole
+from managers.state.commands import FoundCluster, Join, ReportDataCount, SetVoters, TakeRole
 from managers.state.jobs import JobStatus
 from managers.state.learners import DataCount
 from managers.state.members import LEADER
@@ -12,7 +12,7 @@ NEW_ID = "ab" * 16
 
 def test_the_old_nodes_are_gone_and_what_they_have_learned_stays():
     loop = alone()
-    loop.do(Found(cluster_id="cd" * 16))
+    loop.do(FoundCluster(cluster_id="cd" * 16))
     loop.do(Join(node="voter", session=1, cores=2, addresses=("10.0.0.1:8770",), raft_address="10.0.0.1:8771"))
     loop.do(SetVoters(voters=("voter",)))
     loop.do(TakeRole(role=LEADER, node="voter", session=1, lease_s=60, term=7))
@@ -24,12 +24,12 @@ def test_the_old_nodes_are_gone_and_what_they_have_learned_stays():
 
     assert (new.cluster_id, new.members, new.voters, new.roles) == (NEW_ID, {}, (), {})
     assert new.learner(GAME).champion == digest(1)
-    assert new.learner(GAME).total == old.learner(GAME).total
+    assert new.learner(GAME).total_data == old.learner(GAME).total_data
     assert new.jobs.active[running].status is JobStatus.QUEUED
     assert new.seq > old.seq + len(old.members), "fences of the old cluster are never given again"
 
     loop.state = new
     loop.do(Join(node=NODE, session=1, cores=2))
-    loop.do(CountData(game=GAME, node=NODE, count=DataCount(games=10, rows=200)))
-    total = loop.state.learner(GAME).total
+    loop.do(ReportDataCount(game=GAME, node=NODE, count=DataCount(games=10, rows=200)))
+    total = loop.state.learner(GAME).total_data
     assert (total.games, total.rows) == (510, 9_200), "a new node with an old name counts from its first game"

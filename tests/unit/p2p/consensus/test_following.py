@@ -12,12 +12,12 @@ import pytest
 
 from managers.cluster.size import SMALL_CLUSTER_MAX
 from managers.log.local_consensus import LocalConsensus
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import (
     Command,
     CommandPayload,
-    Finalize,
-    Found,
+    FinalizeUpgrade,
+    FoundCluster,
     HaltAll,
     Join,
     ResumeAll,
@@ -48,7 +48,7 @@ SMALL = FeedSettings(records_max=5, response_bytes_max=300)
 class Voters:
     """Voters that share one state, and are asked without a network."""
 
-    consensus: LocalConsensus[ClusterState, Result]
+    consensus: LocalConsensus[ClusterState, CommandResult]
     feeds: dict[str, WatchFeed[ClusterState]]
     down: set[str] = field(default_factory=set)
     refuse: dict[str, CallRefused] = field(default_factory=dict)
@@ -85,7 +85,7 @@ class Voters:
         assert len(answer) <= bytes_max
         return answer
 
-    async def do(self, body: CommandPayload, client: str = "a") -> Result:
+    async def do(self, body: CommandPayload, client: str = "a") -> CommandResult:
         self.sequence += 1
         command = Command(client=client, sequence=self.sequence, at=1000.0, body=body)
         result = await self.consensus.propose(encode(command), SOON_S)
@@ -99,7 +99,7 @@ async def voters(*names: str, settings: FeedSettings | None = None) -> AsyncIter
     async with LocalConsensus(machine, None) as consensus:
         feeds = {name: WatchFeed(consensus, machine.dump, settings) for name in names}
         found = Voters(consensus, feeds)
-        await found.do(Found(cluster_id="c" * 32))
+        await found.do(FoundCluster(cluster_id="c" * 32))
         yield found
 
 
@@ -137,7 +137,7 @@ def test_a_follower_has_the_state_of_the_voters_to_the_byte():
         async with voters("v1") as found:
             for number in range(20):
                 await found.do(joining(number))
-            told: list[Result] = []
+            told: list[CommandResult] = []
             async with following(found) as follower:
                 assert follower.leader_term is None
                 follower.on_applied(lambda _before, _after, result: told.append(result))
@@ -564,7 +564,8 @@ def test_a_follower_does_not_stay_with_a_voter_that_missed_the_finalization(last
     async def run() -> None:
         async with voters("old") as stale, voters("new") as current:
             await current.consensus.propose(
-                encode(Command(version=2, client="b", sequence=1, at=1000.0, body=Finalize(schema_version=2))), SOON_S
+                encode(Command(version=2, client="b", sequence=1, at=1000.0, body=FinalizeUpgrade(schema_version=2))),
+                SOON_S,
             )
             current.feeds |= stale.feeds
             timing = replace(TIMING, wait_s=0.0)

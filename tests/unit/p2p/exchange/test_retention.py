@@ -12,7 +12,7 @@ from config.schema import Settings
 from managers.files.ref import FileRef
 from managers.files.shard_table import ShardTable
 from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import CountData
+from managers.state.commands import ReportDataCount
 from managers.state.learners import DataCount
 from p2p.exchange import retention
 from p2p.exchange.retention import Retention, unneeded
@@ -58,7 +58,9 @@ def test_old_games_are_deleted_only_when_the_disk_gets_full(
     table = ShardTable(folder)
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=int(free_gb * 1e9)))
     cluster = alone()
-    cluster.do(CountData(game=GAME, node=next(iter(cluster.state.members)), count=DataCount(games=1, rows=250_000)))
+    cluster.do(
+        ReportDataCount(game=GAME, node=next(iter(cluster.state.members)), count=DataCount(games=1, rows=250_000))
+    )
     node = StandIn(cluster, settings=settings, folder=folder)
     kept = Retention(
         SimpleNamespace(node=node, table=table, peers=Peers(), policy=SimpleNamespace(is_audited=lambda _: False))

@@ -13,7 +13,7 @@ from managers.state.tasks import (
     SelfplayTask,
     Task,
     TrainingTask,
-    nets_of,
+    required_nets,
 )
 from p2p.exchange.partial_file import PartialFile
 from p2p.exchange.pass_tracker import PassTracker
@@ -75,7 +75,7 @@ SELFPLAY = SelfplayTask(
     ],
 )  # fmt: skip
 def test_every_net_of_a_task_is_named_once(task: Task, named: list[str]):
-    assert list(nets_of(task)) == named
+    assert list(required_nets(task)) == named
 
 
 def test_a_file_with_another_digest_is_removed(tmp_path: Path):

@@ -3,7 +3,7 @@
 import asyncio
 from types import SimpleNamespace
 
-from managers.state.commands import Found, Join, Leave
+from managers.state.commands import FoundCluster, Join, Leave
 from p2p.membership.admin_token import AdminToken
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.credentials import Credentials, Token
@@ -19,7 +19,7 @@ class Cluster(Commanded):
 
     def __init__(self, *nodes: str) -> None:
         super().__init__()
-        self.do(Found(cluster_id="c" * 32))
+        self.do(FoundCluster(cluster_id="c" * 32))
         for node in nodes:
             self.do(Join(node=node, session=1, cores=1))
         self.leader = nodes[0]

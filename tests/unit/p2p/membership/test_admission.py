@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
-from managers.state.commands import Found, Join, SetVoters
+from managers.state.commands import FoundCluster, Join, SetVoters
 from p2p.membership.admission import SITE, AdmissionRefused, Admitted, JoinRequest, sealed
 from p2p.membership.bootstrap import Contact
 from p2p.net.node_key import NodeKey
@@ -44,7 +44,7 @@ class Cluster:
     nonces: int = 0
 
     def __post_init__(self) -> None:
-        self.commanded.do(Found(cluster_id="c" * 32))
+        self.commanded.do(FoundCluster(cluster_id="c" * 32))
         self.commanded.do(VOTER)
         self.admission = admission_of(self.commanded, "v", lambda: self.wall, self)
 

@@ -16,8 +16,8 @@ from managers.log.local_consensus import LocalConsensus
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.state.bounds import OUT_OF_BOUNDS
-from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Command, CommandPayload, Found, Join, TakeRole, encode
+from managers.state.cluster_state import ClusterState, CommandResult
+from managers.state.commands import Command, CommandPayload, FoundCluster, Join, TakeRole, encode
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from managers.state.settings import ClusterSettings
@@ -50,7 +50,7 @@ MEASURED = JobProgress(progress="step 3 of 9", gauge=ProgressMetrics(share=0.3))
 class Cluster:
     """A state in memory, and a leader that answers what it is told to."""
 
-    def __init__(self, consensus: LocalConsensus[ClusterState, Result]) -> None:
+    def __init__(self, consensus: LocalConsensus[ClusterState, CommandResult]) -> None:
         self.consensus = consensus
         self.asked: list[tuple[str, NodeReport]] = []
         self.heard: list[tuple[str, LeaderSummary | None]] = []
@@ -126,7 +126,9 @@ def run(test: Callable[[Cluster, Heartbeat], Awaitable[None]]) -> None:
             heartbeat = Heartbeat(
                 "w", cluster, consensus, report, clocks, 40.0, hear=cluster.hear, is_calm=lambda: cluster.calm
             )
-            await cluster.do(Found(cluster_id="c" * 32), *(Join(node=it, session=1, cores=1) for it in ("w", "v", "u")))
+            await cluster.do(
+                FoundCluster(cluster_id="c" * 32), *(Join(node=it, session=1, cores=1) for it in ("w", "v", "u"))
+            )
             await test(cluster, heartbeat)
 
     run_virtual(body())
@@ -380,7 +382,7 @@ def test_the_leader_takes_reports_of_members_in_their_session(session: int, know
             twins[0] = True
             with pytest.raises(CallRefused, match="another process is running as w"):
                 await tell()
-            side.leads = False
+            side.is_leader = False
             with pytest.raises(CallRefused, match="is not the leader"):
                 await tell()
 

@@ -6,7 +6,7 @@ import pytest
 
 from managers.log.log_files import FolderInUseError
 from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import Found
+from managers.state.commands import FoundCluster
 from p2p.membership.bootstrap import Contact
 from p2p.membership.invitation import accept, invitations, invite
 from p2p.membership.kept import CONTACTS
@@ -23,7 +23,7 @@ CONTACT = Contact(node="a", address="198.51.100.7:8770")
 
 def test_a_token_is_good_for_one_member(tmp_path: Path):
     cluster = Commanded()
-    cluster.do(Found(cluster_id=ID))
+    cluster.do(FoundCluster(cluster_id=ID))
     record, token = invite(cluster.state, [CONTACT], until=cluster.now + 60)
     cluster.do(record)
     assert [(it.node, it.until, it.token) for it in invitations(cluster.state).tokens] == [

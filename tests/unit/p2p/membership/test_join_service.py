@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
-from managers.state.commands import Found, Join
+from managers.state.commands import FoundCluster, Join
 from p2p.membership.admission import Admission, AdmissionRefused, Admitted, JoinRequest
 from p2p.membership.bootstrap import (
     Adoption,
@@ -74,7 +74,7 @@ class Net:
     def member(self, name: str) -> Commanded:
         """A member of a cluster, at its address."""
         cluster = Commanded()
-        cluster.do(Found(cluster_id="c" * 32))
+        cluster.do(FoundCluster(cluster_id="c" * 32))
         cluster.do(Join(node=name, session=1, cores=1, public_key=key_of(name).text, addresses=(f"{name}:1",)))
         self.members[f"{name}:1"] = admission_of(cluster, name, lambda: WALL)
         return cluster

@@ -10,8 +10,8 @@ import pytest
 
 from managers.deciders.voter_policy import choose_voters
 from managers.files.ref import FileRef
-from managers.state.cluster_state import Result
-from managers.state.commands import CommandPayload, Complete, CountData, SetVoters, TakeRole
+from managers.state.cluster_state import CommandResult
+from managers.state.commands import CommandPayload, Complete, ReportDataCount, SetVoters, TakeRole
 from managers.state.learners import DataCount
 from managers.state.members import LEADER
 from p2p.membership.member_orders import MemberAdmin, MemberResponse
@@ -46,7 +46,7 @@ class Leader:
     def state(self):
         return self.cluster.state
 
-    async def write(self, body: CommandPayload) -> Result:
+    async def write(self, body: CommandPayload) -> CommandResult:
         return self.cluster.submit(body)
 
     async def only_at(self, node: str) -> tuple[FileRef, ...] | None:
@@ -205,7 +205,7 @@ def test_a_node_that_cannot_be_told_is_paused_at_its_own_machine():
 def test_a_guest_is_removed_with_its_games_also_after_it_has_left():
     leader, guest = Leader("abc"), "guest.00000001"
     leader.cluster.join(guest)
-    leader.cluster.do(CountData(game=GAME, node=guest, count=DataCount(games=5, rows=50)))
+    leader.cluster.do(ReportDataCount(game=GAME, node=guest, count=DataCount(games=5, rows=50)))
     assert do(leader.orders.remove(guest, with_results=True)).done
     assert guest not in leader.cluster.state.members
     assert do(leader.orders.remove(guest, with_results=True)).done

@@ -12,7 +12,16 @@ from typer.testing import CliRunner
 from managers.log.log_files import DiskFolder, FolderInUseError
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
-from managers.state.commands import Command, CommandPayload, Found, HaltAll, ResumeAll, SetVoters, TakeRole, encode
+from managers.state.commands import (
+    Command,
+    CommandPayload,
+    FoundCluster,
+    HaltAll,
+    ResumeAll,
+    SetVoters,
+    TakeRole,
+    encode,
+)
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from p2p.cli.node import app
@@ -38,7 +47,7 @@ NET = digest(7)
 def led() -> Commanded:
     """Three voters, one of whom leads, and a champion."""
     cluster = Commanded()
-    cluster.do(Found(cluster_id=OLD))
+    cluster.do(FoundCluster(cluster_id=OLD))
     for node in "abc":
         cluster.join(node)
     cluster.do(SetVoters(voters=("a", "b", "c")))

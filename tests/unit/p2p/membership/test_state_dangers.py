@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.state.commands import CountData, Join, SetVoters, TakeRole
+from managers.state.commands import Join, ReportDataCount, SetVoters, TakeRole
 from managers.state.learners import DataCount
 from managers.state.members import LEADER
 from p2p.membership import state_dangers as state_dangers_module
@@ -27,7 +27,7 @@ def cluster_of(nodes: str, *, voters: str = "", spot: str = "", hidden: str = ""
 def with_lies() -> Commanded:
     """One whose member b has counted 2^60 games."""
     cluster = cluster_of("ab")
-    cluster.do(CountData(game=GAME, node="b", count=DataCount(games=1 << 60)))
+    cluster.do(ReportDataCount(game=GAME, node="b", count=DataCount(games=1 << 60)))
     return cluster
 
 
@@ -64,10 +64,10 @@ def test_people_learn_early_that_there_will_be_no_room(monkeypatch):
     monkeypatch.setattr(state_dangers_module, "COUNTED_MAX", 10)
     cluster = cluster_of("abcdefghi")
     for node in "abcdefghi":
-        cluster.do(CountData(game=GAME, node=node, count=DataCount(games=1)))
+        cluster.do(ReportDataCount(game=GAME, node=node, count=DataCount(games=1)))
     assert not list(near_limits(cluster.state))
     cluster.do(Join(node="j", session=1, cores=1))
-    cluster.do(CountData(game=GAME, node="j", count=DataCount(games=1)))
+    cluster.do(ReportDataCount(game=GAME, node="j", count=DataCount(games=1)))
     members, played = near_limits(cluster.state)
     assert "the maximum is 10: remove nodes that no longer exist" in members.summary
     assert f"10 machines have played {GAME}" in played.message

@@ -9,7 +9,7 @@ from aiohttp.test_utils import make_mocked_request
 
 from managers.cluster.schema_support import SchemaSupport
 from managers.cluster.silence import ContactTracker
-from managers.state.commands import Finalize, Join
+from managers.state.commands import FinalizeUpgrade, Join
 from p2p.api import guard
 from p2p.membership import upgrade
 from p2p.net.errors import RequestError
@@ -80,7 +80,7 @@ def test_an_outdated_member_is_silent_even_if_it_gossips():
     gossip = SimpleNamespace(is_cut_off=False, observations=lambda: {"b": SimpleNamespace(is_alive=True, session=1)})
     support.record(cluster.state, "b", 1, at=0.0)
     assert support.outdated_nodes(cluster.state, 0.0) == []
-    cluster.do(Finalize(schema_version=2))
+    cluster.do(FinalizeUpgrade(schema_version=2))
     for at in range(4):
         silence.update(cluster.state, gossip, at, support.outdated_nodes(cluster.state, at))
     assert silence.silent_longer_than(2, cluster.state, 3) == {"b": 3}
@@ -90,7 +90,7 @@ def test_a_long_poll_of_an_old_node_does_not_deliver_the_finalization():
     cluster = build_cluster("b")
 
     async def watch(_request):
-        cluster.do(Finalize(schema_version=2))
+        cluster.do(FinalizeUpgrade(schema_version=2))
         return web.Response()
 
     async def run():

@@ -9,15 +9,15 @@ from managers.state.commands import (
     Command,
     CommandPayload,
     Complete,
-    CountData,
     Drain,
     Fail,
     HaltAll,
     Invite,
     Join,
     Leave,
-    Qualify,
+    QualifyCandidate,
     Release,
+    ReportDataCount,
     SetVoters,
     Start,
     TakeRole,
@@ -68,7 +68,7 @@ def working() -> tuple[Commanded, str, str]:
     [
         (Join(node="w", session=1, cores=1), Join(node="o", session=1, cores=1)),
         (Leave(node="w"), Leave(node="o")),
-        (CountData(game=GAME, node="w", count=COUNT), CountData(game=GAME, node="o", count=COUNT)),
+        (ReportDataCount(game=GAME, node="w", count=COUNT), ReportDataCount(game=GAME, node="o", count=COUNT)),
         (YieldRole(role=LEADER, node="w", session=1), YieldRole(role=LEADER, node="o", session=1)),
     ],
 )
@@ -86,7 +86,7 @@ def test_a_node_speaks_about_the_jobs_that_it_was_given():
             Complete(job=job, fence=1, outcome=selfplay_outcome()),
             Fail(job=job, fence=1, reason="r"),
             Release(job=job, fence=1, reason="r"),
-            Qualify(job=job, fence=1, games=1, wins=1),
+            QualifyCandidate(job=job, fence=1, games=1, wins=1),
         ]
 
     assert [refused(body, cluster) for body in bodies(mine)] == [""] * 5
@@ -174,7 +174,7 @@ def test_a_command_whose_answer_was_lost_may_be_asked_again_whatever_has_happene
 
 def test_the_games_of_a_guest_are_counted_by_others():
     guest = "guest.0123abcd"
-    body = CountData(game=GAME, node=guest, count=COUNT)
+    body = ReportDataCount(game=GAME, node=guest, count=COUNT)
     command = Command(client=f"{guest}/1/X", sequence=1, at=NOW, body=body)
     found = refusal_of(command, guest, joined().state, clock=NOW, wall=NOW)
     assert found is not None
@@ -195,7 +195,9 @@ def test_an_audited_guest_counts_its_own_games_at_a_plausible_rate(whose, rows, 
     guest, cluster = "guest.1000000a", Commanded()
     cluster.join(guest)
     now = cluster.later(60)
-    body = CountData(game=GAME, node=guest[:-1] + whose, count=DataCount(games=1, rows=rows, newest_at=now + ahead_s))
+    body = ReportDataCount(
+        game=GAME, node=guest[:-1] + whose, count=DataCount(games=1, rows=rows, newest_at=now + ahead_s)
+    )
     refusal = refusal_of(
         cluster.command(body, f"{guest}/1/X", 1), guest, cluster.state, clock=now, wall=now, may_count=True
     )

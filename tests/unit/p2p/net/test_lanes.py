@@ -11,7 +11,7 @@ from aiohttp.test_utils import TestServer
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.state.commands import Found, Join
+from managers.state.commands import FoundCluster, Join
 from managers.state.members import CLOCK_SESSION_MIN
 from managers.state.ports import BusyError
 from p2p.api.routes import ROUTES
@@ -47,7 +47,7 @@ def test_a_node_sends_commands_while_its_file_calls_hang_and_after_they_have_fai
         app.router.add_post("/cluster/{route}", handle)
         async with TestServer(app) as server, resting_node(Settings(node=NodeSettings(data_dir=tmp_path))) as node:
             owner = Join(node="owner", session=1, cores=1, addresses=(f"127.0.0.1:{server.port}",))
-            for body in (Found(cluster_id=CLUSTER), owner):
+            for body in (FoundCluster(cluster_id=CLUSTER), owner):
                 await node.local.proposer("test").propose(body)
             files, control = node.exchange.calls, node.link.calls
             offers = asyncio.gather(*(post(files, "shards", 3 * WAIT_S) for _ in range(CONNECTIONS_PER_NODE_MAX)))

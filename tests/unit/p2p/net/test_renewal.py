@@ -11,7 +11,7 @@ import pytest
 from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.runtime.condition import Severity
-from managers.state.commands import Found
+from managers.state.commands import FoundCluster
 from p2p.api.access import access_of
 from p2p.api.guard import by_token
 from p2p.doctor.node_checks import check_tls
@@ -197,7 +197,7 @@ def test_a_reload_that_hangs_is_reported(tmp_path):
 )  # fmt: skip
 def test_only_long_lived_tokens_are_announced_and_all_in_one_condition(kind, days, left_days, severities):
     cluster = Commanded()
-    cluster.do(Found(cluster_id="c" * 32))
+    cluster.do(FoundCluster(cluster_id="c" * 32))
     until = cluster.now + days * DAY_S
     for _ in range(3):
         command, _ = (

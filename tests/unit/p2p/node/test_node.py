@@ -15,7 +15,7 @@ from config.schema import Settings
 from managers.events.outcomes import ActivityLine
 from managers.report.status_records import NodeStatus
 from managers.state.commands import Promote
-from managers.state.tally import promotions_of
+from managers.state.tally import count_promotions
 from p2p.node.node_server import log
 from p2p.node.running import running_node
 from p2p.node.stop import Stop, notices
@@ -77,13 +77,13 @@ def test_some_signals_announce_that_the_machine_is_taken_away(number: signal.Sig
 
 def test_champions_are_counted_however_they_became_it_and_also_when_they_were_taken_back():
     loop = alone()
-    assert promotions_of(loop.state.learner(GAME)) == 0
+    assert count_promotions(loop.state.learner(GAME)) == 0
     loop.crowned(digest(1), elo=1400)
     loop.crowned(digest(2), elo=1400)
     loop.do(rollback(expected=digest(2), to=digest(1)))
     loop.train_and_gate(digest(3), "failed", elo=1400)
     loop.do(Promote(game=GAME, candidate=digest(3), expected=digest(1), how="manual", reason="a person"))
-    assert promotions_of(loop.state.learner(GAME)) == 3
+    assert count_promotions(loop.state.learner(GAME)) == 3
 
 
 def test_the_log_names_the_event_its_subject_and_troubles_as_errors(caplog: pytest.LogCaptureFixture):

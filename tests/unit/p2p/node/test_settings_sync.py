@@ -10,7 +10,7 @@ from config.changes import explicit_values
 from config.loading import load_settings
 from managers.local_node import LocalObservations
 from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import ChangeSettings, Finalize, Found, Join, Leave, SetVoters, TakeRole
+from managers.state.commands import ChangeSettings, FinalizeUpgrade, FoundCluster, Join, Leave, SetVoters, TakeRole
 from p2p.backup.restore import for_new_cluster
 from p2p.node.settings_conflicts import SettingsConflicts
 from p2p.node.settings_sync import SettingsSync
@@ -99,7 +99,7 @@ def test_a_node_waits_for_a_state_that_has_its_session(cluster):
 
 def test_a_node_from_another_cluster_is_a_joiner(cluster):
     cluster.start("b", {})
-    cluster.do(Found(cluster_id="1" * 32))
+    cluster.do(FoundCluster(cluster_id="1" * 32))
     assert cluster.start("b", {"seed": 7}).ignored == {"seed": 7}
 
 
@@ -179,7 +179,7 @@ def test_the_leader_seeds_an_upgraded_cluster_at_finalization(tmp_path):
     cluster.start("b", {"seed": 6})
     follower, leader = cluster.start("b", {"seed": 7}), cluster.start("a", {"seed": 2})
     assert cluster.state.settings is None
-    cluster.do(Finalize(schema_version=2))
+    cluster.do(FinalizeUpgrade(schema_version=2))
     for sync in (follower, leader, follower):
         asyncio.run(sync.reconcile())
     assert (cluster.values, follower.ignored) == ({"seed": 2}, {"seed": 7})

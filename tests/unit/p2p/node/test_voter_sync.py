@@ -11,7 +11,7 @@ import pytest
 
 from managers.log.local_consensus import LocalConsensus
 from managers.runtime.node_folder import NodeFolder
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Join, SetVoters
 from managers.state.machine import StateMachine
 from p2p.consensus.effects import RaftRole, VoterStatus
@@ -26,7 +26,7 @@ from tests.commanded import Commanded
 KEYS = {node: NodeKey(node.encode() * 32) for node in "abcd"}
 
 
-class Raft(RaftConsensus[ClusterState, Result]):
+class Raft(RaftConsensus[ClusterState, CommandResult]):
     """A voter that notes what it is asked."""
 
     def __init__(self, voters: str, connected: str = "", refusal: str = "") -> None:
@@ -128,7 +128,7 @@ def looked(
     link.consensus, link.moved_addresses = seat, dict
     link.basics = SimpleNamespace(store=SimpleNamespace(save_state=follows))
     status = SimpleNamespace(better_leader=better)
-    local: Any = SimpleNamespace(name=node, folder=NodeFolder(folder), leads=leads, status=status)
+    local: Any = SimpleNamespace(name=node, folder=NodeFolder(folder), is_leader=leads, status=status)
     voting = VoterSync(local, link, Removed(removed, "they have gone on"))  # type: ignore[arg-type]
     asyncio.run(voting.reconcile())
     return seat.changes + kept
