@@ -13,8 +13,8 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from p2p.api.access import access_of
-from p2p.api.node_api import node_app
+from p2p.api.access import load_listener_security
+from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
 from p2p.net.credentials import ADMIN_VARIABLE
 from p2p.node.node_server import NodeServer
@@ -60,15 +60,15 @@ async def games_node(folder: Path, name: str = "n1", *, as_admin: bool = False) 
     """The node, until the block ends."""
     settings = Settings(node=NodeSettings(node_id=name, data_dir=folder))
     async with resting_node(settings) as found:
-        access = access_of(settings.node, {ADMIN_VARIABLE: ADMIN_TOKEN} if as_admin else {})
+        access = load_listener_security(settings.node, {ADMIN_VARIABLE: ADMIN_TOKEN} if as_admin else {})
         server = NodeServer(found, access, FakeDisplay(), {})
-        gate = access.gate(time.time, time.monotonic)
+        gate = access.build_auth_context(time.time, time.monotonic)
         metrics = RequestMetrics({})
         running = asyncio.gather(
             *(it.service.run(lambda: None) for it in (server.play, server.moves)), return_exceptions=True
         )
         try:
-            async with TestClient(TestServer(node_app(server.handlers(gate, metrics), gate, metrics))) as client:
+            async with TestClient(TestServer(build_node_app(server.handlers(gate, metrics), gate, metrics))) as client:
                 if as_admin:
                     client.session.headers["Authorization"] = f"Bearer {ADMIN_TOKEN}"
                 yield GamesClient(client, server)

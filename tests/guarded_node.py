@@ -13,10 +13,10 @@ from dataclasses import dataclass, field
 from aiohttp import web
 
 from config.node_section import NodeSettings
-from p2p.api.access import names_of
+from p2p.api.access import list_allowed_hosts
 from p2p.api.forms import EmptyBody
-from p2p.api.guard import PRINCIPAL, SENDER, Gate, guard
-from p2p.api.node_api import mounted
+from p2p.api.guard import PRINCIPAL, SENDER, AuthContext, auth_middleware
+from p2p.api.node_api import build_route_defs
 from p2p.api.session_api import session_handlers
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.connection_limits import Acceptor, TakeConnection, limited_runner
@@ -79,12 +79,12 @@ class Node:
     public_url: str | None = None
     reached: list[tuple[str, str, Principal, str | None]] = field(default_factory=list)
 
-    def gate(self) -> Gate:
-        return Gate(
+    def gate(self) -> AuthContext:
+        return AuthContext(
             credentials=self.credentials,
             sessions=Sessions(),
             refusals=RefusalLog(lambda: self.monotonic_s),
-            names=names_of(NodeSettings(node_id="node.example", public_url=self.public_url)),
+            names=list_allowed_hosts(NodeSettings(node_id="node.example", public_url=self.public_url)),
             wall=lambda: self.wall_s,
             monotonic=lambda: self.monotonic_s,
             verifier=Verifier(CLUSTER, NODE, Members(), since=WALL - 3600),
@@ -100,14 +100,14 @@ class Node:
         self.reached.append((request.method, request.path, request[PRINCIPAL], request.get(SENDER)))
         return web.json_response({"principal": request[PRINCIPAL]})
 
-    def app(self, gate: Gate) -> web.Application:
-        app = web.Application(middlewares=[error_middleware, guard(gate)], client_max_size=BODY_BYTES_MAX)
+    def app(self, gate: AuthContext) -> web.Application:
+        app = web.Application(middlewares=[error_middleware, auth_middleware(gate)], client_max_size=BODY_BYTES_MAX)
         get_paths = ("/health", "/health/", "/status", "/jobs/{number}", "/admin/promote", "/secrets")
         get_paths += ("/costs", "/config", "/cluster/rental")
         app.add_routes([web.get(path, self.handle) for path in get_paths])
         post_paths = ("/admin/halt", "/admin/promote", "/admin/{anything}", "/secrets")
         app.add_routes([web.post(path, self.handle) for path in post_paths])
-        app.add_routes(mounted(session_handlers(gate, secrets.token_bytes)))
+        app.add_routes(build_route_defs(session_handlers(gate, secrets.token_bytes)))
         return app
 
     def envelope(

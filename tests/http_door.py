@@ -27,21 +27,21 @@ from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandPayload, HaltAll, ResumeAll
 from managers.state.refusal import CommandRefusal, RefusalCode
-from p2p.api.access import Access
-from p2p.api.admin_api import admin_handlers
+from p2p.api.access import ListenerSecurity
+from p2p.api.admin_api import halt_and_daemon_handlers
 from p2p.api.advice_api import advice_handlers
-from p2p.api.cluster_api import cluster_handlers
+from p2p.api.cluster_api import elo_and_config_handlers
 from p2p.api.curves_api import curves_handlers
-from p2p.api.elsewhere import Elsewhere
+from p2p.api.elsewhere import PeerQueries
 from p2p.api.event_stream import EventStreams
 from p2p.api.events_api import event_handlers
 from p2p.api.jobs_api import job_handlers
 from p2p.api.logs_api import LogsApi
 from p2p.api.models_api import model_handlers
-from p2p.api.node_api import node_app, table_handlers
-from p2p.api.nodes_api import NodeTable, nodes_handlers
+from p2p.api.node_api import build_node_app, openapi_handlers
+from p2p.api.nodes_api import NodeRowCache, nodes_handlers
 from p2p.api.request_metrics import RequestMetrics
-from p2p.api.server import ServerParts
+from p2p.api.server import ServerDependencies
 from p2p.api.session_api import session_handlers
 from p2p.api.status_api import status_handlers
 from p2p.net.credentials import Credentials
@@ -163,37 +163,39 @@ class FakeFacade:
 
 def answering(
     door: FakeFacade, more: Handlers | None = None, credentials: Credentials | None = None, *, heartbeat_s: float = 0.05
-) -> ServerParts:
+) -> ServerDependencies:
     """What listeners need, with as much of a node behind it as the door has."""
-    access = Access(credentials or Credentials(), None, frozenset({NODE}), None)
-    gate = access.gate(lambda: 1e9, lambda: 1000.0)
+    access = ListenerSecurity(credentials or Credentials(), None, frozenset({NODE}), None)
+    gate = access.build_auth_context(lambda: 1e9, lambda: 1000.0)
     metrics = RequestMetrics(gate.refusals.counts)
-    streams = EventStreams(door.journal, heartbeat_s=heartbeat_s, most=2)
+    streams = EventStreams(door.journal, heartbeat_s=heartbeat_s, limit=2)
     router = EventRouter(NODE, "1", door.clock, door.journal)
-    elsewhere, machines = Elsewhere(NODE, door), NodeTable(door, lambda: 1000.0)
+    elsewhere, machines = PeerQueries(NODE, door), NodeRowCache(door, lambda: 1000.0)
     handlers = {
         **status_handlers(door, metrics),
-        **cluster_handlers(door, lambda: 1000.0),
+        **elo_and_config_handlers(door, lambda: 1000.0),
         **nodes_handlers(door, elsewhere, machines),
         **curves_handlers(door),
         **job_handlers(door, elsewhere),
         **LogsApi(door, elsewhere, streams, LogTailStore(door.folder.log_tails), tuple).handlers,
         **model_handlers(door, elsewhere, door, lambda: 1000.0),
-        **admin_handlers(door),
+        **halt_and_daemon_handlers(door),
         **event_handlers(door.journal, router, streams),
         **session_handlers(gate, secrets.token_bytes),
-        **advice_handlers(door, lambda handler: handler, machines.rows),
-        **table_handlers(),
+        **advice_handlers(door, lambda handler: handler, machines.get_rows),
+        **openapi_handlers(),
         **(more or {}),
     }
-    return ServerParts(handlers, access, gate, metrics, streams)
+    return ServerDependencies(handlers, access, gate, metrics, streams)
 
 
-def run_with_client(found: ServerParts, use: Callable[[Client], Awaitable[None]], *, aliased: bool = False) -> None:
+def run_with_client(
+    found: ServerDependencies, use: Callable[[Client], Awaitable[None]], *, aliased: bool = False
+) -> None:
     """Ask over a port of this machine."""
 
     async def run() -> None:
-        app = node_app(found.handlers, found.gate, found.metrics, aliased=aliased)
+        app = build_node_app(found.handlers, found.auth, found.metrics, aliased=aliased)
         async with TestClient(TestServer(app)) as client:
             await use(client)
             if found.streams is not None:

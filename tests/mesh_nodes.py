@@ -12,8 +12,8 @@ from aiohttp.test_utils import TestServer
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import FoundCluster
-from p2p.api.guard import Gate
-from p2p.api.node_api import node_app
+from p2p.api.guard import AuthContext
+from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
 from p2p.net.credentials import Credentials
 from p2p.net.envelope import Verifier
@@ -61,10 +61,10 @@ class Mesh:
         """Unix seconds by the clock of a node."""
         return WALL + self.ahead_s.get(name, 0.0)
 
-    def gate(self, name: str) -> Gate:
+    def gate(self, name: str) -> AuthContext:
         """The real gate of a node."""
         keys = MemberKeys(lambda: self.state, name)
-        return Gate(
+        return AuthContext(
             credentials=Credentials(None, None),
             sessions=Sessions(),
             refusals=RefusalLog(time.monotonic),
@@ -79,7 +79,7 @@ class Mesh:
     async def serving(self, name: str, handlers: Handlers) -> AsyncIterator[TestServer]:
         """A member that answers until the block ends, and is known by its address for good."""
         metrics = RequestMetrics({})
-        async with self.raw(name, node_app(handlers, self.gate(name), metrics)) as server:
+        async with self.raw(name, build_node_app(handlers, self.gate(name), metrics)) as server:
             yield server
 
     @asynccontextmanager

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from config.environment import ConfigError
 from config.node_section import NodeSettings, default_node_id
 from managers.runtime.condition import Condition
-from p2p.api.guard import Gate
+from p2p.api.guard import AuthContext
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.credentials import ADMIN_VARIABLE, Credentials, load_credentials
 from p2p.net.envelope import Verifier
@@ -25,14 +25,14 @@ from p2p.net.tls_files import TlsFiles
 
 
 @dataclass(frozen=True, slots=True)
-class Access:
+class ListenerSecurity:
     """What protects a node's ports."""
 
     credentials: Credentials
     tls: ssl.SSLContext | None
-    names: frozenset[str]  # accepted in the `Host` of a request
+    allowed_hosts: frozenset[str]  # accepted in the `Host` of a request
     warning: str | None  # to show to the user, if any
-    trust: ssl.SSLContext | None = None  # verifies the certificates of other nodes; None: plain HTTP
+    client_tls: ssl.SSLContext | None = None  # verifies the certificates of other nodes; None: plain HTTP
     public_url: str | None = None
     reloader: Reloader = field(default_factory=Reloader)  # renews the tokens and both contexts while it runs
     tls_files: TlsFiles | None = None
@@ -43,7 +43,7 @@ class Access:
         if self.tls_files is not None:
             yield from certificate_conditions(self.tls_files.chain, now, node)
 
-    def gate(
+    def build_auth_context(
         self,
         wall: Callable[[], float],
         monotonic: Callable[[], float],
@@ -52,16 +52,16 @@ class Access:
         epoch: Callable[[], int] = lambda: 0,
         cluster: ClusterTokens | None = None,
         fence: SchemaFence | None = None,
-    ) -> Gate:
+    ) -> AuthContext:
         """The guard's settings; `wall` gives unix seconds. Without a verifier, signed requests of nodes are refused.
 
         `cluster` checks the tokens of the cluster; without it, only those of this node are accepted.
         """
-        return Gate(
+        return AuthContext(
             credentials=self.credentials,
             sessions=Sessions(),
             refusals=RefusalLog(monotonic),
-            names=self.names,
+            names=self.allowed_hosts,
             wall=wall,
             monotonic=monotonic,
             verifier=verifier,
@@ -72,7 +72,7 @@ class Access:
         )
 
 
-def access_of(node: NodeSettings, environment: Mapping[str, str]) -> Access:
+def load_listener_security(node: NodeSettings, environment: Mapping[str, str]) -> ListenerSecurity:
     """Load the access settings of a node.
 
     ConfigError for invalid ones, and for a node that other machines can reach but that has no admin token.
@@ -101,10 +101,12 @@ def access_of(node: NodeSettings, environment: Mapping[str, str]) -> Access:
     if trust is not None:
         tls = serve_node_key(node.data_dir, tls)
     warning = warning_for(node.host, tls=tls is not None, token=credentials.admin is not None)
-    return Access(credentials, tls, names_of(node), warning, trust, node.public_url, reloader, files)
+    return ListenerSecurity(
+        credentials, tls, list_allowed_hosts(node), warning, trust, node.public_url, reloader, files
+    )
 
 
-def names_of(node: NodeSettings) -> frozenset[str]:
+def list_allowed_hosts(node: NodeSettings) -> frozenset[str]:
     """The names accepted in `Host`, besides loopback and IP addresses.
 
     The list of peers may contain this node under its fully qualified name.

@@ -22,7 +22,7 @@ ADMIN = Principal.ADMIN.value  # recorded in the replicated state as who gave a 
 ACTIONS = ("start", "stop", "restart")
 
 
-def admin_handlers(node: NodeFacade) -> Handlers:
+def halt_and_daemon_handlers(node: NodeFacade) -> Handlers:
     """The handlers, by route."""
 
     async def halt(request: web.Request) -> web.Response:
@@ -33,7 +33,7 @@ def admin_handlers(node: NodeFacade) -> Handlers:
         await body_of(request, EmptyBody)
         return command_response(await node.local.write(ResumeAll(by=ADMIN)))
 
-    async def daemons(_request: web.Request) -> web.Response:
+    async def list_daemons(_request: web.Request) -> web.Response:
         return json_response(
             DaemonsResponse(daemons={name: build_daemon_row(it) for name, it in node.local.services.items()})
         )
@@ -46,15 +46,15 @@ def admin_handlers(node: NodeFacade) -> Handlers:
         if name not in node.local.services:
             raise RequestError(f"unknown daemon {name}; choose one of {', '.join(node.local.services)}", 404)
         if action != "start":
-            await node.stop(name)
+            await node.stop_service(name)
         if action != "stop":
-            await node.start(name)
+            await node.start_service(name)
         return json_response(DaemonResponse(name=name, **dict(build_daemon_row(node.local.services[name]))))
 
     return {
         "POST /admin/halt": halt,
         "POST /admin/resume": resume,
-        "GET /admin/daemons": daemons,
+        "GET /admin/daemons": list_daemons,
         "POST /admin/daemons/{name}/{action}": control_daemon,
     }
 

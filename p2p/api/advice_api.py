@@ -17,7 +17,7 @@ from managers.report.advice_records import Advice, AdviceRow
 from managers.report.status_records import NodeRow, NodeStatus
 from managers.runtime.condition_type import ConditionType
 from p2p.api.node_facade import NodeFacade
-from p2p.api.routes import route_of
+from p2p.api.routes import find_route
 from p2p.net.errors import Handler, RequestError
 from p2p.net.json_answer import Handlers, json_response, raw_json_response
 
@@ -26,53 +26,53 @@ UPGRADE_LINES = frozenset({"helpers"})  # about the whole cluster, but unknown t
 # The leader's lines for conditions that a node also shows as its own
 FORWARDED_LINES = frozenset(f"{MEMBER_ROW} {kind}" for kind in ConditionType if kind not in OBSERVED_TYPES)
 
-Wrap = Callable[[Handler], Handler]
-Machines = Callable[[], Awaitable[Sequence[NodeRow]]]  # the rows of `/nodes`
+HandlerWrapper = Callable[[Handler], Handler]
+FetchNodeRows = Callable[[], Awaitable[Sequence[NodeRow]]]  # the rows of `/nodes`
 
 
-def advice_handlers(source: NodeFacade, by_leader: Wrap, machines: Machines) -> Handlers:
-    """The handler, by route; `by_leader` returns a handler that forwards its requests to the leader."""
+def advice_handlers(source: NodeFacade, via_leader: HandlerWrapper, machines: FetchNodeRows) -> Handlers:
+    """The handler, by route; `via_leader` returns a handler that forwards its requests to the leader."""
 
-    made: tuple[NodeStatus, Sequence[NodeRow], bytes] | None = None  # the latest, and what it was made of
+    cached: tuple[NodeStatus, Sequence[NodeRow], bytes] | None = None  # the latest, and what it was made of
 
-    async def own(_request: web.Request) -> web.Response:
-        nonlocal made
+    async def local_advice(_request: web.Request) -> web.Response:
+        nonlocal cached
         await source.board.refresh_if_stale()
         status, rows = source.board.status, await machines()
-        if made is None or made[0] is not status or made[1] is not rows:
-            made = status, rows, build_advice(status, rows).model_dump_json().encode()  # bytes, as from the leader
-        return raw_json_response(made[2])
+        if cached is None or cached[0] is not status or cached[1] is not rows:
+            cached = status, rows, build_advice(status, rows).model_dump_json().encode()  # bytes, as from the leader
+        return raw_json_response(cached[2])
 
-    query_leader = by_leader(own)
+    query_leader = via_leader(local_advice)
 
-    async def best(request: web.Request) -> web.StreamResponse:
+    async def get_advice(request: web.Request) -> web.StreamResponse:
         with suppress(RequestError, TimeoutError, ValidationError):  # an older version has no advice, or another form
             async with asyncio.timeout(LEADER_S):
                 response, _ = await asyncio.gather(query_leader(request), source.board.refresh_if_stale())
             if isinstance(response, web.Response) and response.status == 200 and isinstance(response.body, bytes):
-                if made is not None and response.body is made[2]:
+                if cached is not None and response.body is cached[2]:
                     return response  # this node leads
                 from_leader = Advice.model_validate_json(response.body)
                 return json_response(
-                    merged(from_leader, build_advice(source.board.status), source.board.status.node_id)
+                    merge_advice(from_leader, build_advice(source.board.status), source.board.status.node_id)
                 )
-        return await own(request)
+        return await local_advice(request)
 
-    return {"GET /advice": best}
+    return {"GET /advice": get_advice}
 
 
-def merged(from_leader: Advice, own: Advice, node: str) -> Advice:
+def merge_advice(from_leader: Advice, own: Advice, node: str) -> Advice:
     """The leader's advice as `node` shows it, with what is wrong with that node alone at the end."""
     known = {it.id for it in from_leader.advice}
     mine = (it for it in own.advice if (it.node == node or it.id in UPGRADE_LINES) and it.id not in known)
     theirs = (row for row in from_leader.advice if not (row.node == node and row.id in FORWARDED_LINES))
-    return from_leader.model_copy(update={"advice": (*(_shown_at(node, row) for row in theirs), *mine)})
+    return from_leader.model_copy(update={"advice": (*(_drop_remote_remedy(node, row) for row in theirs), *mine)})
 
 
-def _shown_at(node: str, line: AdviceRow) -> AdviceRow:
+def _drop_remote_remedy(node: str, line: AdviceRow) -> AdviceRow:
     """The line without its remedy if that is a request which only the node that it is about can carry out."""
     remedy = line.remedy
     if remedy is None or remedy.method is None or remedy.path is None or line.node in {None, node}:
         return line
-    route = route_of(remedy.method, remedy.path)
+    route = find_route(remedy.method, remedy.path)
     return line if route is not None and route.forwarded else line.model_copy(update={"remedy": None})

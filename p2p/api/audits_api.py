@@ -11,7 +11,7 @@ from p2p.net.json_answer import Handlers, json_response, number_of
 TIME_MAX = 10**12
 
 
-def audits_handlers(exchange: Exchange) -> Handlers:
+def guest_audit_handlers(exchange: Exchange) -> Handlers:
     """The handlers, by route."""
 
     async def policy(_request: web.Request) -> web.Response:

@@ -19,68 +19,68 @@ from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, get_query, raw_json_response
 from ringrift_core.game.config_key import ConfigKey
 
-FRESH_S = 1.0  # how long a list of nets or ratings is cached
+CACHE_TTL_S = 1.0  # how long a list of nets or ratings is cached
 THREAD_S = 30.0  # for a thread to be free and the disk to answer
 DIGITS_MIN = 8  # of a digest
-DIGITS = frozenset("0123456789abcdef")
+HEX_DIGITS = frozenset("0123456789abcdef")
 
 T = TypeVar("T")
 
 
-def cluster_handlers(source: NodeFacade, monotonic: Callable[[], float]) -> Handlers:
+def elo_and_config_handlers(source: NodeFacade, monotonic: Callable[[], float]) -> Handlers:
     """The handlers, by route."""
     cache = ResultCache(monotonic)
 
     async def elo(request: web.Request) -> web.Response:
-        state, wanted = source.state, game_of(request)
+        state, wanted = source.state, parse_game_param(request)
         trained = list_cluster_games(state, source.settings)
         games = (wanted,) if wanted is not None else tuple(dict.fromkeys((*trained, *state.learners)))
         found = await cache.get(f"elo {wanted}", lambda: {game: list_elo_rows(state, game) for game in games})
-        return await made(lambda: EloResponse(games=found))
+        return await respond_in_thread(lambda: EloResponse(games=found))
 
     async def config(_request: web.Request) -> web.Response:
-        settings, provenance = source.settings.model_dump(mode="json"), dict(source.provenance)
-        return await made(lambda: ConfigResponse(settings=settings, provenance=provenance))
+        settings, provenance = source.settings.model_dump(mode="json"), dict(source.setting_sources)
+        return await respond_in_thread(lambda: ConfigResponse(settings=settings, provenance=provenance))
 
     return {"GET /elo": elo, "GET /config": config}
 
 
 class ResultCache:
-    """Caches results for FRESH_S seconds; concurrent requests for the same one wait for a single computation."""
+    """Caches results for CACHE_TTL_S seconds; concurrent requests for the same one wait for a single computation."""
 
     def __init__(self, monotonic: Callable[[], float]) -> None:
         self._monotonic = monotonic
-        self._found: dict[str, tuple[float, object]] = {}
+        self._entries: dict[str, tuple[float, object]] = {}
         self._locks: dict[str, asyncio.Lock] = {}
 
     async def get(self, name: str, make: Callable[[], T]) -> T:
         """The cached result, or a new one made in a thread. Nothing is evicted, so there must be few names."""
         async with self._locks.setdefault(name, asyncio.Lock()):
-            at, found = self._found.get(name, (-FRESH_S, None))
-            if self._monotonic() - at >= FRESH_S:
-                found = await in_thread(make)
-                self._found[name] = (self._monotonic(), found)
+            at, found = self._entries.get(name, (-CACHE_TTL_S, None))
+            if self._monotonic() - at >= CACHE_TTL_S:
+                found = await run_in_thread(make)
+                self._entries[name] = (self._monotonic(), found)
             return found  # type: ignore[return-value]
 
 
-async def made(make: Callable[[], BaseModel]) -> web.Response:
+async def respond_in_thread(make: Callable[[], BaseModel]) -> web.Response:
     """A response with a record that is built and serialized in a thread."""
-    return raw_json_response(await in_thread(lambda: make().model_dump_json()))
+    return raw_json_response(await run_in_thread(lambda: make().model_dump_json()))
 
 
-async def in_thread(make: Callable[[], T]) -> T:
+async def run_in_thread(make: Callable[[], T]) -> T:
     """Call a function in a thread; TimeoutError if it takes more than THREAD_S seconds."""
     async with asyncio.timeout(THREAD_S):
         return await asyncio.to_thread(make)
 
 
-def game_of(request: web.Request) -> str | None:
+def parse_game_param(request: web.Request) -> str | None:
     """The query parameter `game`, None if it is absent; RulesError if it is not a configuration."""
     text = get_query(request, "game")
     return None if text is None else str(ConfigKey.parse_typed(text))
 
 
-def one_of(request: web.Request, name: str, choices: tuple[str, ...]) -> str | None:
+def parse_choice(request: web.Request, name: str, choices: tuple[str, ...]) -> str | None:
     """A query parameter, None if it is absent; RequestError if it is not one of `choices`."""
     if (text := get_query(request, name)) is None:
         return None
@@ -89,8 +89,8 @@ def one_of(request: web.Request, name: str, choices: tuple[str, ...]) -> str | N
     return choice
 
 
-def digits_of(text: str) -> str:
+def parse_digest_prefix(text: str) -> str:
     """The first digits of a digest; RequestError if it is none."""
-    if not (DIGITS_MIN <= len(text) <= 64 and DIGITS.issuperset(text.lower())):
+    if not (DIGITS_MIN <= len(text) <= 64 and HEX_DIGITS.issuperset(text.lower())):
         raise RequestError(f"{text[:80]!r} is not a digest; use at least {DIGITS_MIN} of its 64 hex digits")
     return text.lower()

@@ -7,7 +7,7 @@ POST /cluster/join     takes a record signed by the new node; gives what it need
 
 from aiohttp import web
 
-from p2p.api.guard import PEER, RequestRefused
+from p2p.api.guard import PEER, RequestRefusedError
 from p2p.membership.admission import Admission, AdmissionRefused, JoinRequest
 from p2p.membership.bootstrap import Adoption
 from p2p.net.errors import body_of
@@ -15,10 +15,10 @@ from p2p.net.json_answer import Handlers, json_response
 from p2p.net.schema_fence import parse_schema_header
 
 
-def cluster_join_handlers(admission: Admission) -> Handlers:
+def join_handlers(admission: Admission) -> Handlers:
     """The handlers, by route."""
 
-    async def who(_request: web.Request) -> web.Response:
+    async def get_node_info(_request: web.Request) -> web.Response:
         return json_response(admission.node_info())
 
     async def adopt(request: web.Request) -> web.Response:
@@ -32,6 +32,6 @@ def cluster_join_handlers(admission: Admission) -> Handlers:
                 await admission.admit(body, request[PEER].address, parse_schema_header(request.headers))
             )
         except AdmissionRefused as error:
-            raise RequestRefused(error.refusal) from None
+            raise RequestRefusedError(error.refusal) from None
 
-    return {"GET /cluster/who": who, "POST /cluster/adopt": adopt, "POST /cluster/join": join}
+    return {"GET /cluster/who": get_node_info, "POST /cluster/adopt": adopt, "POST /cluster/join": join}

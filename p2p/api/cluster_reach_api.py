@@ -13,7 +13,7 @@ from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_key import NodeKey
 
 
-def cluster_reach_handlers(key: NodeKey, trials: ReachTrials) -> Handlers:
+def reachability_handlers(key: NodeKey, trials: ReachTrials) -> Handlers:
     """The handlers, by route."""
 
     async def proof(request: web.Request) -> web.Response:

@@ -10,7 +10,7 @@ from p2p.membership.voter_view import VoterView
 from p2p.net.json_answer import Handlers, json_response
 
 
-def cluster_voters_handlers(view: VoterView, check: StateCheck) -> Handlers:
+def voter_status_handlers(view: VoterView, check: StateCheck) -> Handlers:
     """The handlers, by route."""
 
     async def voters(_request: web.Request) -> web.Response:

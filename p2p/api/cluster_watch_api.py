@@ -15,7 +15,7 @@ from aiohttp import web
 from managers.state.cluster_state import ClusterState
 from managers.state.codec import InvalidCommandError, decode_command, encode_result
 from managers.state.commands import Command, encode
-from p2p.api.guard import SENDER, RequestRefused
+from p2p.api.guard import SENDER, RequestRefusedError
 from p2p.api.node_facade import NodeFacade
 from p2p.consensus.following import Proposed
 from p2p.consensus.watch import FRAMES_MAX, WatchFeed, WatchRequest
@@ -26,14 +26,14 @@ from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response
 
 WAIT_MAX_S = 30.0  # of a long poll
-BEHIND_S = 5.0  # until this voter has the state version on which a command is based
+CATCH_UP_S = 5.0  # until this voter has the state version on which a command is based
 PROPOSE_S = 8.0  # less than a proposing node waits for one voter
 NUMBER_MAX = (1 << 62) - 1
 INLINE_BYTES_MAX = 64 << 10  # of a response that is compressed on the event loop, in about a millisecond
 OCTETS = "application/octet-stream"
 
 
-def cluster_watch_handlers(
+def non_voter_handlers(
     node: NodeFacade,
     voters: VoterView,
     feed: WatchFeed[ClusterState],
@@ -47,62 +47,62 @@ def cluster_watch_handlers(
     compress_once = lru_cache(FRAMES_MAX)(compress)  # many followers get the same response
 
     async def watch(request: web.Request) -> web.Response:
-        _must_vote(voters)
-        if number_of(request, "copied"):
+        _require_voter(voters)
+        if _parse_uint_param(request, "copied"):
             voters.copies.add(request[SENDER])
-        snapshot = number_of(request, "dump", -1)
+        snapshot = _parse_uint_param(request, "dump", -1)
         wanted = WatchRequest(
-            number_of(request, "since"),
-            min(WAIT_MAX_S, float(number_of(request, "wait"))),
-            None if snapshot < 0 else (snapshot, number_of(request, "offset")),
+            _parse_uint_param(request, "since"),
+            min(WAIT_MAX_S, float(_parse_uint_param(request, "wait"))),
+            None if snapshot < 0 else (snapshot, _parse_uint_param(request, "offset")),
         )
-        wants_zlib, content = number_of(request, "zlib"), await feed.answer(wanted)
+        wants_zlib, content = _parse_uint_param(request, "zlib"), await feed.answer(wanted)
         if wants_zlib:
             is_small = len(content) <= INLINE_BYTES_MAX
             content = compress_once(content) if is_small else await asyncio.to_thread(compress_once, content)
         return web.Response(body=content, content_type=OCTETS)
 
     async def propose(request: web.Request) -> web.Response:
-        _must_vote(voters)
+        _require_voter(voters)
         content, consensus = encode(await body_of(request, Command)), node.local.consensus
-        made_at = number_of(request, "version")
-        if await consensus.changed(made_at - 1, BEHIND_S) < made_at:
+        made_at = _parse_uint_param(request, "version")
+        if await consensus.changed(made_at - 1, CATCH_UP_S) < made_at:
             raise RequestError(
                 f"this voter is behind: its copy of the cluster state has not reached version {made_at} yet; try again",
                 503,
                 code="behind",
             )
-        command = _decode_request(content, consensus.state)
+        command = _decode_proposed_command(content, consensus.state)
         node.local.observe_peer_time(command.at)
         sender = request[SENDER]
         refusal = refusal_of(
             command, sender, consensus.state, clock=node.clock(), wall=wall(), may_count=may_count(sender)
         )
         if refusal is not None:
-            raise RequestRefused(refusal)
+            raise RequestRefusedError(refusal)
         result = await consensus.propose(content, PROPOSE_S)
         return json_response(Proposed(result=encode_result(result, command), version=consensus.version))
 
     return {"GET /cluster/watch": watch, "POST /cluster/propose": propose}
 
 
-def number_of(request: web.Request, name: str, usual: int = 0) -> int:
-    """A query parameter as a number, `usual` if it is absent; RequestError if it is not a number."""
+def _parse_uint_param(request: web.Request, name: str, default: int = 0) -> int:
+    """A query parameter as a number, `default` if it is absent; RequestError if it is not a number."""
     text = request.query.get(name)
     if text is None:
-        return usual
+        return default
     if not (text.isascii() and text.isdecimal() and len(text) <= 19 and int(text) <= NUMBER_MAX):
         raise RequestError(f"query parameter {name} is {text[:20]!r}; use a number")
     return int(text)
 
 
-def _decode_request(content: bytes, state: ClusterState) -> Command:
+def _decode_proposed_command(content: bytes, state: ClusterState) -> Command:
     try:
         return decode_command(content, state)
     except InvalidCommandError as error:
         raise RequestError(f"invalid command: {error}") from None
 
 
-def _must_vote(voters: VoterView) -> None:
+def _require_voter(voters: VoterView) -> None:
     if not voters.is_voter:
         raise RequestError("this node is not a voter: send the request to a voter", 409, code="not_voter")

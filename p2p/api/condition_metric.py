@@ -8,7 +8,7 @@ from prometheus_client.core import GaugeMetricFamily
 from managers.runtime.condition import Condition
 
 
-def condition_metric(conditions: Iterable[Condition]) -> GaugeMetricFamily:
+def build_condition_gauge(conditions: Iterable[Condition]) -> GaugeMetricFamily:
     """Count conditions by type and severity. Both are enums, so no member can add a label value."""
     metric = GaugeMetricFamily(
         "ringrift_conditions",

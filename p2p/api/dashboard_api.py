@@ -18,7 +18,7 @@ from p2p.net.json_answer import Handlers
 
 FOLDER = Path(__file__).parents[1] / "dashboard"
 PAGE = "page.html"
-PARTS = b'"dashboard/'  # how the page names the other files
+ASSET_PREFIX = b'"dashboard/'  # how the page names the other files
 TYPES = {
     ".html": "text/html",
     ".css": "text/css",
@@ -38,32 +38,32 @@ HEADERS = {
 
 
 @dataclass(frozen=True, slots=True)
-class PageFile:
+class StaticFile:
     """A file of the page, plain and compressed."""
 
     content_type: str
     digest: str
     plain: bytes
-    packed: bytes
+    gzipped: bytes
 
 
-class Dashboard:
+class DashboardBundle:
     """The files of one version. The page names the others below a folder that is called by the version."""
 
-    def __init__(self, files: Mapping[str, PageFile]) -> None:
+    def __init__(self, files: Mapping[str, StaticFile]) -> None:
         digests = "".join(f"{name} {file.digest}\n" for name, file in files.items())
         self.version = hashlib.sha256(digests.encode()).hexdigest()[:16]
-        page = files[PAGE].plain.replace(PARTS, b"%s%s/" % (PARTS, self.version.encode()))
-        self.files = {**files, PAGE: _packed(files[PAGE].content_type, page)}
+        page = files[PAGE].plain.replace(ASSET_PREFIX, b"%s%s/" % (ASSET_PREFIX, self.version.encode()))
+        self.files = {**files, PAGE: _build_static_file(files[PAGE].content_type, page)}
 
 
 def dashboard_handlers(*, keep: bool = True) -> Handlers:
     """The handlers, by route. The files are read at the first request; without `keep` at each, to work on them."""
-    known: list[Dashboard] = []
+    known: list[DashboardBundle] = []
 
     async def serve_file(request: web.Request, name: str) -> web.Response:
         if not known or not keep:
-            known[:] = [await asyncio.to_thread(lambda: Dashboard(page_files()))]
+            known[:] = [await asyncio.to_thread(lambda: DashboardBundle(load_dashboard_files()))]
         (dashboard,) = known
         if name not in dashboard.files:
             raise RequestError("the dashboard has no such file", 404)
@@ -79,7 +79,7 @@ def dashboard_handlers(*, keep: bool = True) -> Handlers:
     async def page(request: web.Request) -> web.Response:
         return await serve_file(request, PAGE)
 
-    async def part(request: web.Request) -> web.Response:
+    async def asset(request: web.Request) -> web.Response:
         return await serve_file(request, request.match_info["file"])
 
     async def library(request: web.Request) -> web.Response:
@@ -88,36 +88,41 @@ def dashboard_handlers(*, keep: bool = True) -> Handlers:
     return {
         "GET /": root,
         "GET /dashboard": page,
-        "GET /dashboard/{file}": part,
+        "GET /dashboard/{file}": asset,
         "GET /dashboard/vendor/{file}": library,
-        "GET /dashboard/{version}/{file}": part,
+        "GET /dashboard/{version}/{file}": asset,
         "GET /dashboard/{version}/vendor/{file}": library,
     }
 
 
-def page_files(folder: Path = FOLDER) -> Mapping[str, PageFile]:
+def load_dashboard_files(folder: Path = FOLDER) -> Mapping[str, StaticFile]:
     """All files that browsers may ask for, by their path below the folder."""
     paths = [path for path in sorted(folder.rglob("*")) if path.suffix in TYPES]
-    return {path.relative_to(folder).as_posix(): _packed(TYPES[path.suffix], path.read_bytes()) for path in paths}
+    return {
+        path.relative_to(folder).as_posix(): _build_static_file(TYPES[path.suffix], path.read_bytes()) for path in paths
+    }
 
 
-def _packed(content_type: str, content: bytes) -> PageFile:
+def _build_static_file(content_type: str, content: bytes) -> StaticFile:
     digest = hashlib.sha256(content).hexdigest()[:32]
-    return PageFile(content_type, digest, content, gzip.compress(content, mtime=0))
+    return StaticFile(content_type, digest, content, gzip.compress(content, mtime=0))
 
 
-def _static_file_response(request: web.Request, file: PageFile, caching: str) -> web.Response:
+def _static_file_response(request: web.Request, file: StaticFile, caching: str) -> web.Response:
     """The file, or 304 when the browser has it already."""
     headers = {**HEADERS, "Cache-Control": caching}
     known = request.if_none_match or ()
     if any(it.value in {file.digest, "*"} for it in known):
         response = web.Response(status=304, headers=headers)
     else:
-        packs = "gzip" in request.headers.get("Accept-Encoding", "").lower()
+        accepts_gzip = "gzip" in request.headers.get("Accept-Encoding", "").lower()
         response = web.Response(
-            body=file.packed if packs else file.plain, content_type=file.content_type, charset="utf-8", headers=headers
+            body=file.gzipped if accepts_gzip else file.plain,
+            content_type=file.content_type,
+            charset="utf-8",
+            headers=headers,
         )
-        if packs:
+        if accepts_gzip:
             response.headers["Content-Encoding"] = "gzip"
     response.etag = ETag(file.digest, is_weak=True)  # weak: the compressed form has the same one
     return response

@@ -23,8 +23,8 @@ from p2p.api.answers import DistributionResponse
 from p2p.api.forms import DistributeRequest
 from p2p.api.forwarding import FORWARDED_BY
 from p2p.api.node_facade import NodeFacade
-from p2p.api.promotion_api import submitted
-from p2p.api.promotion_forms import BY_HAND
+from p2p.api.promotion_api import submit_promotion
+from p2p.api.promotion_forms import DEFAULT_REASON
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.errors import RulesError, StorageError
@@ -38,14 +38,14 @@ def distribution_handlers(node: NodeFacade) -> Handlers:
 
     async def distribute(request: web.Request) -> web.Response:
         body = await body_of(request, DistributeRequest)
-        path, sha256 = await file_of(node, body.model_path)
-        learner = learner_of(node, body, path, sha256)
+        path, sha256 = await find_net_file(node, body.model_path)
+        learner = find_learner_for_net(node, body, path, sha256)
         if sha256 != learner.champion and not body.force:
-            raise RequestError(_refusal(learner, path, sha256), 409)
-        await _select_strategy(node, body, learner, sha256)
+            raise RequestError(_not_champion_message(learner, path, sha256), 409)
+        await _store_sync_strategy(node, body, learner, sha256)
         if sha256 == learner.champion:
-            return _where(node, node.state.learner(learner.game))
-        reason = body.reason.strip() or BY_HAND
+            return _distribution_response(node, node.state.learner(learner.game))
+        reason = body.reason.strip() or DEFAULT_REASON
         key = ConfigKey.parse(learner.game)
         if any(reign.sha256 == sha256 for reign in learner.reigns):
             node.intake.remember_holder(body.model_path, request.headers.get(FORWARDED_BY))
@@ -54,7 +54,7 @@ def distribution_handlers(node: NodeFacade) -> Handlers:
             if not result.success:
                 raise RequestError(result.failure_reason or "it was refused", 409)
             return json_response(result)
-        return await submitted(
+        return await submit_promotion(
             node, PromotionRequest.from_key(key, body.model_path, force=True, reason=reason), request
         )
 
@@ -67,7 +67,7 @@ def require_strategy_support(node: NodeFacade, body: DistributeRequest) -> None:
         require_schema(node.state.schema_version, SetSyncStrategy.SINCE, "selecting a sync strategy for one net")
 
 
-async def _select_strategy(node: NodeFacade, body: DistributeRequest, learner: Learner, sha256: str) -> None:
+async def _store_sync_strategy(node: NodeFacade, body: DistributeRequest, learner: Learner, sha256: str) -> None:
     """Store the requested strategy; a client that polls with the same request writes nothing."""
     require_strategy_support(node, body)
     if body.strategy is None or learner.sync_override == SyncOverride(sha256=sha256, strategy=body.strategy):
@@ -77,7 +77,7 @@ async def _select_strategy(node: NodeFacade, body: DistributeRequest, learner: L
         raise RequestError(f"the sync strategy was not stored: {result.reason}; try again", 409)
 
 
-async def file_of(node: NodeFacade, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
+async def find_net_file(node: NodeFacade, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
     """The path of the file and its digest, as NetImporter finds it; RequestError if it is missing."""
     try:
         return await node.intake.locate_and_convert(model_path, key)
@@ -85,7 +85,7 @@ async def file_of(node: NodeFacade, model_path: str, key: ConfigKey | None = Non
         raise RequestError(str(error), 404) from error
 
 
-def learner_of(node: NodeFacade, body: DistributeRequest, path: Path, sha256: str) -> Learner:
+def find_learner_for_net(node: NodeFacade, body: DistributeRequest, path: Path, sha256: str) -> Learner:
     """The state of the configuration that a net is for; RequestError if that cannot be determined."""
     state = node.state
     if body.board_type is not None and body.num_players is not None:
@@ -104,7 +104,7 @@ def learner_of(node: NodeFacade, body: DistributeRequest, path: Path, sha256: st
     raise RequestError(f"{name} does not show which game it is for; set board_type and num_players")
 
 
-def _refusal(learner: Learner, path: Path, sha256: str) -> str:
+def _not_champion_message(learner: Learner, path: Path, sha256: str) -> str:
     """The error message for a net that is not the champion."""
     champion = "none" if learner.champion is None else learner.champion[:16]
     file = "the file" if path.stem == sha256 else path.name
@@ -120,7 +120,7 @@ def _refusal(learner: Learner, path: Path, sha256: str) -> str:
     )
 
 
-def _where(node: NodeFacade, learner: Learner) -> web.Response:
+def _distribution_response(node: NodeFacade, learner: Learner) -> web.Response:
     champion = learner.champion
     assert champion is not None, "it was compared with the file"
     found = champion_distribution(node.state, learner, champion, node.net_reports, node.settings)

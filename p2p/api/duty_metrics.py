@@ -6,7 +6,7 @@ from prometheus_client.core import GaugeMetricFamily
 
 from managers.runtime.duty import DutyStatus
 
-GAUGES = (  # name, field, help
+DUTY_GAUGES = (  # name, field, help
     ("last_success_timestamp_seconds", "last_success_at", "Unix time at which a duty last succeeded."),
     ("deadline_seconds", "deadline_s", "How long a duty's pending work may go without success or progress."),
     ("waiting_seconds", "waiting_s", "How much of a duty's deadline has passed."),
@@ -15,7 +15,7 @@ GAUGES = (  # name, field, help
 
 def collect_duty_metrics(duties: Sequence[DutyStatus]) -> Iterator[GaugeMetricFamily]:
     """A sample per duty and gauge; a duty that has not succeeded yet has no timestamp."""
-    for name, field, description in GAUGES:
+    for name, field, description in DUTY_GAUGES:
         family = GaugeMetricFamily(f"ringrift_duty_{name}", description, labels=("duty", "game"))
         for duty in duties:
             if (value := getattr(duty, field)) is not None:

@@ -1,4 +1,4 @@
-"""Elsewhere: forwards a query to the node that has the information, when this one does not.
+"""PeerQueries: forwards a query to the node that has the information, when this one does not.
 
 A request that another node has signed is answered locally, so that queries cannot loop.
 """
@@ -20,7 +20,7 @@ RESPONSE_BYTES_MAX = 16 << 20
 ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
-class Elsewhere:
+class PeerQueries:
     """The other nodes, for the handlers of one node."""
 
     def __init__(self, node: str, calls: Calls) -> None:
@@ -44,7 +44,7 @@ class Elsewhere:
         except CallError as error:
             raise RequestError(f"{node} has this information, but cannot be reached: {error}", 503) from None
 
-    async def read(
+    async def fetch_record(
         self, node: str, path: str, schema: type[ResponseT], timeout_s: float = QUERY_TIMEOUT_S
     ) -> ResponseT:
         """The same as a record; fields that only newer nodes send are ignored."""

@@ -22,7 +22,7 @@ STREAMS_MAX = 32
 HEARTBEAT_S = 15.0
 WRITE_S = 30.0  # for a client to accept what is written
 PAGE = 200  # events in one write
-GONE_S = 1.0  # between checks whether the client has gone or its credential has ended
+DISCONNECT_POLL_S = 1.0  # between checks whether the client has gone or its credential has ended
 RETRY_MS = 2000  # before a browser reconnects
 HEADERS = {"Content-Type": "text/event-stream; charset=utf-8", "Cache-Control": "no-store", "X-Accel-Buffering": "no"}
 
@@ -30,12 +30,12 @@ HEADERS = {"Content-Type": "text/event-stream; charset=utf-8", "Cache-Control": 
 class EventStreams:
     """The open streams of a node."""
 
-    def __init__(self, journal: EventJournal, *, heartbeat_s: float = HEARTBEAT_S, most: int = STREAMS_MAX) -> None:
+    def __init__(self, journal: EventJournal, *, heartbeat_s: float = HEARTBEAT_S, limit: int = STREAMS_MAX) -> None:
         self._journal = journal
         self._heartbeat_s = heartbeat_s
-        self._most = most
+        self._streams_max = limit
         self._tasks: set[asyncio.Task[None]] = set()
-        self._outside: set[asyncio.Task[None]] = set()  # those of people who may only look
+        self._viewer_tasks: set[asyncio.Task[None]] = set()  # those of people who may only look
 
     @property
     def count(self) -> int:
@@ -44,33 +44,33 @@ class EventStreams:
 
     async def stream_journal(self, request: web.Request, cursor: Cursor, wanted: EventFilter) -> web.StreamResponse:
         """Stream events; as `serve`."""
-        return await self.serve(request, partial(self._run, cursor, wanted))
+        return await self.serve_stream(request, partial(self._write_journal_events, cursor, wanted))
 
-    async def serve(
+    async def serve_stream(
         self, request: web.Request, write_all: Callable[[web.StreamResponse], Awaitable[None]]
     ) -> web.StreamResponse:
         """Let `write_all` write server-sent events until it returns, the client disconnects, its credential ends or
         the node stops; RequestError above the limit of streams.
         Viewers get half of the streams.
         """
-        is_outside = request[PRINCIPAL] in OUTSIDERS
-        if len(self._tasks) >= self._most or (is_outside and len(self._outside) >= self._most // 2):
+        is_viewer = request[PRINCIPAL] in OUTSIDERS
+        if len(self._tasks) >= self._streams_max or (is_viewer and len(self._viewer_tasks) >= self._streams_max // 2):
             raise RequestError(
-                f"{self._most} streams are already open; close one, or request the events page by page", 503
+                f"{self._streams_max} streams are already open; close one, or request the events page by page", 503
             )
         response = web.StreamResponse(headers=HEADERS)
         if request.method == "HEAD":
             return response
         grant = request.get(GRANT)
-        task = asyncio.create_task(_write_all(request, response, write_all), name="event stream")
+        task = asyncio.create_task(_write_until_disconnect(request, response, write_all), name="event stream")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
-        if is_outside:
-            self._outside.add(task)
-            task.add_done_callback(self._outside.discard)
+        if is_viewer:
+            self._viewer_tasks.add(task)
+            task.add_done_callback(self._viewer_tasks.discard)
         try:
             while request.transport is not None and not task.done() and (grant is None or grant.stands()):
-                await asyncio.wait([task], timeout=GONE_S)
+                await asyncio.wait([task], timeout=DISCONNECT_POLL_S)
         finally:
             task.cancel()
         return response
@@ -82,32 +82,32 @@ class EventStreams:
         if self._tasks:
             await asyncio.wait(self._tasks)
 
-    async def _run(self, cursor: Cursor, wanted: EventFilter, response: web.StreamResponse) -> None:
+    async def _write_journal_events(self, cursor: Cursor, wanted: EventFilter, response: web.StreamResponse) -> None:
         """Write events as they come. A gap at the start is reported to the client; a later one ends the stream."""
-        await write_part(response, f"retry: {RETRY_MS}\nid: {format_cursor(cursor)}\n\n")
+        await write_chunk(response, f"retry: {RETRY_MS}\nid: {format_cursor(cursor)}\n\n")
         page = self._journal.after(cursor, PAGE, wanted)
         if page.gap:
-            await write_part(response, "event: gap\ndata: {}\n\n")
+            await write_chunk(response, "event: gap\ndata: {}\n\n")
         while True:
             if page.entries:
-                await write_part(response, await asyncio.to_thread(messages_of, page))
+                await write_chunk(response, await asyncio.to_thread(encode_sse_page, page))
             else:
                 await self._journal.wait(page.next, self._heartbeat_s)
                 if self._journal.end <= page.next:
-                    await write_part(response, f": heartbeat\nid: {format_cursor(page.next)}\n\n")
+                    await write_chunk(response, f": heartbeat\nid: {format_cursor(page.next)}\n\n")
             page = self._journal.after(page.next, PAGE, wanted)
             if page.gap:
-                await write_part(response, ": cut off: this client is too slow; reconnect for the rest\n\n")
+                await write_chunk(response, ": cut off: this client is too slow; reconnect for the rest\n\n")
                 return
 
 
-async def write_part(response: web.StreamResponse, text: str) -> None:
+async def write_chunk(response: web.StreamResponse, text: str) -> None:
     """Write to a stream; TimeoutError if the client does not read."""
     async with asyncio.timeout(WRITE_S):
         await response.write(text.encode())
 
 
-async def _write_all(
+async def _write_until_disconnect(
     request: web.Request, response: web.StreamResponse, write_all: Callable[[web.StreamResponse], Awaitable[None]]
 ) -> None:
     with suppress(ConnectionError, TimeoutError):  # the client has gone, or does not read
@@ -115,7 +115,7 @@ async def _write_all(
         await write_all(response)
 
 
-def messages_of(page: JournalPage) -> str:
+def encode_sse_page(page: JournalPage) -> str:
     """The events of a page as server-sent events."""
     return "".join(
         f"id: {format_cursor(entry.cursor)}\ndata: {json.dumps(entry.row.model_dump(mode='json'))}\n\n"

@@ -17,13 +17,13 @@ from managers.events.event_journal import Cursor, EventFilter, EventJournal, Jou
 from managers.events.event_router import EventRouter
 from managers.events.outcomes import Importance
 from p2p.api.answers import EventsResponse, PublishEventResponse
-from p2p.api.cluster_api import game_of
+from p2p.api.cluster_api import parse_game_param
 from p2p.api.event_stream import EventStreams
 from p2p.api.forms import PublishEventRequest
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, get_query, json_response, limit_of, number_of, raw_json_response
 
-STREAM = "text/event-stream"
+SSE_CONTENT_TYPE = "text/event-stream"
 LAST_ID = "Last-Event-ID"
 TYPES_MAX = 100
 
@@ -32,15 +32,15 @@ def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStr
     """The handlers, by route."""
 
     async def events(request: web.Request) -> web.StreamResponse:
-        wanted = wanted_by(request)
-        if STREAM in request.headers.get("Accept", ""):
+        wanted = parse_event_filter(request)
+        if SSE_CONTENT_TYPE in request.headers.get("Accept", ""):
             last = request.headers.get(LAST_ID)
-            cursor = parse_cursor(last) if last else since_of(request)
+            cursor = parse_cursor(last) if last else parse_since_param(request)
             return await streams.stream_journal(request, journal.end if cursor is None else cursor, wanted)
         limit, is_newest = limit_of(request), number_of(request, "newest", 0, 1)
-        page = journal.after(since_of(request), sys.maxsize if is_newest else limit, wanted)
+        page = journal.after(parse_since_param(request), sys.maxsize if is_newest else limit, wanted)
         page = replace(page, entries=page.entries[-limit:])
-        return raw_json_response(await asyncio.to_thread(page_json, page))
+        return raw_json_response(await asyncio.to_thread(encode_event_page, page))
 
     async def publish(request: web.Request) -> web.Response:
         body = await body_of(request, PublishEventRequest)
@@ -50,24 +50,26 @@ def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStr
     return {"GET /events": events, "POST /events": publish}
 
 
-def page_json(page: JournalPage) -> str:
+def encode_event_page(page: JournalPage) -> str:
     """A page of events as the JSON of the response."""
     rows = tuple(entry.row for entry in page.entries)
     return EventsResponse(events=rows, next=format_cursor(page.next), gap=page.gap).model_dump_json()
 
 
-def since_of(request: web.Request) -> Cursor | None:
+def parse_since_param(request: web.Request) -> Cursor | None:
     """The query parameter `since`, None if it is absent; RulesError if it is not a cursor."""
     text = get_query(request, "since")
     return parse_cursor(text) if text else None
 
 
-def wanted_by(request: web.Request) -> EventFilter:
+def parse_event_filter(request: web.Request) -> EventFilter:
     """The filter in a query; RulesError or RequestError for one that can fit no event."""
-    return EventFilter(types_of(request), weights_of(request), game_of(request), get_query(request, "node"))
+    return EventFilter(
+        parse_event_types(request), parse_weights_param(request), parse_game_param(request), get_query(request, "node")
+    )
 
 
-def weights_of(request: web.Request) -> frozenset[Importance]:
+def parse_weights_param(request: web.Request) -> frozenset[Importance]:
     """The weights in a query; an empty set means all. RequestError for an unknown one."""
     values = [value.lower() for value in parse_list_param(request, "weight")]
     if unknown := sorted(set(values) - set(get_args(Importance))):
@@ -80,7 +82,7 @@ def parse_list_param(request: web.Request, name: str) -> list[str]:
     return [value.strip() for value in (get_query(request, name) or "").split(",") if value.strip()]
 
 
-def types_of(request: web.Request) -> frozenset[EventType]:
+def parse_event_types(request: web.Request) -> frozenset[EventType]:
     """The event types in the query; an empty set means all. RulesError for an unknown type, with similar names."""
     names = parse_list_param(request, "types")
     if len(names) > TYPES_MAX:

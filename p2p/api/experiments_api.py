@@ -26,7 +26,7 @@ from managers.state.settings import ChangeSource
 from p2p.api.forms import EmptyBody
 from p2p.api.node_facade import NodeFacade
 from p2p.api.settings_api import SettingsApi
-from p2p.api.settings_records import WriteRequest
+from p2p.api.settings_records import SettingsWriteRequest
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.errors import RulesError
@@ -47,8 +47,8 @@ class ExperimentsApi:
             "GET /experiments/{id}": self._show,
             "POST /admin/experiments": self._start,
             "POST /admin/experiments/{id}/cancel": self._cancel,
-            "POST /admin/experiments/{id}/adopt": self._adopt,
-            "POST /admin/experiments/{id}/undo": self._undo,
+            "POST /admin/experiments/{id}/adopt": self._adopt_variant,
+            "POST /admin/experiments/{id}/undo": self._undo_adoption,
         }
 
     async def _list(self, _request: web.Request) -> web.Response:
@@ -58,7 +58,7 @@ class ExperimentsApi:
         return json_response(ExperimentList(experiments=reports, testable=TESTABLE))
 
     async def _show(self, request: web.Request) -> web.Response:
-        return json_response(await self._report(self._find(request)))
+        return json_response(await self._build_report(self._require_experiment(request)))
 
     async def _start(self, request: web.Request) -> web.Response:
         body, node = await body_of(request, ExperimentRequest), self._node
@@ -69,46 +69,48 @@ class ExperimentsApi:
             except (RulesError, ConfigError) as error:
                 raise RequestError(str(error)) from None
             # The first report is slow. If the client gives up meanwhile, nothing has started.
-            report = await self._report(Experiment(id=0, plan=plan, created_at=node.clock()))
+            report = await self._build_report(Experiment(id=0, plan=plan, created_at=node.clock()))
             if not body.dry_run:
-                await self._write(StartExperiment(plan=plan))
-                report = await self._report(node.state.experiments[max(node.state.experiments)])
+                await self._write_command(StartExperiment(plan=plan))
+                report = await self._build_report(node.state.experiments[max(node.state.experiments)])
         return json_response(report)
 
     async def _cancel(self, request: web.Request) -> web.Response:
         await body_of(request, EmptyBody)
-        await self._write(EndExperiment(experiment=self._find(request).id, status=ExperimentStatus.CANCELLED))
+        await self._write_command(
+            EndExperiment(experiment=self._require_experiment(request).id, status=ExperimentStatus.CANCELLED)
+        )
         return await self._show(request)
 
-    async def _adopt(self, request: web.Request) -> web.Response:
-        body, experiment = await body_of(request, AdoptRequest), self._find(request)
-        variant = _choose_variant(await self._report(experiment), body)
-        return await self._settings.write(
+    async def _adopt_variant(self, request: web.Request) -> web.Response:
+        body, experiment = await body_of(request, AdoptRequest), self._require_experiment(request)
+        variant = _choose_variant(await self._build_report(experiment), body)
+        return await self._settings.apply_change(
             request,
-            WriteRequest(reason=f"adopted from experiment {experiment.id}"),
+            SettingsWriteRequest(reason=f"adopted from experiment {experiment.id}"),
             lambda _: SettingsPatch(variant.settings),
             wrap=lambda change: AdoptVariant(experiment=experiment.id, variant=variant.number, change=change),
         )
 
-    async def _undo(self, request: web.Request) -> web.Response:
+    async def _undo_adoption(self, request: web.Request) -> web.Response:
         await body_of(request, EmptyBody)
-        experiment = self._find(request)
-        if experiment.adopted is None or (await self._report(experiment)).adopted is None:
+        experiment = self._require_experiment(request)
+        if experiment.adopted is None or (await self._build_report(experiment)).adopted is None:
             raise RequestError(f"nothing to undo: no adopted settings of experiment {experiment.id} are in force", 409)
-        body = WriteRequest(reason=f"reverts the adoption of experiment {experiment.id}")
+        body = SettingsWriteRequest(reason=f"reverts the adoption of experiment {experiment.id}")
         plan = partial(plan_undo, number=experiment.adopted.revision)
-        return await self._settings.write(request, body, plan, ChangeSource.UNDO)
+        return await self._settings.apply_change(request, body, plan, ChangeSource.UNDO)
 
-    def _find(self, request: web.Request) -> Experiment:
+    def _require_experiment(self, request: web.Request) -> Experiment:
         typed = request.match_info["id"]
         if not typed.isdecimal() or (experiment := self._node.state.experiments.get(int(typed))) is None:
             raise RequestError(f"unknown experiment {typed}; `ringrift experiment list` shows their numbers", 404)
         return experiment
 
-    async def _report(self, experiment: Experiment) -> ExperimentReport:
+    async def _build_report(self, experiment: Experiment) -> ExperimentReport:
         return (await asyncio.to_thread(_build_reports, self._node.state, [experiment]))[0]
 
-    async def _write(self, command: CommandPayload) -> None:
+    async def _write_command(self, command: CommandPayload) -> None:
         result = await self._node.local.write(command)
         if not result.accepted:
             raise RequestError(result.reason, 409)

@@ -21,7 +21,7 @@ PROBLEMS_MAX = 10  # in a response
 SHARD_PATTERN = "[0-9a-f]" * STEM_DIGITS + ARRAYS
 
 
-def export_handlers(node: NodeFacade, inputs: ExchangeInputs) -> Handlers:
+def shard_export_handlers(node: NodeFacade, inputs: ExchangeInputs) -> Handlers:
     """The handler, by route."""
     lock = asyncio.Lock()
 
@@ -30,7 +30,7 @@ def export_handlers(node: NodeFacade, inputs: ExchangeInputs) -> Handlers:
         game = str(ConfigKey(body.board_type, body.num_players))
         async with asyncio.timeout(READY_S), lock:
             window, problems = await inputs.fetch_window(game)
-            shards = await asyncio.to_thread(_replace_export, node.folder, game, window)
+            shards = await asyncio.to_thread(_replace_exported_shards, node.folder, game, window)
         if not window:
             problems.append(f"the cluster has counted no games of {game} yet")
         elif len(shards) < len(window):
@@ -48,7 +48,7 @@ def export_handlers(node: NodeFacade, inputs: ExchangeInputs) -> Handlers:
     return {"POST /admin/export": export}
 
 
-def _replace_export(folder: NodeFolder, game: str, window: Sequence[FileRef]) -> list[FileRef]:
+def _replace_exported_shards(folder: NodeFolder, game: str, window: Sequence[FileRef]) -> list[FileRef]:
     """Copy the shards that are on this node and return them. They replace the previous export, if there are any."""
     target, exported = folder.exports(game), dict[str, FileRef]()
     make_folder(target)

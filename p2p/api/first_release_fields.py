@@ -3,7 +3,7 @@
 `field:Record` holds a record or a list of them, and `field:*Record` an object whose values do.
 """
 
-FIELDS = {
+RELEASE_0_1_FIELDS = {
     "CandidateStatus": "sha256 version status at elo reason",
     "ChampionRow": "sha256 version elo since",
     "ChampionStatus": "sha256 version kind since reason elo elo_margin elo_at_start win_rates:WinRate previous",

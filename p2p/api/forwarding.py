@@ -46,30 +46,30 @@ RESPONSE_S = 60.0  # for the leader's answer
 CONNECT_S = 4.0
 SUSPECT_LEADER_S = 0.5  # without an answer, until the leader may have vanished
 RESPONSE_BYTES_MAX = 4 << 20
-TOGETHER_MAX = 64  # requests that are forwarded at the same time
+CONCURRENT_MAX = 64  # requests that are forwarded at the same time
 ADVICE = "set RINGRIFT_ADMIN_TOKEN to the cluster's admin token (over HTTP: Authorization: Bearer TOKEN)"
 NO_TOKENS = Credentials()
 Translate = Callable[[bytes], Awaitable[bytes]]
 
 
-async def as_it_is(content: bytes) -> bytes:
+async def pass_through(content: bytes) -> bytes:
     """Return the content unchanged."""
     return content
 
 
 @dataclass(frozen=True, slots=True)
-class Translation:
+class BodyTranslation:
     """Converts bodies between names that only this node knows and names that all nodes know."""
 
-    request: Translate = as_it_is  # the body of the request
-    response: Translate = as_it_is  # the body of the leader's response
-    refusal: Translate = as_it_is  # the same if the leader refuses
+    request: Translate = pass_through  # the body of the request
+    response: Translate = pass_through  # the body of the leader's response
+    error: Translate = pass_through  # the same if the leader refuses
 
 
-PLAIN = Translation()
+NO_TRANSLATION = BodyTranslation()
 
 
-class Forwarder:
+class LeaderForwarder:
     """Forwards requests to the leader; `async with` opens and closes its client session."""
 
     def __init__(
@@ -86,7 +86,7 @@ class Forwarder:
         self._voters = voters
         self._http = HttpClient(tls)
         self._credentials = credentials
-        self._slots = asyncio.Semaphore(TOGETHER_MAX)
+        self._slots = asyncio.Semaphore(CONCURRENT_MAX)
 
     async def __aenter__(self) -> Self:
         await self._http.__aenter__()
@@ -95,7 +95,7 @@ class Forwarder:
     async def __aexit__(self, *_: object) -> None:
         await self._http.__aexit__()
 
-    def wrap(self, handler: Handler, translation: Translation = PLAIN) -> Handler:
+    def wrap_handler(self, handler: Handler, translation: BodyTranslation = NO_TRANSLATION) -> Handler:
         """A handler that runs here if this node leads, and otherwise forwards the request to the leader."""
 
         async def handle(request: web.Request) -> web.StreamResponse:
@@ -109,46 +109,50 @@ class Forwarder:
 
     async def _require_admin_token(self, request: web.Request) -> None:
         """RequestError if the cluster takes no orders from the sender of a request that this node has admitted."""
-        shown = self._credential(request).get("Authorization", "")
+        shown = self._build_auth_header(request).get("Authorization", "")
         if not await self._cluster.accepts_admin_token(bearer_of(shown)):
             text = (
                 f"the cluster accepts changes only with its admin token, and {self._node} has a different token or none"
             )
             raise RequestError(f"{text}: {ADVICE}", 401, code=NO_CREDENTIAL)
 
-    async def _forward(self, request: web.Request, translation: Translation) -> web.Response:
+    async def _forward(self, request: web.Request, translation: BodyTranslation) -> web.Response:
         leader, problem = self._voters.leader, self._local.consensus.write_problem
         if leader is None or leader.node == self._node or not leader.addresses:
             raise RequestError(
-                f"the cluster has no known leader right now{_also(problem)}; try again", 503, code="no_leader"
+                f"the cluster has no known leader right now{_format_problem_suffix(problem)}; try again",
+                503,
+                code="no_leader",
             )
         if FORWARDED_BY in request.headers:
-            raise _not_leader(
+            raise _not_leader_error(
                 leader, f"{self._node} is no longer the leader, and this request was already forwarded once"
             )
-        shown = self._credential(request)
-        address = leader.addresses[0] if shown else _address_here(request, leader)
+        auth = self._build_auth_header(request)
+        address = leader.addresses[0] if auth else _find_loopback_address(request, leader)
         if address is None and problem:
             raise RequestError(
-                f"the leader cannot be reached right now{_also(problem)}; try again", 503, code="no_leader"
+                f"the leader cannot be reached right now{_format_problem_suffix(problem)}; try again",
+                503,
+                code="no_leader",
             )
         if address is None:
-            raise _not_leader(leader, _no_token(self._node))
+            raise _not_leader_error(leader, _no_token_message(self._node))
         if self._slots.locked():
             raise RequestError(
-                f"too many requests ({TOGETHER_MAX}) are waiting for the leader; try again", 503, code="busy"
+                f"too many requests ({CONCURRENT_MAX}) are waiting for the leader; try again", 503, code="busy"
             )
         async with self._slots:
             content = await translation.request(await request.read())
-            status, kind, body = await self._call_leader(_ForwardedRequest(request, content, shown), leader, address)
+            status, kind, body = await self._call_leader(_ForwardedRequest(request, content, auth), leader, address)
         if status == 401 and "Authorization" not in request.headers:  # the user has shown no token that could be wrong
-            raise _not_leader(
-                leader, f"it does not accept the token of {self._node}" if shown else _no_token(self._node)
+            raise _not_leader_error(
+                leader, f"it does not accept the token of {self._node}" if auth else _no_token_message(self._node)
             )
-        translate = translation.response if status < 400 else translation.refusal
+        translate = translation.response if status < 400 else translation.error
         return web.Response(body=await translate(body), status=status, content_type=kind)
 
-    def _credential(self, request: web.Request) -> Mapping[str, str]:
+    def _build_auth_header(self, request: web.Request) -> Mapping[str, str]:
         """The `Authorization` header for the leader: the user's own, else this node's token for the same principal."""
         if (shown := request.headers.get("Authorization")) is not None:
             return {"Authorization": shown}
@@ -157,7 +161,7 @@ class Forwarder:
         return {} if token is None else {"Authorization": f"Bearer {token.reveal()}"}
 
     async def _call_leader(self, call: "_ForwardedRequest", leader: Member, address: str) -> HttpResponse:
-        doubting = asyncio.get_running_loop().call_later(
+        suspect_timer = asyncio.get_running_loop().call_later(
             SUSPECT_LEADER_S, self._voters.on_leader_unresponsive, leader.node
         )
         try:
@@ -165,7 +169,7 @@ class Forwarder:
                 self._send_request(call, address), lambda: self._give_up_reason(leader), RESPONSE_S
             )
         except aiohttp.ClientConnectorError as error:
-            reason = f"{one_line(str(error))}{_also(self._local.consensus.write_problem)}"
+            reason = f"{one_line(str(error))}{_format_problem_suffix(self._local.consensus.write_problem)}"
             text = f"the leader {leader.node} at {address} cannot be reached: {reason}"
             raise RequestError(text, 503, code="leader_unreachable") from error
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
@@ -175,7 +179,7 @@ class Forwarder:
             )
             raise RequestError(text, 503, code="leader_unreachable") from error
         finally:
-            doubting.cancel()
+            suspect_timer.cancel()
 
     def _give_up_reason(self, leader: Member) -> str:
         """Why it is useless to wait longer for this leader's response; "" if it may still come."""
@@ -204,18 +208,18 @@ class _ForwardedRequest(NamedTuple):
     credential: Mapping[str, str]
 
 
-def forwarded(
-    handlers: Handlers, forwarder: Forwarder, translations: Mapping[str, Translation] = MappingProxyType({})
+def add_leader_forwarding(
+    handlers: Handlers, forwarder: LeaderForwarder, translations: Mapping[str, BodyTranslation] = MappingProxyType({})
 ) -> Handlers:
     """The handlers, where those of routes marked `forwarded` forward to the leader; `translations` are by route."""
     marked = {f"{route.method} {route.pattern}" for route in ROUTES if route.forwarded}
     return {
-        name: forwarder.wrap(it, translations.get(name, PLAIN)) if name in marked else it
+        name: forwarder.wrap_handler(it, translations.get(name, NO_TRANSLATION)) if name in marked else it
         for name, it in handlers.items()
     }
 
 
-def _address_here(request: web.Request, leader: Member) -> str | None:
+def _find_loopback_address(request: web.Request, leader: Member) -> str | None:
     """The loopback address of the leader, where local users need no token.
 
     None if the leader has none, or if the request comes from another machine or has cookies.
@@ -226,15 +230,15 @@ def _address_here(request: web.Request, leader: Member) -> str | None:
     return next(addresses, None)
 
 
-def _also(problem: str) -> str:
+def _format_problem_suffix(problem: str) -> str:
     return f": {problem}" if problem else ""
 
 
-def _no_token(node: str) -> str:
+def _no_token_message(node: str) -> str:
     return f"{node} has no token for the leader"
 
 
-def _not_leader(leader: Member, reason: str) -> RequestError:
+def _not_leader_error(leader: Member, reason: str) -> RequestError:
     where = leader.addresses[0] if leader.addresses else ""
     text = f"{leader.node} is the leader, at {where}; {reason}: {ADVICE}"
     return RequestError(text, 409, {"leader": leader.node, "address": where}, code="not_leader")

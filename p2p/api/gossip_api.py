@@ -23,19 +23,19 @@ def gossip_handlers(gossip: GossipService, broadcaster: EventBroadcaster) -> Han
         socket = web.WebSocketResponse(timeout=CLOSE_S, max_msg_size=MESSAGE_BYTES_MAX, compress=False)
         if not socket.can_prepare(request).ok:
             raise RequestError("this path accepts only WebSockets", 426, code="no_websocket")
-        key = _key(request.query.get("key", ""))
+        key = _parse_session_key(request.query.get("key", ""))
         await socket.prepare(request)
         await gossip.accept(request[SENDER], socket, key)
         return socket
 
-    async def take(request: web.Request) -> web.Response:
+    async def receive_event(request: web.Request) -> web.Response:
         await broadcaster.take(request[SENDER], await body_of(request, SharedEvent))
         return web.Response(status=204)
 
-    return {"GET /cluster/gossip": accept, "POST /cluster/event": take}
+    return {"GET /cluster/gossip": accept, "POST /cluster/event": receive_event}
 
 
-def _key(text: str) -> bytes:
+def _parse_session_key(text: str) -> bytes:
     try:
         key = decode_base64url(text)
     except ValueError:

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from aiohttp import HttpVersion11, web
 from aiohttp.typedefs import Middleware
 
-from p2p.api.routes import Route, methods_at, route_of, shape
+from p2p.api.routes import Route, allowed_methods, find_route, strip_param_names
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.connection_limits import admitted
 from p2p.net.credentials import ADMIN_VARIABLE, Credentials, Grant, bearer_of
@@ -45,7 +45,11 @@ UNFENCED_PATH = "/cluster/standing"  # an outdated voter learns there that it ha
 HEALTH_PATHS = frozenset({"/health", "/livez", "/readyz"})
 BODY_S = 10.0  # to receive a whole request body
 CHALLENGE = {"WWW-Authenticate": 'Bearer realm="ringrift"'}
-CODES = {408: "slow_body", 413: "too_large", 415: "encoded_body"}  # codes for refused bodies; others: bad_body
+BODY_ERROR_CODES = {
+    408: "slow_body",
+    413: "too_large",
+    415: "encoded_body",
+}  # codes for refused bodies; others: bad_body
 NEEDS_TOKEN = "authentication required: Authorization: Bearer TOKEN"  # noqa: S105 - a message
 SET_ADMIN_TOKEN = f"; requests through a proxy always need a token, so start the node with {ADMIN_VARIABLE}"
 USE_HTTP_1_1 = "; HTTP/1.0 counts as coming through a proxy, so programs on the node's machine should use HTTP/1.1"
@@ -53,7 +57,7 @@ SET_PUBLIC_URL = "if this node is behind a web server, set node.public_url to th
 
 
 @dataclass(frozen=True, slots=True)
-class Gate:
+class AuthContext:
     """What the guard needs to check a request."""
 
     credentials: Credentials
@@ -70,7 +74,7 @@ class Gate:
     fence: SchemaFence = field(default_factory=SchemaFence)
 
 
-class RequestRefused(RequestError):  # noqa: N818 - named like the Refusal that it carries
+class RequestRefusedError(RequestError):  # noqa: N818 - named like the Refusal that it carries
     """The request is refused; the guard logs this and sends the response."""
 
     def __init__(self, refusal: Refusal, headers: Mapping[str, str] | None = None, *, end_cookie: str = "") -> None:
@@ -80,38 +84,42 @@ class RequestRefused(RequestError):  # noqa: N818 - named like the Refusal that 
         self.end_cookie = end_cookie  # name of a cookie that the browser should delete
 
 
-def guard(gate: Gate) -> Middleware:
+def auth_middleware(gate: AuthContext) -> Middleware:
     """The middleware; it goes directly inside `error_middleware`."""
     proxies = LocalProxies(gate.monotonic)
 
     @web.middleware
-    async def guarded(request: web.Request, handler: Handler) -> web.StreamResponse:
-        peer = await _peer(gate, proxies, request)
+    async def check_request(request: web.Request, handler: Handler) -> web.StreamResponse:
+        peer = await _identify_peer(gate, proxies, request)
         try:
-            host = _host(gate, request, peer)
-            if request.method == "OPTIONS" and (methods := methods_at(_path(request))):  # a health check of haproxy
+            host = _validate_host(gate, request, peer)
+            if request.method == "OPTIONS" and (
+                methods := allowed_methods(_path_without_query(request))
+            ):  # a health check of haproxy
                 return web.Response(status=204, headers={"Allow": ",".join(methods)})
-            await _admit(gate, request, peer, host)
-            return await (_fenced(gate.fence, request, handler) if SENDER in request else handler(request))
-        except RequestRefused as error:
+            await _authorize_request(gate, request, peer, host)
+            return await (
+                _handle_with_schema_check(gate.fence, request, handler) if SENDER in request else handler(request)
+            )
+        except RequestRefusedError as error:
             # A closed connection cannot be recognized as local, so a client that timed out seems to lack a token
             is_abandoned = request.transport is None or request.transport.is_closing()
             if not (is_abandoned and error.refusal.code == NO_CREDENTIAL):
                 gate.refusals.record(error.refusal, request.method, request.raw_path, peer.address)
             return _refusal_response(error, peer)
 
-    return guarded
+    return check_request
 
 
-async def _fenced(fence: SchemaFence, request: web.Request, handler: Handler) -> web.StreamResponse:
+async def _handle_with_schema_check(fence: SchemaFence, request: web.Request, handler: Handler) -> web.StreamResponse:
     """Handle a member's request, unless its release is too old for the state schema."""
     node, supported = request[SENDER], parse_schema_header(request.headers)
     fence.record(node, supported)
 
     def check() -> None:
         refusal = refuse_outdated(node, supported, fence.cluster_schema())
-        if refusal is not None and _path(request) != UNFENCED_PATH:
-            raise RequestRefused(refusal)
+        if refusal is not None and _path_without_query(request) != UNFENCED_PATH:
+            raise RequestRefusedError(refusal)
 
     check()
     response = await handler(request)
@@ -120,59 +128,61 @@ async def _fenced(fence: SchemaFence, request: web.Request, handler: Handler) ->
     return response
 
 
-async def _peer(gate: Gate, proxies: LocalProxies, request: web.Request) -> Peer:
+async def _identify_peer(auth: AuthContext, proxies: LocalProxies, request: web.Request) -> Peer:
     """Where a request comes from; one that a proxy may have passed on is never local, with or without its headers."""
     peer = peer_of(request.transport, request.headers)
     if peer.kind is ConnectionKind.OUTSIDE:
         return peer
     # neither a signed request nor a health check gets any right from its connection
-    is_by_connection = HEADER not in request.headers and _path(request) not in HEALTH_PATHS
+    is_by_connection = HEADER not in request.headers and _path_without_query(request) not in HEALTH_PATHS
     is_proxied = (
         request.version < HttpVersion11  # nginx speaks HTTP/1.0 to servers unless it is told otherwise
-        or (gate.public_url is not None and peer.kind is ConnectionKind.LOOPBACK)
-        or (is_by_connection and await proxies.opened(request.transport, changes=_changes(request)))
+        or (auth.public_url is not None and peer.kind is ConnectionKind.LOOPBACK)
+        or (is_by_connection and await proxies.opened(request.transport, changes=_is_write_request(request)))
     )
     return peer.behind_proxy() if is_proxied else peer
 
 
-def _changes(request: web.Request) -> bool:
+def _is_write_request(request: web.Request) -> bool:
     return request.method not in SAFE_METHODS
 
 
-def _path(request: web.Request) -> str:
+def _path_without_query(request: web.Request) -> str:
     return request.raw_path.partition("?")[0]
 
 
-async def _admit(gate: Gate, request: web.Request, peer: Peer, host: HostHeader) -> None:
+async def _authorize_request(auth: AuthContext, request: web.Request, peer: Peer, host: HostHeader) -> None:
     """Check a request and store its principal in it, or raise Refused."""
-    route = _route(request)
-    is_read = not _changes(request)
+    route = _match_route(request)
+    is_read = not _is_write_request(request)
     origins, sites = request.headers.getall("Origin", ()), request.headers.getall("Sec-Fetch-Site", ())
-    page = page_of(origins, sites, host, request.scheme, gate.public_url, proxied=peer.proxied)
+    page = page_of(origins, sites, host, request.scheme, auth.public_url, proxied=peer.proxied)
     if page is PageOrigin.FOREIGN and not is_read:
-        raise _refused("foreign_page", 403, f"requests from other websites are not allowed; {SET_PUBLIC_URL}")
+        raise _refusal_error("foreign_page", 403, f"requests from other websites are not allowed; {SET_PUBLIC_URL}")
     if is_read and request.can_read_body:
-        raise _refused("bad_body", 400, "a GET or HEAD request must not have a body")
+        raise _refusal_error("bad_body", 400, "a GET or HEAD request must not have a body")
     request[PEER], request[PAGE] = peer, page
-    shown = await _grant(gate, request, route, page)
-    principal = _ambient(gate, peer, page, is_read=is_read) if shown is None else shown.principal
+    grant = await _authenticate(auth, request, route, page)
+    principal = _implicit_principal(auth, peer, page, is_read=is_read) if grant is None else grant.principal
     if principal not in route.principals:
-        if shown is None:
-            advice = SET_ADMIN_TOKEN if peer.proxied and gate.credentials.admin is None else ""
+        if grant is None:
+            advice = SET_ADMIN_TOKEN if peer.proxied and auth.credentials.admin is None else ""
             advice += USE_HTTP_1_1 if request.version < HttpVersion11 else ""
-            raise _refused(NO_CREDENTIAL, 401, f"{NEEDS_TOKEN}{advice}", CHALLENGE)
-        raise _refused("not_allowed", 403, f"{principal} may not {request.method} {route.pattern}")
+            raise _refusal_error(NO_CREDENTIAL, 401, f"{NEEDS_TOKEN}{advice}", CHALLENGE)
+        raise _refusal_error("not_allowed", 403, f"{principal} may not {request.method} {route.pattern}")
     if not is_read:
-        await _body(gate, request, route)
+        await _validate_body(auth, request, route)
     request[PRINCIPAL] = principal
-    if shown is not None:
-        request[GRANT] = shown
-    stands = always if shown is None else shown.stands
+    if grant is not None:
+        request[GRANT] = grant
+    is_valid = always if grant is None else grant.stands
     lane = classify_request(request.raw_path)
-    admitted(request.transport, known=principal not in OUTSIDERS, stands=stands, member=request.get(SENDER), lane=lane)
+    admitted(
+        request.transport, known=principal not in OUTSIDERS, stands=is_valid, member=request.get(SENDER), lane=lane
+    )
 
 
-def _host(gate: Gate, request: web.Request, peer: Peer) -> HostHeader:
+def _validate_host(auth: AuthContext, request: web.Request, peer: Peer) -> HostHeader:
     """The `Host` of a request; Refused unless it is a name of this node or an IP address.
 
     A page of another site can reach this node through its own host name, but not through an IP address. Behind a router
@@ -182,103 +192,107 @@ def _host(gate: Gate, request: web.Request, peer: Peer) -> HostHeader:
         return HostHeader(peer.own_address, peer.own_port)
     host = host_of(request.headers.getall("Host", ()), request.scheme)
     on_socket = not peer.own_address
-    names = SOCKET_NAMES if on_socket else gate.names | LOOPBACK_NAMES
+    names = SOCKET_NAMES if on_socket else auth.names | LOOPBACK_NAMES
     if host is None or not (host.name in names or (not on_socket and is_address(host.name))):
         advice = f"add the name to node.allowed_hosts or, {SET_PUBLIC_URL}"
-        raise _refused("other_host", 421, f"the Host header does not match this node; {advice}")
+        raise _refusal_error("other_host", 421, f"the Host header does not match this node; {advice}")
     return host
 
 
-def _route(request: web.Request) -> Route:
+def _match_route(request: web.Request) -> Route:
     """The request's row in the table of routes; Refused unless aiohttp's router has matched the same route."""
-    path = _path(request)
-    route = route_of(request.method, path)
+    path = _path_without_query(request)
+    route = find_route(request.method, path)
     resource = request.match_info.route.resource
-    if route is not None and resource is not None and shape(resource.canonical) == shape(route.pattern):
+    if (
+        route is not None
+        and resource is not None
+        and strip_param_names(resource.canonical) == strip_param_names(route.pattern)
+    ):
         return route
-    methods = methods_at(path)
+    methods = allowed_methods(path)
     if route is None and methods:
         allow = {"Allow": ",".join(methods)}
-        raise _refused("method_not_allowed", 405, f"this path accepts only {', '.join(methods)}", allow)
-    raise _refused("not_found", 404, NO_PATH)
+        raise _refusal_error("method_not_allowed", 405, f"this path accepts only {', '.join(methods)}", allow)
+    raise _refusal_error("not_found", 404, NO_PATH)
 
 
-async def _grant(gate: Gate, request: web.Request, route: Route, page: PageOrigin) -> Grant | None:
+async def _authenticate(auth: AuthContext, request: web.Request, route: Route, page: PageOrigin) -> Grant | None:
     """What the request's credential allows; None without a credential, Refused for a wrong one."""
     envelopes, bearers = request.headers.getall(HEADER, ()), request.headers.getall("Authorization", ())
     if len(envelopes) + len(bearers) > 1:
-        raise _refused("several_credentials", 400, "send only one credential")
+        raise _refusal_error("several_credentials", 400, "send only one credential")
     if envelopes:
-        return await _by_envelope(gate, request, route, envelopes[0])
+        return await _authenticate_signature(auth, request, route, envelopes[0])
     if bearers:
         token = bearer_of(bearers[0])
-        return await _by_bearer(gate, request[PEER], route, token)
-    name = session_cookie(request)
+        return await _authenticate_bearer(auth, request[PEER], route, token)
+    name = session_cookie_name(request)
     cookie = request.cookies.get(name)
     if cookie is None or route.principals == EVERYBODY:
         return None
     if page is PageOrigin.FOREIGN:
-        raise _refused("foreign_page", 401, "the session is valid only for pages served by this node", CHALLENGE)
-    grant = gate.sessions.grant_of(cookie, gate.monotonic())
+        raise _refusal_error("foreign_page", 401, "the session is valid only for pages served by this node", CHALLENGE)
+    grant = auth.sessions.grant_of(cookie, auth.monotonic())
     if grant is None:
         refusal = Refusal("session_over", 401, "the session has ended; start a new one with POST /session")
-        raise RequestRefused(refusal, CHALLENGE, end_cookie=name)
-    return replace(grant, stands=lambda: gate.sessions.grant_of(cookie, gate.monotonic()) is not None)
+        raise RequestRefusedError(refusal, CHALLENGE, end_cookie=name)
+    return replace(grant, stands=lambda: auth.sessions.grant_of(cookie, auth.monotonic()) is not None)
 
 
-async def _by_bearer(gate: Gate, peer: Peer, route: Route, token: str | None) -> Grant | None:
+async def _authenticate_bearer(auth: AuthContext, peer: Peer, route: Route, token: str | None) -> Grant | None:
     """What a token allows; None for one that a user of this machine sends and that only the leader can check.
 
     A node without an admin token accepts commands from all local users, so here the request is treated as if it had no
     token.
     """
     try:
-        return await by_token(gate, token)
-    except RequestRefused:
-        if token and gate.credentials.admin is None and route.forwarded and peer.kind is not ConnectionKind.OUTSIDE:
+        return await authenticate_token(auth, token)
+    except RequestRefusedError:
+        if token and auth.credentials.admin is None and route.forwarded and peer.kind is not ConnectionKind.OUTSIDE:
             return None
         raise
 
 
-async def _by_envelope(gate: Gate, request: web.Request, route: Route, header: str) -> Grant:
-    if gate.verifier is None:
-        raise _refused("unknown_sender", 401, "this node is not in a cluster", CHALLENGE)
-    content = await _read(gate, request, route)
+async def _authenticate_signature(auth: AuthContext, request: web.Request, route: Route, header: str) -> Grant:
+    if auth.verifier is None:
+        raise _refusal_error("unknown_sender", 401, "this node is not in a cluster", CHALLENGE)
+    content = await _read_limited_body(auth, request, route)
     call = Call.of(request.method, request.raw_path, content)
-    epoch = gate.epoch() if route.forwarded else 0  # an old epoch is refused only on the leader's routes
-    found = gate.verifier.check(call, header, now=gate.wall(), epoch=epoch)
+    epoch = auth.epoch() if route.forwarded else 0  # an old epoch is refused only on the leader's routes
+    found = auth.verifier.check(call, header, now=auth.wall(), epoch=epoch)
     if isinstance(found, Refusal):
-        raise RequestRefused(found, CHALLENGE if found.status == 401 else None)
+        raise RequestRefusedError(found, CHALLENGE if found.status == 401 else None)
     if not route.guests and found.is_guest:
-        raise _refused("not_allowed", 403, f"guests may not {request.method} {route.pattern}")
+        raise _refusal_error("not_allowed", 403, f"guests may not {request.method} {route.pattern}")
     request[SENDER] = found.node_id
-    return Grant(found.principal, gate.verifier.validity(found.node_id))
+    return Grant(found.principal, auth.verifier.validity(found.node_id))
 
 
-async def by_token(gate: Gate, token: str | None) -> Grant:
+async def authenticate_token(auth: AuthContext, token: str | None) -> Grant:
     """What a token allows; Refused for a missing or unknown token."""
-    if token is not None and (principal := gate.credentials.principal_of(token)) is not None:
-        return Grant(principal, lambda: gate.credentials.principal_of(token) is principal)  # until its file changes
-    grant = None if token is None else await gate.cluster.grant_of(token)
+    if token is not None and (principal := auth.credentials.principal_of(token)) is not None:
+        return Grant(principal, lambda: auth.credentials.principal_of(token) is principal)  # until its file changes
+    grant = None if token is None else await auth.cluster.grant_of(token)
     if grant is None:
-        raise _refused("wrong_token", 401, "invalid token: this node does not accept it", CHALLENGE)
+        raise _refusal_error("wrong_token", 401, "invalid token: this node does not accept it", CHALLENGE)
     return grant
 
 
-def caller_of(gate: Gate, request: web.Request) -> Principal:
+def identify_caller(auth: AuthContext, request: web.Request) -> Principal:
     """Whose permissions the sender of a request to an open route has on other routes, for orders too."""
     has_credential = HEADER in request.headers or "Authorization" in request.headers
     if has_credential or request[PAGE] is PageOrigin.FOREIGN:
         return request[PRINCIPAL]
-    session = gate.sessions.grant_of(request.cookies.get(session_cookie(request), ""), gate.monotonic())
+    session = auth.sessions.grant_of(request.cookies.get(session_cookie_name(request), ""), auth.monotonic())
     if session is not None:
         return session.principal
-    found = _ambient(gate, request[PEER], request[PAGE], is_read=False)
-    needs_token = gate.credentials.admin is None and gate.cluster.has_admin_token
+    found = _implicit_principal(auth, request[PEER], request[PAGE], is_read=False)
+    needs_token = auth.credentials.admin is None and auth.cluster.has_admin_token
     return Principal.OBSERVER if found is Principal.ADMIN and needs_token else found
 
 
-def session_cookie(request: web.Request) -> str:
+def session_cookie_name(request: web.Request) -> str:
     """The name of this node's session cookie, which depends on the port that the request came to."""
     return cookie_name(request[PEER].own_port)
 
@@ -288,37 +302,39 @@ def cookie_path(peer: Peer) -> str:
     return "" if peer.proxied else "/"
 
 
-def _ambient(gate: Gate, peer: Peer, page: PageOrigin, *, is_read: bool) -> Principal:
+def _implicit_principal(auth: AuthContext, peer: Peer, page: PageOrigin, *, is_read: bool) -> Principal:
     """The principal of a request without a credential, by its kind of connection; ANYBODY for pages of other sites."""
     if page is PageOrigin.FOREIGN or peer.kind is ConnectionKind.OUTSIDE:
         return Principal.ANYBODY
     if peer.kind is ConnectionKind.SOCKET:
         return Principal.ADMIN
-    return Principal.OBSERVER if is_read or gate.credentials.admin is not None else Principal.ADMIN
+    return Principal.OBSERVER if is_read or auth.credentials.admin is not None else Principal.ADMIN
 
 
-async def _body(gate: Gate, request: web.Request, route: Route) -> None:
-    content = await _read(gate, request, route)
+async def _validate_body(auth: AuthContext, request: web.Request, route: Route) -> None:
+    content = await _read_limited_body(auth, request, route)
     if route.binary:
         return
     try:
         check_json(content)
     except RequestError as error:
-        raise _refused("bad_body", error.status, str(error)) from None
+        raise _refusal_error("bad_body", error.status, str(error)) from None
 
 
-async def _read(gate: Gate, request: web.Request, route: Route) -> bytes:
+async def _read_limited_body(auth: AuthContext, request: web.Request, route: Route) -> bytes:
     try:
-        return await read_body(request, gate.body_s, route.body_bytes_max)
+        return await read_body(request, auth.body_s, route.body_bytes_max)
     except RequestError as error:
-        raise _refused(CODES.get(error.status, "bad_body"), error.status, str(error)) from None
+        raise _refusal_error(BODY_ERROR_CODES.get(error.status, "bad_body"), error.status, str(error)) from None
 
 
-def _refused(code: str, status: int, message: str, headers: Mapping[str, str] | None = None) -> RequestRefused:
-    return RequestRefused(Refusal(code, status, message), headers)
+def _refusal_error(
+    code: str, status: int, message: str, headers: Mapping[str, str] | None = None
+) -> RequestRefusedError:
+    return RequestRefusedError(Refusal(code, status, message), headers)
 
 
-def _refusal_response(error: RequestRefused, peer: Peer) -> web.Response:
+def _refusal_response(error: RequestRefusedError, peer: Peer) -> web.Response:
     refusal = error.refusal
     content = {"code": refusal.code, "message": refusal.message, "details": dict(refusal.details)}
     response = web.json_response({"error": content}, status=refusal.status, headers=error.headers)

@@ -44,7 +44,7 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
             reads_gauges=wants_gauges,
             reads_extended=is_extended,
         )
-        left_out = None if wants_gauges else {"word": {"jobs": {"__all__": {"gauge"}}}}
-        return raw_json_response(response.model_dump_json(exclude=left_out))
+        excluded = None if wants_gauges else {"word": {"jobs": {"__all__": {"gauge"}}}}
+        return raw_json_response(response.model_dump_json(exclude=excluded))
 
     return {"POST /cluster/heartbeat": heartbeat}

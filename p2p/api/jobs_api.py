@@ -25,8 +25,8 @@ from managers.state.jobs import Job, JobStatus
 from managers.state.run_history import LOSSES
 from managers.state.tasks import TrainingOutcome, TrainingTask
 from p2p.api.answers import JobResponse, JobsResponse, LossCurvePoint, LossCurveResponse
-from p2p.api.cluster_api import digits_of, game_of, in_thread, made, one_of
-from p2p.api.elsewhere import Elsewhere
+from p2p.api.cluster_api import parse_choice, parse_digest_prefix, parse_game_param, respond_in_thread, run_in_thread
+from p2p.api.elsewhere import PeerQueries
 from p2p.api.forms import NO_REASON, CancelJobRequest
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError, body_of
@@ -39,11 +39,11 @@ KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival"
 POINTS_MAX = 500  # of a curve
 
 
-def job_handlers(source: NodeFacade, elsewhere: Elsewhere) -> Handlers:
+def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
     """The handlers, by route."""
 
     async def jobs(request: web.Request) -> web.Response:
-        state, work, limit = source.state, source.work, limit_of(request)
+        state, work, limit = source.state, source.job_activity, limit_of(request)
         rows = partial(
             list_job_rows,
             build_eta_estimator(state, source.settings, source.clock(), work),
@@ -56,32 +56,34 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere) -> Handlers:
             found, total = rows()
             return JobsResponse(jobs=found, total=total)
 
-        return await made(make)
+        return await respond_in_thread(make)
 
     async def job(request: web.Request) -> web.Response:
-        return await made(_detail(source, known_job(source, request)))
+        return await respond_in_thread(_job_detail_builder(source, require_job(source, request)))
 
     async def curve(request: web.Request) -> web.Response:
-        found = known_job(source, request)
+        found = require_job(source, request)
         if not isinstance(found.task, TrainingTask):
             raise RequestError(f"{found.id} is not a training job, so it has no loss curve", 404)
         node = require_job_node(source, found)
         try:
-            if elsewhere.should_query(request, node):
-                return json_response(await elsewhere.read(node, f"/jobs/{found.id}/curve", LossCurveResponse))
-            return await made(partial(_curve, source.folder, found, source.work.get(found.id)))
+            if peers.should_query(request, node):
+                return json_response(await peers.fetch_record(node, f"/jobs/{found.id}/curve", LossCurveResponse))
+            return await respond_in_thread(
+                partial(_read_loss_curve, source.folder, found, source.job_activity.get(found.id))
+            )
         except RequestError:
-            if (replicated := _replicated_curve(source, found)) is None:
+            if (replicated := _read_curve_from_state(source, found)) is None:
                 raise
             return json_response(replicated)
 
     async def cancel(request: web.Request) -> web.Response:
-        found, body = known_job(source, request), await body_of(request, CancelJobRequest)
+        found, body = require_job(source, request), await body_of(request, CancelJobRequest)
         result = await source.local.write(Cancel(job=found.id, reason=body.reason.strip() or NO_REASON))
         if not result.accepted:
             raise RequestError(result.reason, 409)
         ended = source.state.jobs.get(found.id) or found
-        response = await in_thread(_detail(source, ended))
+        response = await run_in_thread(_job_detail_builder(source, ended))
         return json_response(response.model_copy(update={"why": f"{response.why}; {describe_cancel_effect(ended)}"}))
 
     return {
@@ -94,13 +96,21 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere) -> Handlers:
 
 def _parse_job_filter(request: web.Request) -> JobFilter:
     """The jobs that a query asks for; RequestError if it cannot be understood."""
-    status, kind, net = one_of(request, "status", STATUSES), one_of(request, "kind", KINDS), get_query(request, "model")
+    status, kind, net = (
+        parse_choice(request, "status", STATUSES),
+        parse_choice(request, "kind", KINDS),
+        get_query(request, "model"),
+    )
     return JobFilter(
-        status, game_of(request), kind, get_query(request, "node"), None if net is None else digits_of(net)
+        status,
+        parse_game_param(request),
+        kind,
+        get_query(request, "node"),
+        None if net is None else parse_digest_prefix(net),
     )
 
 
-def known_job(source: NodeFacade, request: web.Request) -> Job:
+def require_job(source: NodeFacade, request: web.Request) -> Job:
     """The job that the path names; RequestError if the state does not know it."""
     name = request.match_info["id"]
     found = source.state.jobs.get(name)
@@ -117,15 +127,15 @@ def require_job_node(source: NodeFacade, job: Job) -> str:
     return node
 
 
-def _detail(source: NodeFacade, job: Job) -> Callable[[], JobResponse]:
+def _job_detail_builder(source: NodeFacade, job: Job) -> Callable[[], JobResponse]:
     """A function for a thread that makes the answer from what is known now."""
     local, doubted = source.local, source.local.membership.reliability.quarantined
     around = DispatchContext(source.state, source.clock(), local.unfit_nodes, local.machines, source.settings, doubted)
-    work, entries = source.work.get(job.id), source.journal.latest(EVENTS_KEPT_MAX)
+    work, entries = source.job_activity.get(job.id), source.journal.latest(EVENTS_KEPT_MAX)
     return lambda: JobResponse(**dict(build_job_detail(job, work, around, entries)))
 
 
-def _curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> LossCurveResponse:
+def _read_loss_curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> LossCurveResponse:
     """The curve of a training run on this node; RequestError if its files are gone, or it has no points yet."""
     try:
         points = read_curve(folder.run(job.id), POINTS_MAX)
@@ -136,10 +146,10 @@ def _curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> LossCurveR
             ) from None
         points = ()
     rows = (LossCurvePoint(step=it.step, at=it.at, loss=dict(it.loss), rows_per_s=it.rows_per_s) for it in points)
-    return LossCurveResponse(points=tuple(rows), steps=next(_steps(job, work)))
+    return LossCurveResponse(points=tuple(rows), steps=next(_total_step_estimates(job, work)))
 
 
-def _replicated_curve(source: NodeFacade, job: Job) -> LossCurveResponse | None:
+def _read_curve_from_state(source: NodeFacade, job: Job) -> LossCurveResponse | None:
     run = next((run for run in source.state.learner(job.game).history if run.job == job.id and run.curve), None)
     if run is None:
         return None
@@ -149,7 +159,7 @@ def _replicated_curve(source: NodeFacade, job: Job) -> LossCurveResponse | None:
     return LossCurveResponse(points=tuple(rows), steps=run.steps)
 
 
-def _steps(job: Job, work: JobActivity | None) -> Iterator[int]:
+def _total_step_estimates(job: Job, work: JobActivity | None) -> Iterator[int]:
     """How many steps a run makes, the surest figure first: it may make fewer than its task allows."""
     if isinstance(job.outcome, TrainingOutcome):
         yield job.outcome.steps

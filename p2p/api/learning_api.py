@@ -8,7 +8,7 @@ from aiohttp import web
 
 from managers.jobs.play_process import PlayProcessClient
 from p2p.api.forms import EmptyBody
-from p2p.api.games_api import Games, found_in
+from p2p.api.games_api import GamesApi, unwrap_response
 from p2p.api.play_forms import LessonRequest
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response, raw_json_response
@@ -22,10 +22,10 @@ COURSE = LessonsResponse(
 )
 
 
-class LearningApi:
+class LessonsApi:
     """The handlers of one node."""
 
-    def __init__(self, play: PlayProcessClient, games: Games) -> None:
+    def __init__(self, play: PlayProcessClient, games: GamesApi) -> None:
         self._play = play
         self._games = games
 
@@ -33,29 +33,29 @@ class LearningApi:
     def handlers(self) -> Handlers:
         """The handlers, by route."""
         return {
-            "GET /lessons": self._lessons,
-            "POST /lessons/{id}": self._lesson,
-            "POST /reviews/{id}": partial(self._study, "review"),
-            "POST /puzzles/{id}": partial(self._study, "puzzles"),
+            "GET /lessons": self._list_lessons,
+            "POST /lessons/{id}": self._play_lesson,
+            "POST /reviews/{id}": partial(self._get_review_or_puzzles, "review"),
+            "POST /puzzles/{id}": partial(self._get_review_or_puzzles, "puzzles"),
         }
 
-    async def _lessons(self, _request: web.Request) -> web.Response:
+    async def _list_lessons(self, _request: web.Request) -> web.Response:
         return json_response(COURSE)
 
-    async def _lesson(self, request: web.Request) -> web.Response:
+    async def _play_lesson(self, request: web.Request) -> web.Response:
         body = await body_of(request, LessonRequest)
         response = await self._play.request("lesson", lesson=request.match_info["id"], plies=body.plies)
-        return raw_json_response(found_in(response))
+        return raw_json_response(unwrap_response(response))
 
-    async def _study(self, kind: str, request: web.Request) -> web.Response:
+    async def _get_review_or_puzzles(self, kind: str, request: web.Request) -> web.Response:
         """Only the first request for a game fetches it, perhaps from another node."""
         await body_of(request, EmptyBody)
         game = request.match_info["id"]
         response = await self._play.request("study", kind=kind, game=game)
         if response.status == 404:
-            recording = await asyncio.to_thread(orjson.loads, await self._games.recording(game))
+            recording = await asyncio.to_thread(orjson.loads, await self._games.fetch_recording(game))
             if recording["winner"] is None:
                 raise RequestError("this game is still being played; try again when it is over", 409)
             plies = [ply["text"] for ply in recording["plies"]]
             response = await self._play.request("study", kind=kind, game=game, key=recording["game"], plies=plies)
-        return raw_json_response(found_in(response))
+        return raw_json_response(unwrap_response(response))

@@ -15,12 +15,12 @@ from managers.report.job_view import ENDED, find_job_node
 from managers.runtime.redaction import redact_lines
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from p2p.api.answers import JobLogResponse, LogTailsResponse, NodeLogResponse
-from p2p.api.cluster_api import in_thread
-from p2p.api.elsewhere import Elsewhere
-from p2p.api.event_stream import EventStreams, write_part
-from p2p.api.events_api import LAST_ID, STREAM
+from p2p.api.cluster_api import run_in_thread
+from p2p.api.elsewhere import PeerQueries
+from p2p.api.event_stream import EventStreams, write_chunk
+from p2p.api.events_api import LAST_ID, SSE_CONTENT_TYPE
 from p2p.api.guard import SENDER
-from p2p.api.jobs_api import known_job, require_job_node
+from p2p.api.jobs_api import require_job, require_job_node
 from p2p.api.node_facade import NodeFacade
 from p2p.api.nodes_api import require_member
 from p2p.exchange.log_shipper import rank_holders
@@ -44,13 +44,13 @@ class LogsApi:
     def __init__(
         self,
         source: NodeFacade,
-        elsewhere: Elsewhere,
+        peers: PeerQueries,
         streams: EventStreams,
         store: LogTailStore,
         secrets: Callable[[], Iterable[str]],
     ) -> None:
         self._source = source
-        self._elsewhere = elsewhere
+        self._peers = peers
         self._streams = streams
         self._store = store
         self._secrets = secrets
@@ -70,34 +70,36 @@ class LogsApi:
 
     async def _get_job_log(self, request: web.Request) -> web.StreamResponse:
         first = number_of(request, "from", 0, BYTE_MAX)
-        if STREAM not in request.headers.get("Accept", ""):
+        if SSE_CONTENT_TYPE not in request.headers.get("Accept", ""):
             return json_response(await self._read_page(request, first))
         if (last := request.headers.get(LAST_ID, "")).isdecimal():
             first = int(last)
         # The first page is read here, because a stream that has started cannot report a missing log
         page = await self._read_page(request, first)
-        return await self._streams.serve(request, partial(self._follow, request, page))
+        return await self._streams.serve_stream(request, partial(self._stream_job_log, request, page))
 
     async def _read_page(self, request: web.Request, first: int) -> JobLogResponse:
         """The lines of a job from a byte offset, from its node or else a saved tail; RequestError without either."""
-        job = known_job(self._source, request)
+        job = require_job(self._source, request)
         # A call to a machine that has vanished takes seconds to fail
-        is_silent = self._find_node(job) in self._source.local.silent_nodes
+        is_silent = self._find_job_node(job) in self._source.local.silent_nodes
         page = await self._read_saved_page(request, job, first) if is_silent else None
         try:
             page = page or await self._read_live_page(request, job, first)
         except RequestError:
             if is_silent or (page := await self._read_saved_page(request, job, first)) is None:
                 raise
-        return page.model_copy(update={"lines": await self._redact(page.lines)})
+        return page.model_copy(update={"lines": await self._redact_secrets(page.lines)})
 
     async def _read_live_page(self, request: web.Request, job: Job, first: int) -> JobLogResponse:
         source, node = self._source, require_job_node(self._source, job)
-        if self._elsewhere.should_query(request, node):
-            remote = await self._elsewhere.read(node, f"/jobs/{job.id}/log?from={first}", JobLogResponse)
+        if self._peers.should_query(request, node):
+            remote = await self._peers.fetch_record(node, f"/jobs/{job.id}/log?from={first}", JobLogResponse)
             return remote.model_copy(update={"node": node, "note": ""})
         is_over = job.status in ENDED and job.id not in source.local.jobs.running
-        page = await in_thread(lambda: read_log_page(source.folder.job_logs / f"{job.id}.log", first, is_over=is_over))
+        page = await run_in_thread(
+            lambda: read_log_page(source.folder.job_logs / f"{job.id}.log", first, is_over=is_over)
+        )
         own = source.settings.node.node_id
         if page is None:
             if not is_over:  # it begins now
@@ -117,23 +119,23 @@ class LogsApi:
             next=max(first, tail.end),
             ended=job.status in ENDED,
             node=tail.node,
-            note=_describe_fallback(tail, job),
+            note=_format_saved_tail_note(tail, job),
         )
 
-    async def _follow(self, request: web.Request, page: JobLogResponse, response: web.StreamResponse) -> None:
+    async def _stream_job_log(self, request: web.Request, page: JobLogResponse, response: web.StreamResponse) -> None:
         """Write lines as they arrive, starting with a first page; a job that moves continues with its new log."""
         quiet = 0
         while True:
             if page.lines:
-                await write_part(response, f"id: {page.next}\ndata: {page.model_dump_json()}\n\n")
+                await write_chunk(response, f"id: {page.next}\ndata: {page.model_dump_json()}\n\n")
                 quiet = 0
             if page.ended:
-                await write_part(response, "event: end\ndata: {}\n\n")
+                await write_chunk(response, "event: end\ndata: {}\n\n")
                 return
             if not page.lines:
                 quiet += 1
                 if quiet % QUIET_POLLS == 0:
-                    await write_part(response, ": heartbeat\n\n")
+                    await write_chunk(response, ": heartbeat\n\n")
                 await asyncio.sleep(FOLLOW_S)
             before = page
             with suppress(RequestError, StorageError):  # its node may come back, or lose the job
@@ -146,7 +148,7 @@ class LogsApi:
     # ---- saved tails ----
 
     async def _get_tails(self, request: web.Request) -> web.Response:
-        job, only_previous = known_job(self._source, request), number_of(request, "previous", 0, 1)
+        job, only_previous = require_job(self._source, request), number_of(request, "previous", 0, 1)
         response = await self._collect_tails(request, job.id)
         if only_previous and job.status not in {JobStatus.QUEUED, JobStatus.FAILED, JobStatus.LOST}:
             tails = tuple(tail for tail in response.tails if tail.fence != job.fence or tail.failure is not None)
@@ -155,17 +157,17 @@ class LogsApi:
 
     async def _collect_tails(self, request: web.Request, job: str) -> LogTailsResponse:
         """The most complete tail of each attempt that this node or another holder has."""
-        tails, unavailable = await in_thread(lambda: self._store.load(job)), []
+        tails, unavailable = await run_in_thread(lambda: self._store.load(job)), []
 
         async def query(holder: str) -> None:
             try:
-                response = await self._elsewhere.read(holder, f"/jobs/{job}/log-tails", LogTailsResponse, HOLDER_S)
+                response = await self._peers.fetch_record(holder, f"/jobs/{job}/log-tails", LogTailsResponse, HOLDER_S)
                 tails.extend(response.tails)
             except RequestError:
                 unavailable.append(holder)
 
         holders = rank_holders(self._source.state, self._source.local.silent_nodes)[:HOLDERS_QUERIED]
-        await asyncio.gather(*(query(holder) for holder in holders if self._elsewhere.should_query(request, holder)))
+        await asyncio.gather(*(query(holder) for holder in holders if self._peers.should_query(request, holder)))
         tails.sort(key=lambda tail: (tail.fence, tail.failure is not None, tail.end))
         by_attempt = {tail.fence: tail for tail in tails}
         return LogTailsResponse(tails=tuple(by_attempt.values())[-ATTEMPTS_MAX:], unavailable=tuple(unavailable))
@@ -176,44 +178,44 @@ class LogsApi:
         if upload.fence > state.seq:
             raise RequestError("this node has not seen that attempt yet; try again", 503)
         job = state.jobs.get(request.match_info["id"])
-        if job is None or not await self._has_run(sender, job, upload.fence):
+        if job is None or not await self._has_run_attempt(sender, job, upload.fence):
             raise RequestError(f"{sender} is not known to have run this attempt", 409)
         async with self._saving:
             failure = None if upload.failure is None else redact_lines([upload.failure], self._secrets())[0]
-            redacted = {"lines": await self._redact(upload.lines), "failure": failure}
+            redacted = {"lines": await self._redact_secrets(upload.lines), "failure": failure}
             tail = LogTail(**dict(upload) | redacted, node=sender, saved_at=self._source.clock())
-            await in_thread(lambda: self._store.save(job.id, tail, state.jobs))
+            await run_in_thread(lambda: self._store.save(job.id, tail, state.jobs))
         return web.Response(status=204)
 
-    async def _has_run(self, node: str, job: Job, fence: int) -> bool:
-        if fence == job.fence and self._find_node(job) == node:
+    async def _has_run_attempt(self, node: str, job: Job, fence: int) -> bool:
+        if fence == job.fence and self._find_job_node(job) == node:
             return True
-        return await in_thread(lambda: self._store.contains(LogTailKey(job.id, fence, node)))
+        return await run_in_thread(lambda: self._store.contains(LogTailKey(job.id, fence, node)))
 
-    def _find_node(self, job: Job) -> str | None:
+    def _find_job_node(self, job: Job) -> str | None:
         return job.node or find_job_node(job, self._source.journal.latest(EVENTS_KEPT_MAX))
 
     # ---- the log of a node ----
 
     async def _get_node_log(self, request: web.Request) -> web.Response:
         node, count = require_member(self._source, request), number_of(request, "lines", 1, NODE_LINES_MAX, NODE_LINES)
-        if self._elsewhere.should_query(request, node):
-            lines = (await self._elsewhere.read(node, f"/nodes/{node}/log?lines={count}", NodeLogResponse)).lines
+        if self._peers.should_query(request, node):
+            lines = (await self._peers.fetch_record(node, f"/nodes/{node}/log?lines={count}", NodeLogResponse)).lines
         else:
             path = self._source.folder.node_log
-            page = await in_thread(lambda: read_log_tail(path, NODE_LOG_BYTES_MAX, NODE_LINE_CHARS_MAX))
+            page = await run_in_thread(lambda: read_log_tail(path, NODE_LOG_BYTES_MAX, NODE_LINE_CHARS_MAX))
             if page is None or node != self._source.settings.node.node_id:
                 raise RequestError(f"the log file of {node} was not found", 404)
             lines = page.lines
-        return json_response(NodeLogResponse(node=node, lines=await self._redact(lines[-count:])))
+        return json_response(NodeLogResponse(node=node, lines=await self._redact_secrets(lines[-count:])))
 
-    async def _redact(self, lines: tuple[str, ...]) -> tuple[str, ...]:
+    async def _redact_secrets(self, lines: tuple[str, ...]) -> tuple[str, ...]:
         """Also applied to what other nodes send: they may be guests, or older, and know fewer secrets."""
         clipped = (line[:NODE_LINE_CHARS_MAX] for line in lines)
-        return await in_thread(partial(redact_lines, clipped, tuple(self._secrets()))) if lines else ()
+        return await run_in_thread(partial(redact_lines, clipped, tuple(self._secrets()))) if lines else ()
 
 
-def _describe_fallback(tail: LogTail, job: Job) -> str:
+def _format_saved_tail_note(tail: LogTail, job: Job) -> str:
     attempt = "the attempt" if tail.fence == job.fence else "an earlier attempt"
     saved = f"saved at {datetime.fromtimestamp(tail.saved_at, UTC):%Y-%m-%d %H:%M:%S} UTC"
     moment = "while it was running; later lines may be missing" if tail.failure is None else "when it failed"

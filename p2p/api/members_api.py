@@ -28,7 +28,7 @@ from p2p.net.json_answer import Handlers, json_response
 PAUSE, RESUME = "POST /admin/nodes/{node}/pause", "POST /admin/nodes/{node}/resume"
 
 
-class OwnNode(Protocol):
+class PausableNode(Protocol):
     """What these handlers need of the node that they run on."""
 
     @property
@@ -39,11 +39,11 @@ class OwnNode(Protocol):
     def draining(self) -> bool:
         """Whether it is draining."""
 
-    async def ordered(self, request: SetPausedRequest) -> MemberResponse:
+    async def apply_pause_request(self, request: SetPausedRequest) -> MemberResponse:
         """Pause it, or end its pause."""
 
 
-def member_handlers(admin: MemberAdmin, own: OwnNode) -> Handlers:
+def member_handlers(admin: MemberAdmin, own: PausableNode) -> Handlers:
     """The handlers, by route."""
 
     async def drain(request: web.Request) -> web.Response:
@@ -62,32 +62,32 @@ def member_handlers(admin: MemberAdmin, own: OwnNode) -> Handlers:
         body = await body_of(request, RemoveMemberRequest)
         return json_response(await admin.remove(request.match_info["node"], with_results=body.with_results))
 
-    async def ordered(request: web.Request) -> web.Response:
-        return json_response(await own.ordered(await body_of(request, SetPausedRequest)))
+    async def apply_pause(request: web.Request) -> web.Response:
+        return json_response(await own.apply_pause_request(await body_of(request, SetPausedRequest)))
 
     return {
         "POST /admin/nodes/{node}/drain": drain,
         PAUSE: pause,
         RESUME: resume,
         "POST /admin/nodes/{node}/remove": remove,
-        "POST /cluster/pause": ordered,
+        "POST /cluster/pause": apply_pause,
     }
 
 
-def own_first(handlers: Handlers, own: OwnNode) -> Handlers:
+def handle_own_pause_locally(handlers: Handlers, own: PausableNode) -> Handlers:
     """The handlers, where this node pauses and resumes itself without the leader, who ends only a drain."""
 
     async def pause(request: web.Request) -> web.StreamResponse:
         if request.match_info["node"] != own.node:
             return await handlers[PAUSE](request)
         body = await body_of(request, PauseRequest)
-        return json_response(await own.ordered(SetPausedRequest(paused=True, for_s=body.for_s)))
+        return json_response(await own.apply_pause_request(SetPausedRequest(paused=True, for_s=body.for_s)))
 
     async def resume(request: web.Request) -> web.StreamResponse:
         if request.match_info["node"] != own.node:
             return await handlers[RESUME](request)
         await body_of(request, EmptyBody)
-        response = await own.ordered(SetPausedRequest(paused=False))
+        response = await own.apply_pause_request(SetPausedRequest(paused=False))
         return await handlers[RESUME](request) if own.draining else json_response(response)
 
     replaced: dict[str, Handler] = {PAUSE: pause, RESUME: resume}

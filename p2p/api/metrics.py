@@ -21,13 +21,13 @@ from managers.report.status_records import GameStatus, NodeStatus
 from managers.runtime.health import HEALTHY_STATES
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import JobStatus
-from p2p.api.condition_metric import condition_metric
+from p2p.api.condition_metric import build_condition_gauge
 from p2p.api.duty_metrics import collect_duty_metrics
-from p2p.api.request_metrics import NOTHING, RequestCounts
+from p2p.api.request_metrics import NO_REQUESTS, RequestCounts
 
 GAMES = tuple(f"{board}_{players}p" for board in BOARD_TYPES for players in (2, 3, 4))
-ENDS = ("succeeded", "failed", "cancelled", "lost")  # of training runs
-TRIGGERS = ("manual", "auto_elo", "auto_error")
+RUN_OUTCOMES = ("succeeded", "failed", "cancelled", "lost")  # of training runs
+ROLLBACK_TRIGGERS = ("manual", "auto_elo", "auto_error")
 DIGEST_CHARS = 16  # of a net, in labels
 JOB_KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial")
 JOB_STAGES = {JobStatus.QUEUED: "waiting", JobStatus.LEASED: "assigned", JobStatus.RUNNING: "running"}
@@ -38,7 +38,7 @@ PROBLEM_KINDS = (  # how the ids of managers/report/advice.py begin
 )
 
 
-class NodeCollector:
+class NodeMetricsCollector:
     """Collects the metrics for one scrape."""
 
     def __init__(
@@ -51,18 +51,18 @@ class NodeCollector:
 
     def collect(self) -> Iterator[Metric]:
         """Every metric with its samples."""
-        yield from self._counters()
-        yield from self._of_games()
-        yield from self._of_models()
-        yield from self._of_jobs()
-        yield from self._of_machines()
-        yield from self._gpu_efficiency()
-        yield from self._of_the_node()
+        yield from self._collect_counters()
+        yield from self._collect_game_metrics()
+        yield from self._collect_model_metrics()
+        yield from self._collect_job_metrics()
+        yield from self._collect_member_metrics()
+        yield from self._collect_gpu_efficiency()
+        yield from self._collect_local_metrics()
         yield from collect_duty_metrics(self._status.duties)
-        yield from self._of_http()
-        yield condition_metric(self._status.conditions)
+        yield from self._collect_http_metrics()
+        yield build_condition_gauge(self._status.conditions)
 
-    def _counters(self) -> Iterator[Metric]:
+    def _collect_counters(self) -> Iterator[Metric]:
         synced = counter("games_synced", "Total games played by each node.", ("host",))
         hosts: dict[str, int] = {self._status.node_id: 0}
         for learner in self._state.learners.values():
@@ -72,31 +72,31 @@ class NodeCollector:
             synced.add_metric([host], games)
         yield synced
         runs = counter("training_runs", "Finished training runs, by outcome.", ("config", "status"))
-        for game, end in product(GAMES, ENDS):
-            runs.add_metric([game, end], self._tally(game, f"training.{end}"))
+        for game, end in product(GAMES, RUN_OUTCOMES):
+            runs.add_metric([game, end], self._read_counter(game, f"training.{end}"))
         yield runs
         promotions = counter("promotion", "Promotions of nets to champion.", ("config",))
         for game in GAMES:
-            promotions.add_metric([game], self._promotions(game))
+            promotions.add_metric([game], self._count_promotions(game))
         yield promotions
         rollbacks = counter("model_rollbacks", "Rollbacks of the production net.", ("model_id", "trigger"))
-        for game, trigger in product(GAMES, TRIGGERS):
-            rollbacks.add_metric([game, trigger], self._tally(game, f"rollback.{trigger}"))
+        for game, trigger in product(GAMES, ROLLBACK_TRIGGERS):
+            rollbacks.add_metric([game, trigger], self._read_counter(game, f"rollback.{trigger}"))
         yield rollbacks
         decisions = counter("promotion_decisions", "Decisions about candidates.", ("outcome",))
-        decisions.add_metric(["promoted"], sum(self._promotions(game) for game in GAMES))
-        decisions.add_metric(["rejected"], sum(self._tally(game, "verdict.failed") for game in GAMES))
-        decisions.add_metric(["undecided"], sum(self._tally(game, "verdict.undecided") for game in GAMES))
+        decisions.add_metric(["promoted"], sum(self._count_promotions(game) for game in GAMES))
+        decisions.add_metric(["rejected"], sum(self._read_counter(game, "verdict.failed") for game in GAMES))
+        decisions.add_metric(["undecided"], sum(self._read_counter(game, "verdict.undecided") for game in GAMES))
         yield decisions
 
-    def _of_games(self) -> Iterator[Metric]:
+    def _collect_game_metrics(self) -> Iterator[Metric]:
         games = self._status.games
-        yield gauge("data_freshness_hours", "Age of the newest games.", "config", of(games, "freshness_h"))
-        yield gauge("selfplay_games_per_hour", "Recent games per hour.", "config", of(games, "games_per_h"))
+        yield gauge("data_freshness_hours", "Age of the newest games.", "config", field_by_game(games, "freshness_h"))
+        yield gauge("selfplay_games_per_hour", "Recent games per hour.", "config", field_by_game(games, "games_per_h"))
         losses = ((it.game, it.losses.get("total")) for it in games)
         yield gauge("training_loss", "Total validation loss of the latest candidate.", "config", losses)
 
-    def _of_models(self) -> Iterator[Metric]:
+    def _collect_model_metrics(self) -> Iterator[Metric]:
         ratings = GaugeMetricFamily(
             "ringrift_elo_rating", "Current Elo of each net and player.", labels=("model", "config")
         )
@@ -127,7 +127,7 @@ class NodeCollector:
         paused = ((game.game, int(game.paused)) for game in self._status.games)
         yield gauge("game_paused", "1 if the game is paused.", "config", paused)
 
-    def _of_jobs(self) -> Iterator[Metric]:
+    def _collect_job_metrics(self) -> Iterator[Metric]:
         jobs = self._state.jobs.active.values()
         found = Counter((job.kind, job.status) for job in jobs)
         by_stage = GaugeMetricFamily("ringrift_jobs", "Jobs that have not finished.", labels=("kind", "stage"))
@@ -135,12 +135,12 @@ class NodeCollector:
             by_stage.add_metric([kind, stage], found[kind, status])
         yield by_stage
         running = [job.kind for job in jobs if job.status is JobStatus.RUNNING]
-        yield plain("selfplay_jobs_running", "Selfplay jobs that are running.", running.count("selfplay"))
-        yield plain("training_jobs_running", "Training jobs that are running.", running.count("training"))
+        yield scalar_gauge("selfplay_jobs_running", "Selfplay jobs that are running.", running.count("selfplay"))
+        yield scalar_gauge("training_jobs_running", "Training jobs that are running.", running.count("training"))
         waiting = sum(job.status is JobStatus.QUEUED for job in jobs)
-        yield plain("work_queue_pending", "Jobs that are waiting for a node.", waiting)
+        yield scalar_gauge("work_queue_pending", "Jobs that are waiting for a node.", waiting)
 
-    def _of_machines(self) -> Iterator[Metric]:
+    def _collect_member_metrics(self) -> Iterator[Metric]:
         """What this node knows of all members."""
         status, idle = self._status, unschedulable_nodes(self._status)
         members = self._state.members.values()
@@ -156,19 +156,21 @@ class NodeCollector:
         problems = [it.id for it in build_advice_rows(status)]
         counts = ((kind, sum(it.startswith(kind) for it in problems)) for kind in PROBLEM_KINDS)
         yield gauge("troubles", "Current problems, as listed by `/advice`.", "kind", counts)
-        yield plain("schema_version", "Schema version of the replicated state.", status.schema_version)
+        yield scalar_gauge("schema_version", "Schema version of the replicated state.", status.schema_version)
         if not status.voters or status.node_id in status.voters:
-            yield plain("majority", "Whether this voter can reach a majority of the voters.", has_majority(status))
+            yield scalar_gauge(
+                "majority", "Whether this voter can reach a majority of the voters.", has_majority(status)
+            )
 
-    def _gpu_efficiency(self) -> Iterator[Metric]:
+    def _collect_gpu_efficiency(self) -> Iterator[Metric]:
         if (efficiency := self._status.gpu_efficiency) is not None:
-            yield plain(
+            yield scalar_gauge(
                 "gpu_efficiency_ratio", "Share of recent paid GPU time that reached training.", efficiency.share
             )
             wasted = ((cause.value, efficiency.wasted.get(cause, 0.0)) for cause in WasteCause)
             yield gauge("gpu_waste_ratio", "Share of recent paid GPU time that was lost, by cause.", "cause", wasted)
 
-    def _of_the_node(self) -> Iterator[Metric]:
+    def _collect_local_metrics(self) -> Iterator[Metric]:
         status, host = self._status, self._status.node_id
         info = GaugeMetricFamily("ringrift_node_info", "Name and version of this node.", labels=("host", "version"))
         info.add_metric([host, status.versions.ringrift], 1)
@@ -190,9 +192,9 @@ class NodeCollector:
         yield wrong
         yield gauge("disk_free_bytes", "Free space on the node's disk.", "host", [(host, status.self.disk_free_bytes)])
         yield gauge("disk_bytes", "Size of the node's disk.", "host", [(host, status.self.disk_bytes)])
-        yield plain("uptime_seconds", "Seconds since the node was started.", self._status.uptime_s)
+        yield scalar_gauge("uptime_seconds", "Seconds since the node was started.", self._status.uptime_s)
 
-    def _of_http(self) -> Iterator[Metric]:
+    def _collect_http_metrics(self) -> Iterator[Metric]:
         requests = counter("http_requests", "Requests that were answered.", ("route", "method", "status"))
         for labels, count in self._counts.requests.items():
             requests.add_metric(labels, count)
@@ -204,26 +206,26 @@ class NodeCollector:
         relayed = counter("relayed_bytes", "Bytes that this node relayed between other nodes.", ())
         relayed.add_metric([], self._counts.relayed_bytes)
         yield relayed
-        yield plain("event_loop_lag_seconds", "Longest event loop delay in the last minute.", self._counts.lag_s)
-        yield plain("tasks", "Number of event loop tasks.", self._counts.tasks)
+        yield scalar_gauge("event_loop_lag_seconds", "Longest event loop delay in the last minute.", self._counts.lag_s)
+        yield scalar_gauge("tasks", "Number of event loop tasks.", self._counts.tasks)
 
-    def _tally(self, game: str, name: str) -> int:
+    def _read_counter(self, game: str, name: str) -> int:
         learner = self._state.learners.get(game)
         return 0 if learner is None else learner.tally.get(name, 0)
 
-    def _promotions(self, game: str) -> int:
-        return self._tally(game, "promotion.gate") + self._tally(game, "promotion.manual")
+    def _count_promotions(self, game: str) -> int:
+        return self._read_counter(game, "promotion.gate") + self._read_counter(game, "promotion.manual")
 
 
-def metrics_text(
+def render_metrics(
     status: NodeStatus,
     state: ClusterState,
-    counts: RequestCounts = NOTHING,
+    counts: RequestCounts = NO_REQUESTS,
     baselines: Mapping[str, float] | None = None,
 ) -> bytes:
     """The answer to a scrape, in Prometheus' text format; `baselines`: the Elo that people have set, by game."""
     registry = CollectorRegistry(auto_describe=False)
-    registry.register(NodeCollector(status, state, counts, baselines or {}))
+    registry.register(NodeMetricsCollector(status, state, counts, baselines or {}))
     return generate_latest(registry)
 
 
@@ -241,12 +243,12 @@ def gauge(name: str, meaning: str, label: str, values: Iterable[tuple[str, float
     return family
 
 
-def plain(name: str, meaning: str, value: float) -> GaugeMetricFamily:
+def scalar_gauge(name: str, meaning: str, value: float) -> GaugeMetricFamily:
     """A gauge with one value."""
     return GaugeMetricFamily(f"ringrift_{name}", meaning, value=value)
 
 
-def of(games: Iterable[GameStatus], field: str) -> Iterator[tuple[str, float | None]]:
+def field_by_game(games: Iterable[GameStatus], field: str) -> Iterator[tuple[str, float | None]]:
     """The value of one field for every configuration."""
     for game in games:
         yield game.game, getattr(game, field)

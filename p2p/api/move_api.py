@@ -36,14 +36,14 @@ DISCONNECT_POLL_S = 0.1
 OPENING_PLIES = 8  # by which games are told apart
 
 
-class Champion(NamedTuple):
+class LoadedChampion(NamedTuple):
     """A champion as answers describe it, and its net."""
 
     player: ServedPlayer
     file: ChampionFile
 
 
-class Champions(Protocol):
+class ChampionProvider(Protocol):
     """Knows the champion of each game."""
 
     @property
@@ -54,35 +54,37 @@ class Champions(Protocol):
     def is_stale(self) -> bool:
         """Whether this is a node that is cut off from its cluster."""
 
-    def player(self, game: str) -> ServedPlayer | None:
+    def describe_champion(self, game: str) -> ServedPlayer | None:
         """The champion of a game; None if it has none."""
 
-    async def champion(self, game: str) -> Champion | None:
+    async def load_champion(self, game: str) -> LoadedChampion | None:
         """The same with its net; StorageError if that is not available."""
 
 
-def move_handlers(workers: MoveWorkerPool, champions: Champions) -> Handlers:
+def move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Handlers:
     """The handlers, by route."""
 
     async def move(task: Task, request: web.Request) -> web.Response:
         now, body = time.monotonic(), await body_of(request, MoveRequest)
-        champion = await champions.champion(str(body.key)) if may_be_for_champion(body) else None
+        champion = await champions.load_champion(str(body.key)) if may_be_for_champion(body) else None
         try:
             search = resolve_move_spec(body, task, champion and champion.player, now)
         except UnplayableError as error:
             raise RequestError(str(error), 409, code=error.code) from None
         async with cancel_on_disconnect(request):
-            response = await workers.request(task, json_of(search), champion and champion.file, game_number(body))
-        return raw_json_response(content_of(response))
+            response = await workers.request(
+                task, encode_worker_request(search), champion and champion.file, game_affinity_hash(body)
+            )
+        return raw_json_response(unwrap_worker_response(response))
 
     async def position(request: web.Request) -> web.Response:
         body = await body_of(request, PositionRequest)
         async with cancel_on_disconnect(request):
-            response = await workers.request("position", json_of(body), game=game_number(body))
-        return raw_json_response(content_of(response))
+            response = await workers.request("position", encode_worker_request(body), game=game_affinity_hash(body))
+        return raw_json_response(unwrap_worker_response(response))
 
     async def players(_request: web.Request) -> web.Response:
-        games = {str(key): players_of(key, champions.player(str(key))) for key in CONFIG_KEYS}
+        games = {str(key): players_of(key, champions.describe_champion(str(key))) for key in CONFIG_KEYS}
         return json_response(
             ServedPlayersResponse(
                 rules=RULES_DIGEST, games=games, cluster_id=champions.cluster_id, stale=champions.is_stale
@@ -125,13 +127,13 @@ async def cancel_on_disconnect(request: web.Request) -> AsyncIterator[None]:
         timer.cancel()
 
 
-def game_number(body: PositionRequest) -> int:
+def game_affinity_hash(body: PositionRequest) -> int:
     """A number that stays the same after the opening of a game, and differs between most games."""
     plies = body.plies if body.record is None else body.record.get("plies")
     return hash(str(plies[:OPENING_PLIES])) if isinstance(plies, list) else 0
 
 
-def json_of(record: BaseModel) -> bytes:
+def encode_worker_request(record: BaseModel) -> bytes:
     """A request as the workers take it; RequestError for what JSON can hold but UTF-8 cannot, or nested too deeply."""
     try:
         return record.model_dump_json().encode()
@@ -139,7 +141,7 @@ def json_of(record: BaseModel) -> bytes:
         raise RequestError("the request body has invalid characters or is nested too deeply") from None
 
 
-def content_of(response: PlayResponse) -> bytes:
+def unwrap_worker_response(response: PlayResponse) -> bytes:
     """The JSON of a worker's answer; RequestError if it is an error."""
     if response.status != 200:
         error = json.loads(response.content)

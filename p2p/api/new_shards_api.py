@@ -9,7 +9,7 @@ from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers
 
 
-def new_shards_handlers(shards: ShardReplicator) -> Handlers:
+def shard_copy_handlers(shards: ShardReplicator) -> Handlers:
     """The handler, by route."""
 
     async def copy(request: web.Request) -> web.Response:

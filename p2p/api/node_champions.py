@@ -6,7 +6,7 @@ from aiohttp import web
 
 from managers.jobs.move_workers import ChampionFile, MoveWorkerPool
 from managers.state.ratings import promotion_elo
-from p2p.api.move_api import Champion, move_handlers
+from p2p.api.move_api import LoadedChampion, move_handlers
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers
@@ -21,12 +21,12 @@ class NodeChampions:
 
     def __init__(self, node: NodeFacade) -> None:
         self._node = node
-        self._read: dict[str, Champion] = {}  # by game: the latest champion whose net was read
-        self._reading = asyncio.Lock()
+        self._loaded: dict[str, LoadedChampion] = {}  # by game: the latest champion whose net was read
+        self._load_lock = asyncio.Lock()
 
     def handlers(self, workers: MoveWorkerPool) -> Handlers:
         """The handlers, by route."""
-        return {**move_handlers(workers, self), "GET /champions/{sha256}": self._download}
+        return {**move_handlers(workers, self), "GET /champions/{sha256}": self._download_champion}
 
     @property
     def cluster_id(self) -> str | None:
@@ -38,7 +38,7 @@ class NodeChampions:
         """Whether this node may have missed a promotion."""
         return bool(self._node.write_problem)
 
-    def player(self, game: str) -> ServedPlayer | None:
+    def describe_champion(self, game: str) -> ServedPlayer | None:
         """The champion of a game; None if it has none."""
         learner = self._node.state.learner(game)
         if (sha256 := learner.champion) is None:
@@ -47,29 +47,29 @@ class NodeChampions:
         elo = promotion_elo(learner, sha256) if rating is None else rating.elo
         return ServedPlayer(name=CHAMPION, sha256=sha256, version=learner.net_version(sha256), elo=elo)
 
-    async def champion(self, game: str) -> Champion | None:
+    async def load_champion(self, game: str) -> LoadedChampion | None:
         """The champion with its net; the previous one until the new net has reached this node, else StorageError."""
-        async with self._reading:
-            player, known = self.player(game), self._read.get(game)
+        async with self._load_lock:
+            player, known = self.describe_champion(game), self._loaded.get(game)
             if player is None or player.sha256 is None:
                 return None
             if known is not None and known.file.sha256 == player.sha256:
-                return Champion(player, known.file)
+                return LoadedChampion(player, known.file)
             try:
                 content = await asyncio.to_thread(self._node.registry.files.read_blob, player.sha256)
             except StorageError as error:
                 if known is None:
                     raise StorageError(f"the champion of {game} has not reached this node yet; try again") from error
                 return known
-            self._read[game] = Champion(player, ChampionFile(game, player.sha256, content))
-            return self._read[game]
+            self._loaded[game] = LoadedChampion(player, ChampionFile(game, player.sha256, content))
+            return self._loaded[game]
 
-    async def _download(self, request: web.Request) -> web.Response:
+    async def _download_champion(self, request: web.Request) -> web.Response:
         sha256, state = request.match_info["sha256"], self._node.state
         game = next((it for it in map(str, CONFIG_KEYS) if state.learner(it).champion == sha256), None)
         if game is None:
             raise RequestError(f"{sha256} is not a current champion; GET /players lists the champions", 404)
-        champion = await self.champion(game)
+        champion = await self.load_champion(game)
         if champion is None or champion.file.sha256 != sha256:
             raise StorageError(f"the champion of {game} has not reached this node yet; try again")
         return web.Response(body=champion.file.content, content_type="application/octet-stream")

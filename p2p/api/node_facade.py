@@ -15,7 +15,7 @@ from managers.report.status_board import StatusCache
 from managers.runtime.supervisor import Supervisor
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
-from p2p.api.setting_sources import describe_sources
+from p2p.api.setting_sources import describe_setting_sources
 
 SETTLE_S = 0.05  # after a service was started, before its state is reported
 SERVICE_S = 30.0  # for a service, and those that need it, to stop
@@ -39,9 +39,11 @@ class NodeFacade:
         return self.local.settings
 
     @property
-    def provenance(self) -> Mapping[str, str]:
+    def setting_sources(self) -> Mapping[str, str]:
         """Where each effective setting comes from, by path."""
-        return describe_sources(self.state.settings, self.settings, self.local.live_settings.local, self._local_sources)
+        return describe_setting_sources(
+            self.state.settings, self.settings, self.local.live_settings.local, self._local_sources
+        )
 
     @property
     def state(self) -> ClusterState:
@@ -59,26 +61,26 @@ class NodeFacade:
         return self._pipeline.net_reports
 
     @property
-    def work(self) -> Mapping[str, JobActivity]:
+    def job_activity(self) -> Mapping[str, JobActivity]:
         """The jobs that run, as far as this node knows."""
         return collect_job_activity(self._pipeline)
 
-    def build_training(self, game: str, size: str | None = None, target: str | None = None) -> Enqueue:
+    def build_training_job(self, game: str, size: str | None = None, target: str | None = None) -> Enqueue:
         """The command for a training run now, sized for the `target` node if any; the net grows to `size`."""
         has_gpu = self._pipeline.has_usable_gpu
         if (member := self.state.members.get(target or "")) is not None:
             has_gpu = usable_gpus(member, self.local.machines.get(member.node)) > 0
         return self._pipeline.training.dispatch_training_job(self.state, game, size, has_gpu=has_gpu)
 
-    async def start(self, name: str) -> None:
+    async def start_service(self, name: str) -> None:
         """Start a service; RulesError if it cannot be started."""
-        self._supervisor_of(name).start(name)
+        self._find_supervisor(name).start(name)
         await asyncio.sleep(SETTLE_S)
 
-    async def stop(self, name: str) -> None:
+    async def stop_service(self, name: str) -> None:
         """Stop a service and those that depend on it; TimeoutError if one does not stop within SERVICE_S."""
         async with asyncio.timeout(SERVICE_S):
-            await self._supervisor_of(name).stop(name)
+            await self._find_supervisor(name).stop(name)
 
-    def _supervisor_of(self, name: str) -> Supervisor:
+    def _find_supervisor(self, name: str) -> Supervisor:
         return next((it for it in self.local.supervisors if name in it.status()), self._pipeline.supervisor)

@@ -22,17 +22,17 @@ from managers.report.status_records import NodeRow
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER, Member
 from p2p.api.answers import NodesResponse
-from p2p.api.cluster_api import in_thread, one_of
-from p2p.api.elsewhere import Elsewhere
+from p2p.api.cluster_api import parse_choice, run_in_thread
+from p2p.api.elsewhere import PeerQueries
 from p2p.api.guard import SENDER
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, get_query, number_of, raw_json_response
 
-FRESH_S = 1.0
+ROWS_TTL_S = 1.0
 LEADER_S = 2.0  # for the leader's answer; after that this node says what it knows itself
-FIGURES = b'"causes":'  # behind the rows; an older leader gives rows alone, and cannot choose among them
-FIGURES_BYTES_MAX = 1000
+TOTALS_MARKER = b'"causes":'  # behind the rows; an older leader gives rows alone, and cannot choose among them
+TOTALS_BYTES_MAX = 1000
 ANY = "any"
 CAUSES = (ANY, *get_args(CauseKind))
 FIELDS = frozenset(NodeRow.model_fields)
@@ -40,7 +40,7 @@ NAME = "node_id"  # in every row, whatever fields are asked for
 
 
 @dataclass(frozen=True, slots=True)
-class Selection:
+class NodesQuery:
     """Which rows and which of their fields are asked for."""
 
     cause: str | None = None
@@ -49,7 +49,7 @@ class Selection:
     fields: frozenset[str] = FIELDS
 
 
-class NodeTable:
+class NodeRowCache:
     """The rows of all nodes. While no member changes they are kept for a second, or longer if they take long to make:
     however many people look at a large cluster, that costs a tenth of a core.
     """
@@ -57,42 +57,44 @@ class NodeTable:
     def __init__(self, source: NodeFacade, monotonic: Callable[[], float]) -> None:
         self._source = source
         self._monotonic = monotonic
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._members: Mapping[str, Member] = {}
         self._until = -math.inf
         self._rows: tuple[NodeRow, ...] = ()
 
-    async def rows(self) -> tuple[NodeRow, ...]:
+    async def get_rows(self) -> tuple[NodeRow, ...]:
         """The rows as this node knows them."""
-        async with self._turn:
+        async with self._lock:
             state = self._source.state
-            began = self._monotonic()
-            if state.members is not self._members or began >= self._until:
-                self._rows = await in_thread(self._maker(state))
+            started = self._monotonic()
+            if state.members is not self._members or started >= self._until:
+                self._rows = await run_in_thread(self._make_row_builder(state))
                 self._members = state.members
-                self._until = began + max(FRESH_S, 10 * (self._monotonic() - began))
+                self._until = started + max(ROWS_TTL_S, 10 * (self._monotonic() - started))
             return self._rows
 
-    def _maker(self, state: ClusterState) -> Callable[[], tuple[NodeRow, ...]]:
+    def _make_row_builder(self, state: ClusterState) -> Callable[[], tuple[NodeRow, ...]]:
         source = self._source
         own, silent = source.settings.node.node_id, source.local.silent_nodes
         place = SlowdownInputs(state, source.board.known_nodes(), source.clock(), source.local.wait_conditions)
         return lambda: add_slowdown_causes(build_node_rows(state, own, silent, OWN_VERSIONS, place.seen), place)
 
 
-def nodes_handlers(source: NodeFacade, elsewhere: Elsewhere, table: NodeTable) -> Handlers:
+def nodes_handlers(source: NodeFacade, peers: PeerQueries, table: NodeRowCache) -> Handlers:
     """The handler, by route."""
 
     async def nodes(request: web.Request) -> web.Response:
-        selection, leader = selection_of(request), source.state.roles.get(LEADER)
-        if leader is not None and elsewhere.should_query(request, leader.node):
+        query, leader = parse_nodes_query(request), source.state.roles.get(LEADER)
+        if leader is not None and peers.should_query(request, leader.node):
             with suppress(RequestError):
-                content = await elsewhere.fetch_bytes(leader.node, request.raw_path, LEADER_S)
-                if FIGURES in content[-FIGURES_BYTES_MAX:]:
+                content = await peers.fetch_bytes(leader.node, request.raw_path, LEADER_S)
+                if TOTALS_MARKER in content[-TOTALS_BYTES_MAX:]:
                     return raw_json_response(content)
-        rows, caller = await table.rows(), request.get(SENDER, source.settings.node.node_id)
+        rows, caller = await table.get_rows(), request.get(SENDER, source.settings.node.node_id)
         return raw_json_response(
-            await in_thread(lambda: encoded(build_nodes_page(seen_by(rows, caller), selection), selection.fields))
+            await run_in_thread(
+                lambda: encode_nodes_response(build_nodes_page(mark_self_row(rows, caller), query), query.fields)
+            )
         )
 
     return {"GET /nodes": nodes}
@@ -106,12 +108,12 @@ def require_member(source: NodeFacade, request: web.Request) -> str:
     return node
 
 
-def seen_by(rows: Sequence[NodeRow], node: str) -> Sequence[NodeRow]:
+def mark_self_row(rows: Sequence[NodeRow], node: str) -> Sequence[NodeRow]:
     """The rows with `self` as it is on the node that asks, which passes them on."""
     return [row if row.self is (row.node_id == node) else row.model_copy(update={"self": not row.self}) for row in rows]
 
 
-def encoded(response: NodesResponse, fields: frozenset[str]) -> str:
+def encode_nodes_response(response: NodesResponse, fields: frozenset[str]) -> str:
     """The answer as JSON, with these fields of the rows."""
     if fields == FIELDS:
         return response.model_dump_json()
@@ -119,16 +121,14 @@ def encoded(response: NodesResponse, fields: frozenset[str]) -> str:
     return response.model_dump_json(include={**others, "nodes": {"__all__": set(fields)}})
 
 
-def build_nodes_page(rows: Sequence[NodeRow], selection: Selection) -> NodesResponse:
+def build_nodes_page(rows: Sequence[NodeRow], query: NodesQuery) -> NodesResponse:
     """A page of the rows, with figures over all of them. Pages are in the order of names, so that none is left out."""
-    fitting = [
-        row for row in rows if selection.cause is None or any(selection.cause in {ANY, it.kind} for it in row.causes)
-    ]
+    fitting = [row for row in rows if query.cause is None or any(query.cause in {ANY, it.kind} for it in row.causes)]
     page, next_cursor = fitting, None
-    if selection.limit is not None:
-        later = sorted((row for row in fitting if row.node_id > selection.cursor), key=lambda row: row.node_id)
-        page = later[: selection.limit]
-        next_cursor = page[-1].node_id if len(later) > selection.limit else None
+    if query.limit is not None:
+        later = sorted((row for row in fitting if row.node_id > query.cursor), key=lambda row: row.node_id)
+        page = later[: query.limit]
+        next_cursor = page[-1].node_id if len(later) > query.limit else None
     expected = [row.expected_per_h for row in rows]
     rates = [row.games_per_h for row in rows if row.games_per_h is not None]
     return NodesResponse(
@@ -141,7 +141,7 @@ def build_nodes_page(rows: Sequence[NodeRow], selection: Selection) -> NodesResp
     )
 
 
-def selection_of(request: web.Request) -> Selection:
+def parse_nodes_query(request: web.Request) -> NodesQuery:
     """The rows and fields that a query asks for; RequestError if it cannot be understood."""
     cursor, names = get_query(request, "cursor") or "", request.query.get("fields")
     fields = (
@@ -152,4 +152,4 @@ def selection_of(request: web.Request) -> Selection:
     limit = number_of(request, "limit", 1) if get_query(request, "limit") else None
     if cursor and limit is None:
         raise RequestError("cursor requires limit; use the same limit as for the previous page")
-    return Selection(one_of(request, "cause", CAUSES), cursor, limit, fields)
+    return NodesQuery(parse_choice(request, "cause", CAUSES), cursor, limit, fields)

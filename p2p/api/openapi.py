@@ -9,12 +9,12 @@ from pydantic import BaseModel, ValidationError
 from pydantic.json_schema import models_json_schema
 
 from p2p.api.answers import OpenApiResponse
-from p2p.api.routes import ROUTES, Query, Route
+from p2p.api.routes import ROUTES, QueryParam, Route
 from p2p.net.principals import EVERYBODY
 
 TITLE = "RingRift node"
 SCHEMAS = "#/components/schemas/{model}"
-ERROR: dict[str, object] = {
+ERROR_SCHEMA: dict[str, object] = {
     "type": "object",
     "required": ["error"],
     "properties": {
@@ -38,34 +38,34 @@ def openapi_json(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> str:
 
 def openapi(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> dict[str, object]:
     """The OpenAPI description."""
-    models = _models(routes)
+    models = _collect_schema_models(routes)
     _, schemas = models_json_schema([(model, "validation") for model in models], ref_template=SCHEMAS)
     paths: dict[str, dict[str, object]] = {}
     for route in routes:
-        paths.setdefault(route.pattern, {})[route.method.lower()] = _operation(route)
+        paths.setdefault(route.pattern, {})[route.method.lower()] = _describe_operation(route)
     return {
         "openapi": "3.1.0",
         "info": {"title": title, "version": "1"},
         "paths": paths,
         "components": {
-            "schemas": {**schemas.get("$defs", {}), "Error": ERROR},
+            "schemas": {**schemas.get("$defs", {}), "Error": ERROR_SCHEMA},
             "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
         },
     }
 
 
-def _models(routes: Sequence[Route]) -> list[type[BaseModel]]:
+def _collect_schema_models(routes: Sequence[Route]) -> list[type[BaseModel]]:
     used = (it for route in routes for it in (route.body, route.response, *(model for _, model in route.others)))
     return list(dict.fromkeys(model for model in used if model is not None and model is not OpenApiResponse))
 
 
-def _operation(route: Route) -> dict[str, object]:
+def _describe_operation(route: Route) -> dict[str, object]:
     operation: dict[str, Any] = {
         "summary": route.summary,
         "operationId": _operation_id(route),
-        "parameters": [*_path_parameters(route), *map(_query, route.queries)],
+        "parameters": [*_path_parameters(route), *map(_describe_query_param, route.queries)],
         "responses": {
-            **_responses(route),
+            **_describe_responses(route),
             "default": {
                 "description": "an error",
                 "content": {"application/json": {"schema": {"$ref": SCHEMAS.format(model="Error")}}},
@@ -75,7 +75,7 @@ def _operation(route: Route) -> dict[str, object]:
         "x-principals": sorted(route.principals),
     }
     if route.body is not None:
-        operation["requestBody"] = {"content": _content(route.body), "required": _is_required(route.body)}
+        operation["requestBody"] = {"content": _describe_content(route.body), "required": _is_body_required(route.body)}
     elif route.binary:
         operation["requestBody"] = {"content": {"application/octet-stream": {}}, "required": True}
     return operation
@@ -87,7 +87,7 @@ def _operation_id(route: Route) -> str:
     return f"{name}_slash" if route.pattern != "/" and route.pattern.endswith("/") else name
 
 
-def _is_required(body: type[BaseModel]) -> bool:
+def _is_body_required(body: type[BaseModel]) -> bool:
     """Handlers read a missing body as `{}`."""
     try:
         body.model_validate({})
@@ -96,21 +96,23 @@ def _is_required(body: type[BaseModel]) -> bool:
     return False
 
 
-def _responses(route: Route) -> dict[str, object]:
+def _describe_responses(route: Route) -> dict[str, object]:
     """The responses by status; two with the same status become alternatives."""
-    found: dict[int, list[dict[str, Any]]] = {route.status: [_content(route.response)]}
+    found: dict[int, list[dict[str, Any]]] = {route.status: [_describe_content(route.response)]}
     for status, model in route.others:
-        found.setdefault(status, []).append(_content(model))
-    return {str(status): {"description": "success", "content": _either(them)} for status, them in found.items()}
+        found.setdefault(status, []).append(_describe_content(model))
+    return {
+        str(status): {"description": "success", "content": _combine_as_any_of(them)} for status, them in found.items()
+    }
 
 
-def _either(contents: list[dict[str, Any]]) -> dict[str, Any]:
+def _combine_as_any_of(contents: list[dict[str, Any]]) -> dict[str, Any]:
     if len(contents) == 1:
         return contents[0]
     return {"application/json": {"schema": {"anyOf": [it["application/json"]["schema"] for it in contents]}}}
 
 
-def _content(model: type[BaseModel] | None) -> dict[str, Any]:
+def _describe_content(model: type[BaseModel] | None) -> dict[str, Any]:
     if model is None:
         return {"text/plain": {"schema": {"type": "string"}}}
     if model is OpenApiResponse:
@@ -123,6 +125,6 @@ def _path_parameters(route: Route) -> Iterator[dict[str, object]]:
         yield {"name": name, "in": "path", "required": True, "schema": {"type": "string"}}
 
 
-def _query(query: Query) -> dict[str, object]:
+def _describe_query_param(query: QueryParam) -> dict[str, object]:
     kind = "integer" if query.number else "string"
     return {"name": query.name, "in": "query", "description": query.meaning, "schema": {"type": kind}}

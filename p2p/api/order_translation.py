@@ -19,24 +19,24 @@ from managers.promotion.net_intake import VERSION, version_path
 from managers.promotion.promotion_ticket import PromotionTicket, ticket_number
 from managers.promotion.version_numbers import VersionNumbers
 from p2p.api.answers import PromotionsResponse
-from p2p.api.distribution_api import file_of, learner_of, require_strategy_support
+from p2p.api.distribution_api import find_learner_for_net, find_net_file, require_strategy_support
 from p2p.api.forms import DistributeRequest
-from p2p.api.forwarding import Translation
+from p2p.api.forwarding import BodyTranslation
 from p2p.api.nets.records import AddNetRequest
 from p2p.api.node_facade import NodeFacade
-from p2p.api.promotion_api import require_model
-from p2p.api.promotion_forms import PromoteRequest, RollbackSection
+from p2p.api.promotion_api import require_net_exists
+from p2p.api.promotion_forms import PromoteRequest, RollbackRequest
 from p2p.exchange.catalogue import Catalogue
 from p2p.net.errors import parse_json_body
 from ringrift_core.game.config_key import ConfigKey
 
 INSTALL_S = 3.0  # for a champion to be installed here after the leader has it
 NOT_HERE_YET = "the net is now champion, but this node has not installed its file yet"
-EARLIER = (
+OLD_LEADER_MESSAGE = (
     "the leader runs an older version of RingRift that cannot handle this request from another node: update it, "
     "or send the request to it directly (`ringrift-p2p status` shows the leader)"
 )
-SIGNS_OF_EARLIER = (b".pth: there is no such file", b"to_sha256")  # in refusals of a leader that knows no digests
+OLD_LEADER_SIGNS = (b".pth: there is no such file", b"to_sha256")  # in refusals of a leader that knows no digests
 ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
@@ -49,67 +49,73 @@ class NetPathTranslator:
         self._installer = node.local.installer
 
     @property
-    def by_route(self) -> Mapping[str, Translation]:
+    def by_route(self) -> Mapping[str, BodyTranslation]:
         """The translations, by route."""
         return {
-            "POST /admin/promote": Translation(self._promotion, self._localize_response, plain_refusal),
-            "GET /admin/promote": Translation(response=self._requests),
-            "GET /admin/promote/{number}": Translation(response=self._localize_response),
-            "POST /admin/distribute-model": Translation(self._distribution, self._localize_response, plain_refusal),
-            "POST /admin/models": Translation(self._addition),
-            "POST /admin/rollback": Translation(self._rollback, self._localize_response, plain_refusal),
+            "POST /admin/promote": BodyTranslation(
+                self._translate_promote, self._localize_response, explain_old_leader
+            ),
+            "GET /admin/promote": BodyTranslation(response=self._localize_ticket_list),
+            "GET /admin/promote/{number}": BodyTranslation(response=self._localize_response),
+            "POST /admin/distribute-model": BodyTranslation(
+                self._translate_distribute, self._localize_response, explain_old_leader
+            ),
+            "POST /admin/models": BodyTranslation(self._translate_add_net),
+            "POST /admin/rollback": BodyTranslation(
+                self._translate_rollback, self._localize_response, explain_old_leader
+            ),
         }
 
     # ---- orders ----
 
-    async def _promotion(self, content: bytes) -> bytes:
+    async def _translate_promote(self, content: bytes) -> bytes:
         body = parse_json_body(content, PromoteRequest, lenient=True)
         if body.dry_run:
-            await require_model(self._node, body)
+            await require_net_exists(self._node, body)
             return content
-        path, sha256 = await file_of(self._node, body.model_path, body.config_key)
+        path, sha256 = await find_net_file(self._node, body.model_path, body.config_key)
         self._node.promotion.log.remember_path(ticket_number(sha256), body.model_path)
-        return changed(content, {"model_path": self._offered(path, sha256)})
+        return patch_json(content, {"model_path": self._offer_by_digest(path, sha256)})
 
-    async def _addition(self, content: bytes) -> bytes:
+    async def _translate_add_net(self, content: bytes) -> bytes:
         body = parse_json_body(content, AddNetRequest, lenient=True)
-        path, sha256 = await file_of(self._node, body.model_path, ConfigKey.parse_typed(body.game))
-        return changed(content, {"model_path": self._offered(path, sha256)})
+        path, sha256 = await find_net_file(self._node, body.model_path, ConfigKey.parse_typed(body.game))
+        return patch_json(content, {"model_path": self._offer_by_digest(path, sha256)})
 
-    async def _distribution(self, content: bytes) -> bytes:
+    async def _translate_distribute(self, content: bytes) -> bytes:
         body = parse_json_body(content, DistributeRequest, lenient=True)
         require_strategy_support(self._node, body)  # an older leader would only report an unknown field
-        path, sha256 = await file_of(self._node, body.model_path)
-        key = ConfigKey.parse(learner_of(self._node, body, path, sha256).game)
+        path, sha256 = await find_net_file(self._node, body.model_path)
+        key = ConfigKey.parse(find_learner_for_net(self._node, body, path, sha256).game)
         if body.force:
             self._node.promotion.log.remember_path(ticket_number(sha256), body.model_path)
         game = {"board_type": key.board_type, "num_players": key.players}
-        return changed(content, {"model_path": self._offered(path, sha256), **game})
+        return patch_json(content, {"model_path": self._offer_by_digest(path, sha256), **game})
 
-    def _offered(self, path: Path, sha256: str) -> str:
+    def _offer_by_digest(self, path: Path, sha256: str) -> str:
         """A path that names a net by its digest; it also lets other nodes fetch the file from now on."""
         self._catalogue.serve_unlisted(sha256, path)
         return version_path(sha256)
 
-    async def _rollback(self, content: bytes) -> bytes:
-        body = parse_json_body(content, RollbackSection, lenient=True)
-        numbers = await self._numbers(str(ConfigKey.parse(body.game)))
-        return changed(
+    async def _translate_rollback(self, content: bytes) -> bytes:
+        body = parse_json_body(content, RollbackRequest, lenient=True)
+        numbers = await self._load_version_numbers(str(ConfigKey.parse(body.game)))
+        return patch_json(
             content, {"to_version": None, "to_sha256": numbers.resolve_digest(body.to_version, body.to_sha256)}
         )
 
-    async def _numbers(self, game: str) -> VersionNumbers:
+    async def _load_version_numbers(self, game: str) -> VersionNumbers:
         return await asyncio.to_thread(VersionNumbers, self._node.state.learner(game), self._installer.registry)
 
     # ---- answers ----
 
     async def _localize_response(self, content: bytes) -> bytes:
         """A ticket or the result of a rollback, with the files and versions of this node."""
-        if (ticket := read(content, PromotionTicket)) is not None:
-            return (await self._ticket(ticket, INSTALL_S)).model_dump_json().encode()
-        if (result := read(content, RollbackResult)) is None:
+        if (ticket := try_parse(content, PromotionTicket)) is not None:
+            return (await self._localize_ticket(ticket, INSTALL_S)).model_dump_json().encode()
+        if (result := try_parse(content, RollbackResult)) is None:
             return content
-        numbers = await self._numbers(result.model_id)
+        numbers = await self._load_version_numbers(result.model_id)
         here = {
             "from_version": numbers.listed.get(result.from_sha256 or ""),
             "to_version": numbers.listed.get(result.to_sha256 or ""),
@@ -117,13 +123,13 @@ class NetPathTranslator:
         }
         return result.model_copy(update=here).model_dump_json().encode()
 
-    async def _requests(self, content: bytes) -> bytes:
-        if (response := read(content, PromotionsResponse)) is None:
+    async def _localize_ticket_list(self, content: bytes) -> bytes:
+        if (response := try_parse(content, PromotionsResponse)) is None:
             return content
-        tickets = tuple([await self._ticket(ticket, 0.0) for ticket in response.requests])
+        tickets = tuple([await self._localize_ticket(ticket, 0.0) for ticket in response.requests])
         return response.model_copy(update={"requests": tickets}).model_dump_json().encode()
 
-    async def _ticket(self, ticket: PromotionTicket, install_s: float) -> PromotionTicket:
+    async def _localize_ticket(self, ticket: PromotionTicket, install_s: float) -> PromotionTicket:
         named = VERSION.search(ticket.request.model_path)
         ticket = self._node.promotion.log.restore_path(
             ticket, ticket.number if named is None else ticket_number(named[1])
@@ -140,20 +146,20 @@ class NetPathTranslator:
         return ticket.model_copy(update={"result": result.model_copy(update=here)})
 
 
-async def plain_refusal(content: bytes) -> bytes:
+async def explain_old_leader(content: bytes) -> bytes:
     """The leader's refusal, replaced by one that says what to do if the leader runs an earlier version."""
-    if not any(sign in content for sign in SIGNS_OF_EARLIER):
+    if not any(sign in content for sign in OLD_LEADER_SIGNS):
         return content
-    return json.dumps({"error": {"code": "earlier_version", "message": EARLIER, "details": []}}).encode()
+    return json.dumps({"error": {"code": "earlier_version", "message": OLD_LEADER_MESSAGE, "details": []}}).encode()
 
 
-def changed(content: bytes, changes: Mapping[str, object]) -> bytes:
+def patch_json(content: bytes, changes: Mapping[str, object]) -> bytes:
     """A JSON body with some fields changed; None removes a field."""
     fields = {**json.loads(content), **changes}
     return json.dumps({name: value for name, value in fields.items() if value is not None}).encode()
 
 
-def read(content: bytes, schema: type[ResponseT]) -> ResponseT | None:
+def try_parse(content: bytes, schema: type[ResponseT]) -> ResponseT | None:
     """Parse a response; None if it has another form, as a node of another version may send."""
     try:
         return schema.model_validate_json(content)

@@ -12,10 +12,10 @@ from aiohttp import web
 
 from managers.jobs.play_process import PlayProcessClient
 from managers.report.model_rows import ModelRow, list_model_rows
-from p2p.api.cluster_api import game_of, in_thread
+from p2p.api.cluster_api import parse_game_param, run_in_thread
 from p2p.api.forms import EmptyBody
-from p2p.api.games_api import Games, first_of, found_in
-from p2p.api.models_api import one_model
+from p2p.api.games_api import GamesApi, parse_first_ply, unwrap_response
+from p2p.api.models_api import find_model_by_prefix
 from p2p.api.node_facade import NodeFacade
 from p2p.api.play_forms import NewGameRequest, PlyRequest, RecordedPositionRef, SeatPlayerSpec
 from p2p.net.errors import RequestError, body_of
@@ -35,7 +35,7 @@ SEARCHING = "heuristic"  # the built-in player that can search; for the others `
 class PlayApi:
     """The handlers of one node."""
 
-    def __init__(self, node: NodeFacade, play: PlayProcessClient, games: Games) -> None:
+    def __init__(self, node: NodeFacade, play: PlayProcessClient, games: GamesApi) -> None:
         self._node = node
         self._play = play
         self._games = games
@@ -44,23 +44,23 @@ class PlayApi:
     def handlers(self) -> Handlers:
         """The handlers, by route."""
         return {
-            "POST /play": self._begin,
-            "GET /play/players": self._players,
-            "GET /play/{id}": self._state,
-            "POST /play/{id}/ply": self._ply,
+            "POST /play": self._start_game,
+            "GET /play/players": self._list_players,
+            "GET /play/{id}": self._get_game_state,
+            "POST /play/{id}/ply": self._play_ply,
             **{
-                f"POST /play/{{id}}/{what}": self._run_game_action
-                for what in ("undo", "takeback", "resign", "hint", "save")
+                f"POST /play/{{id}}/{action}": self._run_game_action
+                for action in ("undo", "takeback", "resign", "hint", "save")
             },
-            "DELETE /play/{id}": self._end,
+            "DELETE /play/{id}": self._end_game,
         }
 
-    async def _begin(self, request: web.Request) -> web.Response:
+    async def _start_game(self, request: web.Request) -> web.Response:
         body = await body_of(request, NewGameRequest)
         key = ConfigKey.parse(body.game)
         if len(body.seats) != key.players:
             raise RequestError(f"{key} has {key.players} seats, not {len(body.seats)}")
-        agents = [await self._seated(seat, key) for seat in body.seats]
+        agents = [await self._resolve_seat_player(seat, key) for seat in body.seats]
         champion = self._node.state.learner(str(key)).champion
         path = None if champion is None else self._node.folder.net(champion)
         has_champion = path is not None and await asyncio.to_thread(path.exists)
@@ -68,21 +68,21 @@ class PlayApi:
             "begin",
             game=str(key),
             agents=agents,
-            plies=[] if body.from_ is None else await self._plies(body.from_, key),
+            plies=[] if body.from_ is None else await self._fetch_opening_plies(body.from_, key),
             hints_by=str(path) if has_champion else EXPERT,
         )
-        return raw_json_response(found_in(response))
+        return raw_json_response(unwrap_response(response))
 
-    async def _plies(self, start: RecordedPositionRef, key: ConfigKey) -> list[str]:
+    async def _fetch_opening_plies(self, start: RecordedPositionRef, key: ConfigKey) -> list[str]:
         """The plies of a recorded game before the position from which to play."""
-        recording = await asyncio.to_thread(orjson.loads, await self._games.recording(start.id))
+        recording = await asyncio.to_thread(orjson.loads, await self._games.fetch_recording(start.id))
         if recording["game"] != str(key):
             raise RequestError(f"{start.id} is a game of {recording['game']}, not of {key}")
         if start.ply > len(recording["plies"]):
             raise RequestError(f"{start.id} has {len(recording['plies'])} plies, not {start.ply}")
         return [ply["text"] for ply in recording["plies"][: start.ply]]
 
-    async def _seated(self, seat: SeatPlayerSpec, key: ConfigKey) -> dict[str, object]:
+    async def _resolve_seat_player(self, seat: SeatPlayerSpec, key: ConfigKey) -> dict[str, object]:
         """A player as the child process takes it."""
         if seat.who == PERSON:
             return {"who": PERSON, "row": SeatInfo(name=PERSON).model_dump()}
@@ -95,7 +95,7 @@ class PlayApi:
                 )
             return {"who": seat.who, "row": row.model_dump()}
         if seat.who.startswith(PREFIX):
-            name = _level_name(level_of(key, seat.who.removeprefix(PREFIX)))
+            name = _level_display_name(level_of(key, seat.who.removeprefix(PREFIX)))
             return {"who": seat.who, "row": SeatInfo(name=name).model_dump()}
         sims = NET_SIMS if seat.sims is None and seat.seconds is None else seat.sims
         if seat.who == EXPERT:
@@ -104,7 +104,7 @@ class PlayApi:
         sha256 = self._node.state.learner(str(key)).champion if seat.who == CHAMPION else seat.who
         if sha256 is None:
             raise RequestError(f"{key} has no champion yet; play against {EXPERT} for now", 409)
-        net = one_model(await self._nets(key), sha256)
+        net = find_model_by_prefix(await self._list_nets(key), sha256)
         path = self._node.folder.net(net.sha256)
         if not await asyncio.to_thread(path.exists):
             try:
@@ -112,7 +112,7 @@ class PlayApi:
             except RingriftError as error:
                 raise RequestError(f"the file of this net cannot be fetched: {error}", 503) from error
         row = SeatInfo(
-            name=_name(net),
+            name=_net_display_name(net),
             sha256=net.sha256,
             version=net.generation,
             sims=sims,
@@ -121,19 +121,19 @@ class PlayApi:
         )
         return {"who": str(path), "row": row.model_dump()}
 
-    async def _nets(self, key: ConfigKey) -> tuple[ModelRow, ...]:
+    async def _list_nets(self, key: ConfigKey) -> tuple[ModelRow, ...]:
         state, registry = self._node.state, self._node.registry
-        return await in_thread(lambda: list_model_rows(state, registry, (str(key),)))
+        return await run_in_thread(lambda: list_model_rows(state, registry, (str(key),)))
 
-    async def _players(self, request: web.Request) -> web.Response:
-        game = game_of(request)
+    async def _list_players(self, request: web.Request) -> web.Response:
+        game = parse_game_param(request)
         if game is None:
             raise RequestError("choose a game, for example ?game=hex8_2p")
-        nets = sorted(await self._nets(ConfigKey.parse(game)), key=lambda net: net.role != CHAMPION)
+        nets = sorted(await self._list_nets(ConfigKey.parse(game)), key=lambda net: net.role != CHAMPION)
         rows = [
             PlayerRow(
                 who=CHAMPION if net.role == CHAMPION else net.sha256,
-                name=_name(net),
+                name=_net_display_name(net),
                 version=net.generation,
                 elo=net.elo,
             )
@@ -145,34 +145,40 @@ class PlayApi:
             for who, known in reversed(BUILT_IN_PLAYERS.items())
         ]
         rows += [
-            PlayerRow(who=f"{PREFIX}{level.name}", name=_level_name(level), version=None, elo=level.elo, searches=False)
+            PlayerRow(
+                who=f"{PREFIX}{level.name}",
+                name=_level_display_name(level),
+                version=None,
+                elo=level.elo,
+                searches=False,
+            )
             for level in reversed(LEVELS[game])
         ]
         return json_response(PlayersResponse(players=tuple(rows), games=tuple(map(str, CONFIG_KEYS))))
 
-    async def _state(self, request: web.Request) -> web.Response:
-        response = await self._play.request("state", table=request.match_info["id"], first=first_of(request))
-        return raw_json_response(found_in(response))
+    async def _get_game_state(self, request: web.Request) -> web.Response:
+        response = await self._play.request("state", table=request.match_info["id"], first=parse_first_ply(request))
+        return raw_json_response(unwrap_response(response))
 
-    async def _ply(self, request: web.Request) -> web.Response:
+    async def _play_ply(self, request: web.Request) -> web.Response:
         body = await body_of(request, PlyRequest)
         return raw_json_response(
-            found_in(await self._play.request("ply", table=request.match_info["id"], text=body.text))
+            unwrap_response(await self._play.request("ply", table=request.match_info["id"], text=body.text))
         )
 
     async def _run_game_action(self, request: web.Request) -> web.Response:
         """Do what the last part of the path names."""
         await body_of(request, EmptyBody)
-        what = request.path.rpartition("/")[2]
-        return raw_json_response(found_in(await self._play.request(what, table=request.match_info["id"])))
+        action = request.path.rpartition("/")[2]
+        return raw_json_response(unwrap_response(await self._play.request(action, table=request.match_info["id"])))
 
-    async def _end(self, request: web.Request) -> web.Response:
-        return raw_json_response(found_in(await self._play.request("end", table=request.match_info["id"])))
+    async def _end_game(self, request: web.Request) -> web.Response:
+        return raw_json_response(unwrap_response(await self._play.request("end", table=request.match_info["id"])))
 
 
-def _level_name(level: Level) -> str:
+def _level_display_name(level: Level) -> str:
     return f"{level.name} level"
 
 
-def _name(net: ModelRow) -> str:
+def _net_display_name(net: ModelRow) -> str:
     return net.sha256[:8] if net.generation is None else f"v{net.generation}"

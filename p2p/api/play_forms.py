@@ -18,7 +18,7 @@ class SeatPlayerSpec(StateRecord):
     seconds: Annotated[float, Field(gt=0, le=SECONDS_MAX)] | None = None  # of search per decision, in place of `sims`
 
     @model_validator(mode="after")
-    def _is_limited_once(self) -> Self:
+    def _check_one_search_limit(self) -> Self:
         if self.sims is not None and self.seconds is not None:
             raise ValueError("limit the search either by sims or by seconds, not both")
         return self

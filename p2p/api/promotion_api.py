@@ -32,7 +32,7 @@ from p2p.api.answers import (
 from p2p.api.forms import BaselineRequest
 from p2p.api.forwarding import FORWARDED_BY
 from p2p.api.node_facade import NodeFacade
-from p2p.api.promotion_forms import BY_HAND, PromoteRequest, RollbackSection
+from p2p.api.promotion_forms import DEFAULT_REASON, PromoteRequest, RollbackRequest
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, get_query, json_response
 from ringrift_core.errors import StorageError
@@ -46,20 +46,20 @@ HISTORY_MAX = 100  # rollbacks in an answer
 
 def promotion_handlers(node: NodeFacade) -> Handlers:
     """The handlers, by route."""
-    return {**_promotions(node), **_rollbacks(node)}
+    return {**_promote_handlers(node), **_rollback_handlers(node)}
 
 
-def _promotions(node: NodeFacade) -> Handlers:
+def _promote_handlers(node: NodeFacade) -> Handlers:
     async def promote(request: web.Request) -> web.Response:
         body = await body_of(request, PromoteRequest)
         if body.dry_run:
             if FORWARDED_BY not in request.headers:  # the file is on the node that the user has called
-                await require_model(node, body)
+                await require_net_exists(node, body)
             learner = node.state.learner(str(body.config_key))
             plan = plan_gauntlet(learner, node.settings, body.gauntlet_games, node.state.search_version)
             return json_response(GatePlanResponse(dry_run=True, plan=plan))
         promotion = PromotionRequest.model_validate(body.model_dump(exclude={"dry_run"}))
-        return await submitted(node, promotion, request)
+        return await submit_promotion(node, promotion, request)
 
     async def requests(_request: web.Request) -> web.Response:
         state = node.state
@@ -68,7 +68,7 @@ def _promotions(node: NodeFacade) -> Handlers:
         )
         return json_response(PromotionsResponse(requests=found, last_evaluation=last_evaluation(state)))
 
-    async def one(request: web.Request) -> web.Response:
+    async def get_ticket(request: web.Request) -> web.Response:
         text = request.match_info["number"]
         ticket = node.promotion.find_ticket(int(text)) if text.isdecimal() and len(text) <= DIGITS_MAX else None
         if ticket is None:
@@ -78,11 +78,11 @@ def _promotions(node: NodeFacade) -> Handlers:
     return {
         "POST /admin/promote": promote,
         "GET /admin/promote": requests,
-        "GET /admin/promote/{number}": one,
+        "GET /admin/promote/{number}": get_ticket,
     }
 
 
-async def require_model(node: NodeFacade, body: PromoteRequest) -> None:
+async def require_net_exists(node: NodeFacade, body: PromoteRequest) -> None:
     """RequestError if a dry run names a net that is neither on this node nor known to the cluster."""
     if not body.model_path:
         return
@@ -94,10 +94,10 @@ async def require_model(node: NodeFacade, body: PromoteRequest) -> None:
         raise RequestError(f"{path}: this file does not exist", 404)
 
 
-async def submitted(node: NodeFacade, promotion: PromotionRequest, sender: web.Request) -> web.Response:
+async def submit_promotion(node: NodeFacade, promotion: PromotionRequest, sender: web.Request) -> web.Response:
     """Submit a request to promote a net, and answer with its ticket."""
     if promotion.force and not promotion.reason.strip():
-        promotion = promotion.model_copy(update={"reason": BY_HAND})
+        promotion = promotion.model_copy(update={"reason": DEFAULT_REASON})
     node.intake.remember_holder(promotion.model_path, sender.headers.get(FORWARDED_BY))
     try:
         return json_response(await node.promotion.submit(promotion), 202)
@@ -116,9 +116,9 @@ def _parse_thresholds(request: web.Request, defaults: RollbackThresholds) -> Rol
         raise RequestError(": ".join((*map(str, first["loc"]), first["msg"]))) from None
 
 
-def _rollbacks(node: NodeFacade) -> Handlers:
+def _rollback_handlers(node: NodeFacade) -> Handlers:
     async def rollback(request: web.Request) -> web.Response:
-        body = await body_of(request, RollbackSection)
+        body = await body_of(request, RollbackRequest)
         game = str(ConfigKey.parse(body.game))
         result = await node.rollback.rollback_model(game, body.to_version, body.reason, body.to_sha256)
         if not result.success:
@@ -129,7 +129,7 @@ def _rollbacks(node: NodeFacade) -> Handlers:
         events = await node.rollback.get_rollback_history(limit=HISTORY_MAX)
         return json_response(RollbacksResponse(rollbacks=events))
 
-    async def should(request: web.Request) -> web.Response:
+    async def should_rollback(request: web.Request) -> web.Response:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
         thresholds = _parse_thresholds(request, node.rollback.thresholds)
         is_due, reason = await asyncio.to_thread(node.rollback.should_rollback, game, thresholds)
@@ -145,6 +145,6 @@ def _rollbacks(node: NodeFacade) -> Handlers:
     return {
         "POST /admin/rollback": rollback,
         "GET /admin/rollback": history,
-        "GET /admin/rollback/{game}": should,
+        "GET /admin/rollback/{game}": should_rollback,
         "POST /admin/rollback/{game}/baseline": baseline,
     }

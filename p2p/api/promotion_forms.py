@@ -12,7 +12,7 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 
 DIGITS_MIN = 8  # of a digest; shorter numbers are versions
-BY_HAND = "asked for over HTTP"
+DEFAULT_REASON = "asked for over HTTP"
 
 
 class PromoteRequest(PromotionRequest):
@@ -22,13 +22,13 @@ class PromoteRequest(PromotionRequest):
     dry_run: bool = False
 
     @model_validator(mode="after")
-    def _whole(self) -> Self:
+    def _require_model_path(self) -> Self:
         if not self.dry_run and not self.model_path:
             raise ValueError("model_path is missing")
         return self
 
 
-class RollbackSection(StateRecord):
+class RollbackRequest(StateRecord):
     """The body of `POST /admin/rollback`."""
 
     model_id: str | None = None
@@ -36,20 +36,20 @@ class RollbackSection(StateRecord):
     num_players: int | None = None
     to_version: int | None = Field(default=None, ge=0)
     to_sha256: Annotated[str, Field(pattern="^[0-9a-f]{8,64}$")] | None = None  # the first digits of its digest
-    reason: Text = BY_HAND
+    reason: Text = DEFAULT_REASON
 
     @staticmethod
-    def of(key: ConfigKey, to: str | None, reason: str) -> "RollbackSection":
+    def from_target(key: ConfigKey, to: str | None, reason: str) -> "RollbackRequest":
         """The order to return to a version number or to the first digits of a digest; RulesError if `to` is neither."""
         if to is None:
-            return RollbackSection(model_id=str(key), reason=reason)
+            return RollbackRequest(model_id=str(key), reason=reason)
         if to.isdecimal() and len(to) < DIGITS_MIN:
-            return RollbackSection(model_id=str(key), to_version=int(to), reason=reason)
+            return RollbackRequest(model_id=str(key), to_version=int(to), reason=reason)
         if not re.fullmatch(f"[0-9a-f]{{{DIGITS_MIN},64}}", to):
             raise InvalidArgumentError(
                 f"{to[:80]!r} is neither a version number nor the first {DIGITS_MIN} digits of a digest"
             )
-        return RollbackSection(model_id=str(key), to_sha256=to, reason=reason)
+        return RollbackRequest(model_id=str(key), to_sha256=to, reason=reason)
 
     @property
     def game(self) -> str:

@@ -23,18 +23,18 @@ def relay_handlers(relay: Relay) -> Handlers:
     """The handlers, by route."""
 
     async def park(request: web.Request) -> web.Response:
-        _check(request)
+        _require_tcp_upgrade(request)
         relay.check_capacity()
-        relay.park(request[SENDER], _taken_over(request))
+        relay.park(request[SENDER], _hijack_connection(request))
         return web.Response(status=101)
 
     async def connect(request: web.Request) -> web.Response:
-        _check(request)
+        _require_tcp_upgrade(request)
         node = request.match_info["node"]
         lane = Lane.CONTROL if request.query.get("lane") == Lane.CONTROL else Lane.FILE
         parked = await relay.take(node, lane)
         try:
-            caller = _taken_over(request)
+            caller = _hijack_connection(request)
         except ConnectionError:
             parked.close()
             raise
@@ -44,14 +44,14 @@ def relay_handlers(relay: Relay) -> Handlers:
     return {"GET /cluster/relay": park, "GET /cluster/relay/{node}": connect}
 
 
-def _check(request: web.Request) -> None:
+def _require_tcp_upgrade(request: web.Request) -> None:
     if request.headers.get("Upgrade") != "tcp" or request.secure:
         raise RequestError(
             "this route requires the header `Upgrade: tcp` over plain HTTP", 426, code="upgrade_required"
         )
 
 
-def _taken_over(request: web.Request) -> socket.socket:
+def _hijack_connection(request: web.Request) -> socket.socket:
     """Answer 101 and take the connection of a request from aiohttp; ConnectionError if its client is gone."""
     transport = request.transport
     if transport is None or transport.is_closing():

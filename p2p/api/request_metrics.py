@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from aiohttp import web
 from aiohttp.typedefs import Middleware
 
-from p2p.api.routes import route_of
+from p2p.api.routes import find_route
 from p2p.net.errors import CLIENT_GONE, Handler
 
 METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
@@ -30,7 +30,7 @@ class RequestCounts:
     relayed_bytes: int = 0  # between other nodes
 
 
-NOTHING = RequestCounts({}, {}, 0.0)
+NO_REQUESTS = RequestCounts({}, {}, 0.0)
 
 
 class RequestMetrics:
@@ -45,7 +45,7 @@ class RequestMetrics:
 
     def count_request(self, method: str, path: str, status: int) -> None:
         """Count a request that was answered."""
-        route = route_of(method, path)
+        route = find_route(method, path)
         name = method if method in METHODS else OTHER
         self._requests[route.pattern if route else OTHER, name, str(status)] += 1
 
@@ -59,7 +59,7 @@ class RequestMetrics:
         return RequestCounts(dict(self._requests), dict(self._refusals), lag_s, tasks, self._relayed_bytes())
 
 
-def counting_middleware(metrics: RequestMetrics) -> Middleware:
+def request_count_middleware(metrics: RequestMetrics) -> Middleware:
     """The middleware; it must be the outermost one, to see each response as it is sent."""
 
     @web.middleware

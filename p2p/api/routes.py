@@ -33,7 +33,7 @@ from p2p.api import answers, forms, scheduling_records, settings_records
 from p2p.api.nets import records as nets
 from p2p.api.play_forms import LessonRequest, NewGameRequest, PlyRequest
 from p2p.api.probes import ProbeResponse
-from p2p.api.promotion_forms import PromoteRequest, RollbackSection
+from p2p.api.promotion_forms import PromoteRequest, RollbackRequest
 from p2p.consensus.following import Proposed
 from p2p.exchange.audits.guest_shards import ShardListing
 from p2p.exchange.audits.policy import AuditPolicy
@@ -58,7 +58,7 @@ from ringrift_core.serving import records as serving
 
 SEGMENT = "[A-Za-z0-9._~-]{1,128}"  # what a {name} in a path matches; no characters that need escaping
 PATH_CHARS_MAX = 1024
-CACHED = 1024  # latest paths whose route is known
+ROUTE_CACHE_SIZE = 1024  # latest paths whose route is known
 BODY_BYTES_MAX = 64 << 10
 EVENT_BYTES_MAX = 16 << 10
 GAME_BYTES_MAX = 256 << 10  # of a request with a whole game; long ones on the largest board have a tenth of this
@@ -66,7 +66,7 @@ COMMAND_BYTES_MAX = 1 << 20  # as much as a record of the log may have (managers
 
 
 @dataclass(frozen=True, slots=True)
-class Query:
+class QueryParam:
     """A query parameter."""
 
     name: str
@@ -85,7 +85,7 @@ class Route:
     response: type[BaseModel] | None  # None: the response is not JSON
     body: type[BaseModel] | None = None
     status: int = 200
-    queries: tuple[Query, ...] = ()
+    queries: tuple[QueryParam, ...] = ()
     others: tuple[tuple[int, type[BaseModel]], ...] = ()  # other responses by status; the summary says when
     aliased: bool = False  # also served on node.metrics_port and node.health_port
     forwarded: bool = False  # handled by the leader; other nodes forward the request to it
@@ -99,7 +99,7 @@ def get(
     summary: str,
     answer: type[BaseModel] | None,
     principals: frozenset[Principal] = VIEWERS,
-    queries: tuple[Query, ...] = (),
+    queries: tuple[QueryParam, ...] = (),
     *,
     aliased: bool = False,
     forwarded: bool = False,
@@ -131,88 +131,92 @@ PROBE_ROUTES = (
     get("/livez", "liveness probe: 200 while the process responds", ProbeResponse, EVERYBODY, aliased=True),
     get("/readyz", "readiness probe: 503 while requests cannot be served", ProbeResponse, EVERYBODY, aliased=True),
 )
-FULL = (Query("peers", "`full`: all other nodes; default: at most 50"),)
-EVENTS = (
-    Query(
+STATUS_PARAMS = (QueryParam("peers", "`full`: all other nodes; default: at most 50"),)
+EVENT_PARAMS = (
+    QueryParam(
         "since",
         "only events after this sequence number, or after `next` from an earlier response; default: from the "
         "earliest event kept",
     ),
-    Query("limit", "maximum results, 1 to 1000 (default 100)", number=True),
-    Query("newest", "1: the last `limit` matching events instead of the first", number=True),
-    Query("types", "only these event types, separated by commas"),
-    Query(
+    QueryParam("limit", "maximum results, 1 to 1000 (default 100)", number=True),
+    QueryParam("newest", "1: the last `limit` matching events instead of the first", number=True),
+    QueryParam("types", "only these event types, separated by commas"),
+    QueryParam(
         "weight", "only events in these categories: one or more of `outcome`, `trouble` and `step`, separated by commas"
     ),
-    Query("game", "only events of this configuration"),
-    Query("node", "only events about this node, or from it"),
+    QueryParam("game", "only events of this configuration"),
+    QueryParam("node", "only events about this node, or from it"),
 )
-JOBS = (
-    Query("status", "`active`, `ended`, or a status such as `queued`"),
-    Query("game", "a configuration"),
-    Query(
+JOB_PARAMS = (
+    QueryParam("status", "`active`, `ended`, or a status such as `queued`"),
+    QueryParam("game", "a configuration"),
+    QueryParam(
         "kind",
         "only jobs of this kind: selfplay, training, gauntlet, part (of a gauntlet), canary (shadow tournament), "
         "helper (of a training run), rival (training of a larger net) or trial (of an experiment)",
     ),
-    Query("node", "only jobs that are assigned to this node, or were last assigned to it"),
-    Query(
+    QueryParam("node", "only jobs that are assigned to this node, or were last assigned to it"),
+    QueryParam(
         "model",
         "only jobs that trained or tested this net, or started playing with it (8 or more digits of its digest)",
     ),
-    Query("limit", "maximum results, 1 to 1000 (default 100)", number=True),
+    QueryParam("limit", "maximum results, 1 to 1000 (default 100)", number=True),
 )
-MACHINES = (
-    Query("limit", "maximum results, 1 to 1000, ordered by name; default: all", number=True),
-    Query("cursor", "cursor for the next page: `next` from an earlier response"),
-    Query("cause", "only machines slowed down by this cause, such as `heat`; `any`: by any cause"),
-    Query("fields", "fields to return, separated by commas; `node_id` is always included"),
+NODE_PARAMS = (
+    QueryParam("limit", "maximum results, 1 to 1000, ordered by name; default: all", number=True),
+    QueryParam("cursor", "cursor for the next page: `next` from an earlier response"),
+    QueryParam("cause", "only machines slowed down by this cause, such as `heat`; `any`: by any cause"),
+    QueryParam("fields", "fields to return, separated by commas; `node_id` is always included"),
 )
-BYTE = (Query("from", "byte offset, or `next` from an earlier response; default: the earliest available", number=True),)
-GAME = (Query("game", "a configuration"),)
+LOG_PARAMS = (
+    QueryParam("from", "byte offset, or `next` from an earlier response; default: the earliest available", number=True),
+)
+GAME = (QueryParam("game", "a configuration"),)
 THRESHOLDS = tuple(
-    Query(name, f"default: the setting `rollback.{name}`")
+    QueryParam(name, f"default: the setting `rollback.{name}`")
     for name in RollbackSettings.model_fields
     if name != "enabled"
 )
-HELD = (
-    Query("kind", "only files of this kind: net, shard, match or gauntlet"),
-    Query("game", "a configuration"),
-    Query("cursor", "cursor for the next page: `next` from an earlier response"),
-    Query("receipts", "1: also report how this node has downloaded its champions"),
-    Query("unless", "`root` from an earlier response; if nothing has changed since then, no files are listed"),
-    Query(
+MANIFEST_PARAMS = (
+    QueryParam("kind", "only files of this kind: net, shard, match or gauntlet"),
+    QueryParam("game", "a configuration"),
+    QueryParam("cursor", "cursor for the next page: `next` from an earlier response"),
+    QueryParam("receipts", "1: also report how this node has downloaded its champions"),
+    QueryParam("unless", "`root` from an earlier response; if nothing has changed since then, no files are listed"),
+    QueryParam(
         "since",
         "`root` from an earlier response; if possible, only the changes since then are returned, with the fields "
         "`since` and `gone` (removed files)",
     ),
 )
-CHUNKS = (Query("bytes", "chunk size: a power of two from 65536 to 1048576 (the default)", number=True),)
+CHUNKS = (QueryParam("bytes", "chunk size: a power of two from 65536 to 1048576 (the default)", number=True),)
 WATCH = (
-    Query("since", "the latest state version that the caller has; 0: none", number=True),
-    Query("wait", "seconds to wait for a change, at most 30", number=True),
-    Query("dump", "version of a snapshot that the caller has partly downloaded", number=True),
-    Query("offset", "number of bytes of that snapshot that the caller already has", number=True),
-    Query("copied", "version of the copy of the state on the caller's disk; 0: none", number=True),
-    Query("zlib", "1: the caller can read compressed responses", number=True),
+    QueryParam("since", "the latest state version that the caller has; 0: none", number=True),
+    QueryParam("wait", "seconds to wait for a change, at most 30", number=True),
+    QueryParam("dump", "version of a snapshot that the caller has partly downloaded", number=True),
+    QueryParam("offset", "number of bytes of that snapshot that the caller already has", number=True),
+    QueryParam("copied", "version of the copy of the state on the caller's disk; 0: none", number=True),
+    QueryParam("zlib", "1: the caller can read compressed responses", number=True),
 )
-FROM = (Query("from", "the calling node's address as it appears in the peer lists"),)
-LANE = (Query("lane", "`control` or `file` (default): whose limits apply"),)
-GOSSIP = (Query("key", "the caller's new X25519 key, in base64url"),)
+FROM = (QueryParam("from", "the calling node's address as it appears in the peer lists"),)
+LANE = (QueryParam("lane", "`control` or `file` (default): whose limits apply"),)
+GOSSIP = (QueryParam("key", "the caller's new X25519 key, in base64url"),)
 GAMES = (
-    Query("game", "a configuration"),
-    Query("kind", "selfplay, gauntlet or person"),
-    Query("model", "8 or more digits of a net's digest: only games in which it played"),
-    Query("result", "won or lost (by `model`), or what decided the game: ring, territory or other"),
-    Query("plies_min", "only games with at least this many plies", number=True),
-    Query("plies_max", "only games with at most this many plies", number=True),
-    Query("surprise_min", "0 to 100; with 90, only games whose winner was down to a 10% chance or less", number=True),
-    Query("cursor", "cursor for the next page: `next` from an earlier response"),
-    Query("limit", "maximum results, 1 to 1000 (default 100)", number=True),
+    QueryParam("game", "a configuration"),
+    QueryParam("kind", "selfplay, gauntlet or person"),
+    QueryParam("model", "8 or more digits of a net's digest: only games in which it played"),
+    QueryParam("result", "won or lost (by `model`), or what decided the game: ring, territory or other"),
+    QueryParam("plies_min", "only games with at least this many plies", number=True),
+    QueryParam("plies_max", "only games with at most this many plies", number=True),
+    QueryParam(
+        "surprise_min", "0 to 100; with 90, only games whose winner was down to a 10% chance or less", number=True
+    ),
+    QueryParam("cursor", "cursor for the next page: `next` from an earlier response"),
+    QueryParam("limit", "maximum results, 1 to 1000 (default 100)", number=True),
 )
-PLIES = (Query("from", "number of the first ply to return, counting from 0", number=True),)
-BEHIND = (
-    Query(
+PLIES = (QueryParam("from", "number of the first ply to return, counting from 0", number=True),)
+PROPOSE_PARAMS = (
+    QueryParam(
         "version",
         "state version that the command is based on; the voter waits until it has reached that version",
         number=True,
@@ -261,18 +265,18 @@ NET_ROUTES = (
     post("/admin/uploads", "start to upload a net of at most 1 GiB to this node", nets.UploadRequest, nets.UploadStatus,
          status=201, forwarded=False),
     Route("POST", "/admin/uploads/{id}", ADMINS, "send the next chunk: raw bytes, at most 1 MiB", nets.UploadStatus,
-          queries=(Query("offset", "position of these bytes in the file", number=True),),
+          queries=(QueryParam("offset", "position of these bytes in the file", number=True),),
           body_bytes_max=nets.CHUNK_BYTES_MAX, binary=True),
     post("/admin/uploads/{id}/complete", "validate the file, which is deleted if it is invalid; repeat until `done`",
          forms.EmptyBody, nets.UploadStatus, forwarded=False),
     Route("DELETE", "/admin/uploads/{id}", ADMINS, "cancel an upload", nets.UploadStatus),
     post("/admin/models", "add a net on this node to the cluster, without testing it; repeat until `done`",
-         nets.AddNetRequest, nets.NetTransfer),
+         nets.AddNetRequest, nets.NetTransferStatus),
     post("/admin/models/{sha256}/label", "set the name or the note of a net", nets.LabelRequest, ModelRow),
     post("/admin/models/{sha256}/dry-run", "queue a gauntlet that promotes nothing", nets.DryRunRequest,
          answers.QueuedJobResponse, status=202),
     without_guests(Route("POST", "/models/{sha256}/fetch", READERS, "copy a net to this node, so that its download "
-                         "starts at once; repeat until `done`", nets.NetTransfer, forms.EmptyBody)),
+                         "starts at once; repeat until `done`", nets.NetTransferStatus, forms.EmptyBody)),
     without_guests(get("/models/{sha256}/file", "download any net that an online node has; accepts a byte Range", None,
                        READERS)),
 )  # fmt: skip
@@ -292,26 +296,26 @@ ROUTES = (
     get("/health/", "same as /health, for monitors that add a "
     "trailing slash", answers.HealthResponse, EVERYBODY, aliased=True),
     *PROBE_ROUTES,
-    get("/status", "the status of the node, updated once a second", NodeStatus, queries=FULL, aliased=True),
+    get("/status", "the status of the node, updated once a second", NodeStatus, queries=STATUS_PARAMS, aliased=True),
     get("/metrics", "for Prometheus, as text", None, aliased=True),
     get("/events", "recent events; a live stream with `Accept: "
-    "text/event-stream`", answers.EventsResponse, queries=EVENTS),
+    "text/event-stream`", answers.EventsResponse, queries=EVENT_PARAMS),
     # machines, jobs and models
     get("/nodes", "cluster members, with their expected speed and the reasons for any slowdown", answers.NodesResponse,
-        queries=MACHINES),
+        queries=NODE_PARAMS),
     get("/usage", "each member's role, jobs and use of CPU, memory, disk and GPUs, and the mean use over time",
         answers.ClusterUsageResponse),
     get("/nodes/{node}/usage", "one machine's use of CPU, memory, disk and GPUs over time", answers.NodeUsageResponse,
-        queries=(Query("hours", "how far back, 1 to 48 (default 24)", number=True),)),
+        queries=(QueryParam("hours", "how far back, 1 to 48 (default 24)", number=True),)),
     without_guests(get("/nodes/{node}/log", "the end of any node's own log", answers.NodeLogResponse, READERS,
-                       (Query("lines", "1 to 5000 (default 200), within the last MiB", number=True),))),
+                       (QueryParam("lines", "1 to 5000 (default 200), within the last MiB", number=True),))),
     get("/jobs", "jobs: running ones first, then waiting ones, then the most recently finished", answers.JobsResponse,
-        queries=JOBS),
+        queries=JOB_PARAMS),
     get("/jobs/{id}", "one job in detail, with the reasons for its state", answers.JobResponse),
     get("/jobs/{id}/log", "a job's output, from any node, 64 KiB at a time; a live stream for `Accept: "
-        "text/event-stream`", answers.JobLogResponse, queries=BYTE),
+        "text/event-stream`", answers.JobLogResponse, queries=LOG_PARAMS),
     get("/jobs/{id}/log-tails", "the last lines of each attempt, saved on other nodes", answers.LogTailsResponse,
-        queries=(Query("previous", "1: only failed, lost and earlier attempts", number=True),)),
+        queries=(QueryParam("previous", "1: only failed, lost and earlier attempts", number=True),)),
     get("/jobs/{id}/curve", "losses and speed of a training run, at most 500 points", answers.LossCurveResponse),
     post("/admin/jobs/{id}/cancel", "cancel a job; `why` says what is kept and what the cluster does next",
          forms.CancelJobRequest, answers.JobResponse),
@@ -336,7 +340,7 @@ ROUTES = (
     get("/dashboard/{version}/{file}", "a dashboard file that browsers can cache", None, EVERYBODY),
     get("/dashboard/{version}/vendor/{file}", "a dashboard file that browsers can cache", None, EVERYBODY),
     get("/manifest", "the files that this node shares, newest first, 500 per page, and the champions installed on it",
-        ManifestPage, FETCHERS, HELD),
+        ManifestPage, FETCHERS, MANIFEST_PARAMS),
     get("/blobs/{sha256}", "a file that this node holds; accepts a byte Range (206, 416). With `Prefer: wait=5`, also "
         "one that is still being fetched: each chunk is sent as soon as it arrives, if that takes at most 5 s", None,
         FETCHERS),
@@ -348,7 +352,7 @@ ROUTES = (
     Route("DELETE", "/session", EVERYBODY, "end the session", answers.LogoutResponse),
     get("/session", "the caller's identity and permissions", answers.WhoAmIResponse, EVERYBODY),
     get("/curves", "games, loss and win rate against the heuristic over time", LiveCurves,
-        queries=(Query("game", "a configuration; default: the first one"),)),
+        queries=(QueryParam("game", "a configuration; default: the first one"),)),
     without_guests(get("/curves/{game}", "losses, Elo, cost and hyperparameters of all training runs", LearningCurves)),
     without_guests(get("/curves/{game}/csv", "the learning curves as CSV", None)),
     without_guests(get("/curves/{game}/tensorboard", "the learning curves as a TensorBoard event file", None)),
@@ -368,7 +372,7 @@ ROUTES = (
     get("/admin/rollback", "rollbacks, newest first", answers.RollbacksResponse, WATCHERS),
     get("/admin/rollback/{game}", "whether the champion should be rolled back", answers.ShouldRollbackResponse, WATCHERS,
         THRESHOLDS),
-    post("/admin/rollback", "restore a former champion", RollbackSection, RollbackResult),
+    post("/admin/rollback", "restore a former champion", RollbackRequest, RollbackResult),
     post("/admin/rollback/{game}/baseline", "record the production net's metrics as its baseline", forms.BaselineRequest,
          answers.BaselineResponse, forwarded=False),
     post("/admin/train", "train a configuration's net now, or grow it to a larger `size`; with `node`, only there",
@@ -376,7 +380,7 @@ ROUTES = (
     post("/admin/selfplay", "play a number of selfplay games on a node; default: on the best one",
          scheduling_records.SelfplayRequest, answers.QueuedJobResponse, status=202),
     get("/admin/scheduling", "the nodes ranked for a job, with their selfplay targets and next configuration",
-        scheduling_records.SchedulingResponse, WATCHERS, (*GAME, Query("kind", "selfplay (default) or training")),
+        scheduling_records.SchedulingResponse, WATCHERS, (*GAME, QueryParam("kind", "selfplay (default) or training")),
         forwarded=True),
     post("/admin/jobs/cleanup", "delete this node's folders of finished jobs, except the latest 50", forms.EmptyBody,
          scheduling_records.CleanupResponse, forwarded=False),
@@ -387,17 +391,17 @@ ROUTES = (
          forms.SyncRequest, answers.SyncResponse, forwarded=False),
     get("/admin/state", "the replicated state as it is stored, for backups; not for other programs", None, WATCHERS),
     post("/admin/config", "set and unset cluster-wide settings in one step; an invalid value changes nothing",
-         settings_records.ConfigRequest, settings_records.ConfigResult),
+         settings_records.ConfigChangeRequest, settings_records.ConfigChangeResult),
     post("/admin/config/undo", "revert one revision of the cluster-wide settings",
-         settings_records.UndoRequest, settings_records.ConfigResult),
+         settings_records.UndoRequest, settings_records.ConfigChangeResult),
     post("/admin/config/games", "add, pause, resume or remove a game",
-         settings_records.GameRequest, settings_records.ConfigResult),
+         settings_records.GameActionRequest, settings_records.ConfigChangeResult),
     without_guests(get("/experiments", "the experiments, newest first", ExperimentList)),
     without_guests(get("/experiments/{id}", "an experiment's plan, progress, cost and verdict", ExperimentReport)),
     post("/admin/experiments", "start an experiment, or only plan it", ExperimentRequest, ExperimentReport),
     post("/admin/experiments/{id}/cancel", "end an experiment without a verdict", forms.EmptyBody, ExperimentReport),
-    post("/admin/experiments/{id}/adopt", "apply a variant's settings", AdoptRequest, settings_records.ConfigResult),
-    post("/admin/experiments/{id}/undo", "revert an adoption", forms.EmptyBody, settings_records.ConfigResult),
+    post("/admin/experiments/{id}/adopt", "apply a variant's settings", AdoptRequest, settings_records.ConfigChangeResult),
+    post("/admin/experiments/{id}/undo", "revert an adoption", forms.EmptyBody, settings_records.ConfigChangeResult),
     post("/admin/halt", "stop all jobs and start no new ones", forms.HaltRequest, answers.CommandResponse),
     post("/admin/resume", "allow jobs again after a halt", forms.EmptyBody, answers.CommandResponse),
     post("/admin/notify/test", "post a test message to this node's notification URLs", forms.EmptyBody, DeliveryReport,
@@ -446,7 +450,7 @@ ROUTES = (
     Route("POST", "/cluster/shards", NODES, "copy a shard that the calling spot machine has just written", None,
           FileRef),
     get("/cluster/shards", "the recent shards of an audited guest, for trainers and auditors", ShardListing, NODES,
-        (Query("game", "only of this game"), Query("after", "only those made since this unix time", number=True))),
+        (QueryParam("game", "only of this game"), QueryParam("after", "only those made since this unix time", number=True))),
     without_guests(Route("POST", "/cluster/handover", NODES, "have an audited guest's shards copied and counted before "
                          "it leaves; lists those that still wait", ShardListing)),
     Route("POST", "/cluster/log-tails/{id}", NODES, "save the last lines of the log of the caller's job", None,
@@ -484,51 +488,51 @@ ROUTES = (
     Route("GET", "/cluster/relay/{node}", NODES, "relay this connection to a node that cannot be reached directly "
         "(`Upgrade: tcp`)", None, status=101, queries=LANE),
     Route("POST", "/cluster/propose", NODES, "append a command from a non-voting node to the log", Proposed,
-          Command, queries=BEHIND, body_bytes_max=COMMAND_BYTES_MAX),
+          Command, queries=PROPOSE_PARAMS, body_bytes_max=COMMAND_BYTES_MAX),
     *GAME_ROUTES,
     *MOVE_ROUTES,
     get("/champions/{sha256}", "the file of a current champion, for `ringrift serve --follow`", None, READERS),
 )  # fmt: skip
 
 
-def allowed(method: str, path: str, principal: Principal) -> bool:
+def is_allowed(method: str, path: str, principal: Principal) -> bool:
     """Whether a principal may use a route."""
-    route = route_of(method, path)
+    route = find_route(method, path)
     return route is not None and principal in route.principals
 
 
-@lru_cache(CACHED)
-def route_of(method: str, path: str) -> Route | None:
+@lru_cache(ROUTE_CACHE_SIZE)
+def find_route(method: str, path: str) -> Route | None:
     """The route for a method and a raw path without its query; None if the table has none.
 
     HEAD counts as GET. A path with a percent-escape, an empty segment, `.` or `..` matches no route.
     """
     wanted = "GET" if method == "HEAD" else method
-    return next((route for route in _routes_at(path) if route.method == wanted), None)
+    return next((route for route in _routes_matching_path(path) if route.method == wanted), None)
 
 
-def methods_at(path: str) -> list[str]:
+def allowed_methods(path: str) -> list[str]:
     """The methods that are allowed at a path, sorted."""
-    methods = {route.method for route in _routes_at(path)}
+    methods = {route.method for route in _routes_matching_path(path)}
     return sorted(methods | ({"HEAD"} if "GET" in methods else set()))
 
 
-@lru_cache(CACHED)
-def shape(pattern: str) -> str:
+@lru_cache(ROUTE_CACHE_SIZE)
+def strip_param_names(pattern: str) -> str:
     """A pattern without its parameter names; patterns of the same shape match the same paths."""
     return re.sub(r"\{[^{}]*\}", "{}", pattern)
 
 
-def _routes_at(path: str) -> Iterator[Route]:
+def _routes_matching_path(path: str) -> Iterator[Route]:
     if len(path) > PATH_CHARS_MAX:
         return
-    for pattern, matcher in _matchers():
+    for pattern, matcher in _compile_path_patterns():
         if matcher.fullmatch(path):
             yield from (route for route in ROUTES if route.pattern == pattern)
 
 
 @cache
-def _matchers() -> tuple[tuple[str, re.Pattern[str]], ...]:
+def _compile_path_patterns() -> tuple[tuple[str, re.Pattern[str]], ...]:
     patterns = dict.fromkeys(route.pattern for route in ROUTES)
     segment = f"(?!\\.\\.?(?:/|\\Z)){SEGMENT}"
-    return tuple((it, re.compile(re.escape(shape(it)).replace(r"\{\}", segment))) for it in patterns)
+    return tuple((it, re.compile(re.escape(strip_param_names(it)).replace(r"\{\}", segment))) for it in patterns)

@@ -11,10 +11,10 @@ from p2p.net.json_answer import Handlers, raw_json_response
 from ringrift_core.errors import StorageError
 
 
-def run_copies_handlers(runs: RunCopies) -> Handlers:
+def run_replica_handlers(runs: RunCopies) -> Handlers:
     """The handlers, by route."""
 
-    async def take(request: web.Request) -> web.Response:
+    async def store_copy(request: web.Request) -> web.Response:
         ref = await body_of(request, RunRef)
         try:
             await runs.take(request[SENDER], request.match_info["job"], ref)
@@ -22,10 +22,10 @@ def run_copies_handlers(runs: RunCopies) -> Handlers:
             raise RequestError(f"the training run was not copied: {error}", 409, code="not_copied") from error
         return web.Response(status=204)
 
-    async def newest(request: web.Request) -> web.Response:
+    async def get_newest_copy(request: web.Request) -> web.Response:
         ref = await runs.newest(request.match_info["job"])
         if ref is None:
             raise RequestError("this node has no copy of that training run", 404)
         return raw_json_response(ref.model_dump_json())
 
-    return {"POST /cluster/runs/{job}": take, "GET /cluster/runs/{job}": newest}
+    return {"POST /cluster/runs/{job}": store_copy, "GET /cluster/runs/{job}": get_newest_copy}

@@ -19,14 +19,14 @@ def run_helper_handlers(helper: RunHelper) -> Handlers:
 
     async def join(request: web.Request) -> web.Response:
         await body_of(request, HelpRequest)
-        raise _refusal("its release only runs helper jobs that the leader assigns")
+        raise _cannot_help_error("its release only runs helper jobs that the leader assigns")
 
     async def train(request: web.Request) -> web.Response:
         start = await body_of(request, WeightsRef)
         try:
             change = await helper.round(request[SENDER], request.match_info["job"], start)
         except RingriftError as error:
-            raise _refusal(error) from error
+            raise _cannot_help_error(error) from error
         return raw_json_response(change.model_dump_json())
 
     async def plan(request: web.Request) -> web.Response:
@@ -40,7 +40,7 @@ def run_helper_handlers(helper: RunHelper) -> Handlers:
     }
 
 
-def group_handlers(runs: SharedRuns) -> Handlers:
+def ddp_group_handlers(runs: SharedRuns) -> Handlers:
     """The handler through which DDP helpers find their run."""
 
     async def invite(request: web.Request) -> web.Response:
@@ -53,5 +53,5 @@ def group_handlers(runs: SharedRuns) -> Handlers:
     return {"GET /cluster/runs/{job}/group": invite}
 
 
-def _refusal(error: RingriftError | str) -> RequestError:
+def _cannot_help_error(error: RingriftError | str) -> RequestError:
     return RequestError(f"this node cannot help with the training run: {error}", 409, code="not_helping")

@@ -14,7 +14,7 @@ from managers.state.commands import Enqueue
 from managers.state.jobs import Job
 from managers.state.schema import require_schema
 from p2p.api.answers import QueuedJobResponse
-from p2p.api.cluster_api import game_of, one_of
+from p2p.api.cluster_api import parse_choice, parse_game_param
 from p2p.api.forms import EmptyBody
 from p2p.api.node_facade import NodeFacade
 from p2p.api.scheduling_records import CleanupResponse, NodeSchedule, SchedulingResponse, SelfplayRequest
@@ -33,12 +33,14 @@ def scheduling_handlers(node: NodeFacade) -> Handlers:
         game = str(ConfigKey(body.board_type, body.num_players))
         if game not in node.settings.games:
             raise RequestError(f"this cluster does not train {game}; add it to the setting `games` first", 409)
-        return await enqueue(node, pin_job(node, _build_selfplay(node, game, body.num_games), body.node))
+        return await enqueue_job(
+            node, pin_job_to_node(node, _build_selfplay_job(node, game, body.num_games), body.node)
+        )
 
     async def scheduling(request: web.Request) -> web.Response:
-        game = game_of(request) or node.settings.games[0]
-        is_training = one_of(request, "kind", ("selfplay", "training")) == "training"
-        command = node.build_training(game) if is_training else _build_selfplay(node, game, 0)
+        game = parse_game_param(request) or node.settings.games[0]
+        is_training = parse_choice(request, "kind", ("selfplay", "training")) == "training"
+        command = node.build_training_job(game) if is_training else _build_selfplay_job(node, game, 0)
         return json_response(_describe_schedule(node, command))
 
     async def cleanup(request: web.Request) -> web.Response:
@@ -52,7 +54,7 @@ def scheduling_handlers(node: NodeFacade) -> Handlers:
     return {"POST /admin/selfplay": selfplay, "GET /admin/scheduling": scheduling, "POST /admin/jobs/cleanup": cleanup}
 
 
-def pin_job(node: NodeFacade, command: Enqueue, target: str | None) -> Enqueue:
+def pin_job_to_node(node: NodeFacade, command: Enqueue, target: str | None) -> Enqueue:
     """Pin a job to a node, by default the best one; RequestError if that is unknown or cannot run it."""
     require_schema(node.state.schema_version, 2, "running a job on a chosen node")
     chosen = next((ranked for ranked in _rank_nodes(node, command) if target in {None, ranked.node}), None)
@@ -63,7 +65,7 @@ def pin_job(node: NodeFacade, command: Enqueue, target: str | None) -> Enqueue:
     return command.model_copy(update={"pinned_node": chosen.node})
 
 
-async def enqueue(node: NodeFacade, command: Enqueue) -> web.Response:
+async def enqueue_job(node: NodeFacade, command: Enqueue) -> web.Response:
     """Queue a job and respond with its id."""
     result = await node.local.write(command)
     if result.job is None:
@@ -71,7 +73,7 @@ async def enqueue(node: NodeFacade, command: Enqueue) -> web.Response:
     return json_response(QueuedJobResponse(job=result.job), 202)
 
 
-def _build_selfplay(node: NodeFacade, game: str, games: int) -> Enqueue:
+def _build_selfplay_job(node: NodeFacade, game: str, games: int) -> Enqueue:
     task = SelfplayScheduler(node.settings).build_task(node.state, game).model_copy(update={"games": games})
     return Enqueue(task=task, priority=REQUESTED_PRIORITY, attempts_max=node.settings.jobs.attempts_max)
 

@@ -19,10 +19,10 @@ from aiohttp import web
 from config.node_section import NodeSettings
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
-from p2p.api.access import Access
+from p2p.api.access import ListenerSecurity
 from p2p.api.event_stream import EventStreams
-from p2p.api.guard import Gate
-from p2p.api.node_api import node_app
+from p2p.api.guard import AuthContext
+from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
 from p2p.net.connection_limits import Acceptor, TakeConnection, allow_many_connections, limited_runner
 from p2p.net.connection_places import ConnectionLimits
@@ -35,22 +35,22 @@ CLOSE_S = 2.0  # for responses in progress at shutdown
 BACKLOG = 1024  # all members connect to a new leader at the same time
 RESOLVE_S = 10.0  # to look up the name in node.host
 LIMITS = ConnectionLimits()
-ALIAS_LIMITS = ConnectionLimits(total=64, per_site=16)
-ALIASES = ("metrics_port", "health_port")
+MONITORING_LIMITS = ConnectionLimits(total=64, per_site=16)
+MONITORING_PORTS = ("metrics_port", "health_port")
 
-Note = Callable[[str], None]
+ShowMessage = Callable[[str], None]
 
 
 @dataclass(frozen=True, slots=True)
-class ServerParts:
+class ServerDependencies:
     """The handlers that the listeners serve, and the settings that protect them."""
 
     handlers: Handlers
-    access: Access
-    gate: Gate
+    security: ListenerSecurity
+    auth: AuthContext
     metrics: RequestMetrics
     streams: EventStreams | None = None  # closed before the listeners
-    take_voter: TakeConnection | None = None  # gets connections of other voters to the main port
+    accept_voter: TakeConnection | None = None  # gets connections of other voters to the main port
     relays: Relays | None = None  # passes relayed connections to the main port
     members: Callable[[], int] = int  # the size of the cluster
 
@@ -66,10 +66,10 @@ class OpenListeners:
 
 
 @asynccontextmanager
-async def listening(
-    answering: ServerParts, node: NodeSettings, note: Note, *, must_listen: bool = False
+async def open_listeners(
+    deps: ServerDependencies, node: NodeSettings, show: ShowMessage, *, must_listen: bool = False
 ) -> AsyncIterator[OpenListeners]:
-    """Serve HTTP until the block ends; `note` gets a message for each port: its URL, or why it is not open.
+    """Serve HTTP until the block ends; `show` gets a message for each port: its URL, or why it is not open.
 
     With `must_listen`, the main port must open: StorageError if it cannot, and `node.port` 0 picks a free one. Without
     it, the node continues if the port cannot be opened, and `node.port` 0 opens none.
@@ -77,29 +77,29 @@ async def listening(
     folder = node.data_dir.absolute()
     path = await asyncio.to_thread(make_socket_path, folder)
     async with AsyncExitStack() as stack:
-        await stack.enter_async_context(_socket(answering, path))
-        port = await _own_port(stack, answering, node, note, must_listen=must_listen)
-        addresses = [] if port is None else [_address(node.host, port)]
+        await stack.enter_async_context(_serve_unix_socket(deps, path))
+        port = await _open_main_port(stack, deps, node, show, must_listen=must_listen)
+        addresses = [] if port is None else [_format_address(node.host, port)]
         opened = {"port": port}
-        for name in ALIASES:
-            opened[name] = found = await _alias(stack, answering, node, name, note)
-            addresses += [] if found is None else [_address(node.host, found)]
-        if answering.streams is not None:
-            stack.push_async_callback(answering.streams.close)
+        for name in MONITORING_PORTS:
+            opened[name] = found = await _open_monitoring_port(stack, deps, node, name, show)
+            addresses += [] if found is None else [_format_address(node.host, found)]
+        if deps.streams is not None:
+            stack.push_async_callback(deps.streams.close)
         await asyncio.to_thread(write_record, folder, path)
         try:
-            yield OpenListeners(path, tuple(addresses), port, tuple(_port_conditions(node, opened)))
+            yield OpenListeners(path, tuple(addresses), port, tuple(_unavailable_port_conditions(node, opened)))
         finally:
             await asyncio.to_thread(remove_record, folder, path)
 
 
 @asynccontextmanager
-async def _socket(answering: ServerParts, path: Path) -> AsyncIterator[None]:
+async def _serve_unix_socket(deps: ServerDependencies, path: Path) -> AsyncIterator[None]:
     """Serve on the Unix socket, replacing one that a killed node has left.
 
     No running node can own the old socket: this process holds the lock on the folder's log.
     """
-    app = node_app(answering.handlers, answering.gate, answering.metrics)
+    app = build_node_app(deps.handlers, deps.auth, deps.metrics)
     runner = web.AppRunner(app, access_log=None, shutdown_timeout=CLOSE_S)
     await runner.setup()
     try:
@@ -114,7 +114,7 @@ async def _socket(answering: ServerParts, path: Path) -> AsyncIterator[None]:
         await runner.cleanup()
 
 
-def _port_conditions(node: NodeSettings, opened: Mapping[str, int | None]) -> Iterator[Condition]:
+def _unavailable_port_conditions(node: NodeSettings, opened: Mapping[str, int | None]) -> Iterator[Condition]:
     """A taken default port is normal with several nodes on one machine, so only a chosen one is a warning."""
     for name, port in opened.items():
         if port is None and (wanted := getattr(node, name)):
@@ -128,78 +128,78 @@ def _port_conditions(node: NodeSettings, opened: Mapping[str, int | None]) -> It
             )
 
 
-async def _own_port(
-    stack: AsyncExitStack, answering: ServerParts, node: NodeSettings, note: Note, *, must_listen: bool
+async def _open_main_port(
+    stack: AsyncExitStack, deps: ServerDependencies, node: NodeSettings, show: ShowMessage, *, must_listen: bool
 ) -> int | None:
     """Open the main port, which serves all routes; None if it is not opened."""
     if node.port == 0 and not must_listen:
-        note(
+        show(
             "node.port is 0, so the main port is disabled: everything except health, status and metrics is "
             "served only on the socket in the data folder"
         )
         return None
     try:
-        listener = await bound(node.host, node.port)
+        listener = await bind_tcp_socket(node.host, node.port)
     except OSError as error:
-        reason = f"{_address(node.host, node.port)} cannot be used ({describe_bind_error(error)})"
+        reason = f"{_format_address(node.host, node.port)} cannot be used ({describe_bind_error(error)})"
         if must_listen:
             raise StorageError(
                 f"{reason}: another node or `ringrift loop` may be using it (check with `ringrift-p2p status`); stop "
                 "it, or choose another --port (node.port)"
             ) from error
-        note(f"{reason}: set node.port; the training loop works without this port")
+        show(f"{reason}: set node.port; the training loop works without this port")
         return None
     allow_many_connections()
-    await stack.enter_async_context(_tcp(answering, listener, LIMITS, aliased=False))
+    await stack.enter_async_context(_serve_tcp(deps, listener, LIMITS, aliased=False))
     port: int = listener.getsockname()[1]
     public = "" if node.public_url is None else f"; its public address is {node.public_url}"
-    note(f"{_url(answering, node.host, port)} has the dashboard (/dashboard) and the API{public}")
+    show(f"{_format_url(deps, node.host, port)} has the dashboard (/dashboard) and the API{public}")
     return port
 
 
-async def _alias(
-    stack: AsyncExitStack, answering: ServerParts, node: NodeSettings, name: str, note: Note
+async def _open_monitoring_port(
+    stack: AsyncExitStack, deps: ServerDependencies, node: NodeSettings, name: str, show: ShowMessage
 ) -> int | None:
     """Open a monitoring port, which serves only `/health`, `/status` and `/metrics`; None if it is not opened."""
     port: int = getattr(node, name)
     if port == 0:
-        note(f"node.{name} is 0: this port is disabled")
+        show(f"node.{name} is 0: this port is disabled")
         return None
     try:
-        listener = await bound(node.host, port)
+        listener = await bind_tcp_socket(node.host, port)
     except OSError as error:
-        note(
+        show(
             f"port {port} cannot be used ({describe_bind_error(error)}): set node.{name}; the training loop works "
             "without this port"
         )
         return None
-    await stack.enter_async_context(_tcp(answering, listener, ALIAS_LIMITS, aliased=True))
-    note(f"{_url(answering, node.host, port)}/health, /status and /metrics")
+    await stack.enter_async_context(_serve_tcp(deps, listener, MONITORING_LIMITS, aliased=True))
+    show(f"{_format_url(deps, node.host, port)}/health, /status and /metrics")
     return port
 
 
 @asynccontextmanager
-async def _tcp(
-    answering: ServerParts, listener: socket.socket, limits: ConnectionLimits, *, aliased: bool
+async def _serve_tcp(
+    deps: ServerDependencies, listener: socket.socket, limits: ConnectionLimits, *, aliased: bool
 ) -> AsyncIterator[None]:
     """Serve HTTP on a listening socket, and close it at the end."""
-    gate = replace(answering.gate, public_url=None) if aliased else answering.gate  # local monitoring needs no token
-    app = node_app(answering.handlers, gate, answering.metrics, aliased=aliased)
-    runner = limited_runner(app, limits, gate.refusals)
-    take_voter, members = (None, int) if aliased else (answering.take_voter, answering.members)
-    tls = answering.access.tls
+    auth = replace(deps.auth, public_url=None) if aliased else deps.auth  # local monitoring needs no token
+    app = build_node_app(deps.handlers, auth, deps.metrics, aliased=aliased)
+    runner = limited_runner(app, limits, auth.refusals)
+    accept_voter, members = (None, int) if aliased else (deps.accept_voter, deps.members)
+    tls = deps.security.tls
     try:
         await runner.setup()
-        async with Acceptor(runner, listener, limits, gate.refusals, tls, take_voter, members) as acceptor:
-            if answering.relays is not None and not aliased:
-                answering.relays.serve = acceptor.take_relayed
+        async with Acceptor(runner, listener, limits, auth.refusals, tls, accept_voter, members) as acceptor:
+            if deps.relays is not None and not aliased:
+                deps.relays.serve = acceptor.take_relayed
             yield
     finally:
         listener.close()
         await runner.cleanup()
 
 
-async def bound(host: str, port: int) -> socket.socket:
+async def bind_tcp_socket(host: str, port: int) -> socket.socket:
     """A listening TCP socket; OSError if it cannot be opened."""
     loop = asyncio.get_running_loop()
     try:
@@ -217,10 +217,10 @@ def describe_bind_error(error: OSError) -> str:
     return known or error.strerror or str(error) or "it is already in use"
 
 
-def _address(host: str, port: int) -> str:
+def _format_address(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def _url(answering: ServerParts, host: str, port: int) -> str:
-    scheme = "http" if answering.access.tls is None else "https"
-    return f"{scheme}://{_address(host, port)}"
+def _format_url(deps: ServerDependencies, host: str, port: int) -> str:
+    scheme = "http" if deps.security.tls is None else "https"
+    return f"{scheme}://{_format_address(host, port)}"

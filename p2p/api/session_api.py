@@ -11,26 +11,26 @@ from aiohttp import web
 
 from p2p.api.answers import LoginResponse, LogoutResponse, WhoAmIResponse
 from p2p.api.forms import LoginRequest
-from p2p.api.guard import PEER, Gate, by_token, caller_of, cookie_path, session_cookie
+from p2p.api.guard import PEER, AuthContext, authenticate_token, cookie_path, identify_caller, session_cookie_name
 from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.principals import ADMINS, READERS, VIEWERS, Principal
 from p2p.net.sessions import NAME_BYTES, TTL_S
 
 NOBODY = "nobody"
-MAY = {"look": VIEWERS, "play": READERS, "change": ADMINS}  # who may use the routes for it
+PERMISSIONS = {"look": VIEWERS, "play": READERS, "change": ADMINS}  # who may use the routes for it
 
 
-def session_handlers(gate: Gate, chance: Callable[[int], bytes]) -> Handlers:
+def session_handlers(gate: AuthContext, chance: Callable[[int], bytes]) -> Handlers:
     """The handlers, by route; `chance` returns a given number of random bytes, like `secrets.token_bytes`."""
 
-    async def begin(request: web.Request) -> web.Response:
+    async def login(request: web.Request) -> web.Response:
         body = await body_of(request, LoginRequest)
-        grant = await by_token(gate, body.token)
+        grant = await authenticate_token(gate, body.token)
         name = gate.sessions.begin(grant, chance(NAME_BYTES), gate.monotonic())
         response = json_response(LoginResponse(principal=grant.principal.value))
         response.set_cookie(
-            session_cookie(request),
+            session_cookie_name(request),
             name,
             max_age=int(TTL_S),
             path=cookie_path(request[PEER]),
@@ -42,19 +42,19 @@ def session_handlers(gate: Gate, chance: Callable[[int], bytes]) -> Handlers:
         return response
 
     async def describe(request: web.Request) -> web.Response:
-        caller = caller_of(gate, request)
+        caller = identify_caller(gate, request)
         name = NOBODY if caller is Principal.ANYBODY else caller.value
         response = json_response(
-            WhoAmIResponse(principal=name, may=tuple(it for it, who in MAY.items() if caller in who))
+            WhoAmIResponse(principal=name, may=tuple(it for it, who in PERMISSIONS.items() if caller in who))
         )
         response.headers["Cache-Control"] = "no-store"
         return response
 
-    async def end(request: web.Request) -> web.Response:
-        name = session_cookie(request)
+    async def logout(request: web.Request) -> web.Response:
+        name = session_cookie_name(request)
         ended = gate.sessions.end(request.cookies.get(name, ""))
         response = json_response(LogoutResponse(ended=ended))
         response.del_cookie(name, path=cookie_path(request[PEER]))
         return response
 
-    return {"GET /session": describe, "POST /session": begin, "DELETE /session": end}
+    return {"GET /session": describe, "POST /session": login, "DELETE /session": logout}

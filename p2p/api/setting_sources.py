@@ -10,7 +10,7 @@ from config.scope import MACHINE_OVERRIDES
 from managers.state.settings import ClusterSettings
 
 
-def describe_sources(
+def describe_setting_sources(
     cluster: ClusterSettings | None, effective: Settings, local: Settings, local_sources: Mapping[str, str]
 ) -> Mapping[str, str]:
     """The source of each setting, by key. A value that this node was started with keeps its flag, variable or file."""

@@ -33,7 +33,7 @@ from managers.state.schema import NotFinalizedError, require_schema
 from managers.state.settings import ChangeSource, ClusterSettings
 from p2p.api import settings_records as records
 from p2p.api.admin_api import ADMIN
-from p2p.api.forwarding import FORWARDED_BY, Translation
+from p2p.api.forwarding import FORWARDED_BY, BodyTranslation
 from p2p.api.guard import PRINCIPAL
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError, body_of
@@ -44,10 +44,10 @@ from ringrift_core.game.config_key import ConfigKey
 
 CONFLICT = "revision_conflict"
 
-Plan = Callable[[ClusterSettings], SettingsPatch]
+PatchPlanner = Callable[[ClusterSettings], SettingsPatch]
 
 
-class LocalValues(Protocol):
+class StartupSettings(Protocol):
     """The cluster-wide values with which this node was started (p2p/node/settings_sync.py)."""
 
     explicit: Values
@@ -57,7 +57,7 @@ class LocalValues(Protocol):
 class SettingsApi:
     """The handlers of one node."""
 
-    def __init__(self, node: NodeFacade, local_values: LocalValues) -> None:
+    def __init__(self, node: NodeFacade, local_values: StartupSettings) -> None:
         self._node, self._local_values = node, local_values
         self._write_lock = asyncio.Lock()  # concurrent requests build on each other instead of conflicting
 
@@ -65,19 +65,19 @@ class SettingsApi:
     def handlers(self) -> Handlers:
         """The handlers, by route."""
         return {
-            "GET /config/cluster": self._show,
-            "GET /config/history": self._history,
-            "POST /admin/config": self._change,
-            "POST /admin/config/undo": self._undo,
+            "GET /config/cluster": self._get_settings,
+            "GET /config/history": self._get_history,
+            "POST /admin/config": self._change_settings,
+            "POST /admin/config/undo": self._undo_revision,
             "POST /admin/config/games": self._change_games,
         }
 
-    async def _show(self, request: web.Request) -> web.Response:
+    async def _get_settings(self, request: web.Request) -> web.Response:
         try:
             revision, reason = _require_settings(self._node.state).revision, ""
         except (NotFinalizedError, RequestError) as error:
             revision, reason = 0, str(error)
-        ignored, sources = self._local_values.ignored, self._node.provenance
+        ignored, sources = self._local_values.ignored, self._node.setting_sources
         if request[PRINCIPAL] is Principal.VIEWER:  # sources name files on this machine
             sources = dict.fromkeys(explicit_values(self._node.settings), "set")
         return json_response(
@@ -91,9 +91,9 @@ class SettingsApi:
             )
         )
 
-    async def _history(self, _request: web.Request) -> web.Response:
+    async def _get_history(self, _request: web.Request) -> web.Response:
         entries = (
-            records.HistoryEntry(
+            records.ConfigRevision(
                 **dict(revision.origin),
                 at=revision.at,
                 reason=revision.reason,
@@ -103,28 +103,30 @@ class SettingsApi:
         )
         return json_response(records.ConfigHistory(revisions=tuple(entries)))
 
-    async def _change(self, request: web.Request) -> web.Response:
-        body = await body_of(request, records.ConfigRequest)
-        return await self.write(
+    async def _change_settings(self, request: web.Request) -> web.Response:
+        body = await body_of(request, records.ConfigChangeRequest)
+        return await self.apply_change(
             request, body, lambda settings: parse_patch(settings.values, body.set, body.unset, prune=body.prune)
         )
 
-    async def _undo(self, request: web.Request) -> web.Response:
+    async def _undo_revision(self, request: web.Request) -> web.Response:
         body = await body_of(request, records.UndoRequest)
         number = _require_settings(self._node.state).revision if body.undo is None else body.undo
         body = body.model_copy(update={"reason": body.reason or f"reverts revision {number}"})
-        return await self.write(request, body, lambda settings: plan_undo(settings, number), ChangeSource.UNDO)
+        return await self.apply_change(request, body, lambda settings: plan_undo(settings, number), ChangeSource.UNDO)
 
     async def _change_games(self, request: web.Request) -> web.Response:
-        body = await body_of(request, records.GameRequest)
+        body = await body_of(request, records.GameActionRequest)
         game = str(ConfigKey.parse_typed(body.game))
-        return await self.write(request, body, lambda _: plan_game_change(self._node.settings, body.action, game))
+        return await self.apply_change(
+            request, body, lambda _: plan_game_change(self._node.settings, body.action, game)
+        )
 
-    async def write(
+    async def apply_change(
         self,
         request: web.Request,
-        body: records.WriteRequest,
-        plan: Plan,
+        body: records.SettingsWriteRequest,
+        plan: PatchPlanner,
         source: ChangeSource = ChangeSource.SET,
         wrap: Callable[[ChangeSettings], CommandPayload] = lambda change: change,
     ) -> web.Response:
@@ -144,7 +146,7 @@ class SettingsApi:
                     expected=settings.revision,
                     values=dict(patch.values),
                     unset=patch.unset,
-                    by=self._author(request),
+                    by=self._describe_author(request),
                     source=source,
                     reason=body.reason,
                 )
@@ -154,16 +156,16 @@ class SettingsApi:
         changes = _list_changes(settings.select_values((*patch.values, *patch.unset)), patch.values)
         revision = settings.revision + changed
         return json_response(
-            records.ConfigResult(changed=changed, revision=revision, dry_run=body.dry_run, changes=changes)
+            records.ConfigChangeResult(changed=changed, revision=revision, dry_run=body.dry_run, changes=changes)
         )
 
-    def _author(self, request: web.Request) -> str:
+    def _describe_author(self, request: web.Request) -> str:
         """All admins share one token, so the history names the node that received the request."""
         node = request.headers.get(FORWARDED_BY)
         return f"{ADMIN} at {node if node in self._node.state.members else self._node.local.name}"
 
 
-def settings_translations(node: NodeFacade) -> Mapping[str, Translation]:
+def settings_error_translations(node: NodeFacade) -> Mapping[str, BodyTranslation]:
     """Before finalization the leader may lack these routes; replace its "not found" with what to do."""
 
     async def explain(content: bytes) -> bytes:
@@ -172,7 +174,7 @@ def settings_translations(node: NodeFacade) -> Mapping[str, Translation]:
         return content
 
     paths = ("config", "config/undo", "config/games", "experiments")
-    return {f"POST /admin/{path}": Translation(refusal=explain) for path in paths}
+    return {f"POST /admin/{path}": BodyTranslation(error=explain) for path in paths}
 
 
 def _require_settings(state: ClusterState) -> ClusterSettings:

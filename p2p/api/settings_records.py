@@ -10,7 +10,7 @@ from managers.state.record import Count, Name, StateRecord, Time
 from managers.state.settings import KEYS_MAX, ChangeSource, SettingValue, SettingValues
 
 
-class WriteRequest(StateRecord):
+class SettingsWriteRequest(StateRecord):
     """What all changes of settings accept."""
 
     revision: StrictInt | None = Field(default=None, description="refuse with 409 unless this revision is the latest")
@@ -18,7 +18,7 @@ class WriteRequest(StateRecord):
     reason: Line = Field(default="", description="recorded in the history")
 
 
-class ConfigRequest(WriteRequest):
+class ConfigChangeRequest(SettingsWriteRequest):
     """The body of `POST /admin/config`."""
 
     set: dict[Name, SettingValue] = Field(
@@ -28,13 +28,13 @@ class ConfigRequest(WriteRequest):
     prune: StrictBool = Field(default=False, description="unset everything that `set` does not name")
 
 
-class UndoRequest(WriteRequest):
+class UndoRequest(SettingsWriteRequest):
     """The body of `POST /admin/config/undo`."""
 
     undo: StrictInt | None = Field(default=None, description="the revision to revert; default: the latest")
 
 
-class GameRequest(WriteRequest):
+class GameActionRequest(SettingsWriteRequest):
     """The body of `POST /admin/config/games`."""
 
     action: GameAction
@@ -50,7 +50,7 @@ class SettingChange(StateRecord):
     is_set: bool  # False: `after` is the default
 
 
-class ConfigResult(StateRecord):
+class ConfigChangeResult(StateRecord):
     """What a request has changed or, in a dry run, would change."""
 
     changed: bool
@@ -59,7 +59,7 @@ class ConfigResult(StateRecord):
     changes: tuple[SettingChange, ...]
 
 
-class HistoryEntry(StateRecord):
+class ConfigRevision(StateRecord):
     """One revision of the cluster's settings."""
 
     revision: Count
@@ -73,7 +73,7 @@ class HistoryEntry(StateRecord):
 class ConfigHistory(StateRecord):
     """The latest revisions, newest first."""
 
-    revisions: tuple[HistoryEntry, ...]
+    revisions: tuple[ConfigRevision, ...]
 
 
 class ClusterSetting(StateRecord):

@@ -13,9 +13,9 @@ ResultT = TypeVar("ResultT")
 class SingleFlightCache(Generic[ResultT]):
     """The answers that are being made, and those of the last moment. Errors are shared as well."""
 
-    def __init__(self, fresh_s: float) -> None:
-        """`fresh_s`: how long an answer is given to others."""
-        self._fresh_s = fresh_s
+    def __init__(self, ttl_s: float) -> None:
+        """`ttl_s`: how long an answer is given to others."""
+        self._ttl_s = ttl_s
         self._tasks: dict[Hashable, asyncio.Task[ResultT]] = {}
 
     async def get(self, key: Hashable, make: Callable[[], Coroutine[Any, Any, ResultT]]) -> ResultT:
@@ -29,4 +29,4 @@ class SingleFlightCache(Generic[ResultT]):
     def _schedule_expiry(self, key: Hashable, done: asyncio.Task[ResultT]) -> None:
         if not done.cancelled():
             done.exception()  # counts as seen, if all who asked are gone
-        asyncio.get_running_loop().call_later(self._fresh_s, self._tasks.pop, key, None)
+        asyncio.get_running_loop().call_later(self._ttl_s, self._tasks.pop, key, None)

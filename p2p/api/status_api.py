@@ -15,8 +15,8 @@ from managers.report.status_records import NodeStatus, encode_status
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
 from p2p.api.answers import HealthResponse
-from p2p.api.cluster_api import one_of
-from p2p.api.metrics import metrics_text
+from p2p.api.cluster_api import parse_choice
+from p2p.api.metrics import render_metrics
 from p2p.api.node_facade import NodeFacade
 from p2p.api.request_metrics import METRICS_TYPE, RequestCounts, RequestMetrics
 from p2p.net.json_answer import Handlers, json_response, raw_json_response
@@ -28,12 +28,12 @@ THREAD_S = 10.0  # for a thread to be free
 def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
     """The handlers, by route."""
 
-    def metrics_of(status: NodeStatus, state: ClusterState, counts: RequestCounts) -> bytes:
+    def build_metrics(status: NodeStatus, state: ClusterState, counts: RequestCounts) -> bytes:
         baselines = {}
         with suppress(StorageError):  # a damaged registry is reported elsewhere
             stored = {game: source.rollback.baseline_elo(game) for game in status.champions}
             baselines = {game: elo for game, elo in stored.items() if elo is not None}
-        return metrics_text(status, state, counts, baselines)
+        return render_metrics(status, state, counts, baselines)
 
     async def health(_request: web.Request) -> web.Response:
         found = source.board.health()
@@ -46,20 +46,22 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
         return json_response(response, 503 if found.status == "failing" else 200)
 
     async def status(request: web.Request) -> web.Response:
-        peers = one_of(request, "peers", ("full",))
+        peers = parse_choice(request, "peers", ("full",))
         await source.board.refresh_if_stale()
         if peers is None:
             return raw_json_response(source.board.content)
         async with asyncio.timeout(THREAD_S):
             return raw_json_response(
-                await asyncio.to_thread(with_all_peers, source.board.status, source.state, source.local.silent_nodes)
+                await asyncio.to_thread(
+                    encode_full_status, source.board.status, source.state, source.local.silent_nodes
+                )
             )
 
     async def scrape(_request: web.Request) -> web.Response:
         await source.board.refresh_if_stale()
         counts = metrics.snapshot(len(asyncio.all_tasks()))
         async with asyncio.timeout(THREAD_S):
-            text = await asyncio.to_thread(metrics_of, source.board.status, source.state, counts)
+            text = await asyncio.to_thread(build_metrics, source.board.status, source.state, counts)
         return web.Response(body=text, headers={"Content-Type": METRICS_TYPE})
 
     async def stored_state(_request: web.Request) -> web.Response:
@@ -75,7 +77,7 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
     }
 
 
-def with_all_peers(status: NodeStatus, state: ClusterState, silent: Mapping[str, str]) -> bytes:
+def encode_full_status(status: NodeStatus, state: ClusterState, silent: Mapping[str, str]) -> bytes:
     """The status as JSON, with all other nodes that fit into it; `silent` has those whose heartbeats are missing."""
     known = {row.node_id: row for row in status.peers}  # these rows have data from heartbeats
     others = [row for row in build_node_rows(state, status.node_id, silent, status.versions) if not row.self]

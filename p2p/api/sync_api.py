@@ -14,7 +14,7 @@ from p2p.exchange.exchange import Exchange
 from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_response
 
-WAIT_S = 10.0
+SYNC_WAIT_S = 10.0
 PLANNED_MAX = 1000  # files in an answer
 
 
@@ -30,7 +30,7 @@ def sync_handlers(exchange: Exchange) -> Handlers:
         passes = [it.passes for it in exchange.keepers if what in {"all", it.what}]
         before, done = sum(it.fetched for it in passes), True
         for it in passes:
-            done &= await it.request_pass(WAIT_S / len(passes))
+            done &= await it.request_pass(SYNC_WAIT_S / len(passes))
         return json_response(
             SyncResponse(
                 done=done,

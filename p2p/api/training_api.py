@@ -4,7 +4,7 @@ from aiohttp import web
 
 from p2p.api.forms import TrainRequest
 from p2p.api.node_facade import NodeFacade
-from p2p.api.scheduling_api import enqueue, pin_job
+from p2p.api.scheduling_api import enqueue_job, pin_job_to_node
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers
 from ringrift_core.game.config_key import ConfigKey
@@ -19,7 +19,7 @@ def training_handlers(node: NodeFacade) -> Handlers:
         running = next((it for it in state.jobs.active.values() if (it.kind, it.game) == ("training", game)), None)
         if running is not None:
             raise RequestError(f"training job {running.id} is in progress; try again when it has finished", 409)
-        command = node.build_training(game, body.size, body.node)
-        return await enqueue(node, command if body.node is None else pin_job(node, command, body.node))
+        command = node.build_training_job(game, body.size, body.node)
+        return await enqueue_job(node, command if body.node is None else pin_job_to_node(node, command, body.node))
 
     return {"POST /admin/train": train}

@@ -14,7 +14,7 @@ from ringrift_core.errors import StorageError
 def unfinished_games_handlers(games: UnfinishedGames) -> Handlers:
     """The handler, by route."""
 
-    async def take(request: web.Request) -> web.Response:
+    async def adopt_games(request: web.Request) -> web.Response:
         try:
             await games.take(request[SENDER], digest_in(request))
         except (CallError, StorageError) as error:
@@ -25,4 +25,4 @@ def unfinished_games_handlers(games: UnfinishedGames) -> Handlers:
             ) from error
         return web.Response(status=204)
 
-    return {"POST /cluster/games/{sha256}": take}
+    return {"POST /cluster/games/{sha256}": adopt_games}

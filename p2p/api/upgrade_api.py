@@ -12,7 +12,7 @@ from contextlib import suppress
 from aiohttp import web
 
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.api.forwarding import Translation
+from p2p.api.forwarding import BodyTranslation
 from p2p.membership.upgrade import PROBE_S, SCHEMA_ROUTE, ClusterUpgrade
 from p2p.membership.upgrade_status import FinalizeRequest, SupportedSchema
 from p2p.net.errors import Handler, RequestError, body_of
@@ -49,7 +49,7 @@ def upgrade_handlers(
     return {"GET /upgrade": status, FINALIZE: finalize}
 
 
-def upgrade_translations(upgrade: ClusterUpgrade) -> Mapping[str, Translation]:
+def upgrade_error_translations(upgrade: ClusterUpgrade) -> Mapping[str, BodyTranslation]:
     """Replace the "not found" of a leader that is too old to finalize with the names of all such members."""
 
     async def explain(content: bytes) -> bytes:
@@ -57,10 +57,10 @@ def upgrade_translations(upgrade: ClusterUpgrade) -> Mapping[str, Translation]:
             await upgrade.require_ready(ignore_offline=False)
         return content
 
-    return {FINALIZE: Translation(refusal=explain)}
+    return {FINALIZE: BodyTranslation(error=explain)}
 
 
-def schema_handlers() -> Handlers:
+def schema_version_handlers() -> Handlers:
     """The handler for other nodes. A joining node mounts it too, because a missing route means an old release."""
 
     async def supported(_request: web.Request) -> web.Response:

@@ -205,8 +205,8 @@ def _split_assignments(assignments: list[str]) -> dict[str, str]:
 
 
 def _post(node: NodeTarget, path: str, body: Mapping[str, object], *, as_json: bool) -> None:
-    from p2p.api.settings_records import ConfigResult
+    from p2p.api.settings_records import ConfigChangeResult
     from p2p.cli.config_view import result_lines
 
     content = call_node(node, path, "POST", body)
-    typer.echo(content if as_json else "\n".join(result_lines(read(ConfigResult, content))))
+    typer.echo(content if as_json else "\n".join(result_lines(read(ConfigChangeResult, content))))

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from config.catalog import all_settings, unknown_setting_error
 from managers.state.schema import FINALIZE_COMMAND
 from p2p.api.answers import ConfigResponse
-from p2p.api.settings_records import ClusterConfig, ConfigHistory, ConfigResult, SettingChange
+from p2p.api.settings_records import ClusterConfig, ConfigChangeResult, ConfigHistory, SettingChange
 from p2p.cli.node_view import value_text
 
 
@@ -24,7 +24,7 @@ def setting_lines(found: ConfigResponse, path: str | None) -> list[str]:
     return lines
 
 
-def result_lines(result: ConfigResult) -> Iterator[str]:
+def result_lines(result: ConfigChangeResult) -> Iterator[str]:
     """The values that a request has changed, and the revision."""
     changes = [change for change in result.changes if change.before != change.after or result.changed]
     yield from map(_change_line, changes)

@@ -70,7 +70,7 @@ def promote(
     if url is not None and data_dir is not None:
         raise typer.BadParameter("--url is for a remote node and cannot be combined with --data-dir")
     from managers.promotion.promotion_ticket import PromotionRequest
-    from p2p.api.promotion_forms import RollbackSection
+    from p2p.api.promotion_forms import RollbackRequest
     from p2p.cli.node_target import choose_node
     from p2p.node import promotion_command as command
     from p2p.node.promotion import ended_by_signals, games_with_champions, net_named
@@ -93,7 +93,9 @@ def promote(
         if daemon:
             code = command.run_daemon(settings, interval, http)
         elif path is None:
-            code = command.roll_back(settings, RollbackSection.of(key, to_version, reason), as_json=as_json, http=http)
+            code = command.roll_back(
+                settings, RollbackRequest.from_target(key, to_version, reason), as_json=as_json, http=http
+            )
         else:
             request = PromotionRequest.from_key(
                 key, net_named(path, key, http), gauntlet_games=games, force=force, reason=reason

@@ -10,7 +10,7 @@ import posixpath
 import re
 from collections.abc import Mapping
 
-from p2p.api.dashboard_api import PAGE, PageFile, page_files
+from p2p.api.dashboard_api import PAGE, StaticFile, load_dashboard_files
 
 MARK = b'<meta name="generator" content="ringrift report">'
 HEAD = '<meta charset="utf-8">\n'
@@ -23,7 +23,7 @@ POLICY = "default-src 'none'; script-src data: 'sha256-{}'; style-src data:; img
 
 def page_of(at: float, responses: Mapping[str, bytes]) -> bytes:
     """The page with answers, JSON by route, as it was `at` (unix seconds)."""
-    files = dict(page_files())
+    files = dict(load_dashboard_files())
     page = files.pop(PAGE).plain.decode()
     urls = {name: _url(name, file) for name, file in files.items()}
     names = {name: url for name, url in urls.items() if url.startswith("data:text/javascript")}
@@ -48,7 +48,7 @@ def page_part(route: str, content: bytes) -> bytes:
     return (b"%s:%s," % (json.dumps(route).encode(), content)).replace(b"<", b"\\u003c")
 
 
-def _url(name: str, file: PageFile) -> str:
+def _url(name: str, file: StaticFile) -> str:
     """A file as a URL; modules import each other by their names below the folder."""
     folder = posixpath.dirname(name)
     text = IMPORT.sub(

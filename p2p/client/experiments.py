@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from managers.experiments.records import ExperimentList, ExperimentReport, ExperimentRequest
 from managers.state.experiments import ExperimentStatus
-from p2p.api.settings_records import ConfigResult
+from p2p.api.settings_records import ConfigChangeResult
 from p2p.net.node_errors import NodeUnreachable
 from ringrift_core.errors import RingriftError
 
@@ -56,15 +56,15 @@ class ExperimentClient:
         """End an experiment without a verdict."""
         return self._report("POST", f"/admin/experiments/{experiment}/cancel", {})
 
-    def adopt(self, experiment: int, variant: int | None = None, *, force: bool = False) -> ConfigResult:
+    def adopt(self, experiment: int, variant: int | None = None, *, force: bool = False) -> ConfigChangeResult:
         """Apply the settings of the winner, or of another variant; `force` if it was not shown to be better."""
         content = self.send("POST", f"/admin/experiments/{experiment}/adopt", {"variant": variant, "force": force})
-        return ConfigResult.model_validate_json(content, extra="ignore")
+        return ConfigChangeResult.model_validate_json(content, extra="ignore")
 
-    def undo(self, experiment: int) -> ConfigResult:
+    def undo(self, experiment: int) -> ConfigChangeResult:
         """Restore the settings from before `adopt`."""
         content = self.send("POST", f"/admin/experiments/{experiment}/undo", {})
-        return ConfigResult.model_validate_json(content, extra="ignore")
+        return ConfigChangeResult.model_validate_json(content, extra="ignore")
 
     def _report(self, method: str, path: str, body: Mapping[str, object] | None = None) -> ExperimentReport:
         return ExperimentReport.model_validate_json(self.send(method, path, body), extra="ignore")

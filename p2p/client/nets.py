@@ -17,7 +17,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.net_labels import NOTE_CHARS_MAX, normalize_name
 from managers.state.tasks import GauntletOutcome, GauntletTask
 from p2p.api.answers import GatePlanResponse, JobResponse, ModelsResponse, QueuedJobResponse
-from p2p.api.nets.records import CHUNK_BYTES_MAX, NetTransfer, UploadStatus
+from p2p.api.nets.records import CHUNK_BYTES_MAX, NetTransferStatus, UploadStatus
 from p2p.client.node_http import NodeHttp
 from p2p.net.blocking_http import RequestBody
 from p2p.net.errors import RequestError
@@ -91,7 +91,7 @@ class NetClient:
 
     def _add(self, body: Mapping[str, object]) -> ModelRow:
         self._show_progress("adding the net to the cluster")
-        while (model := self._retry("POST", "/admin/models", NetTransfer, body).model) is None:
+        while (model := self._retry("POST", "/admin/models", NetTransferStatus, body).model) is None:
             time.sleep(RETRY_S)
         return model
 
@@ -120,7 +120,7 @@ class NetClient:
     def download(self, sha256: str, path: Path) -> None:
         """Write a net to a file, after checking its digest."""
         self._show_progress("downloading the net")
-        while not self._retry("POST", f"/models/{sha256}/fetch", NetTransfer).done:
+        while not self._retry("POST", f"/models/{sha256}/fetch", NetTransferStatus).done:
             time.sleep(RETRY_S)
         if self._http is None:
             content = read_bounded(NodeFolder(self._data_dir).net(sha256), SIZE_MAX)

@@ -21,7 +21,7 @@ from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import GauntletPlan, PromotionResult
 from managers.promotion.promotion_ticket import NUMBER_MIN, PromotionRequest, PromotionTicket, TicketStatus
 from p2p.api.answers import DistributionResponse
-from p2p.api.promotion_forms import RollbackSection
+from p2p.api.promotion_forms import RollbackRequest
 from p2p.client.cluster_status import with_reports
 from p2p.client.node_http import NodeHttp
 from p2p.net.errors import RequestError
@@ -118,7 +118,7 @@ class PromotionClient:
         body = request.model_dump(include={"board_type", "num_players", "gauntlet_games"}) | {"dry_run": True}
         return _read((await self._call_node("POST", GATE, body)).get("plan"), GauntletPlan)
 
-    async def roll_back(self, order: RollbackSection) -> RollbackResult:
+    async def roll_back(self, order: RollbackRequest) -> RollbackResult:
         """Make a former champion champion again."""
         return _read(
             await self._call_node("POST", "/admin/rollback", order.model_dump(exclude_none=True)), RollbackResult

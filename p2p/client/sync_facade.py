@@ -5,7 +5,7 @@ from enum import StrEnum
 from typing import Self
 
 from p2p.api.answers import DistributionResponse, SyncPlanResponse, SyncResponse
-from p2p.api.settings_records import ClusterConfig, ConfigResult
+from p2p.api.settings_records import ClusterConfig, ConfigChangeResult
 from p2p.client.cluster_status import game_of
 from p2p.client.node_http import node_http
 from ringrift_core.errors import InvalidArgumentError
@@ -71,7 +71,7 @@ class AutoSyncDaemon:
     async def set_strategy(self, strategy: str) -> None:
         """Change the cluster's sync strategy; errors as those of `NodeHttp.post`."""
         body = {"set": {STRATEGY_KEY: strategy}}
-        await asyncio.to_thread(node_http().post, "/admin/config", ConfigResult, body)
+        await asyncio.to_thread(node_http().post, "/admin/config", ConfigChangeResult, body)
 
     async def trigger_urgent_sync(self, config_key: str | None = None) -> SyncResponse:
         """Fetch shards now; as `SyncFacade.sync_games`."""

@@ -62,7 +62,7 @@ class ChunkQueue:
 
 
 def _front(indices: list[int], most: int) -> range | None:
-    """Return the first consecutive indices, at most `most`."""
+    """Return the first consecutive indices, at most `limit`."""
     if not indices:
         return None
     stop = 1
@@ -72,7 +72,7 @@ def _front(indices: list[int], most: int) -> range | None:
 
 
 def _back(indices: list[int], most: int) -> range:
-    """Return the last consecutive indices, at most `most`."""
+    """Return the last consecutive indices, at most `limit`."""
     start = 1
     while start < min(most, len(indices)) and indices[-1 - start] == indices[-1] - start:
         start += 1

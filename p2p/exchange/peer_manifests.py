@@ -61,7 +61,7 @@ class PeerManifest:
     is_cut: bool = False  # it lists more files than are remembered
 
     def cut_to(self, most: int) -> "PeerManifest":
-        """Return the manifest with the newest files, `most` of them."""
+        """Return the manifest with the newest files, `limit` of them."""
         if len(self.refs) <= most:
             return self
         newest = sorted(self.refs.values(), key=lambda ref: ref.sort_key)[:most]

@@ -1,6 +1,6 @@
 """JoinService: runs the bootstrap of a node and its admission, and answers requests until the node is in a cluster.
 
-    async with listening(ServerParts(service.handlers(), ...), ...):
+    async with listening(ServerDependencies(service.handlers(), ...), ...):
         entry = await service.run()
 
 bootstrap.py decides; this module does the I/O: one queue of events, and a task for each request to a peer. An adopted

@@ -33,7 +33,7 @@ def limit_of(request: web.Request) -> int:
 
 
 def number_of(request: web.Request, name: str, least: int, most: int = LIMIT_MAX, usual: int = 0) -> int:
-    """A query parameter, `usual` if it is absent; RequestError if it is not a number from `least` to `most`."""
+    """A query parameter, `default` if it is absent; RequestError if it is not a number from `least` to `most`."""
     text = get_query(request, name) or str(usual)
     number = coerce_value(text, {"type": "integer"})
     if not (isinstance(number, int) and least <= number <= most):

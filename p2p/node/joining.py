@@ -23,12 +23,12 @@ from managers.runtime.resource_watch import ResourceMonitor
 from managers.runtime.state_manager import StateManager
 from managers.state.commands import Join
 from managers.state.members import NodeOrigin
-from p2p.api.access import Access
-from p2p.api.cluster_reach_api import cluster_reach_handlers
+from p2p.api.access import ListenerSecurity
+from p2p.api.cluster_reach_api import reachability_handlers
 from p2p.api.probes import probe_handlers
 from p2p.api.request_metrics import RequestMetrics
-from p2p.api.server import ServerParts, listening
-from p2p.api.upgrade_api import schema_handlers
+from p2p.api.server import ServerDependencies, open_listeners
+from p2p.api.upgrade_api import schema_version_handlers
 from p2p.consensus.following import NoVoterError
 from p2p.membership.addresses import chosen, names_of, own_addresses, published, raft_address, strangers
 from p2p.membership.adoption import FACT
@@ -74,7 +74,7 @@ class Arrival:
     """What joining needs of a node that has no log."""
 
     node: NodeSettings
-    access: Access
+    access: ListenerSecurity
     facts: Facts
     key: NodeKey
     record: Callable[[int], Awaitable[Join]]  # makes the node's member record for a session number
@@ -163,11 +163,11 @@ async def come_in(arrival: Arrival, note: Callable[[str], None]) -> Entry:
     """Wait until the node has joined or founded a cluster; `note` is called with what it waits for.
 
     A node without peers, and without contacts from an earlier run, founds a single-node cluster at once. Raises what
-    JoinService.run and `listening` raise.
+    JoinService.run and `open_listeners` raise.
     """
     node, facts, access = arrival.node, arrival.facts, arrival.access
     inputs = await _inputs_of(arrival)
-    gate = access.gate(arrival.wall, time.monotonic)
+    gate = access.build_auth_context(arrival.wall, time.monotonic)
     metrics = RequestMetrics(gate.refusals.counts)
     async with PeerCalls(access.credentials, arrival.tls) as peers:
         newcomer = await _newcomer(arrival, peers, note)
@@ -177,11 +177,13 @@ async def come_in(arrival: Arrival, note: Callable[[str], None]) -> Entry:
         trials = ReachTrials(ProofCalls(arrival.tls), lambda _key: node.peers, time.monotonic)
         handlers = {
             **service.handlers(),
-            **cluster_reach_handlers(arrival.key, trials),
-            **schema_handlers(),
+            **reachability_handlers(arrival.key, trials),
+            **schema_version_handlers(),
             **probe_handlers(lambda: f"waiting {service.waits_for}"),
         }
-        async with listening(ServerParts(handlers, access, gate, metrics), node, note, must_listen=arrival.must_listen):
+        async with open_listeners(
+            ServerDependencies(handlers, access, gate, metrics), node, note, must_listen=arrival.must_listen
+        ):
             entry = await service.run()
     note(f"{'founded' if entry.kind is EntryKind.FOUNDER else 'joined'} the cluster {entry.cluster_id}")
     return entry

@@ -82,7 +82,7 @@ class MemberLifecycle:
         member = self._local.state.members.get(self.node)
         return member is not None and member.draining
 
-    async def ordered(self, request: SetPausedRequest) -> MemberResponse:
+    async def apply_pause_request(self, request: SetPausedRequest) -> MemberResponse:
         """Pause this node or end its pause; returns when the machine is free, or after FREE_S."""
         pause, node = self._local.machine.pause, self.node
         if request.paused:

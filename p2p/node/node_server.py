@@ -17,40 +17,40 @@ from managers.runtime.every import every
 from managers.runtime.redaction import find_secrets
 from managers.runtime.service import Beat, Service
 from managers.state.machine import StateMachine
-from p2p.api.access import Access
-from p2p.api.admin_api import admin_handlers
+from p2p.api.access import ListenerSecurity
+from p2p.api.admin_api import halt_and_daemon_handlers
 from p2p.api.advice_api import advice_handlers
-from p2p.api.audits_api import audits_handlers
-from p2p.api.cluster_api import cluster_handlers
-from p2p.api.cluster_join_api import cluster_join_handlers
-from p2p.api.cluster_reach_api import cluster_reach_handlers
-from p2p.api.cluster_voters_api import cluster_voters_handlers
-from p2p.api.cluster_watch_api import cluster_watch_handlers
+from p2p.api.audits_api import guest_audit_handlers
+from p2p.api.cluster_api import elo_and_config_handlers
+from p2p.api.cluster_join_api import join_handlers
+from p2p.api.cluster_reach_api import reachability_handlers
+from p2p.api.cluster_voters_api import voter_status_handlers
+from p2p.api.cluster_watch_api import non_voter_handlers
 from p2p.api.curves_api import curves_handlers
 from p2p.api.dashboard_api import dashboard_handlers
 from p2p.api.distribution_api import distribution_handlers
-from p2p.api.elsewhere import Elsewhere
+from p2p.api.elsewhere import PeerQueries
 from p2p.api.event_stream import EventStreams
 from p2p.api.events_api import event_handlers
 from p2p.api.experiments_api import ExperimentsApi
-from p2p.api.export_api import export_handlers
-from p2p.api.forwarding import Forwarder, forwarded
-from p2p.api.games_api import Games
+from p2p.api.export_api import shard_export_handlers
+from p2p.api.forwarding import LeaderForwarder, add_leader_forwarding
+from p2p.api.games_api import GamesApi
 from p2p.api.gossip_api import gossip_handlers
-from p2p.api.guard import Gate
+from p2p.api.guard import AuthContext
 from p2p.api.heartbeat_api import heartbeat_handlers
 from p2p.api.jobs_api import job_handlers
-from p2p.api.learning_api import LearningApi
+from p2p.api.learning_api import LessonsApi
 from p2p.api.logs_api import LogsApi
-from p2p.api.members_api import member_handlers, own_first
+from p2p.api.members_api import handle_own_pause_locally, member_handlers
 from p2p.api.models_api import model_handlers
 from p2p.api.nets.nets_api import NetsApi
 from p2p.api.nets.uploads_api import UploadsApi
-from p2p.api.new_shards_api import new_shards_handlers
-from p2p.api.node_api import table_handlers
+from p2p.api.new_shards_api import shard_copy_handlers
+from p2p.api.node_api import openapi_handlers
 from p2p.api.node_champions import NodeChampions
 from p2p.api.node_facade import NodeFacade
-from p2p.api.nodes_api import NodeTable, nodes_handlers
+from p2p.api.nodes_api import NodeRowCache, nodes_handlers
 from p2p.api.notify_api import notify_handlers
 from p2p.api.order_translation import NetPathTranslator
 from p2p.api.play_api import PlayApi
@@ -58,20 +58,20 @@ from p2p.api.probes import probe_handlers
 from p2p.api.promotion_api import promotion_handlers
 from p2p.api.relay_api import relay_handlers
 from p2p.api.request_metrics import RequestMetrics
-from p2p.api.run_copies_api import run_copies_handlers
-from p2p.api.run_helper_api import group_handlers, run_helper_handlers
+from p2p.api.run_copies_api import run_replica_handlers
+from p2p.api.run_helper_api import ddp_group_handlers, run_helper_handlers
 from p2p.api.scheduling_api import scheduling_handlers
-from p2p.api.server import ServerParts, listening
+from p2p.api.server import ServerDependencies, open_listeners
 from p2p.api.session_api import session_handlers
-from p2p.api.settings_api import SettingsApi, settings_translations
+from p2p.api.settings_api import SettingsApi, settings_error_translations
 from p2p.api.spread_api import download_parent_handlers
 from p2p.api.status_api import status_handlers
 from p2p.api.sync_api import sync_handlers
 from p2p.api.tokens_api import token_handlers
 from p2p.api.training_api import training_handlers
 from p2p.api.unfinished_games_api import unfinished_games_handlers
-from p2p.api.upgrade_api import schema_handlers, upgrade_handlers, upgrade_translations
-from p2p.api.usage_api import UsageApi
+from p2p.api.upgrade_api import schema_version_handlers, upgrade_error_translations, upgrade_handlers
+from p2p.api.usage_api import ResourceUsageApi
 from p2p.client.attached import attach, detach
 from p2p.consensus.watch import WatchFeed
 from p2p.exchange.log_shipper import LogShipper
@@ -105,7 +105,9 @@ logger = logging.getLogger(__name__)
 class NodeServer:
     """Connects a node with its users and with the requests of other nodes."""
 
-    def __init__(self, node: Node, access: Access, display: NodeDisplay, provenance: Mapping[str, str]) -> None:
+    def __init__(
+        self, node: Node, access: ListenerSecurity, display: NodeDisplay, provenance: Mapping[str, str]
+    ) -> None:
         """`provenance` says where each setting comes from, by path."""
         self.node, self._access, self._display = node, access, display
         self._local = local = node.local
@@ -113,11 +115,11 @@ class NodeServer:
         self.incidents = IncidentMonitor(node, self.board, self._url)
         self._facade = NodeFacade(node.pipeline, self.board, provenance)
         self._tokens = ClusterTokens(access.credentials, local.name, local, wall)
-        self._forwarder = Forwarder(local, node.voters, node.link.calls.tls, access.credentials, self._tokens)
+        self._forwarder = LeaderForwarder(local, node.voters, node.link.calls.tls, access.credentials, self._tokens)
         self._streams = EventStreams(local.router.journal)
         self._feed = WatchFeed(node.link.consensus, StateMachine().dump)
-        self._elsewhere = Elsewhere(local.name, node.link.file_calls)
-        self._usage = UsageApi(self._facade, self._elsewhere, node.link.basics.store.samples)
+        self._elsewhere = PeerQueries(local.name, node.link.file_calls)
+        self._usage = ResourceUsageApi(self._facade, self._elsewhere, node.link.basics.store.samples)
         self._uploads = UploadsApi(self._facade, time.monotonic)
         self._spending = SpendingSync(local, node.renting, node.link.file_calls)
         self._log_tails = LogTailStore(local.folder.log_tails)
@@ -136,7 +138,7 @@ class NodeServer:
         metrics = RequestMetrics(gate.refusals.counts, lambda: link.relays.relay.bytes)
         try:
             services = await self._services(gate, metrics)
-            parts = ServerParts(
+            parts = ServerDependencies(
                 self.handlers(gate, metrics), self._access, gate, metrics, self._streams, link.take_voter, link.relays,
                 members=lambda: link.state.used_name_count,
             )  # fmt: skip
@@ -144,7 +146,7 @@ class NodeServer:
                 self.incidents.recording(),
                 self._forwarder,
                 node.renting,
-                listening(parts, ports, self._note, must_listen=must_listen) as found,
+                open_listeners(parts, ports, self._note, must_listen=must_listen) as found,
             ):
                 self.board.addresses = found.addresses
                 self._local.conditions.add_source(lambda: found.conditions)
@@ -163,36 +165,38 @@ class NodeServer:
             gate.refusals.flush()
             self.board.close()
 
-    def gate(self) -> Gate:
+    def gate(self) -> AuthContext:
         """Create the gate that checks requests: signed calls are accepted from members whose keys are in the state."""
         local, cluster = self._local, self._local.state.cluster_id
         keys = MemberKeys(lambda: local.state, local.name)
         verifier = Verifier(cluster, local.name, keys, since=wall()) if cluster else None
         fence = SchemaFence(lambda: local.state.schema_version, self.node.upgrade.record_support)
-        return self._access.gate(
+        return self._access.build_auth_context(
             wall, time.monotonic, verifier=verifier, epoch=lambda: local.state.epoch, cluster=self._tokens, fence=fence
         )
 
-    def handlers(self, gate: Gate, metrics: RequestMetrics) -> Handlers:
+    def handlers(self, gate: AuthContext, metrics: RequestMetrics) -> Handlers:
         """The handlers of all routes, by route; those that only the leader can answer are forwarded to it."""
         handlers = {**self._for_users(gate, metrics), **self._for_nodes()}
         translations = {
             **NetPathTranslator(self._facade, self.node.exchange.catalogue).by_route,
-            **upgrade_translations(self.node.upgrade),
-            **settings_translations(self._facade),
+            **upgrade_error_translations(self.node.upgrade),
+            **settings_error_translations(self._facade),
         }
-        return own_first(forwarded(handlers, self._forwarder, translations), self.node.lifecycle)
+        return handle_own_pause_locally(
+            add_leader_forwarding(handlers, self._forwarder, translations), self.node.lifecycle
+        )
 
-    def _for_users(self, gate: Gate, metrics: RequestMetrics) -> Handlers:
+    def _for_users(self, gate: AuthContext, metrics: RequestMetrics) -> Handlers:
         node, facade = self.node, self._facade
-        elsewhere, machines = self._elsewhere, NodeTable(facade, time.monotonic)
-        games = Games(self.play, node.exchange, facade)
+        elsewhere, machines = self._elsewhere, NodeRowCache(facade, time.monotonic)
+        games = GamesApi(self.play, node.exchange, facade)
         settings_api = SettingsApi(facade, node.settings_sync)
         return {
             **status_handlers(facade, metrics),
             **probe_handlers(self._get_unready_reason),
             **event_handlers(facade.journal, node.local.router, self._streams),
-            **cluster_handlers(facade, time.monotonic),
+            **elo_and_config_handlers(facade, time.monotonic),
             **nodes_handlers(facade, elsewhere, machines),
             **curves_handlers(facade),
             **job_handlers(facade, elsewhere),
@@ -201,27 +205,27 @@ class NodeServer:
             **model_handlers(facade, elsewhere, node.exchange.peers, time.monotonic),
             **self._uploads.handlers,
             **NetsApi(facade, node.exchange, self._uploads.operations).handlers,
-            **admin_handlers(facade),
+            **halt_and_daemon_handlers(facade),
             **promotion_handlers(facade),
             **distribution_handlers(facade),
             **training_handlers(facade),
             **scheduling_handlers(facade),
-            **export_handlers(facade, node.exchange.inputs),
+            **shard_export_handlers(facade, node.exchange.inputs),
             **settings_api.handlers,
             **ExperimentsApi(facade, settings_api).handlers,
             **notify_handlers(self.incidents.notifier),
             **token_handlers(facade),
-            **advice_handlers(facade, self._forwarder.wrap, machines.rows),
+            **advice_handlers(facade, self._forwarder.wrap_handler, machines.get_rows),
             **PlayApi(facade, self.play, games).handlers,
             **NodeChampions(facade).handlers(self.moves),
             **games.handlers,
-            **LearningApi(self.play, games).handlers,
+            **LessonsApi(self.play, games).handlers,
             **member_handlers(node.member_admin, node.lifecycle),
-            **upgrade_handlers(node.upgrade, self._forwarder.wrap, node.settings_sync.reconcile),
+            **upgrade_handlers(node.upgrade, self._forwarder.wrap_handler, node.settings_sync.reconcile),
             **sync_handlers(node.exchange),
             **costs_handlers(node.renting, elsewhere),
             **session_handlers(gate, secrets.token_bytes),
-            **table_handlers(),
+            **openapi_handlers(),
             **dashboard_handlers(),
         }
 
@@ -231,26 +235,26 @@ class NodeServer:
             ProofCalls(link.basics.tls, find_pin=link.find_key_pin), link.addresses_of_key, time.monotonic
         )
         return {
-            **cluster_join_handlers(node.admission),
-            **cluster_reach_handlers(link.basics.key, trials),
-            **cluster_voters_handlers(node.voters, node.state_check),
-            **cluster_watch_handlers(self._facade, node.voters, self._feed, wall, exchange.policy.may_count),
+            **join_handlers(node.admission),
+            **reachability_handlers(link.basics.key, trials),
+            **voter_status_handlers(node.voters, node.state_check),
+            **non_voter_handlers(self._facade, node.voters, self._feed, wall, exchange.policy.may_count),
             **heartbeat_handlers(self._facade, Clocks(wall, time.monotonic)),
-            **schema_handlers(),
+            **schema_version_handlers(),
             **self._spending.handlers,
             **gossip_handlers(node.gossip, node.event_broadcast),
             **relay_handlers(link.relays.relay),
             **exchange.handlers,
             **download_parent_handlers(exchange.plans),
             **unfinished_games_handlers(exchange.unfinished),
-            **audits_handlers(exchange),
-            **new_shards_handlers(exchange.shards),
-            **run_copies_handlers(exchange.runs),
+            **guest_audit_handlers(exchange),
+            **shard_copy_handlers(exchange.shards),
+            **run_replica_handlers(exchange.runs),
             **run_helper_handlers(exchange.helper),
-            **group_handlers(exchange.shared_runs),
+            **ddp_group_handlers(exchange.shared_runs),
         }
 
-    async def _services(self, gate: Gate, metrics: RequestMetrics) -> list[Service]:
+    async def _services(self, gate: AuthContext, metrics: RequestMetrics) -> list[Service]:
         node, local = self.node, self._local
         services = [
             Service(name="STATUS_BOARD", run=self._refresh_status_loop, progress_s=10 * REFRESH_S),
@@ -259,7 +263,7 @@ class NodeServer:
             HttpWatch(metrics, gate.refusals, node.link.basics.store).service,
             self.play.service,
             self.moves.service,
-            self._usage.service,
+            self._usage.history_service,
             self._uploads.service,
             self._spending.service,
             self._log_shipper.service,
@@ -287,7 +291,7 @@ class NodeServer:
         await every(interval_s, refresh_status, timeout_s=REFRESH_TIMEOUT_S, beat=beat)
 
     async def _watch_peers(self, beat: Beat) -> None:
-        async with PeerCalls(self._access.credentials, self._access.trust) as calls:
+        async with PeerCalls(self._access.credentials, self._access.client_tls) as calls:
             await self.node.peer_watch.run(calls, beat)
 
     def _list_secrets(self) -> list[str]:

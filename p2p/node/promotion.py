@@ -30,7 +30,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.ports import JobMessage
 from managers.state.tasks import GauntletOutcome, GauntletTask
-from p2p.api.promotion_forms import RollbackSection
+from p2p.api.promotion_forms import RollbackRequest
 from p2p.client.node_http import NodeHttp
 from p2p.client.promotion_client import PromotionClient, ShowMessage, promotion_client
 from p2p.net.errors import RequestError
@@ -102,7 +102,7 @@ def dry_run(settings: Settings, request: PromotionRequest, show_message: ShowMes
     return dry_run_result(job.task, outcome)
 
 
-async def rollback(settings: Settings, request: RollbackSection, http: NodeHttp | None = None) -> RollbackResult:
+async def rollback(settings: Settings, request: RollbackRequest, http: NodeHttp | None = None) -> RollbackResult:
     """Make an earlier version champion again and block the present champion."""
     with suppress(NotRunning):
         return await promotion_client(http, settings.node.data_dir).roll_back(request)

@@ -16,7 +16,7 @@ from config.yaml_file import Plain
 from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import PromotionRequest
-from p2p.api.promotion_forms import RollbackSection
+from p2p.api.promotion_forms import RollbackRequest
 from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp
 from p2p.node.promotion import (
@@ -142,7 +142,7 @@ def game_of_net(path: Path, default: ConfigKey) -> ConfigKey:
     return default
 
 
-def roll_back(settings: Settings, request: RollbackSection, *, as_json: bool, http: NodeHttp | None = None) -> int:
+def roll_back(settings: Settings, request: RollbackRequest, *, as_json: bool, http: NodeHttp | None = None) -> int:
     """Roll a champion back, print the result and return the exit code."""
     result = ended_by_signals(rollback(settings, request, http))
     if as_json:

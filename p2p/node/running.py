@@ -24,7 +24,7 @@ from managers.pipeline import EVERYTHING, Pipeline
 from managers.state.commands import Join
 from managers.state.ports import JobProcess
 from managers.state.tally import count_promotions
-from p2p.api.access import access_of
+from p2p.api.access import load_listener_security
 from p2p.membership.addresses import own_addresses, strangers
 from p2p.membership.bootstrap import Entry
 from p2p.membership.kept import Facts, load_contacts
@@ -99,10 +99,10 @@ async def _run_until(
     stop: Stop, settings: Settings, limits: NodeRunOptions, display: NodeDisplay, provenance: Mapping[str, str] | None
 ) -> None:
     """Run a node until it ends or should stop, again whenever its address has changed."""
-    access = await asyncio.to_thread(access_of, settings.node, process_environment())
+    access = await asyncio.to_thread(load_listener_security, settings.node, process_environment())
     access.reloader.listeners.append(lambda: hide_secrets(access.credentials.secret_texts()))
     stop.reload = access.reloader.request
-    paths = PathWatch(strangers(settings.node.peers, own_addresses(settings.node)), access.trust)
+    paths = PathWatch(strangers(settings.node.peers, own_addresses(settings.node)), access.client_tls)
 
     async def arrive(node: NodeSettings, facts: Facts, key: NodeKey, record: Record, last_failure: str) -> Entry:
         paths.peers |= {it.address for it in await load_contacts(facts)}
@@ -113,7 +113,7 @@ async def _run_until(
             key,
             record,
             wall,
-            access.trust,
+            access.client_tls,
             must_listen=limits.must_listen,
             last_failure=last_failure,
         )
@@ -124,7 +124,7 @@ async def _run_until(
     with suppress(StoppedError):
         async with access.reloader.running(), paths.running():
             while goes_on:
-                async with whole_node(settings, arrive=arrive, tls=access.trust, paths=paths) as node:
+                async with whole_node(settings, arrive=arrive, tls=access.client_tls, paths=paths) as node:
                     display.show_message(_describe_start(node.local))
                     stop.kill_now = killing(node.local)
                     server = NodeServer(node, access, display, sources)
@@ -138,8 +138,8 @@ async def running_node(settings: Settings, *, duty: frozenset[str] = EVERYTHING)
     With a new folder it is a single-node cluster. `duty`: see `whole_node`. Raises the RingriftError with which the
     node or the block fails.
     """
-    access = await asyncio.to_thread(access_of, settings.node, process_environment())
-    async with access.reloader.running(), whole_node(settings, duty=duty, tls=access.trust) as node:
+    access = await asyncio.to_thread(load_listener_security, settings.node, process_environment())
+    async with access.reloader.running(), whole_node(settings, duty=duty, tls=access.client_tls) as node:
         server = NodeServer(node, access, NullDisplay(), sources_of(settings))
         async with server.serving(node.local.settings.node.model_copy(update=NO_PORTS)):
             yield node.pipeline

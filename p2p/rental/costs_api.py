@@ -14,7 +14,7 @@ from aiohttp import web
 from pydantic import ValidationError
 
 from managers.rental.costs import BudgetRequest, CostReport
-from p2p.api.elsewhere import Elsewhere
+from p2p.api.elsewhere import PeerQueries
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response
 from p2p.rental.renting import Renting
@@ -25,13 +25,13 @@ NO_KEY = (
 )
 
 
-def costs_handlers(renting: Renting, elsewhere: Elsewhere) -> Handlers:
+def costs_handlers(renting: Renting, elsewhere: PeerQueries) -> Handlers:
     """The handlers, by route."""
 
     async def show(request: web.Request) -> web.Response:
         other = renting.other
         if other is not None and elsewhere.should_query(request, other):
-            return json_response(await elsewhere.read(other, "/costs", CostReport))
+            return json_response(await elsewhere.fetch_record(other, "/costs", CostReport))
         return json_response(renting.costs())
 
     async def order(request: web.Request) -> web.Response:

@@ -17,7 +17,7 @@ from pydantic import BaseModel, ValidationError
 from managers.jobs.move_workers import ChampionFile, MoveWorkerPool
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
-from p2p.api.move_api import Champion, content_of
+from p2p.api.move_api import LoadedChampion, unwrap_worker_response
 from p2p.net.errors import RequestError
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
@@ -47,7 +47,7 @@ class ChampionFolder:
         self.path = path
         self._origin_path = path / "origin.json"
         self._workers = workers
-        self._champions: dict[str, Champion] = {}
+        self._champions: dict[str, LoadedChampion] = {}
         self._saved: dict[Path, bytes] = {}
         self._save_after = 0.0
         self._errors: dict[str, str] = {}  # by game: why its copy was not restored; "": why copies are not saved
@@ -59,17 +59,17 @@ class ChampionFolder:
         """The digest of each game's champion."""
         return {game: champion.file.sha256 for game, champion in self._champions.items()}
 
-    def player(self, game: str) -> ServedPlayer | None:
+    def describe_champion(self, game: str) -> ServedPlayer | None:
         """The champion of a game; None if it has none."""
         champion = self._champions.get(game)
         if champion is None:
             return None
         return champion.player.model_copy(update={"elo": self.ratings.get(champion.file.sha256, champion.player.elo)})
 
-    async def champion(self, game: str) -> Champion | None:
+    async def load_champion(self, game: str) -> LoadedChampion | None:
         """The same with its net."""
-        player = self.player(game)
-        return None if player is None else Champion(player, self._champions[game].file)
+        player = self.describe_champion(game)
+        return None if player is None else LoadedChampion(player, self._champions[game].file)
 
     def conditions(self) -> Iterator[Condition]:
         """Copies that cannot be saved or restored."""
@@ -84,8 +84,8 @@ class ChampionFolder:
 
     async def install(self, file: ChampionFile) -> None:
         """Make a net champion; RequestError if it is unusable, BusyError or StorageError if no worker responds."""
-        player = ServedPlayer.model_validate_json(content_of(await self._workers.load_champion(file)))
-        self._champions[file.game] = Champion(player, file)
+        player = ServedPlayer.model_validate_json(unwrap_worker_response(await self._workers.load_champion(file)))
+        self._champions[file.game] = LoadedChampion(player, file)
         self._errors.pop(file.game, None)
         logger.info("the champion of %s is v%s (%s)", file.game, player.version, file.sha256[:12])
 

@@ -9,9 +9,9 @@ from prometheus_client.registry import Collector
 from managers.jobs.move_workers import MoveWorkerPool
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
-from p2p.api.condition_metric import condition_metric
+from p2p.api.condition_metric import build_condition_gauge
 from p2p.api.duty_metrics import collect_duty_metrics
-from p2p.api.move_api import Champions
+from p2p.api.move_api import ChampionProvider
 from ringrift_core.game.config_key import CONFIG_KEYS
 
 BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0)
@@ -23,7 +23,7 @@ class ServeMetrics(Collector):
     def __init__(
         self,
         workers: MoveWorkerPool,
-        champions: Champions,
+        champions: ChampionProvider,
         problems: Callable[[], list[str]],
         conditions: ConditionRegistry,
         duties: DutyRegistry,
@@ -74,8 +74,8 @@ class ServeMetrics(Collector):
             "ringrift_serve_champion_version", "Version of the champion.", labels=("game", "sha256")
         )
         for game in map(str, CONFIG_KEYS):
-            if (player := self._champions.player(game)) is not None:
+            if (player := self._champions.describe_champion(game)) is not None:
                 versions.add_metric((game, player.sha256 or ""), player.version or 0)
         yield versions
-        yield condition_metric(self._conditions.active)
+        yield build_condition_gauge(self._conditions.active)
         yield from collect_duty_metrics(self._duties.statuses)

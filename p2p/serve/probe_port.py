@@ -7,8 +7,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 from aiohttp import web
 
-from p2p.api.node_api import mounted
-from p2p.api.server import ALIAS_LIMITS, bound, describe_bind_error
+from p2p.api.node_api import build_route_defs
+from p2p.api.server import MONITORING_LIMITS, bind_tcp_socket, describe_bind_error
 from p2p.net.connection_limits import Acceptor, limited_runner
 from p2p.net.errors import error_middleware
 from p2p.net.json_answer import Handlers
@@ -26,16 +26,16 @@ async def serve_probes(handlers: Handlers, host: str, port: int | None) -> Async
     async with AsyncExitStack() as stack:
         if port is not None:
             try:
-                listener = stack.enter_context(await bound(host, port))
+                listener = stack.enter_context(await bind_tcp_socket(host, port))
             except OSError as error:
                 logger.warning(
                     "port %d cannot be used (%s); choose another --probe-port", port, describe_bind_error(error)
                 )
             else:
                 app, refusals = web.Application(middlewares=[error_middleware]), RefusalLog(time.monotonic)
-                app.add_routes(mounted(handlers))
-                runner = limited_runner(app, ALIAS_LIMITS, refusals)
+                app.add_routes(build_route_defs(handlers))
+                runner = limited_runner(app, MONITORING_LIMITS, refusals)
                 await runner.setup()
                 stack.push_async_callback(runner.cleanup)
-                await stack.enter_async_context(Acceptor(runner, listener, ALIAS_LIMITS, refusals, None))
+                await stack.enter_async_context(Acceptor(runner, listener, MONITORING_LIMITS, refusals, None))
         yield

@@ -33,7 +33,7 @@ from p2p.api.openapi import openapi_json
 from p2p.api.probes import probe_handlers
 from p2p.api.request_metrics import METRICS_TYPE
 from p2p.api.routes import GAME_BYTES_MAX, MOVE_ROUTES, PROBE_ROUTES, get
-from p2p.api.server import bound, describe_bind_error
+from p2p.api.server import bind_tcp_socket, describe_bind_error
 from p2p.net.connection_limits import Acceptor, limited_runner
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.json_answer import json_response, raw_json_response
@@ -153,7 +153,7 @@ class MoveServer:
     async def _listener(self) -> socket.socket:
         host, port = self._options.host, self._options.port
         try:
-            listener = await bound(host, port)
+            listener = await bind_tcp_socket(host, port)
         except OSError as error:
             raise StorageError(
                 f"{host}:{port} cannot be used ({describe_bind_error(error)}); choose another --port"

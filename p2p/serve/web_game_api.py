@@ -12,7 +12,7 @@ from aiohttp import web
 
 from managers.jobs.move_workers import MoveWorkerPool
 from managers.state.ports import BusyError
-from p2p.api.move_api import Champion, Champions, cancel_on_disconnect, content_of
+from p2p.api.move_api import ChampionProvider, LoadedChampion, cancel_on_disconnect, unwrap_worker_response
 from p2p.api.routes import GAME_BYTES_MAX
 from p2p.net.connection_limits import expect_large_body
 from p2p.net.errors import RequestError
@@ -45,7 +45,7 @@ class WebGameApi:
     """Its handlers read their own bodies, which are much larger than those of other routes."""
 
     def __init__(
-        self, workers: MoveWorkerPool, champions: Champions, metrics: ServeMetrics, clock: Callable[[], float]
+        self, workers: MoveWorkerPool, champions: ChampionProvider, metrics: ServeMetrics, clock: Callable[[], float]
     ) -> None:
         """`clock` returns unix seconds."""
         self._workers = workers
@@ -104,19 +104,19 @@ class WebGameApi:
             query = msgspec.convert(filters, messages.LadderQuery, strict=False)
         except msgspec.ValidationError as error:
             raise RequestError("the query is invalid", details=(str(error),)) from None
-        return _respond(responses.build_ladder_response(query, self._champions.player, self._now()))
+        return _respond(responses.build_ladder_response(query, self._champions.describe_champion, self._now()))
 
-    async def _evaluate(self, request: web.Request, state: GameState) -> tuple[WebTaskResult, Champion | None]:
+    async def _evaluate(self, request: web.Request, state: GameState) -> tuple[WebTaskResult, LoadedChampion | None]:
         champion = await self._find_champion(EVALUATION, state)
         deadline = time.monotonic() + EVALUATION.think_time_ms / 1000
         task = EvaluatePosition(champion.file.sha256 if champion else None, deadline, state)
         return await self._run(request, task, state, champion), champion
 
-    async def _find_champion(self, tier: Tier, state: GameState) -> Champion | None:
-        return await self._champions.champion(str(state.key)) if tier.uses_champion else None
+    async def _find_champion(self, tier: Tier, state: GameState) -> LoadedChampion | None:
+        return await self._champions.load_champion(str(state.key)) if tier.uses_champion else None
 
     async def _run(
-        self, request: web.Request, task: WebTask, state: GameState, champion: Champion | None
+        self, request: web.Request, task: WebTask, state: GameState, champion: LoadedChampion | None
     ) -> WebTaskResult:
         """The result from a worker; RulesError if it cannot handle the position."""
         content = msgspec.json.encode(task)
@@ -124,7 +124,7 @@ class WebGameApi:
             response = await self._workers.request("web_game", content, champion and champion.file, hash(state.id))
         if response.status == 400:
             raise InvalidArgumentError(msgspec.json.decode(response.content)["message"])
-        return msgspec.json.decode(content_of(response), type=WebTaskResult)
+        return msgspec.json.decode(unwrap_worker_response(response), type=WebTaskResult)
 
     async def _read(self, request: web.Request, schema: type[Body], bytes_max: int = BODY_BYTES_MAX) -> Body:
         size = bytes_max if request.content_length is None else request.content_length

@@ -27,7 +27,7 @@ from managers.events.events import EVENTS
 from managers.report.status import StatusInputs, build_node_status
 from managers.state.machine import StateMachine
 from p2p import client
-from p2p.api.metrics import metrics_text
+from p2p.api.metrics import render_metrics
 from p2p.api.openapi import openapi
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app
@@ -138,7 +138,7 @@ def joined(trees: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
 def metrics() -> Tree:
     """Metrics of a node that has done nothing yet."""
     settings, state = load_settings(environment={}).settings, StateMachine().initial()
-    text = metrics_text(build_node_status(StatusInputs(state, settings, 0.0, settings.games)), state).decode()
+    text = render_metrics(build_node_status(StatusInputs(state, settings, 0.0, settings.games)), state).decode()
     return names(re.findall(r"(?m)^# TYPE (\S+)", text))
 
 

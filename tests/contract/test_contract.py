@@ -5,7 +5,7 @@ import re
 import pytest
 import typer
 
-from p2p.api.routes import ROUTES, route_of
+from p2p.api.routes import ROUTES, find_route
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app
 from p2p.net.principals import NODES
@@ -78,7 +78,7 @@ def test_every_public_route_and_command_is_covered_or_listed(results):
         for step in result["steps"]:
             text = step.partition(": ")[2].replace("$", "")
             uncovered.discard(max((name for name in commands if f"{text} ".startswith(f"{name} ")), default=None))
-            if (request := re.match(r"([A-Z]+) (/[^ ?]*)", text)) and (route := route_of(*request.groups())):
+            if (request := re.match(r"([A-Z]+) (/[^ ?]*)", text)) and (route := find_route(*request.groups())):
                 uncovered.discard(f"{'serve ' if part == 'serve' else ''}{route.method} {route.pattern}")
     listed = {name for names in NOT_COVERED.values() for name in names}
     assert not uncovered - listed, f"add steps to tests/contract/scenario for {sorted(uncovered - listed)}"

@@ -19,7 +19,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
-from p2p.api.metrics import metrics_text
+from p2p.api.metrics import render_metrics
 from tests.deploy.prometheus_server import JOB, Prometheus, prometheus, recorded_targets, rules_of
 from tests.rented_fleet import Fleet
 from tests.tidy import ROOT
@@ -38,7 +38,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]:
     scraped, fleet = shutil.copytree(RECORDED, folder / "scraped"), Fleet().start_all()
     conditions = [Condition(type=ConditionType.BACKUP_STALLED, severity=level, message="") for level in Severity]
     status = fleet.status_after(6).model_copy(update={"conditions": conditions})
-    lines = metrics_text(status, fleet.cluster.state).decode().splitlines(keepends=True)
+    lines = render_metrics(status, fleet.cluster.state).decode().splitlines(keepends=True)
     with (scraped / "node-1.txt").open("a") as file:
         file.writelines(line for line in lines if re.search('ringrift_gpu_|"waste"', line))
         file.writelines(line.replace(" 1.0", " 0") for line in lines if line.startswith("ringrift_conditions"))

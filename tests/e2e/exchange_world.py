@@ -18,9 +18,9 @@ from managers.runtime.duty import DutyRegistry
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import ReportDataCount
-from p2p.api.audits_api import audits_handlers
-from p2p.api.new_shards_api import new_shards_handlers
-from p2p.api.run_copies_api import run_copies_handlers
+from p2p.api.audits_api import guest_audit_handlers
+from p2p.api.new_shards_api import shard_copy_handlers
+from p2p.api.run_copies_api import run_replica_handlers
 from p2p.api.spread_api import download_parent_handlers
 from p2p.exchange.exchange import Exchange
 from p2p.exchange.node_files import leader_of
@@ -52,8 +52,8 @@ class Node:
     def handlers(self) -> Handlers:
         exchange = self.exchange
         return {
-            **exchange.handlers, **download_parent_handlers(exchange.plans), **audits_handlers(exchange),
-            **new_shards_handlers(exchange.shards), **run_copies_handlers(exchange.runs),
+            **exchange.handlers, **download_parent_handlers(exchange.plans), **guest_audit_handlers(exchange),
+            **shard_copy_handlers(exchange.shards), **run_replica_handlers(exchange.runs),
         }  # fmt: skip
 
     def make(self, number: int, *, rows: int = 10, chunks: float = 0.1) -> str:

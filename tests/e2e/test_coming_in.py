@@ -13,11 +13,11 @@ from config.node_section import NodeSettings
 from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
 from managers.runtime.state_manager import StateManager
 from managers.state.commands import FoundCluster, Join
-from p2p.api.access import Access
-from p2p.api.cluster_join_api import cluster_join_handlers
-from p2p.api.cluster_reach_api import cluster_reach_handlers
+from p2p.api.access import ListenerSecurity
+from p2p.api.cluster_join_api import join_handlers
+from p2p.api.cluster_reach_api import reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
-from p2p.api.server import ServerParts, listening
+from p2p.api.server import ServerDependencies, open_listeners
 from p2p.doctor.peer_probe import peers_found
 from p2p.membership.bootstrap import Entry, EntryKind
 from p2p.membership.kept import load_own_addresses
@@ -35,9 +35,11 @@ TOKEN = "cluster-token-of-a-test"
 SOON_S = 30.0
 
 
-def access(token: str | None = TOKEN) -> Access:
+def access(token: str | None = TOKEN) -> ListenerSecurity:
     cluster = None if token is None else Token(token, "a test")
-    return Access(Credentials(Token("admin-token-of-a-test", "a test"), cluster), None, frozenset({"localhost"}), None)
+    return ListenerSecurity(
+        Credentials(Token("admin-token-of-a-test", "a test"), cluster), None, frozenset({"localhost"}), None
+    )
 
 
 def settings(folder: Path, name: str, port: int, *peers: int) -> NodeSettings:
@@ -68,14 +70,14 @@ async def member(stack: AsyncExitStack, node: NodeSettings, cluster_id: str, *, 
     cluster = Commanded()
     cluster.do(FoundCluster(cluster_id=cluster_id))
     cluster.do(Join(node=node.node_id, session=1, cores=1, public_key=key_of(node.node_id).text))
-    gate = access().gate(wall, time.monotonic)
-    handlers = cluster_join_handlers(admission_of(cluster, node.node_id, wall))
+    gate = access().build_auth_context(wall, time.monotonic)
+    handlers = join_handlers(admission_of(cluster, node.node_id, wall))
     if tries:
         trials = ReachTrials(ProofCalls(), lambda _key: (), time.monotonic)
-        handlers = {**handlers, **cluster_reach_handlers(key_of(node.node_id), trials)}
+        handlers = {**handlers, **reachability_handlers(key_of(node.node_id), trials)}
     node.data_dir.mkdir(exist_ok=True)
-    answering = ServerParts(handlers, access(), gate, RequestMetrics(gate.refusals.counts))
-    await stack.enter_async_context(listening(answering, node, lambda _text: None, must_listen=True))
+    answering = ServerDependencies(handlers, access(), gate, RequestMetrics(gate.refusals.counts))
+    await stack.enter_async_context(open_listeners(answering, node, lambda _text: None, must_listen=True))
     return cluster
 
 

@@ -24,7 +24,7 @@ from managers.rental.costs import BudgetRequest
 from managers.rental.provider import ListedMachine, MachineStatus, ProviderError
 from managers.runtime.duty import DutySpec
 from managers.state.commands import Cancel, ChangeSettings, QueueGauntlet
-from p2p.api.access import access_of
+from p2p.api.access import load_listener_security
 from p2p.backup import external_sync
 from p2p.exchange import shard_merger
 from p2p.exchange.download import FetchError
@@ -333,7 +333,7 @@ def test_each_broken_duty_is_reported_and_cleared(tmp_path, monkeypatch, fault):
 
     async def run():
         async with whole_node(settings) as node:
-            server = NodeServer(node, access_of(settings.node, {}), NullDisplay(), {})
+            server = NodeServer(node, load_listener_security(settings.node, {}), NullDisplay(), {})
             client = aiohttp.ClientSession(f"http://127.0.0.1:{port}", raise_for_status=True)  # `/health` stays 200
             async with server.serving(settings.node), client as harness.http:
                 harness.node, harness.local = node, node.local

@@ -19,7 +19,7 @@ from config.loading import load_settings
 from config.schema import Settings
 from config.yaml_file import Plain
 from managers.report.status_board import StatusCache
-from p2p.api.access import Access
+from p2p.api.access import ListenerSecurity
 from p2p.api.routes import ROUTES
 from p2p.net.credentials import Credentials
 from p2p.node.node_server import NodeServer
@@ -55,7 +55,7 @@ async def with_node(folder: Path, use: Callable[[int], Awaitable[None]]) -> None
     """A whole node on this loop; `use` gets its port once it has started."""
     stop = Stop()
     async with whole_node(settings_in(folder)) as node:
-        shell = NodeServer(node, Access(Credentials(), None, frozenset(), None), NullDisplay(), {})
+        shell = NodeServer(node, ListenerSecurity(Credentials(), None, frozenset(), None), NullDisplay(), {})
         running = asyncio.create_task(serve(shell, NodeRunOptions(must_listen=True), stop))
         try:
             async with asyncio.timeout(UP_S):

@@ -23,9 +23,9 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Command, CommandPayload, Complete, Join, ReportDataCount, Start
 from managers.state.learners import DataCount
 from managers.state.tasks import GauntletOutcome, GauntletTask, TrainingOutcome
-from p2p.api.cluster_reach_api import cluster_reach_handlers
-from p2p.api.guard import Gate
-from p2p.api.node_api import node_app
+from p2p.api.cluster_reach_api import reachability_handlers
+from p2p.api.guard import AuthContext
+from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
 from p2p.membership.invitation import accept
 from p2p.net.credentials import Credentials
@@ -134,7 +134,7 @@ async def joined(cluster: Cluster, folder: Path) -> AsyncIterator[Liar]:
     own = next(it for it in cluster.request("own", "GET", "/nodes")["nodes"] if it["node_id"] == "own")
     known = Commanded()
     known.do(Join(node="own", session=1, cores=1, public_key=own["public_key"]))
-    gate = Gate(
+    gate = AuthContext(
         credentials=Credentials(None, None),
         sessions=Sessions(),
         refusals=RefusalLog(time.monotonic),
@@ -146,8 +146,8 @@ async def joined(cluster: Cluster, folder: Path) -> AsyncIterator[Liar]:
     )
     caller = Caller(name, lambda: status["cluster_id"], key, lambda: status["epoch"], time.time)
     trials: Any = None
-    handlers = {**Holder(folder).handlers(), **cluster_reach_handlers(key, trials)}
-    server = TestServer(node_app(handlers, gate, RequestMetrics({})))
+    handlers = {**Holder(folder).handlers(), **reachability_handlers(key, trials)}
+    server = TestServer(build_node_app(handlers, gate, RequestMetrics({})))
     async with (
         server,
         NodeCalls(caller, lambda _: (f"127.0.0.1:{cluster.ports['own']}",), CircuitBreaker()) as calls,

@@ -9,7 +9,7 @@ from managers.deciders import net_traffic
 from managers.jobs.job_spec import build_job_spec
 from managers.state.commands import Cancel, Release, TakeRole
 from managers.state.jobs import Job
-from p2p.api.run_copies_api import run_copies_handlers
+from p2p.api.run_copies_api import run_replica_handlers
 from p2p.exchange.refs import RunRef
 from p2p.net.node_calls import CallRefused
 from ringrift_core.blob import BlobRef
@@ -96,7 +96,7 @@ def test_a_paused_node_gives_its_last_state_to_whoever_continues(tmp_path: Path)
 def test_nodes_of_a_version_without_copies_are_passed_over(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, old: str):
     names = iter(NAMES)
     monkeypatch.setattr(
-        exchange_world, "run_copies_handlers", lambda runs: {} if next(names) == old else run_copies_handlers(runs)
+        exchange_world, "run_replica_handlers", lambda runs: {} if next(names) == old else run_replica_handlers(runs)
     )
 
     async def test(world: World) -> None:

@@ -16,7 +16,7 @@ from managers.runtime.duty import DutyRegistry
 from managers.state.commands import Cancel, HaltAll, TakeRole
 from managers.state.ports import ExitCause, LaunchError
 from managers.state.proposer import Proposer
-from p2p.api.run_helper_api import group_handlers, run_helper_handlers
+from p2p.api.run_helper_api import ddp_group_handlers, run_helper_handlers
 from p2p.exchange import helper_team
 from p2p.exchange.exchange import Exchange
 from p2p.exchange.round_transfer import WeightsRef
@@ -124,7 +124,7 @@ class Team:
                 calls = await stack.enter_async_context(self.mesh.calls(name))
                 node.exchange = made = Exchange(node, calls, intake_of(node.folder), fresh())
                 node.jobs._on_report, helping = made.helper.on_report, run_helper_handlers(made.helper)
-                helping |= group_handlers(made.shared_runs)
+                helping |= ddp_group_handlers(made.shared_runs)
                 await stack.enter_async_context(self.mesh.serving(name, {**made.handlers, **helping}))
             group = await stack.enter_async_context(asyncio.TaskGroup())
             for work in (self.nodes["n1"].exchange.shared_runs.service.run(lambda: None), self.schedule(group)):

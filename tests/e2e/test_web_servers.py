@@ -9,7 +9,7 @@ import pytest
 
 from config.environment import ConfigError
 from config.node_section import NodeSettings
-from p2p.api.access import access_of
+from p2p.api.access import load_listener_security
 from tests.guarded_node import ADMIN_TOKEN, bearer, guarded_node, tokens
 from tests.ports import free_ports
 from tests.web_servers import HOST, SHORTEST, guide_block, web_server
@@ -92,7 +92,7 @@ def test_with_a_public_address_no_connection_is_local():
 
     asyncio.run(run())
     with pytest.raises(ConfigError, match="no admin token is set"):
-        access_of(NodeSettings(public_url=PUBLIC), {})
+        load_listener_security(NodeSettings(public_url=PUBLIC), {})
 
 
 def test_without_a_public_address_refusals_name_the_setting():

@@ -40,13 +40,13 @@ from managers.state.commands import Command, CommandPayload, FoundCluster, Join,
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.api.cluster_watch_api import cluster_watch_handlers
+from p2p.api.cluster_watch_api import non_voter_handlers
 from p2p.api.gossip_api import gossip_handlers
 from p2p.api.guard import SENDER
 from p2p.api.heartbeat_api import heartbeat_handlers
-from p2p.api.metrics import NodeCollector
-from p2p.api.request_metrics import NOTHING
-from p2p.api.routes import route_of
+from p2p.api.metrics import NodeMetricsCollector
+from p2p.api.request_metrics import NO_REQUESTS
+from p2p.api.routes import find_route
 from p2p.membership.admission import Admission, AdmissionRefused, sealed
 from p2p.membership.event_seal import EventSeal
 from p2p.membership.event_spread import EventBroadcaster
@@ -162,7 +162,7 @@ class Leader:
         alone: Any = SimpleNamespace(peers=tuple)
         self.spread = EventBroadcaster(router, gossip, alone, node, EventSeal("v", key_of("v"), node), clock)
         self._handlers = {
-            **cluster_watch_handlers(node, voters, feed, clock),
+            **non_voter_handlers(node, voters, feed, clock),
             **heartbeat_handlers(node, Clocks(clock, clock)),
             **gossip_handlers(gossip, self.spread),
         }
@@ -210,7 +210,7 @@ class Leader:
 
     async def post(self, path: str, sender: str, content: bytes) -> bool:
         """A request of a member that has signed it; whether it was taken."""
-        route = route_of("POST", path)
+        route = find_route("POST", path)
         assert route is not None
         if len(content) > route.body_bytes_max:
             return False
@@ -253,7 +253,7 @@ class Leader:
             silent=self.membership.silent_reasons(state, self.at),
         )  # fmt: skip
         status = build_node_status(sight)
-        assert list(NodeCollector(status, state, NOTHING, {}).collect())
+        assert list(NodeMetricsCollector(status, state, NO_REQUESTS, {}).collect())
         return encode_status(status)
 
 

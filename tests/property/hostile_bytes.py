@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from p2p.api.forms import LoginRequest
-from p2p.api.routes import allowed, route_of
+from p2p.api.routes import find_route, is_allowed
 from p2p.net.credentials import bearer_of
 from p2p.net.envelope import Address, Call, Verifier, open_header, seal
 from p2p.net.errors import RequestError
@@ -43,8 +43,8 @@ def decode_all(content: bytes) -> None:
     text = content.decode("utf-8", "surrogateescape")
     decode_headers(text)
     decode_body(content)
-    assert not allowed("POST", text, Principal.ANYBODY) or text == "/session"
-    route = route_of("GET", text)
+    assert not is_allowed("POST", text, Principal.ANYBODY) or text == "/session"
+    route = find_route("GET", text)
     assert route is None or text.isascii()
     assert Sessions().grant_of(text, 0.0) is None
     assert is_loopback(text) in {True, False}

@@ -30,7 +30,7 @@ from statistics import median
 
 from aiohttp import web
 
-from p2p.api.node_api import node_app
+from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.spread_api import download_parent_handlers
 from p2p.exchange.download import HolderLimits
@@ -81,7 +81,9 @@ async def exchange(names: Sequence[str], name: str, folder: Path, file: Path, sh
         plans = RelayChainPlanner(name, calls, lambda: mesh.state, SendSpeed())
         fetcher = Fetcher(calls, holder.catalogue, intake_of(holder.folder), HolderLimits(), plans if spreads else None)
         holder.arriving = fetcher.arriving
-        app = node_app({**holder.handlers(), **download_parent_handlers(plans)}, mesh.gate(name), RequestMetrics({}))
+        app = build_node_app(
+            {**holder.handlers(), **download_parent_handlers(plans)}, mesh.gate(name), RequestMetrics({})
+        )
         runner = web.AppRunner(app)
         await runner.setup()
         stack.push_async_callback(runner.cleanup)

@@ -16,11 +16,11 @@ from managers.state.net_labels import choose_free_name, find_named_net, has_labe
 from managers.state.schema import require_schema
 from managers.state.tasks import is_dry_run
 from p2p.api.answers import QueuedJobResponse
-from p2p.api.distribution_api import file_of
+from p2p.api.distribution_api import find_net_file
 from p2p.api.forwarding import FORWARDED_BY, SUSPECT_LEADER_S
-from p2p.api.models_api import list_models, one_model
-from p2p.api.nets.operations import POLL_S, Operations
-from p2p.api.nets.records import AddNetRequest, DryRunRequest, LabelRequest, NetTransfer
+from p2p.api.models_api import find_model_by_prefix, list_models
+from p2p.api.nets.operations import POLL_S, BackgroundOperations
+from p2p.api.nets.records import AddNetRequest, DryRunRequest, LabelRequest, NetTransferStatus
 from p2p.api.node_facade import NodeFacade
 from p2p.exchange.blob_api import send_file
 from p2p.exchange.download import FetchError
@@ -38,33 +38,33 @@ DOWNLOAD_WAIT_S = 45.0  # for a net to arrive from another node; proxies give up
 class NetsApi:
     """The leader handles the routes under /admin; every node serves downloads."""
 
-    def __init__(self, node: NodeFacade, files: NodeFiles, operations: Operations) -> None:
+    def __init__(self, node: NodeFacade, files: NodeFiles, operations: BackgroundOperations) -> None:
         self._node, self._files, self._operations = node, files, operations
         self.handlers: Handlers = {
-            "POST /admin/models": self._add,
-            "POST /admin/models/{sha256}/label": self._label,
-            "POST /admin/models/{sha256}/dry-run": self._dry_run,
-            "POST /models/{sha256}/fetch": self._fetch,
-            "GET /models/{sha256}/file": self._download,
+            "POST /admin/models": self._add_net,
+            "POST /admin/models/{sha256}/label": self._set_label,
+            "POST /admin/models/{sha256}/dry-run": self._queue_dry_run,
+            "POST /models/{sha256}/fetch": self._prefetch_net,
+            "GET /models/{sha256}/file": self._download_net,
         }
 
-    async def _add(self, request: web.Request) -> web.Response:
+    async def _add_net(self, request: web.Request) -> web.Response:
         body = await body_of(request, AddNetRequest)
         key = ConfigKey.parse_typed(body.game)
         digest = VERSION.fullmatch(body.model_path)
-        sha256 = digest[1] if digest else (await file_of(self._node, body.model_path, key))[1]
+        sha256 = digest[1] if digest else (await find_net_file(self._node, body.model_path, key))[1]
         label = self._build_label(str(key), sha256, body)
         self._node.intake.remember_holder(body.model_path, request.headers.get(FORWARDED_BY))
-        if not await self._operations.poll(
-            f"add {key} {sha256}", partial(self._admit, body.model_path, key), ADD_WAIT_S
+        if not await self._operations.start_or_poll(
+            f"add {key} {sha256}", partial(self._validate_and_register, body.model_path, key), ADD_WAIT_S
         ):
-            return json_response(NetTransfer(done=False))
+            return json_response(NetTransferStatus(done=False))
         if label.name is None and body.default_name is not None:
             label = label.model_copy(update={"name": self._choose_name(label, body.default_name)})
         await self._write_label(label)
-        return json_response(NetTransfer(done=True, model=await self._find(sha256)))
+        return json_response(NetTransferStatus(done=True, model=await self._find_net(sha256)))
 
-    async def _admit(self, model_path: str, key: ConfigKey) -> None:
+    async def _validate_and_register(self, model_path: str, key: ConfigKey) -> None:
         try:
             net = await self._node.intake.register(model_path, key)
         except FetchError as error:
@@ -73,7 +73,7 @@ class NetsApi:
             raise RequestError(str(error)) from error
         if net.sha256 not in self._node.state.learner(str(key)).nets:
             await self._node.intake.require_readable(net, self._node.state)
-            await self._write(AddNet(game=str(key), **net.model_dump(exclude={"rules_digest"})))
+            await self._write_command(AddNet(game=str(key), **net.model_dump(exclude={"rules_digest"})))
 
     def _choose_name(self, label: LabelNet, suggestion: str) -> str | None:
         """None for a net that has a name, or cannot get one."""
@@ -84,10 +84,10 @@ class NetsApi:
             return None
         return choose_free_name(state.learners, suggestion)
 
-    async def _label(self, request: web.Request) -> web.Response:
-        body, net = await body_of(request, LabelRequest), await self._find(request.match_info["sha256"])
+    async def _set_label(self, request: web.Request) -> web.Response:
+        body, net = await body_of(request, LabelRequest), await self._find_net(request.match_info["sha256"])
         await self._write_label(self._build_label(net.game, net.sha256, body))
-        return json_response(await self._find(net.sha256))
+        return json_response(await self._find_net(net.sha256))
 
     def _build_label(self, game: str, sha256: str, body: LabelRequest) -> LabelNet:
         """Checks the name early, so that a net is not added when its name is then refused."""
@@ -100,10 +100,10 @@ class NetsApi:
 
     async def _write_label(self, label: LabelNet) -> None:
         if label.name is not None or label.note is not None:
-            await self._write(label)
+            await self._write_command(label)
 
-    async def _dry_run(self, request: web.Request) -> web.Response:
-        body, net = await body_of(request, DryRunRequest), await self._find(request.match_info["sha256"])
+    async def _queue_dry_run(self, request: web.Request) -> web.Response:
+        body, net = await body_of(request, DryRunRequest), await self._find_net(request.match_info["sha256"])
         state, settings = self._node.state, self._node.settings
         require_schema(state.schema_version, 2, "a dry run on the cluster")
         if state.halt is not None:
@@ -113,27 +113,27 @@ class NetsApi:
                 return json_response(QueuedJobResponse(job=job.id), 202)
         gate = manual_gate_options(settings, body.gauntlet_games).model_copy(update={"dry_run": True})
         seed = derive_seed(f"{settings.seed}/dry run/{net.sha256}", state.seq)
-        result = await self._write(QueueGauntlet(game=net.game, candidate=net.sha256, seed=seed, form=gate))
+        result = await self._write_command(QueueGauntlet(game=net.game, candidate=net.sha256, seed=seed, form=gate))
         assert result.job is not None, "an accepted Judge queues a job"
         return json_response(QueuedJobResponse(job=result.job), 202)
 
-    async def _find(self, prefix: str) -> ModelRow:
+    async def _find_net(self, prefix: str) -> ModelRow:
         """Bypasses the cache of `GET /models`, because the net may just have been added or changed."""
-        return one_model(await asyncio.to_thread(list_models, self._node), prefix.lower())
+        return find_model_by_prefix(await asyncio.to_thread(list_models, self._node), prefix.lower())
 
-    async def _write(self, command: CommandPayload) -> CommandResult:
+    async def _write_command(self, command: CommandPayload) -> CommandResult:
         result = await self._node.local.write(command)
         if not result.accepted:
             raise RequestError(result.reason, 409)
         return result
 
-    async def _fetch(self, request: web.Request) -> web.Response:
-        net = await self._find(request.match_info["sha256"])
+    async def _prefetch_net(self, request: web.Request) -> web.Response:
+        net = await self._find_net(request.match_info["sha256"])
         done = await self._wait_for_file(net, POLL_S)
-        return json_response(NetTransfer(done=done, model=net if done else None))
+        return json_response(NetTransferStatus(done=done, model=net if done else None))
 
-    async def _download(self, request: web.Request) -> web.StreamResponse:
-        net = await self._find(request.match_info["sha256"])
+    async def _download_net(self, request: web.Request) -> web.StreamResponse:
+        net = await self._find_net(request.match_info["sha256"])
         if not await self._wait_for_file(net, DOWNLOAD_WAIT_S):
             raise RequestError("this node is still fetching the net from another node; try again", 503)
         headers = {"Content-Disposition": f'attachment; filename="{net.filename}"'}
@@ -143,7 +143,7 @@ class NetsApi:
     async def _wait_for_file(self, net: ModelRow, wait_s: float) -> bool:
         if await asyncio.to_thread(self._node.folder.net(net.sha256).exists):
             return True
-        return await self._operations.poll(f"fetch {net.sha256}", partial(self._fetch_from_peers, net), wait_s)
+        return await self._operations.start_or_poll(f"fetch {net.sha256}", partial(self._fetch_from_peers, net), wait_s)
 
     async def _fetch_from_peers(self, net: ModelRow) -> None:
         with suppress(FetchError):

@@ -1,4 +1,4 @@
-"""Operations: runs work that may outlast the timeouts of browsers and proxies, while its client polls."""
+"""BackgroundOperations: runs work that may outlast the timeouts of browsers and proxies, while its client polls."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -11,14 +11,14 @@ RESULT_S = 30.0  # that a result waits for its client's next request
 OPERATIONS_MAX = 32
 
 Work = Callable[[], Awaitable[object]]
-Outcome = asyncio.Future[RingriftError | None]
+OperationFuture = asyncio.Future[RingriftError | None]
 
 
-class Operations:
+class BackgroundOperations:
     """Work by key; requests with the same key share one run."""
 
     def __init__(self) -> None:
-        self._outcomes: dict[str, Outcome] = {}
+        self._outcomes: dict[str, OperationFuture] = {}
         self._group: asyncio.TaskGroup | None = None
 
     async def run(self, background: Work) -> None:
@@ -30,7 +30,7 @@ class Operations:
             self._group = None
             self._outcomes.clear()
 
-    async def poll(self, key: str, work: Work, wait_s: float = POLL_S) -> bool:
+    async def start_or_poll(self, key: str, work: Work, wait_s: float = POLL_S) -> bool:
         """Start the work unless it is running, and return whether it has finished; raises its RingriftError."""
         if key not in self._outcomes:
             if self._group is None:
@@ -42,7 +42,7 @@ class Operations:
         await asyncio.wait({outcome}, timeout=wait_s)
         if not outcome.done() or outcome.cancelled():
             return False
-        self._forget(key, outcome)
+        self._discard_outcome(key, outcome)
         if (error := outcome.result()) is not None:
             raise error
         return True
@@ -53,9 +53,9 @@ class Operations:
         except RingriftError as error:
             return error
         finally:
-            asyncio.get_running_loop().call_later(RESULT_S, self._forget, key, asyncio.current_task())
+            asyncio.get_running_loop().call_later(RESULT_S, self._discard_outcome, key, asyncio.current_task())
         return None
 
-    def _forget(self, key: str, outcome: Outcome | None) -> None:
+    def _discard_outcome(self, key: str, outcome: OperationFuture | None) -> None:
         if self._outcomes.get(key) is outcome:
             del self._outcomes[key]

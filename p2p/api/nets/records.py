@@ -48,7 +48,7 @@ class AddNetRequest(LabelRequest):
     default_name: Filename | None = None  # if the net gets no other name; a number is added if this one is in use
 
 
-class NetTransfer(StateRecord):
+class NetTransferStatus(StateRecord):
     """Repeat the request until `done` is true."""
 
     done: bool

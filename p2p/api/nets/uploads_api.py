@@ -15,7 +15,7 @@ from managers.promotion.uploads import IDLE_S, Upload, UploadStore
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.line import one_line
-from p2p.api.nets.operations import Operations
+from p2p.api.nets.operations import BackgroundOperations
 from p2p.api.nets.records import UploadRequest, UploadStatus
 from p2p.api.node_facade import NodeFacade
 from p2p.exchange.retention import GB
@@ -34,20 +34,20 @@ class UploadsApi:
     def __init__(self, node: NodeFacade, monotonic: Callable[[], float]) -> None:
         self._node = node
         self._store = UploadStore(node.folder, node.intake, monotonic)
-        self.operations = Operations()
-        self.service = Service(name="NET_TRANSFERS", run=self._run, progress_s=2 * CLEANUP_S)
+        self.operations = BackgroundOperations()
+        self.service = Service(name="NET_TRANSFERS", run=self._run_cleanup_service, progress_s=2 * CLEANUP_S)
         self.handlers: Handlers = {
-            "POST /admin/uploads": self._begin,
-            "POST /admin/uploads/{id}": self._write,
+            "POST /admin/uploads": self._start_upload,
+            "POST /admin/uploads/{id}": self._write_chunk,
             "POST /admin/uploads/{id}/complete": self._complete,
             "DELETE /admin/uploads/{id}": self._cancel,
         }
 
-    async def _run(self, beat: Beat) -> None:
+    async def _run_cleanup_service(self, beat: Beat) -> None:
         cleanup = partial(every, CLEANUP_S, self._store.delete_abandoned, timeout_s=CLEANUP_S, beat=beat)
         await self.operations.run(cleanup)
 
-    async def _begin(self, request: web.Request) -> web.Response:
+    async def _start_upload(self, request: web.Request) -> web.Response:
         body = await body_of(request, UploadRequest)
         filename, key = one_line(body.filename), None if body.game is None else ConfigKey.parse_typed(body.game)
         if body.size_bytes > SIZE_MAX:
@@ -58,14 +58,14 @@ class UploadsApi:
             filename, body.size_bytes, int(self._node.settings.node.disk_floor_gb * GB)
         )
         upload.key, upload.checksum = key, body.sha256
-        if body.sha256 is not None and await asyncio.to_thread(self._is_registered, body.sha256, key):
+        if body.sha256 is not None and await asyncio.to_thread(self._is_net_registered, body.sha256, key):
             upload.received_bytes, upload.net = body.size_bytes, body.sha256
-        return await self._respond(upload, 201)
+        return await self._respond_with_status(upload, 201)
 
-    async def _write(self, request: web.Request) -> web.Response:
+    async def _write_chunk(self, request: web.Request) -> web.Response:
         upload = self._require_upload(request)
         await self._store.write_chunk(upload, number_of(request, "offset", 0, SIZE_MAX), await request.read())
-        return await self._respond(upload)
+        return await self._respond_with_status(upload)
 
     async def _complete(self, request: web.Request) -> web.Response:
         upload = self._require_upload(request)
@@ -73,16 +73,16 @@ class UploadsApi:
             raise RequestError(f"only {upload.received_bytes} of {upload.size_bytes} bytes have arrived", 409)
         if upload.net is None:
             try:
-                await self.operations.poll(upload.id, partial(self._store.validate, upload))
+                await self.operations.start_or_poll(upload.id, partial(self._store.validate, upload))
             except RulesError:
                 await self._store.discard(upload)
                 raise
-        return await self._respond(upload)
+        return await self._respond_with_status(upload)
 
     async def _cancel(self, request: web.Request) -> web.Response:
         upload = self._require_upload(request)
         await self._store.discard(upload)
-        return await self._respond(upload)
+        return await self._respond_with_status(upload)
 
     def _require_upload(self, request: web.Request) -> Upload:
         upload = self._store.touch(request.match_info["id"])
@@ -91,13 +91,13 @@ class UploadsApi:
             raise RequestError(f"unknown upload: {causes}; upload the file again", 404)
         return upload
 
-    def _is_registered(self, sha256: str, key: ConfigKey | None) -> bool:
+    def _is_net_registered(self, sha256: str, key: ConfigKey | None) -> bool:
         with suppress(RulesError):
             is_intact = digest_of(self._node.folder.net(sha256)) == sha256
             return is_intact and key in {None, self._node.registry.find(sha256).key}
         return False
 
-    async def _respond(self, upload: Upload, status: int = 200) -> web.Response:
+    async def _respond_with_status(self, upload: Upload, status: int = 200) -> web.Response:
         build = partial(UploadStatus, id=upload.id, received_bytes=upload.received_bytes)
         if upload.net is None:
             return json_response(build(), status)

@@ -18,7 +18,7 @@ from config.environment import URL_VARIABLES, process_environment
 from managers.experiments.records import ExperimentReport, ExperimentRequest
 from managers.runtime.node_folder import NodeFolder
 from managers.state.experiments import ExperimentStatus
-from p2p.api.settings_records import ConfigResult
+from p2p.api.settings_records import ConfigChangeResult
 from p2p.cli.config_view import result_lines
 from p2p.cli.node_target import NodeTarget, call_node, choose_node
 from p2p.cli.table import Table
@@ -85,7 +85,7 @@ class Session:
             table.add(report.id, report.game, report.name, status, report.summary)
         Console().print(table if table.rows else "No experiments yet; start one with `ringrift experiment train`.")
 
-    def print_change(self, result: ConfigResult) -> None:
+    def print_change(self, result: ConfigChangeResult) -> None:
         """Print a change of the settings."""
         typer.echo(result.model_dump_json() if self._as_json else "\n".join(result_lines(result)))
 

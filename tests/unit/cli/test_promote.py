@@ -27,9 +27,9 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from managers.state.machine import StateMachine
 from managers.state.tasks import OpponentResult, SelfplayTask
-from p2p.api.node_api import mounted
+from p2p.api.node_api import build_route_defs
 from p2p.api.promotion_api import promotion_handlers
-from p2p.api.promotion_forms import RollbackSection
+from p2p.api.promotion_forms import RollbackRequest
 from p2p.cli.main import app
 from p2p.client import promotion_client as promotion_orders
 from p2p.client.promotion_client import PromotionClient
@@ -165,7 +165,7 @@ def test_a_rollback_prints_the_versions(monkeypatch, tmp_path):
     monkeypatch.setattr(promotion_command, "rollback", rollback)
     game = ("--game", GAME, "--data-dir", str(tmp_path))
     found, output = run("--rollback", "--to-version", "1", "--reason", "weak", *game)
-    assert (found, asked) == (0, [(RollbackSection(model_id=GAME, to_version=1, reason="weak"), None)])
+    assert (found, asked) == (0, [(RollbackRequest(model_id=GAME, to_version=1, reason="weak"), None)])
     assert output == f"hex8_2p: version 3 ({B[:16]}) is blocked, version 1 ({A[:16]}) is champion (weak) /models/x"
     result = result.model_copy(update={"from_version": None})
     assert f"{B[:16]} is blocked, version 1 ({A[:16]}) is champion" in run("--rollback", *game)[1], "it has no number"
@@ -179,12 +179,12 @@ def test_a_rollback_prints_the_versions(monkeypatch, tmp_path):
     [("12", {"to_version": 12}), ("3f9ab0c1", {"to_sha256": "3f9ab0c1"}), ("12345678", {"to_sha256": "12345678"})],
 )
 def test_a_rollback_takes_a_version_or_a_digest(typed, meant):
-    assert RollbackSection.of(KEY, typed, "weak") == RollbackSection(model_id=GAME, reason="weak", **meant)
+    assert RollbackRequest.from_target(KEY, typed, "weak") == RollbackRequest(model_id=GAME, reason="weak", **meant)
 
 
 def test_a_rollback_to_neither_a_version_nor_a_digest_is_refused():
     with pytest.raises(RulesError, match="'best' is neither a version number nor"):
-        RollbackSection.of(KEY, "best", "weak")
+        RollbackRequest.from_target(KEY, "best", "weak")
 
 
 @pytest.mark.parametrize(
@@ -205,7 +205,7 @@ def test_a_rollback_without_a_game_takes_the_only_champion_or_that_of_the_defaul
 ):
     asked: list[str] = []
 
-    async def rollback(_settings: Settings, order: RollbackSection, *_: object) -> RollbackResult:
+    async def rollback(_settings: Settings, order: RollbackRequest, *_: object) -> RollbackResult:
         asked.append(order.game)
         return RollbackResult(model_id=order.game, success=True)
 
@@ -266,7 +266,7 @@ def test_without_a_loop_the_command_is_the_node(tmp_path, nets):
         result = promoted(root, wish(net.path, force=True, reason="a try"), said.append)
         assert (result.promoted, result.how) == (True, "manual")
         assert digest_of(Path(str(result.canonical_path))) == net.sha256
-    back = asyncio.run(promotion.rollback(settings(root), RollbackSection(model_id=GAME, reason="weak")))
+    back = asyncio.run(promotion.rollback(settings(root), RollbackRequest(model_id=GAME, reason="weak")))
     assert (back.success, back.from_version, back.to_version) == (True, 2, 1)
     assert digest_of(Path(str(back.canonical_path))) == nets[0].sha256
     history = json.loads((root / "data" / "rollback_history.json").read_text())
@@ -337,7 +337,7 @@ def beside_a_loop(root: Path, ask: Callable[[Pipeline], Awaitable[Any]], *, serv
                 launcher,
             )
             application = web.Application(middlewares=[error_middleware])
-            application.add_routes(mounted(promotion_handlers(facade_of(pipeline))))
+            application.add_routes(build_route_defs(promotion_handlers(facade_of(pipeline))))
             runner = web.AppRunner(application)
             await runner.setup()
             socket = make_socket_path(root)
@@ -372,7 +372,7 @@ def test_with_a_loop_the_request_goes_through_its_socket(tmp_path, nets, monkeyp
 
 def test_a_refusal_of_the_loop_is_told_in_its_words(tmp_path):
     async def ask(_pipeline: Pipeline) -> None:
-        await promotion.rollback(settings(tmp_path), RollbackSection(model_id=GAME, reason="weak"))
+        await promotion.rollback(settings(tmp_path), RollbackRequest(model_id=GAME, reason="weak"))
 
     with pytest.raises(RequestError, match="hex8_2p has no champion"):
         beside_a_loop(tmp_path, ask)

@@ -14,8 +14,8 @@ from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.state.commands import CommandPayload, FoundCluster, Join, Leave, SetVoters, TakeRole
 from managers.state.members import LEADER
-from p2p.api.access import access_of
-from p2p.api.node_api import node_app
+from p2p.api.access import load_listener_security
+from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
 from p2p.net.envelope import HEADER, NONCE_BYTES, Address, Call, seal
 from p2p.net.member_keys import MemberKeys
@@ -46,10 +46,10 @@ async def node(folder: Path, *bodies: CommandPayload) -> AsyncIterator[Client]:
     async with resting_node(settings) as found:
         for body in (*BEGINNING, *bodies):
             assert (await found.pipeline.node.proposer("test").propose(body)).accepted
-        shell = NodeServer(found, access_of(settings.node, {}), FakeDisplay(), {})
+        shell = NodeServer(found, load_listener_security(settings.node, {}), FakeDisplay(), {})
         try:
             gate = shell.gate()
-            app = node_app(shell.handlers(gate, RequestMetrics({})), gate, RequestMetrics({}))
+            app = build_node_app(shell.handlers(gate, RequestMetrics({})), gate, RequestMetrics({}))
             async with TestClient(TestServer(app)) as client:
                 yield client
         finally:

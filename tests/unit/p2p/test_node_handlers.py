@@ -17,7 +17,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Assign, Drain, Enqueue, Join
 from managers.state.machine import StateMachine
 from managers.state.proposer import Proposer
-from p2p.api.access import access_of
+from p2p.api.access import load_listener_security
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.routes import ROUTES
 from p2p.node.node_server import NodeServer
@@ -32,10 +32,10 @@ def test_every_route_has_a_handler_and_every_handler_a_route(tmp_path: Path):
     async def run() -> None:
         settings = Settings(node=NodeSettings(data_dir=tmp_path))
         async with resting_node(settings) as found:
-            access = access_of(settings.node, {})
+            access = load_listener_security(settings.node, {})
             node = NodeServer(found, access, FakeDisplay(), {})
             try:
-                gate = access.gate(time.monotonic, time.monotonic)
+                gate = access.build_auth_context(time.monotonic, time.monotonic)
                 handlers = node.handlers(gate, RequestMetrics({}))
             finally:
                 node.board.close()

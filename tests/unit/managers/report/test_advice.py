@@ -11,7 +11,7 @@ from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.health import Health
 from managers.state.members import Halt
-from p2p.api.routes import route_of
+from p2p.api.routes import find_route
 from tests.commanded import GAME
 from tests.prepared_status import NOW, board, machine, status
 
@@ -84,7 +84,7 @@ def test_every_remedy_is_a_route_with_a_body_that_it_takes_or_a_view():
         if remedy.path is None:
             assert remedy.view in VIEWS
             continue
-        route = route_of(remedy.method or "", remedy.path)
+        route = find_route(remedy.method or "", remedy.path)
         assert route is not None, remedy.path
         assert route.body is not None
         route.body.model_validate(remedy.body)

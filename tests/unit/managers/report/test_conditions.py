@@ -17,7 +17,7 @@ from managers.runtime.health import Health
 from managers.state.commands import ChangeSettings, Join
 from managers.state.members import Halt
 from managers.state.settings import ChangeSource
-from p2p.api.advice_api import merged
+from p2p.api.advice_api import merge_advice
 from tests.commanded import GAME, Commanded, alone
 from tests.prepared_status import HOUR_S, NOW, board, status
 from tests.unit.managers.report.test_advice import everything
@@ -78,7 +78,7 @@ def test_a_thousand_members_with_one_problem_are_one_row_and_hide_no_other():
 
 def test_a_member_shows_its_own_condition_once():
     leader, own = build_advice(status(conditions=forwarded(BACKUP))), build_advice(status(conditions=(on("b"),)))
-    assert [row.text for row in merged(leader, own, "b").advice] == ["b: The backup failed."]
+    assert [row.text for row in merge_advice(leader, own, "b").advice] == ["b: The backup failed."]
 
 
 @pytest.mark.parametrize("conditions", [(), (on("", type=ConditionType.NO_COMPUTE),)])

@@ -6,7 +6,7 @@ from managers.cluster.gpu_time import WasteCause
 from managers.report.advice import build_advice_rows
 from managers.report.efficiency_text import BOTTLENECKS
 from managers.state.line import LINE_MAX
-from p2p.api.metrics import metrics_text
+from p2p.api.metrics import render_metrics
 from p2p.cli.loop_view import view_of
 from tests.rented_fleet import Fleet
 from tests.tidy import ROOT
@@ -28,7 +28,7 @@ def test_a_bottleneck_is_named_with_its_cost_and_remedy():
     assert line.why.startswith("75 % went to machines that were not responding. Check the leader's network")
     assert (line.id, line.cost) == ("waste", "1.5 of 2.0 GPU hours")
     assert line.why in render(status)
-    metrics = metrics_text(status, fleet.cluster.state).decode()
+    metrics = render_metrics(status, fleet.cluster.state).decode()
     for sample in ("gpu_efficiency_ratio 0.25", 'gpu_waste_ratio{cause="silent"} 0.75', 'troubles{kind="waste"} 1.0'):
         assert f"ringrift_{sample}\n" in metrics
 

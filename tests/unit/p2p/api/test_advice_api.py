@@ -11,7 +11,7 @@ from managers.report.advice import build_advice
 from managers.report.advice_records import Advice
 from managers.report.status_records import DaemonRow, NodeRow, NodeStatus
 from p2p.api import advice_api
-from p2p.api.advice_api import advice_handlers, merged
+from p2p.api.advice_api import advice_handlers, merge_advice
 from p2p.net.errors import Handler, RequestError
 from p2p.net.json_answer import raw_json_response
 from tests.http_door import Client, FakeFacade, answering, run_with_client
@@ -75,12 +75,12 @@ def test_the_leader_is_asked_first():
 def test_a_remedy_that_only_the_leader_itself_can_carry_out_is_not_offered_elsewhere():
     """POST /admin/daemons/SYNC/restart would restart the service of the node that is asked."""
     told, own = build_advice(down("gpu-9")), build_advice(down("gpu-1"))
-    found = {it.id: it for it in merged(told, own, "gpu-1").advice}
+    found = {it.id: it for it in merge_advice(told, own, "gpu-1").advice}
     assert list(found) == ["regression hex8_2p", "services gpu-9", "services gpu-1"]
     assert found["services gpu-9"].remedy is None
     assert found["services gpu-1"].remedy is not None
     assert found["regression hex8_2p"].remedy is not None, "the leader gets this order from every node"
-    assert merged(own, own, "gpu-1") == own, "the leader's own"
+    assert merge_advice(own, own, "gpu-1") == own, "the leader's own"
 
 
 @pytest.mark.parametrize("handler", [no_leader, old_leader, other_leader, slow_leader])
@@ -95,5 +95,5 @@ def test_missing_helpers_are_reported_once_even_if_the_leader_is_too_old_to_know
     cluster = SharedRun(schema=1)
     own = build_advice(status(conditions=tuple(group_conditions(cluster.state, cluster.settings, cluster.now))))
     for from_leader in (build_advice(status()), own):
-        (line,) = merged(from_leader, own, "gpu-2").advice
+        (line,) = merge_advice(from_leader, own, "gpu-2").advice
         assert "upgrade finalize" in line.why

@@ -22,7 +22,7 @@ from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import PromotionRequest
 from managers.runtime.node_folder import NodeFolder
 from managers.state.machine import StateMachine
-from p2p.api.node_api import mounted
+from p2p.api.node_api import build_route_defs
 from p2p.api.promotion_api import promotion_handlers
 from p2p.client.promotion_client import PromotionClient
 from p2p.net.errors import RequestError, error_middleware
@@ -63,7 +63,7 @@ async def node(name: str, root: Path, shared: Consensus, world: Gated) -> AsyncI
     pipeline = lone_pipeline(settings, folder, run, seat, LocalLauncher(folder.jobs, folder.logs), duty=EVALUATION)
     pipeline.promotions._read = world.read
     app = Application(middlewares=[error_middleware])
-    app.add_routes(mounted(promotion_handlers(facade_of(pipeline))))
+    app.add_routes(build_route_defs(promotion_handlers(facade_of(pipeline))))
     services = [asyncio.create_task(it.run(lambda: None)) for it in pipeline._build_services() if it.name in AT_WORK]
     try:
         async with TestClient(TestServer(app)) as client:

@@ -14,7 +14,7 @@ from managers.runtime.steady_clock import SteadyClock
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, CommandPayload, HaltAll, Join, Leave, encode
 from managers.state.machine import StateMachine
-from p2p.api.cluster_watch_api import cluster_watch_handlers
+from p2p.api.cluster_watch_api import non_voter_handlers
 from p2p.consensus.following import FollowTiming, NonVoterConsensus
 from p2p.consensus.watch import WatchFeed
 from p2p.consensus.watch_form import COMPRESSED, SNAPSHOT, decode
@@ -40,7 +40,7 @@ async def voter(
         node = SimpleNamespace(
             local=SimpleNamespace(consensus=consensus, observe_peer_time=clock.catch_up), clock=clock
         )
-        handlers = cluster_watch_handlers(node, SimpleNamespace(is_voter=serves, copies=set()), feed, lambda: WALL)
+        handlers = non_voter_handlers(node, SimpleNamespace(is_voter=serves, copies=set()), feed, lambda: WALL)
         async with mesh.serving("v", handlers), mesh.calls("w") as calls:
             yield consensus, calls
 
@@ -100,7 +100,7 @@ def test_numbers_that_are_none_are_refused(query: str):
 
 
 def test_a_voter_that_does_not_know_what_the_node_knew_says_so(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("p2p.api.cluster_watch_api.BEHIND_S", 0.01)
+    monkeypatch.setattr("p2p.api.cluster_watch_api.CATCH_UP_S", 0.01)
 
     async def run() -> None:
         async with voter() as (consensus, calls):

@@ -7,7 +7,7 @@ import posixpath
 import re
 import tomllib
 
-from p2p.api.dashboard_api import FOLDER, dashboard_handlers, page_files
+from p2p.api.dashboard_api import FOLDER, dashboard_handlers, load_dashboard_files
 from tests.http_door import Client, FakeFacade, answering, run_with_client
 from tests.tidy import ROOT
 
@@ -39,7 +39,7 @@ def test_browsers_get_the_page_once_with_its_policy():
 
 
 def test_the_page_loads_at_once_what_its_first_view_needs_and_stays_small():
-    files = page_files()
+    files = load_dashboard_files()
     named = set(re.findall(r'"dashboard/([^"]+)"', files["page.html"].plain.decode()))
     needed, found = {"main.js"}, set[str]()
     while needed:

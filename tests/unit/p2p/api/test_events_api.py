@@ -9,7 +9,7 @@ from aiohttp import ClientResponse, web
 
 from managers.events.event_journal import LAST, EventJournal
 from managers.state.commands import HaltAll, ResumeAll
-from p2p.api.node_api import node_app
+from p2p.api.node_api import build_node_app
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.connection_limits import limited_runner
 from p2p.net.connection_places import ConnectionLimits
@@ -210,7 +210,7 @@ def test_people_who_may_only_look_leave_streams_for_others():
     record, token = make_view_token(until=cluster.now + 60)
     cluster.do(record)
     tokens = ClusterTokens(None, NODE, cluster, lambda: cluster.now)
-    found = replace(found, gate=replace(found.gate, cluster=tokens))
+    found = replace(found, auth=replace(found.auth, cluster=tokens))
     looks = {**STREAM, "Authorization": f"Bearer {token}"}
 
     async def use(client: Client) -> None:
@@ -242,10 +242,10 @@ def test_a_stream_ends_with_the_session_that_began_it():
 def test_a_client_that_has_gone_leaves_its_place_long_before_the_next_heartbeat():
     """Behind the runner of a node: aiohttp's server for tests tells handlers that a client has gone."""
     found = answering(with_events(), heartbeat_s=3600)
-    app = node_app(found.handlers, found.gate, found.metrics)
+    app = build_node_app(found.handlers, found.auth, found.metrics)
 
     async def run() -> None:
-        runner = limited_runner(app, ConnectionLimits(), found.gate.refusals)
+        runner = limited_runner(app, ConnectionLimits(), found.auth.refusals)
         await runner.setup()
         await web.TCPSite(runner, "127.0.0.1", 0).start()
         _, writer = await asyncio.open_connection("127.0.0.1", runner.addresses[0][1])

@@ -15,10 +15,10 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from managers.runtime import limited_wait as patience
 from p2p.api import forwarding
-from p2p.api.access import Access
-from p2p.api.forwarding import FORWARDED_BY, Forwarder, forwarded
+from p2p.api.access import ListenerSecurity
+from p2p.api.forwarding import FORWARDED_BY, LeaderForwarder, add_leader_forwarding
 from p2p.api.guard import PRINCIPAL
-from p2p.api.node_api import node_app
+from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.routes import ROUTES
 from p2p.net.credentials import Credentials, Token
@@ -73,11 +73,11 @@ async def serving(
     node: Node, credentials: Credentials, socket: Path | None = None
 ) -> AsyncIterator[TestClient[web.Request, web.Application]]:
     """A client of a node, which listens at a socket too."""
-    gate = Access(credentials, None, frozenset(), None).gate(time.monotonic, time.monotonic)
+    gate = ListenerSecurity(credentials, None, frozenset(), None).build_auth_context(time.monotonic, time.monotonic)
     names = ("POST /admin/halt", "GET /admin/promote/{number}", "POST /admin/daemons/{name}/{action}", "GET /nodes")
     handlers: Handlers = dict.fromkeys(names, node.handle)
-    async with Forwarder(node, node, credentials=credentials) as forwarder:
-        app = node_app(forwarded(handlers, forwarder), gate, RequestMetrics({}))
+    async with LeaderForwarder(node, node, credentials=credentials) as forwarder:
+        app = build_node_app(add_leader_forwarding(handlers, forwarder), gate, RequestMetrics({}))
         async with TestClient(TestServer(app)) as client:
             if socket is not None:
                 assert client.server.runner is not None

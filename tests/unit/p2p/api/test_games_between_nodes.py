@@ -12,7 +12,7 @@ from aiohttp import ClientSession
 
 from managers.files.ref import FileRef
 from managers.jobs.play_process import PlayResponse
-from p2p.api.games_api import Games
+from p2p.api.games_api import GamesApi
 from p2p.net.node_calls import NodeCalls
 from ringrift_core.game import Game
 from ringrift_core.play.__main__ import RequestHandler
@@ -74,7 +74,7 @@ async def two_nodes(folder: Path, stems: Mapping[str, tuple[str, ...]]) -> Async
         here = FakeExchange(calls, Peers(stems), frozenset({THERE, GONE}))
         there = FakeExchange(back, Peers(stems), frozenset({HERE, GONE}))
         served: dict[str, Any] = {
-            node: Games(InThisProcess(room(folder, node)), exchange, mesh).handlers  # type: ignore[arg-type]
+            node: GamesApi(InThisProcess(room(folder, node)), exchange, mesh).handlers  # type: ignore[arg-type]
             for node, exchange in ((HERE, here), (THERE, there))
         }
         async with (

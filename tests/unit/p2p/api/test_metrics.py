@@ -11,7 +11,7 @@ from managers.runtime.duty import DutyStatus
 from managers.runtime.resource_watch import ResourceSnapshot
 from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.commands import Drain, Join, Promote
-from p2p.api.metrics import ENDS, GAMES, PROBLEM_KINDS, TRIGGERS, metrics_text
+from p2p.api.metrics import GAMES, PROBLEM_KINDS, ROLLBACK_TRIGGERS, RUN_OUTCOMES, render_metrics
 from p2p.api.request_metrics import RequestCounts
 from tests.commanded import GAME, NODE, Commanded, alone, digest, rollback
 from tests.prepared_status import board, machine, status
@@ -74,7 +74,7 @@ def scraped(loop: Commanded) -> dict[tuple[str, Labels], float]:
 
 
 def samples(status: NodeStatus, loop: Commanded) -> dict[tuple[str, Labels], float]:
-    text = metrics_text(status, loop.state).decode()
+    text = render_metrics(status, loop.state).decode()
     return {
         (sample.name, frozenset(sample.labels.items())): sample.value
         for family in text_string_to_metric_families(text)
@@ -95,7 +95,9 @@ def test_every_documented_name_is_there_with_its_type_and_labels():
         gpu_efficiency=Fleet().run(1)[-1], can_finalize=True,
         duties=(DutyStatus(name="counting", state="ok", last_success_at=loop.now, deadline_s=300),),
     )  # fmt: skip
-    families = list(text_string_to_metric_families(metrics_text(build_node_status(sight), loop.state, COUNTS).decode()))
+    families = list(
+        text_string_to_metric_families(render_metrics(build_node_status(sight), loop.state, COUNTS).decode())
+    )
     assert {it.name: (it.type, set(it.samples[0].labels)) for it in families} == DOCUMENTED
     assert all(family.documentation for family in families)
 
@@ -103,8 +105,8 @@ def test_every_documented_name_is_there_with_its_type_and_labels():
 def test_counters_are_there_with_0_before_anything_has_happened():
     found = scraped(alone())
     for game in GAMES:
-        assert all(value(found, "model_rollbacks_total", model_id=game, trigger=it) == 0 for it in TRIGGERS)
-        assert all(value(found, "training_runs_total", config=game, status=it) == 0 for it in ENDS)
+        assert all(value(found, "model_rollbacks_total", model_id=game, trigger=it) == 0 for it in ROLLBACK_TRIGGERS)
+        assert all(value(found, "training_runs_total", config=game, status=it) == 0 for it in RUN_OUTCOMES)
         assert value(found, "promotion_total", config=game) == 0
     assert len(GAMES) == 12
     assert value(found, "games_synced_total", host=NODE) == 0

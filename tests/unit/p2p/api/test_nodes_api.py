@@ -11,7 +11,7 @@ from managers.cluster.sightings import NodeReport, NodesSnapshot
 from managers.cluster.versions import OWN_VERSIONS
 from managers.state.commands import Drain, Join, TakeRole
 from managers.state.members import LEADER
-from p2p.api.nodes_api import NodeTable, seen_by
+from p2p.api.nodes_api import NodeRowCache, mark_self_row
 from p2p.net.node_calls import CallRefused
 from tests.commanded import NODE, alone
 from tests.http_door import Client, FakeFacade, answering, run_with_client
@@ -103,26 +103,26 @@ def test_the_leader_says_self_of_the_node_that_asks():
     door = door_of("a", "b")
 
     async def run() -> None:
-        rows = await NodeTable(door, lambda: 1000.0).rows()
-        assert [row.node_id for row in seen_by(rows, "b") if row.self] == ["b"]
-        assert [row.node_id for row in seen_by(rows, NODE) if row.self] == [NODE]
+        rows = await NodeRowCache(door, lambda: 1000.0).get_rows()
+        assert [row.node_id for row in mark_self_row(rows, "b") if row.self] == ["b"]
+        assert [row.node_id for row in mark_self_row(rows, NODE) if row.self] == [NODE]
 
     asyncio.run(run())
 
 
 def test_the_rows_are_made_once_a_second_but_at_once_when_a_member_changes():
     door, now = door_of("a"), [5.0]
-    table = NodeTable(door, lambda: now[0])
+    table = NodeRowCache(door, lambda: now[0])
 
     async def run() -> None:
-        first = await table.rows()
+        first = await table.get_rows()
         door.loop.running_selfplay()
-        assert await table.rows() is first
+        assert await table.get_rows() is first
         door.loop.do(Drain(node="a"))
-        second = await table.rows()
+        second = await table.get_rows()
         assert [row.draining for row in second] == [False, True]
         now[0] += 1.0
-        assert await table.rows() is not second
+        assert await table.get_rows() is not second
 
     asyncio.run(run())
 

@@ -15,8 +15,8 @@ from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import PromotionRequest, PromotionTicket, ticket_number
 from p2p.api import order_translation
-from p2p.api.forwarding import FORWARDED_BY, Translation
-from p2p.api.order_translation import EARLIER, NOT_HERE_YET, NetPathTranslator
+from p2p.api.forwarding import FORWARDED_BY, BodyTranslation
+from p2p.api.order_translation import NOT_HERE_YET, OLD_LEADER_MESSAGE, NetPathTranslator
 from p2p.exchange.catalogue import Catalogue
 from p2p.net.errors import RequestError
 from ringrift_core.commands.net import export
@@ -41,13 +41,13 @@ def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(order_translation, "INSTALL_S", 0.0)
 
 
-def follower(pipeline: Pipeline) -> tuple[Catalogue, Mapping[str, Translation]]:
+def follower(pipeline: Pipeline) -> tuple[Catalogue, Mapping[str, BodyTranslation]]:
     """What a node has for others to fetch, and its translations."""
     catalogue = Catalogue(pipeline.node.folder, pipeline.files.counter.shards, time.monotonic)
     return catalogue, NetPathTranslator(facade_of(pipeline), catalogue).by_route
 
 
-async def told(translation: Translation, body: Mapping[str, object]) -> Any:
+async def told(translation: BodyTranslation, body: Mapping[str, object]) -> Any:
     return json.loads(await translation.request(json.dumps(body).encode()))
 
 
@@ -138,10 +138,10 @@ def test_a_leader_of_an_earlier_version_is_named_as_the_reason(tmp_path: Path, n
         unknown = {"error": {"code": "bad_request", "message": "wrong", "details": ["to_sha256: not permitted"]}}
         weak = {"error": {"code": "conflict", "message": "hex8_2p has no champion", "details": []}}
         found = [
-            json.loads(await translations["POST /admin/promote"].refusal(json.dumps(body).encode()))["error"]["message"]
+            json.loads(await translations["POST /admin/promote"].error(json.dumps(body).encode()))["error"]["message"]
             for body in (refusal, unknown, weak)
         ]
-        assert found == [EARLIER, EARLIER, "hex8_2p has no champion"]
+        assert found == [OLD_LEADER_MESSAGE, OLD_LEADER_MESSAGE, "hex8_2p has no champion"]
 
     asked(tmp_path, nets[:1], ask, serving=False)
 

@@ -23,7 +23,7 @@ from managers.state.commands import Promote
 from managers.state.machine import StateMachine
 from managers.state.proposer import Proposer
 from p2p.api.distribution_api import distribution_handlers
-from p2p.api.node_api import mounted
+from p2p.api.node_api import build_route_defs
 from p2p.api.promotion_api import promotion_handlers
 from p2p.net.errors import error_middleware
 from ringrift_core.players.names import expert_net
@@ -73,7 +73,9 @@ def asked(
                 )
             app = Application(middlewares=[error_middleware])
             app.add_routes(
-                mounted({**promotion_handlers(facade_of(pipeline)), **distribution_handlers(facade_of(pipeline))})
+                build_route_defs(
+                    {**promotion_handlers(facade_of(pipeline)), **distribution_handlers(facade_of(pipeline))}
+                )
             )
             desk = asyncio.create_task(pipeline.promotion.run(lambda: None)) if serving else None
             try:

@@ -4,7 +4,7 @@ from itertools import product
 
 import pytest
 
-from p2p.api.routes import ROUTES, allowed, methods_at, route_of
+from p2p.api.routes import ROUTES, allowed_methods, find_route, is_allowed
 from p2p.net.principals import Principal
 
 A, V, W, O, N = Principal.ADMIN, Principal.VOTER, Principal.WORKER, Principal.OBSERVER, Principal.ANYBODY  # noqa: E741
@@ -94,14 +94,14 @@ PATHS = (
 def test_the_whole_table():
     assert len(PATHS) == len(ROUTES)
     for (method, path), principals in PATHS.items():
-        assert {it for it in Principal if allowed(method, path, it)} == principals, (method, path)
+        assert {it for it in Principal if is_allowed(method, path, it)} == principals, (method, path)
 
 
 def test_every_other_method_of_every_path_is_for_nobody():
     methods = {"GET", "POST", "PUT", "DELETE", "PATCH", "OPTIONS", "TRACE", "CONNECT", "get", ""}
     for method, (_, path) in product(methods, PATHS):
         if (method, path) not in {*PATHS, ("DELETE", "/play/players")}:  # which is an id there
-            assert not any(allowed(method, path, it) for it in Principal), (method, path)
+            assert not any(is_allowed(method, path, it) for it in Principal), (method, path)
 
 
 @pytest.mark.parametrize(
@@ -114,11 +114,11 @@ def test_every_other_method_of_every_path_is_for_nobody():
     ],
 )  # fmt: skip
 def test_what_is_not_in_the_table_nobody_may(path: str):
-    assert not any(allowed(method, path, it) for method in ("GET", "POST", "DELETE") for it in Principal)
-    assert methods_at(path) == []
+    assert not any(is_allowed(method, path, it) for method in ("GET", "POST", "DELETE") for it in Principal)
+    assert allowed_methods(path) == []
 
 
 def test_a_head_is_a_get_and_methods_are_told():
-    assert route_of("HEAD", "/status") == route_of("GET", "/status")
-    assert methods_at("/admin/promote") == ["GET", "HEAD", "POST"]
-    assert methods_at("/session") == ["DELETE", "GET", "HEAD", "POST"]
+    assert find_route("HEAD", "/status") == find_route("GET", "/status")
+    assert allowed_methods("/admin/promote") == ["GET", "HEAD", "POST"]
+    assert allowed_methods("/session") == ["DELETE", "GET", "HEAD", "POST"]

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from config.node_section import NodeSettings
-from p2p.api.server import listening
+from p2p.api.server import open_listeners
 from p2p.net import node_socket
 from p2p.net.errors import RequestError
 from p2p.net.node_client import NotRunning, request
@@ -119,7 +119,7 @@ def test_a_copy_of_a_folder_does_not_lead_to_the_loop_of_the_original(runtime: P
     data.mkdir()
 
     async def run() -> None:
-        async with listening(answering(door), node(data), lambda _text: None):
+        async with open_listeners(answering(door), node(data), lambda _text: None):
             shutil.copytree(data, copied)
             assert living_pid(copied) is None
             with pytest.raises(NotRunning):
@@ -142,7 +142,7 @@ def test_a_loop_is_found_by_its_folder_and_only_while_it_runs(runtime: Path, tmp
     async def run() -> None:
         with pytest.raises(NotRunning):
             await request(tmp_path, "GET", "/health")
-        async with listening(answering(door), node(tmp_path), notes.append) as found:
+        async with open_listeners(answering(door), node(tmp_path), notes.append) as found:
             assert found.socket.is_socket()
             assert (found.addresses, found.port) == ((), None)
             assert (await request(tmp_path, "GET", "/health"))["status"] == "ok"
@@ -169,7 +169,7 @@ def test_what_a_killed_loop_has_left_is_no_loop_and_in_nobodys_way(runtime: Path
         write_record(tmp_path, path)
         with pytest.raises(NotRunning):
             await request(tmp_path, "GET", "/health")
-        async with listening(answering(FakeFacade()), node(tmp_path), lambda _text: None):
+        async with open_listeners(answering(FakeFacade()), node(tmp_path), lambda _text: None):
             assert (await request(tmp_path, "GET", "/health"))["status"] == "ok"
 
     asyncio.run(run())
@@ -205,7 +205,7 @@ def test_a_port_that_is_taken_is_said_and_nothing_else(runtime: Path, tmp_path: 
             taken.bind(("127.0.0.1", 0))
             taken.listen()
             port = taken.getsockname()[1]
-            async with listening(answering(FakeFacade()), node(tmp_path, metrics_port=port), notes.append):
+            async with open_listeners(answering(FakeFacade()), node(tmp_path, metrics_port=port), notes.append):
                 assert (await request(tmp_path, "GET", "/health"))["status"] == "ok"
 
     asyncio.run(run())
@@ -223,7 +223,7 @@ def test_with_port_0_a_free_port_is_taken_where_there_must_be_one(runtime: Path,
     notes: list[str] = []
 
     async def run() -> None:
-        async with listening(answering(FakeFacade()), node(tmp_path), notes.append, must_listen=True) as found:
+        async with open_listeners(answering(FakeFacade()), node(tmp_path), notes.append, must_listen=True) as found:
             assert found.port is not None
             assert found.addresses == (f"127.0.0.1:{found.port}",)
             assert await asyncio.to_thread(get, found.port, "/jobs") == 200
@@ -241,11 +241,11 @@ def test_a_port_that_is_taken_is_an_error_only_where_it_must_be_there(runtime: P
             taken.listen()
             port = taken.getsockname()[1]
             with pytest.raises(StorageError, match=rf"127.0.0.1:{port} cannot be used .*already in use.*--port"):
-                async with listening(
+                async with open_listeners(
                     answering(FakeFacade()), node(tmp_path, port=port), notes.append, must_listen=True
                 ):
                     pass
-            async with listening(answering(FakeFacade()), node(tmp_path, port=port), notes.append) as found:
+            async with open_listeners(answering(FakeFacade()), node(tmp_path, port=port), notes.append) as found:
                 assert found.addresses == ()
 
     asyncio.run(run())
@@ -258,7 +258,9 @@ def test_a_further_port_answers_what_it_is_for(runtime: Path, tmp_path: Path):
         with socket.socket() as probe:
             probe.bind(("127.0.0.1", 0))
             port = probe.getsockname()[1]
-        async with listening(answering(FakeFacade()), node(tmp_path, health_port=port), lambda _text: None) as found:
+        async with open_listeners(
+            answering(FakeFacade()), node(tmp_path, health_port=port), lambda _text: None
+        ) as found:
             assert found.addresses == (f"127.0.0.1:{port}",)
             assert [await asyncio.to_thread(get, port, path) for path in ("/health", "/jobs")] == [200, 404]
 
@@ -276,9 +278,9 @@ def test_with_a_certificate_every_port_speaks_tls_and_nothing_else(runtime: Path
 
     async def run() -> None:
         made = answering(FakeFacade())
-        secure = replace(made, access=replace(made.access, tls=server_context(cert, key)))
+        secure = replace(made, security=replace(made.security, tls=server_context(cert, key)))
         notes: list[str] = []
-        async with listening(secure, node(tmp_path), notes.append, must_listen=True) as found:
+        async with open_listeners(secure, node(tmp_path), notes.append, must_listen=True) as found:
             assert found.port is not None
             assert notes[0].startswith("https://127.0.0.1:")
             assert await asyncio.to_thread(status, found.port) == 200

@@ -10,7 +10,7 @@ from config.schema import Settings
 from managers.state.commands import Join, ReportDataCount
 from managers.state.learners import DataCount
 from managers.state.tasks import TrainingTask
-from p2p.api.node_api import mounted
+from p2p.api.node_api import build_route_defs
 from p2p.api.training_api import training_handlers
 from p2p.net.errors import error_middleware
 from tests.lone_node import facade_of
@@ -24,7 +24,7 @@ def test_a_training_is_queued_before_it_is_due_and_only_once(tmp_path: Path):
         async with resting_node(Settings(node={"data_dir": tmp_path, "node_id": "here"})) as node:
             pipeline = node.pipeline
             app = Application(middlewares=[error_middleware])
-            app.add_routes(mounted(training_handlers(facade_of(pipeline))))
+            app.add_routes(build_route_defs(training_handlers(facade_of(pipeline))))
             async with TestClient(TestServer(app)) as client:
                 none = await client.post("/admin/train", json=HEX8)
                 assert (none.status, "rows" in await none.text()) == (400, True)

@@ -11,7 +11,7 @@ import pytest
 import p2p.client
 from config.node_section import NodeSettings
 from config.schema import Settings
-from p2p.api.server import listening
+from p2p.api.server import open_listeners
 from p2p.client import NodeUnreachable, RollbackManager, attach, detach
 from p2p.client.attached import attached
 from p2p.client.daemons import get_daemon_manager
@@ -31,7 +31,7 @@ def inside(test: Callable[[FakeFacade], Awaitable[None]], folder: Path) -> None:
 
     async def main() -> None:
         settings = NodeSettings(data_dir=folder, port=0, metrics_port=0, health_port=0)
-        async with listening(answering(door), settings, lambda _: None):
+        async with open_listeners(answering(door), settings, lambda _: None):
             attach(node)
             try:
                 await test(door)

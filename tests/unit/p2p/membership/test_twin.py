@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from p2p.api.cluster_reach_api import cluster_reach_handlers
+from p2p.api.cluster_reach_api import reachability_handlers
 from p2p.membership import twin
 from p2p.membership.peer_calls import ProofCalls
 from p2p.membership.reach import ReachTrials
@@ -34,7 +34,7 @@ def test_a_node_that_calls_itself_is_no_twin(monkeypatch: pytest.MonkeyPatch):
 
     async def look() -> None:
         trials = ReachTrials(ProofCalls(), lambda _key: (), lambda: 0.0)
-        async with mesh.serving("a", cluster_reach_handlers(key, trials)) as server:
+        async with mesh.serving("a", reachability_handlers(key, trials)) as server:
             await refuse_twin([f"127.0.0.1:{server.port}"], key.text, ProofCalls(), Path("/data"))
 
     asyncio.run(look())

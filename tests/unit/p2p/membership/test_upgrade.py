@@ -96,9 +96,9 @@ def test_a_long_poll_of_an_old_node_does_not_deliver_the_finalization():
     async def run():
         request = make_mocked_request("GET", "/cluster/watch")
         request[guard.SENDER] = "b"
-        await guard._fenced(SchemaFence(lambda: cluster.state.schema_version), request, watch)
+        await guard._handle_with_schema_check(SchemaFence(lambda: cluster.state.schema_version), request, watch)
 
-    with pytest.raises(guard.RequestRefused, match="upgrade RingRift on b"):
+    with pytest.raises(guard.RequestRefusedError, match="upgrade RingRift on b"):
         asyncio.run(run())
 
 

@@ -11,7 +11,7 @@ from aiohttp.test_utils import TestServer
 
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.members import CLOCK_SESSION_MIN, Member
-from p2p.api.cluster_reach_api import cluster_reach_handlers
+from p2p.api.cluster_reach_api import reachability_handlers
 from p2p.membership.peer_calls import ProofCalls
 from p2p.membership.reach import ReachTrials, is_at
 from p2p.net.address_proofs import PAUSE_MAX_S, TRIES_MAX, AddressProofs
@@ -127,7 +127,7 @@ def test_a_stranger_gets_nothing_but_the_question_and_the_member_its_call(releas
 
         app, dialling = web.Application(), ProofCalls()
         app.router.add_route("*", "/{path:.*}", stranger)
-        known = {} if release == "0.1.0" else cluster_reach_handlers(
+        known = {} if release == "0.1.0" else reachability_handlers(
             key_of("b"), ReachTrials(dialling, lambda _: (), lambda: 0.0)
         )  # fmt: skip
         proofs = AddressProofs(partial(is_at, dialling), mesh, lambda: 0.0, Random(1))

@@ -12,7 +12,7 @@ from unittest.mock import patch
 import pytest
 from aiohttp import ClientSession, ClientTimeout, TCPConnector, UnixConnector, web
 
-from p2p.api.guard import guard
+from p2p.api.guard import auth_middleware
 from p2p.net.connection_limits import (
     RECEIVED_BYTES_MAX,
     Acceptor,
@@ -231,7 +231,7 @@ def test_an_error_of_the_block_stays_what_it_is():
 def test_whoever_reaches_the_unix_socket_is_admin_unless_it_is_forwarded(tmp_path: Path):
     async def run() -> None:
         node = Node(tokens())
-        app = web.Application(middlewares=[error_middleware, guard(node.gate())])
+        app = web.Application(middlewares=[error_middleware, auth_middleware(node.gate())])
         app.add_routes([web.post("/admin/halt", node.handle)])
         runner = web.AppRunner(app, access_log=None)
         await runner.setup()

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from config.node_section import NodeSettings
-from p2p.api.access import access_of
+from p2p.api.access import load_listener_security
 from p2p.membership.bootstrap import Contact
 from p2p.membership.invitation import JOIN_TOKEN_PREFIX, accept, invite
 from p2p.net import key_pins
@@ -73,12 +73,12 @@ def create_token(*, tls: bool) -> str:
 def test_a_token_with_pins_turns_tls_on_and_trusts_no_ca(tmp_path: Path):
     accept(tmp_path, create_token(tls=True))
     assert load_pins(tmp_path) == {"a": key_of("a").text}
-    access = access_of(NodeSettings(data_dir=tmp_path), {})
+    access = load_listener_security(NodeSettings(data_dir=tmp_path), {})
     assert access.tls is not None
-    assert (access.trust.verify_mode, access.trust.cert_store_stats()["x509"]) == (ssl.CERT_REQUIRED, 0)
+    assert (access.client_tls.verify_mode, access.client_tls.cert_store_stats()["x509"]) == (ssl.CERT_REQUIRED, 0)
     (tmp_path / FOLDER / PINS_NAME).write_text("{")
     with pytest.raises(StorageError, match="damaged"):
-        access_of(NodeSettings(data_dir=tmp_path), {})
+        load_listener_security(NodeSettings(data_dir=tmp_path), {})
 
 
 def test_a_token_without_pins_has_the_released_form(tmp_path: Path):
@@ -90,4 +90,4 @@ def test_a_token_without_pins_has_the_released_form(tmp_path: Path):
         "contacts",
     }
     accept(tmp_path, token)
-    assert access_of(NodeSettings(data_dir=tmp_path), {}).tls is None
+    assert load_listener_security(NodeSettings(data_dir=tmp_path), {}).tls is None

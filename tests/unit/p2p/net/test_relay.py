@@ -15,7 +15,7 @@ from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.commands import Join, Leave
 from managers.state.ports import BusyError
 from p2p.api.guard import PEER, PRINCIPAL, SENDER
-from p2p.api.node_api import node_app
+from p2p.api.node_api import build_node_app
 from p2p.api.relay_api import relay_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.net import node_calls, relay
@@ -73,7 +73,7 @@ class Net(Mesh):
         addresses = lambda node: self.addresses.get(node, ())  # noqa: E731
         relays = Relays(caller, addresses, self, cert and NodeTrust(cert[0]))
         more = relay_handlers(relays.relay) if relays_too else {}
-        runner = limited_runner(node_app({**handlers, **more}, gate, RequestMetrics({})), LIMITS, gate.refusals)
+        runner = limited_runner(build_node_app({**handlers, **more}, gate, RequestMetrics({})), LIMITS, gate.refusals)
         await runner.setup()
         listener = socket.create_server(("127.0.0.1", 0))
         self.ports[name] = listener.getsockname()[1]

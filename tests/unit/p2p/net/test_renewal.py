@@ -12,8 +12,8 @@ from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.runtime.condition import Severity
 from managers.state.commands import FoundCluster
-from p2p.api.access import access_of
-from p2p.api.guard import by_token
+from p2p.api.access import load_listener_security
+from p2p.api.guard import authenticate_token
 from p2p.doctor.node_checks import check_tls
 from p2p.doctor.node_probe import listening_found
 from p2p.membership.invitation import invite
@@ -51,7 +51,7 @@ def handshake(client, server, name="localhost") -> ssl.SSLObject:
 
 
 def presented(access) -> bytes:
-    return handshake(access.trust, access.tls).getpeercert(binary_form=True)
+    return handshake(access.client_tls, access.tls).getpeercert(binary_form=True)
 
 
 def settle(access) -> list[str]:
@@ -61,7 +61,7 @@ def settle(access) -> list[str]:
 
 
 def test_a_renewal_is_presented_and_the_pinned_node_key_stays(tmp_path, ca):
-    access, new = access_of(node_settings(tmp_path, Issued("node", ca, days=3)), {}), Issued("node", ca)
+    access, new = load_listener_security(node_settings(tmp_path, Issued("node", ca, days=3)), {}), Issued("node", ca)
     pinned = handshake(unverified_context(), access.tls, SERVER_NAME).getpeercert(binary_form=True)
     assert settle(access) == ["CertificateExpiring"]
     new.mount(tmp_path)
@@ -72,7 +72,7 @@ def test_a_renewal_is_presented_and_the_pinned_node_key_stays(tmp_path, ca):
 @pytest.mark.parametrize("fault", ["half", "half chain", "empty", "half key", "old key", "missing", "expired", "open"])
 def test_a_faulty_renewal_keeps_the_last_good_certificate(tmp_path, ca, fault):
     old, new, expired = Issued("node", ca), Issued("node", ca), Issued("node", ca, days=-1)
-    access = access_of(node_settings(tmp_path, old), {})
+    access = load_listener_security(node_settings(tmp_path, old), {})
     contents = {
         "half": (new.pem[:300], new.key_pem), "half chain": (new.pem + ca.pem[:300], new.key_pem),
         "empty": ("", new.key_pem), "half key": (new.pem, new.key_pem[:90]), "old key": (new.pem, old.key_pem),
@@ -100,16 +100,16 @@ def test_a_renewal_from_the_future_is_loaded_when_its_time_comes(tmp_path, ca):
 def test_a_new_ca_file_replaces_the_old_one_unless_it_is_truncated(tmp_path, ca):
     new_ca = Issued("new ca")
     access, old_peer, new_peer = (
-        access_of(node_settings(tmp_path / name, Issued(name, issuer)), {})
+        load_listener_security(node_settings(tmp_path / name, Issued(name, issuer)), {})
         for name, issuer in (("own", ca), ("old", ca), ("new", new_ca))
     )
     mount_secret(tmp_path / "ca", {"tls.crt": new_ca.pem[:300]})
     (renewed := Issued("own", ca)).mount(tmp_path / "own")
     assert (settle(access), presented(access)) == (["ReloadFailed"], renewed.der)
-    handshake(access.trust, old_peer.tls)
+    handshake(access.client_tls, old_peer.tls)
     new_ca.mount(tmp_path / "ca")
     assert settle(access) == []
-    for context in (access.trust, access.trust.relayed.context):
+    for context in (access.client_tls, access.client_tls.relayed.context):
         handshake(context, new_peer.tls)
         with pytest.raises(ssl.SSLCertVerificationError):
             handshake(context, old_peer.tls)
@@ -117,16 +117,16 @@ def test_a_new_ca_file_replaces_the_old_one_unless_it_is_truncated(tmp_path, ca)
 
 def test_a_shared_self_signed_certificate_is_replaced_one_node_at_a_time(tmp_path, ca):
     old, new = Issued("ringrift", days=3), Issued("ringrift")
-    nodes = {name: access_of(node_settings(tmp_path / name, old), {}) for name in "ab"}
+    nodes = {name: load_listener_security(node_settings(tmp_path / name, old), {}) for name in "ab"}
     for first, *appended in ((old, new), (new, old), (new,)):
         for name, access in nodes.items():
             first.mount(tmp_path / name, *appended)
             assert settle(access) == (["CertificateExpiring"] if first is old else [])
             for client, server in ("ab", "ba"):
-                trust = nodes[client].trust
+                trust = nodes[client].client_tls
                 handshake(trust, nodes[server].tls)
                 assert trust.relayed.covers(handshake(trust.relayed.context, nodes[server].tls), server)
-    stranger = access_of(node_settings(tmp_path / "c", Issued("stranger", ca)), {})
+    stranger = load_listener_security(node_settings(tmp_path / "c", Issued("stranger", ca)), {})
     assert not trust.relayed.covers(handshake(trust.relayed.context, stranger.tls), "a")
 
 
@@ -145,7 +145,7 @@ def test_expiry_anywhere_in_the_chain_is_announced_14_days_ahead(tmp_path, ca, l
         chain.append(Issued(name, chain[-1], days if name == link else 90))
     chain[1].mount(tmp_path / "ca", ca, Issued("unrelated", days=-1))
     node = node_settings(tmp_path, chain[3], chain[2])
-    assert settle(access_of(node, {})) == types
+    assert settle(load_listener_security(node, {})) == types
     result = check_tls(listening_found(Settings(node=node)))
     assert result.severity == level
     assert level == Severity.INFO or ("TLS certificate" if link == "node" else f"CN={link}") in result.message
@@ -154,9 +154,9 @@ def test_expiry_anywhere_in_the_chain_is_announced_14_days_ahead(tmp_path, ca, l
 @pytest.mark.parametrize("setting", ["admin_token_file", "cluster_token_file"])
 def test_a_new_token_ends_the_sessions_of_the_old_one(tmp_path, setting):
     mount_secret(tmp_path, {"token": OLD})
-    access = access_of(NodeSettings(**{setting: tmp_path / "token"}), {})
-    gate = access.gate(float, float)
-    grant = asyncio.run(by_token(gate, OLD))
+    access = load_listener_security(NodeSettings(**{setting: tmp_path / "token"}), {})
+    gate = access.build_auth_context(float, float)
+    grant = asyncio.run(authenticate_token(gate, OLD))
     mount_secret(tmp_path, {"token": ""})
     assert settle(access) == ["ReloadFailed"]
     mount_secret(tmp_path, {"token": NEW[:17]})
@@ -165,7 +165,7 @@ def test_a_new_token_ends_the_sessions_of_the_old_one(tmp_path, setting):
     mount_secret(tmp_path, {"token": NEW})
     assert settle(access) == []
     assert not grant.stands()
-    assert asyncio.run(by_token(gate, NEW)).principal is grant.principal
+    assert asyncio.run(authenticate_token(gate, NEW)).principal is grant.principal
 
 
 def test_a_renewed_token_stays_out_of_the_log(tmp_path):

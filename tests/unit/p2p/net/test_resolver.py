@@ -12,7 +12,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from config.node_section import NodeSettings
-from p2p.api.access import names_of
+from p2p.api.access import list_allowed_hosts
 from p2p.net import resolver
 from p2p.net.http_client import HttpClient
 from p2p.net.node_calls import Unreachable
@@ -121,5 +121,5 @@ def test_a_connection_to_the_wrong_node_is_not_reused(dns, by_name):
 
 
 def test_a_node_accepts_its_qualified_name_in_the_list_of_peers_but_not_those_of_others():
-    names = names_of(NodeSettings(node_id="pod-1", peers="Pod-1.voters.svc,pod-10.voters.svc"))
+    names = list_allowed_hosts(NodeSettings(node_id="pod-1", peers="Pod-1.voters.svc,pod-10.voters.svc"))
     assert {name for name in names if name.endswith(".svc")} == {"pod-1.voters.svc"}

@@ -60,7 +60,7 @@ class Server:
 
     async def poll(self, game: str = GAME) -> bytes | None:
         await self.create_non_voter.refresh()
-        champion = await self.champions.champion(game)
+        champion = await self.champions.load_champion(game)
         return champion and champion.file.content
 
     def pass_deadline(self) -> tuple[Condition, ...]:
@@ -117,7 +117,7 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
 
             async def playing() -> tuple[str | None, str | None]:
                 await follower.refresh()
-                copied = champions.player(GAME)
+                copied = champions.describe_champion(GAME)
                 return (await node.request("POST", "/move", MOVE))["player"]["sha256"], copied and copied.sha256
 
             assert await playing() == (None, None)
@@ -134,7 +134,7 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
             assert (await playing(), follower.problem) == ((second, second), "")
             monkeypatch.setattr(node_champions, "promotion_elo", lambda *_: 1234.0)
             await follower.refresh()
-            assert champions.player(GAME).elo == 1234
+            assert champions.describe_champion(GAME).elo == 1234
             await node.request("GET", f"/champions/{first}", status=404)
             assert champions.cluster_id == "c1"
             monkeypatch.setattr(LocalConsensus, "write_problem", "no majority")
