@@ -14,12 +14,12 @@ from managers.rental.spending import copy_spending
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
-from p2p.backup.contents import FILE_BYTES_MAX, INVENTORY, PREVIOUS, Inventory, read_inventory
-from p2p.backup.drive import describe_unmounted, remember_drive
-from p2p.backup.files import LAYOUT, DataFile, list_files, list_subfolders, select_newest
+from p2p.backup.contents import FILE_BYTES_MAX, INVENTORY, PREVIOUS, BackupInventory, read_inventory
+from p2p.backup.drive import describe_unmounted_drive, record_mount_point
+from p2p.backup.files import LAYOUT, DataFile, list_files, list_subfolders, select_newest_shards
 from p2p.backup.head import HEADER, STATE, BackupHeader, read_backup_header
 from p2p.backup.lock import LOCK, lock_backup
-from p2p.backup.restore import is_successor
+from p2p.backup.restore import is_successor_cluster
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import (
     copy_whole,
@@ -68,23 +68,23 @@ def write_backup(
     `games_bytes`: only the newest games of this size; None: all. RingriftError if the folder has the backup of an
     unrelated cluster. StorageError or OSError if a disk fails; the earlier backup is still usable then.
     """
-    if problem := describe_unmounted(folder, target):
+    if problem := describe_unmounted_drive(folder, target):
         raise StorageError(problem)
     if exists(NodeFolder(target).node_state):
         raise RingriftError(f"{target} is the data folder of a node: choose another folder")
     prepare_folder(target)
     with lock_backup(target):
-        remember_drive(folder, target)
+        record_mount_point(folder, target)
         header = read_backup_header(target)
         if header is not None and header.cluster_id != state.cluster_id:
-            _archive_predecessor(folder, state, target, header)
+            _archive_previous_cluster(folder, state, target, header)
         elif header is not None:
             state = _choose_newer_state(state, target)
         writer = _BackupWriter(folder, target)
         copy_spending(folder, NodeFolder(target))
         for _ in range(PASSES):
             for file in _select_files(folder, games_bytes):
-                writer.add(file)
+                writer.add_file(file)
                 progress()
         return writer.commit(state, at, is_first=header is None)
 
@@ -100,7 +100,7 @@ class _BackupWriter:
         self._present = set[str]()
         self._damaged: dict[str, str] = {}
 
-    def add(self, file: DataFile) -> None:
+    def add_file(self, file: DataFile) -> None:
         """Copy a file and read it back, unless the backup has it or the node has deleted it."""
         name, copy = file.name, file.locate_in(self._target)
         if name in self._present or name in self._copied or not (sizes := file.read_sizes()):
@@ -109,7 +109,7 @@ class _BackupWriter:
             self._present.add(name)
             return
         if copy.find_damage(self._checksums.pop(name, "")):
-            self._require_drives()
+            self._require_drives_mounted()
             if not file.copy_to(self._target):
                 return
             self._copied[name] = sizes[0]
@@ -124,7 +124,7 @@ class _BackupWriter:
 
     def commit(self, state: ClusterState, at: float, *, is_first: bool) -> BackupReport:
         """Replace the state, once all copies are on the disk."""
-        self._require_drives()
+        self._require_drives_mounted()
         nets = dict.fromkeys(net for learner in state.learners.values() for net in (learner.current, learner.champion))
         missing = tuple(net for net in nets if net and not self._has_net(net))
         for game, learner in state.learners.items():
@@ -136,13 +136,13 @@ class _BackupWriter:
         for subfolder in list_subfolders(self._target):
             sync_folder(subfolder)
         snapshot = StateMachine().dump(state)
-        inventory = Inventory(at=at, state_sha256=hashlib.sha256(snapshot).hexdigest(), files=self._checksums)
+        inventory = BackupInventory(at=at, state_sha256=hashlib.sha256(snapshot).hexdigest(), files=self._checksums)
         for name, content in (
             (INVENTORY, inventory.model_dump_json().encode()),
             (STATE, snapshot),
             (HEADER, BackupHeader(cluster_id=state.cluster_id, at=at).model_dump_json().encode()),
         ):
-            self._require_drives()
+            self._require_drives_mounted()
             write_whole(self._target / name, content)
             sync_folder(self._target)
         return BackupReport(
@@ -157,7 +157,7 @@ class _BackupWriter:
         name = str(LAYOUT.net(sha256))
         return name not in self._damaged and exists(self._target / name)
 
-    def _require_drives(self) -> None:
+    def _require_drives_mounted(self) -> None:
         """Without its drive, the source would look empty, and the target would be created again on another disk."""
         for path, device in self._devices.items():
             status = stat_if_exists(path)
@@ -172,7 +172,7 @@ def _select_files(folder: NodeFolder, games_bytes: int | None) -> Iterator[DataF
             shards.append(file)
         else:
             yield file
-    yield from select_newest(shards, games_bytes or 0)
+    yield from select_newest_shards(shards, games_bytes or 0)
 
 
 def _read_checksums(target: Path) -> dict[str, str]:
@@ -199,9 +199,9 @@ def _choose_newer_state(state: ClusterState, target: Path) -> ClusterState:
     return stored
 
 
-def _archive_predecessor(folder: NodeFolder, state: ClusterState, target: Path, header: BackupHeader) -> None:
+def _archive_previous_cluster(folder: NodeFolder, state: ClusterState, target: Path, header: BackupHeader) -> None:
     """Keep the backup of the cluster that this one continues; RingriftError for any other cluster."""
-    if not is_successor(folder, state, header.cluster_id):
+    if not is_successor_cluster(folder, state, header.cluster_id):
         raise RingriftError(
             f"{target} contains a backup of another cluster ({header.cluster_id}): choose another folder"
         )

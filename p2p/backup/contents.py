@@ -21,7 +21,7 @@ PREVIOUS = "previous"  # has a folder for each cluster that this backup belonged
 FILE_BYTES_MAX = 1 << 30  # of the state and of the inventory
 
 
-class Inventory(BaseModel):
+class BackupInventory(BaseModel):
     """The file inventory.json; it is separate because earlier releases refuse new keys in backup.json."""
 
     format: Literal["ringrift.backup-inventory/1"] = "ringrift.backup-inventory/1"
@@ -31,7 +31,7 @@ class Inventory(BaseModel):
 
 
 @dataclass(frozen=True, slots=True)
-class Contents:
+class BackupContents:
     """What can be restored from a backup."""
 
     root: Path  # the folder with the files
@@ -43,7 +43,7 @@ class Contents:
 
 
 @dataclass(frozen=True, slots=True)
-class Verification:
+class BackupVerification:
     """The result of `backup --verify`."""
 
     cluster_id: str
@@ -54,13 +54,13 @@ class Verification:
     has_inventory: bool  # without one, deleted games and results go unnoticed
 
 
-def verify_backup(backup: Path) -> Verification:
-    """Read every file of a backup, and change nothing; errors as `read_contents`."""
-    contents = read_contents(backup)
+def verify_backup(backup: Path) -> BackupVerification:
+    """Read every file of a backup, and change nothing; errors as `read_verified_contents`."""
+    contents = read_verified_contents(backup)
     games: dict[str, int] = {}
     for manifest in (read_manifest(file.path) for file in contents.files if file.kind == "shard"):
         games |= {part.stem: part.games for part in manifest.parts} or {manifest.stem: manifest.counts.games}
-    return Verification(
+    return BackupVerification(
         cluster_id=contents.header.cluster_id,
         at=contents.header.at,
         files=len(contents.files),
@@ -70,7 +70,7 @@ def verify_backup(backup: Path) -> Verification:
     )
 
 
-def read_contents(backup: Path) -> Contents:
+def read_verified_contents(backup: Path) -> BackupContents:
     """Check every file of a backup; RingriftError if nothing can be restored from it."""
     header = read_backup_header(backup)
     if header is None:
@@ -88,7 +88,7 @@ def read_contents(backup: Path) -> Contents:
         state = StateMachine().load(snapshot)
     except StorageError as error:
         raise StorageError(f"{backup / STATE}: {error}") from error
-    folder, intact = NodeFolder(_find_root(backup)), list[DataFile]()
+    folder, intact = NodeFolder(_find_files_root(backup)), list[DataFile]()
     expected = dict(inventory.files) if inventory else {}
     for file in list_files(folder):
         if damage := file.find_damage(expected.pop(file.name, "")):
@@ -100,19 +100,19 @@ def read_contents(backup: Path) -> Contents:
         if learner.champion and not exists(folder.net(learner.champion)):
             missing[folder.net(learner.champion)] = f"the champion of {game} is missing"
     problems += [f"{path}: {text}" for path, text in missing.items()]
-    return Contents(folder.root, header, state, intact, problems, inventory is not None)
+    return BackupContents(folder.root, header, state, intact, problems, inventory is not None)
 
 
-def read_inventory(backup: Path) -> Inventory | None:
+def read_inventory(backup: Path) -> BackupInventory | None:
     """The inventory; None for a backup from before 0.4.0. StorageError if it cannot be read."""
     path = backup / INVENTORY
     try:
-        return Inventory.model_validate_json(read_bounded(path, FILE_BYTES_MAX)) if exists(path) else None
+        return BackupInventory.model_validate_json(read_bounded(path, FILE_BYTES_MAX)) if exists(path) else None
     except ValidationError:
         raise StorageError(f"{path}: damaged, or written by a newer version") from None
 
 
-def _find_root(backup: Path) -> Path:
+def _find_files_root(backup: Path) -> Path:
     """The backup of a previous cluster shares the files of the backup that contains it."""
     parent = backup.resolve().parent
     return parent.parent if parent.name == PREVIOUS and exists(parent.parent / HEADER) else backup

@@ -28,7 +28,7 @@ class KnownDrives(BaseModel):
     mount_points: tuple[Path, ...] = ()
 
 
-def describe_unmounted(folder: NodeFolder, target: Path) -> str:
+def describe_unmounted_drive(folder: NodeFolder, target: Path) -> str:
     """A message if `target` belongs on a drive that is not mounted, else ""."""
     if not exists(target / HEADER):
         for mount_point in _read_mount_points(folder):
@@ -40,7 +40,7 @@ def describe_unmounted(folder: NodeFolder, target: Path) -> str:
     return ""
 
 
-def remember_drive(folder: NodeFolder, target: Path) -> None:
+def record_mount_point(folder: NodeFolder, target: Path) -> None:
     """Record the mount point of a backup, unless the node's data is below it too."""
     target = target.resolve()
     mount_point = next(filter(os.path.ismount, (target, *target.parents)))

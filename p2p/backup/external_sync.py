@@ -20,7 +20,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_role import ExclusiveRole
 from managers.state.proposer import Clock
-from p2p.backup.drive import describe_unmounted
+from p2p.backup.drive import describe_unmounted_drive
 from p2p.backup.head import HEADER
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, stat_if_exists
@@ -46,7 +46,7 @@ BACKUP = DutySpec(
 logger = logging.getLogger(__name__)
 
 
-class ExternalSync:
+class BackupScheduler:
     """Backs up one node at intervals."""
 
     def __init__(
@@ -88,11 +88,11 @@ class ExternalSync:
                 node=node,
             )
 
-    async def poll(self, beat: Beat) -> None:
+    async def back_up_if_due(self, beat: Beat) -> None:
         """Make a backup if one is due and the drive is connected."""
         try:
-            if await self._is_due(beat) and await self._may_write():
-                result = await self._run_child(beat)
+            if await self._is_due(beat) and await self._acquire_writer_role():
+                result = await self._run_backup_process(beat)
                 self._record_result(*result)
                 await self._role.release()
         except (StorageError, OSError) as error:
@@ -100,7 +100,7 @@ class ExternalSync:
                 self._record_result(1, [str(error)])
 
     async def _run(self, beat: Beat) -> None:
-        await every(POLL_S, lambda: self.poll(beat), timeout_s=COPY_MAX_S, beat=beat)
+        await every(POLL_S, lambda: self.back_up_if_due(beat), timeout_s=COPY_MAX_S, beat=beat)
 
     def _compute_deadline_s(self) -> float:
         grace_s = min(self._interval_s, HOUR_S) * (MISSED_MAX - 1 if self._disconnected and self._is_drive_known else 1)
@@ -124,14 +124,14 @@ class ExternalSync:
 
     def _inspect_drive(self) -> tuple[str, float | None]:
         """Why the folder is not available, or ""; and when its backup was written, if it has one."""
-        is_present, unmounted = exists(self._target), describe_unmounted(self._folder, self._target)
+        is_present, unmounted = exists(self._target), describe_unmounted_drive(self._folder, self._target)
         self._is_drive_known |= is_present or bool(unmounted)
         if not is_present:
             return f"{self._target} does not exist", None
         header = stat_if_exists(self._target / HEADER)
         return unmounted, header.st_mtime if header else None
 
-    async def _may_write(self) -> bool:
+    async def _acquire_writer_role(self) -> bool:
         """Take the role or renew its lease; False if another node has it. Without a majority a backup matters most."""
         await self._role.acquire()
         return self._role.other_holder is None
@@ -151,7 +151,7 @@ class ExternalSync:
         for line in lines:
             logger.warning("EXTERNAL_SYNC: %s", line)
 
-    async def _run_child(self, beat: Beat) -> tuple[int, Sequence[str]]:
+    async def _run_backup_process(self, beat: Beat) -> tuple[int, Sequence[str]]:
         """Run the child process; returns its exit code and its last lines."""
         process = await asyncio.create_subprocess_exec(
             *COMMAND, self._folder.root, self._target,
@@ -177,7 +177,7 @@ class ExternalSync:
                     return reader.result(), lines
                 silent_beats += 1
                 beat()
-                await self._may_write()
+                await self._acquire_writer_role()
         finally:
             if process.returncode is None:
                 process.kill()

@@ -52,7 +52,7 @@ class DataFile:
     def find_damage(self, checksum: str = "") -> str:
         """Read the file, and compare it with its name and an earlier `checksum`; returns the fault, or ""."""
         try:
-            self._check()
+            self._verify_content()
             if checksum and checksum != self.compute_checksum():
                 return f"{self.paths[-1]}: damaged: it has changed since it was backed up"
         except StorageError as error:
@@ -65,7 +65,7 @@ class DataFile:
         make_folder(copy.path.parent)
         return all(map(copy_whole, self.paths, copy.paths))
 
-    def _check(self) -> None:
+    def _verify_content(self) -> None:
         match self.kind:
             case "match":
                 read_match(self.path)
@@ -81,7 +81,7 @@ class DataFile:
 
 def list_files(folder: NodeFolder) -> Iterator[DataFile]:
     """The files of a data folder or a backup, nets first; StorageError if a folder cannot be listed."""
-    for kind, suffix, source, target in _locations():
+    for kind, suffix, source, target in _backed_up_folders():
         for path in list_folder(folder.root / source):
             if path.suffix == suffix and not path.name.startswith("."):
                 content = path.with_suffix(ARRAYS) if kind == "shard" else path
@@ -90,11 +90,11 @@ def list_files(folder: NodeFolder) -> Iterator[DataFile]:
 
 def list_subfolders(root: Path) -> list[Path]:
     """The existing folders of a backup or a restored folder that hold copies or lead to them."""
-    names = {name for *_, target in _locations() for name in (target, *target.parents[:-1])}
+    names = {name for *_, target in _backed_up_folders() for name in (target, *target.parents[:-1])}
     return [root / name for name in sorted(names) if stat_if_exists(root / name)]
 
 
-def select_newest(shards: Iterable[DataFile], size_bytes: int) -> Iterator[DataFile]:
+def select_newest_shards(shards: Iterable[DataFile], size_bytes: int) -> Iterator[DataFile]:
     """The shards with the most recently played games, up to a total size; no game takes space twice."""
     ranked = []
     for shard in shards:
@@ -119,7 +119,7 @@ def select_newest(shards: Iterable[DataFile], size_bytes: int) -> Iterator[DataF
             yield shard
 
 
-def _locations() -> Iterator[tuple[Kind, str, Path, Path]]:
+def _backed_up_folders() -> Iterator[tuple[Kind, str, Path, Path]]:
     """Each kind with the suffix that marks a complete file, its folder on a node, and its folder in a backup."""
     nets = LAYOUT.net("any").parent
     yield "net", ".pth", nets, nets

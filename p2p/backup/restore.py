@@ -19,7 +19,7 @@ from managers.state.commands import Command, Leave
 from managers.state.learners import Learner
 from managers.state.machine import StateMachine
 from managers.state.schema_marks import read_snapshot_schema
-from p2p.backup.contents import PREVIOUS, read_contents
+from p2p.backup.contents import PREVIOUS, read_verified_contents
 from p2p.backup.files import DataFile, list_subfolders
 from p2p.backup.head import read_backup_header
 from p2p.membership.lineage import read_predecessors, write_lineage
@@ -36,7 +36,7 @@ EMPTY_RECORD = b"restored"  # a snapshot follows a record; this one changes noth
 
 
 @dataclass(frozen=True, slots=True)
-class Restored:
+class RestoreResult:
     """The result of a restore."""
 
     cluster_id: str  # of the new cluster
@@ -46,7 +46,7 @@ class Restored:
     has_settings: bool = False  # whether the backup includes the cluster's settings, and so its list of games
 
 
-def restore(backup: Path, folder: NodeFolder) -> Restored:
+def restore(backup: Path, folder: NodeFolder) -> RestoreResult:
     """Fill a folder from a backup; blocks on the disk.
 
     RingriftError if the backup is missing, or if a node has already used the folder. StorageError if a disk fails, or
@@ -54,21 +54,21 @@ def restore(backup: Path, folder: NodeFolder) -> Restored:
     """
     if any(map(exists, (folder.node_state, folder.log, folder.key))):
         raise RingriftError(f"{folder.root} already holds the data of a node; choose an empty folder")
-    contents = read_contents(backup)
+    contents = read_verified_contents(backup)
     prepare_folder(folder.root)
     copied = _copy_missing(_drop_merged_parts(contents.files), folder.root)
     copy_spending(NodeFolder(contents.root), folder)
     if (latest := read_backup_header(contents.root)) is None:  # else its files would pass for damaged ones
         raise StorageError(f"{backup} was unmounted or removed during the restore: reconnect it and try again")
-    new = for_new_cluster(contents.state, secrets.token_hex(ID_BYTES))
+    new = build_new_cluster_state(contents.state, secrets.token_hex(ID_BYTES))
     earlier = (path.name for path in list_folder(contents.root / PREVIOUS))
     write_lineage(folder, new.cluster_id, {latest.cluster_id, *earlier})
-    _write_log(folder, StateMachine().dump(new))
+    _write_initial_log(folder, StateMachine().dump(new))
     games = sorted(game for game, learner in new.learners.items() if learner.nets or learner.total_data.games)
-    return Restored(new.cluster_id, copied, tuple(contents.problems), tuple(games), new.settings is not None)
+    return RestoreResult(new.cluster_id, copied, tuple(contents.problems), tuple(games), new.settings is not None)
 
 
-def is_successor(folder: NodeFolder, state: ClusterState, cluster_id: str) -> bool:
+def is_successor_cluster(folder: NodeFolder, state: ClusterState, cluster_id: str) -> bool:
     """Whether the cluster of a node was restored or recovered from another one.
 
     Only its first node has the lineage. The others can tell by the games that the cluster has inherited.
@@ -77,7 +77,7 @@ def is_successor(folder: NodeFolder, state: ClusterState, cluster_id: str) -> bo
     return has_its_games or cluster_id in read_predecessors(folder, state.cluster_id)
 
 
-def for_new_cluster(state: ClusterState, cluster_id: str) -> ClusterState:
+def build_new_cluster_state(state: ClusterState, cluster_id: str) -> ClusterState:
     """The state without the old nodes: their jobs wait in the queue, and their games still count.
 
     The seq leaps ahead, so that old results and orders are never taken for new ones.
@@ -118,12 +118,12 @@ def _copy_missing(files: list[DataFile], root: Path) -> int:
     return len(missing)
 
 
-def _write_log(folder: NodeFolder, snapshot: bytes) -> None:
+def _write_initial_log(folder: NodeFolder, snapshot: bytes) -> None:
     """Write the log of a single-node cluster that starts from a state; the write is atomic."""
-    aside = folder.log.with_name(f"{folder.log.name}.new")
-    shutil.rmtree(aside, ignore_errors=True)  # of a restore that was interrupted
-    make_folder(aside)
-    log = DurableLog(DiskFolder(aside))
+    staged = folder.log.with_name(f"{folder.log.name}.new")
+    shutil.rmtree(staged, ignore_errors=True)  # of a restore that was interrupted
+    make_folder(staged)
+    log = DurableLog(DiskFolder(staged))
     log.recover()
     try:
         log.require_schema(read_snapshot_schema(snapshot))
@@ -132,5 +132,5 @@ def _write_log(folder: NodeFolder, snapshot: bytes) -> None:
             log.compact(snapshot)
     finally:
         log.close()
-    aside.rename(folder.log)
+    staged.rename(folder.log)
     sync_folder(folder.root)

@@ -13,7 +13,7 @@ from p2p.cli.options import JsonOption, now_s
 if TYPE_CHECKING:
     from managers.state.cluster_state import ClusterState
     from p2p.backup.backup import BackupReport
-    from p2p.backup.contents import Verification
+    from p2p.backup.contents import BackupVerification
 
 GB = 1_000_000_000
 STATE_S = 60.0  # for the node to send its state
@@ -100,7 +100,7 @@ def _back_up(root: Path, target: Path, games_gb: float | None, *, is_quiet: bool
     return report
 
 
-def _print_verification(verification: "Verification") -> None:
+def _print_verification(verification: "BackupVerification") -> None:
     made_at = datetime.fromtimestamp(verification.at, UTC)
     typer.echo(
         f"backup of {made_at:%Y-%m-%d %H:%M} UTC; intact files: {verification.files}; games: {verification.games}"

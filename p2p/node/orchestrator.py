@@ -37,7 +37,7 @@ from managers.state.members import EXTERNAL_SYNC_LEADER, next_session
 from managers.state.ports import Launcher
 from managers.state.proposer import Proposer
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.backup.external_sync import ExternalSync
+from p2p.backup.external_sync import BackupScheduler
 from p2p.exchange.exchange import Exchange
 from p2p.membership.addresses import own_addresses, strangers
 from p2p.membership.admission import Admission
@@ -240,7 +240,9 @@ class Node:
         self.renting = Renting(local, self.member_admin, keys, calls, exchange.withdrawn)
         role, hours = local.role(EXTERNAL_SYNC_LEADER), settings.exchange.backup_hours
         targets = () if settings.exchange.backup_folder is None else (settings.exchange.backup_folder.absolute(),)
-        self._backups = tuple(ExternalSync(folder.root, path, hours, role, run.clock, local.duties) for path in targets)
+        self._backups = tuple(
+            BackupScheduler(folder.root, path, hours, role, run.clock, local.duties) for path in targets
+        )
         self._connect_listeners()
 
     def _connect_listeners(self) -> None:

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from p2p.backup.contents import read_contents, verify_backup
-from p2p.backup.restore import for_new_cluster
+from p2p.backup.contents import read_verified_contents, verify_backup
+from p2p.backup.restore import build_new_cluster_state
 from ringrift_core.errors import StorageError
 from tests.container import _unshare, need_mounts
 from tests.exchange_files import put_shard
@@ -48,14 +48,14 @@ def kill_at_each_write(root: Path) -> None:
         source = Source(root / str(number))
         source.back_up()
         put_shard(source.shards, b"new")
-        source.cluster.state = for_new_cluster(source.cluster.state, NEW_ID)  # the backup with the most steps
+        source.cluster.state = build_new_cluster_state(source.cluster.state, NEW_ID)  # the backup with the most steps
         if not is_killed(source, number):
             break
         verification = verify_backup(source.target)
         assert (verification.problems, verification.games >= 6) == ((), True)
         source.back_up()
         assert verify_backup(source.target).games == 8
-        assert read_contents(source.target / "previous" / OLD_ID).state.cluster_id == OLD_ID
+        assert read_verified_contents(source.target / "previous" / OLD_ID).state.cluster_id == OLD_ID
         assert not list(source.target.rglob(".tmp-*"))
     assert number > 10
 

@@ -25,7 +25,7 @@ from managers.state.commands import (
 from managers.state.machine import StateMachine
 from managers.state.members import RENTER, NodeOrigin
 from managers.state.schema import NotFinalizedError
-from p2p.backup.restore import for_new_cluster
+from p2p.backup.restore import build_new_cluster_state
 from p2p.net.command_rights import refusal_of
 from p2p.net.member_keys import MemberKeys
 from p2p.net.view_token import make_view_token, may_view
@@ -103,7 +103,7 @@ def test_tokens_survive_finalization_without_their_old_encodings():
         assert may_view(state, token, cluster.now)
         assert (state.admin_token.digest, state.unconfirmed_rentals) == ("d" * 64, (RENTED,))
         assert MemberKeys(lambda state=state: state, "owner").known(RENTED).is_guest
-        restored = decode_state(encode_state(for_new_cluster(state, "e" * 32)))
+        restored = decode_state(encode_state(build_new_cluster_state(state, "e" * 32)))
         assert (restored.used_name_count, restored.admin_token, restored.roles) == (0, None, {})
     assert "another key" in cluster.refused(Join(node=RENTED, session=SESSION, cores=1))
     cluster.join(RENTED, public_key=KEY, origin=NodeOrigin.INVITED)

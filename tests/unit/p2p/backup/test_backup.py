@@ -13,8 +13,8 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import FoundCluster
 from p2p.backup import lock
 from p2p.backup.backup import MissingChampionError, write_backup
-from p2p.backup.contents import read_contents, verify_backup
-from p2p.backup.restore import for_new_cluster, restore
+from p2p.backup.contents import read_verified_contents, verify_backup
+from p2p.backup.restore import build_new_cluster_state, restore
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.merge import merge_folder
@@ -123,7 +123,7 @@ def test_a_state_without_its_champion_does_not_replace_a_usable_one(source):
     source.cluster.crowned(digest(2))
     with pytest.raises(MissingChampionError):
         source.back_up()
-    assert read_contents(source.target).state.learner(GAME).champion == NET
+    assert read_verified_contents(source.target).state.learner(GAME).champion == NET
 
 
 def test_an_outdated_member_does_not_turn_the_state_back(source, caplog):
@@ -132,7 +132,7 @@ def test_an_outdated_member_does_not_turn_the_state_back(source, caplog):
     source.cluster.counted(games=100)
     source.back_up()
     write_backup(source.folder, outdated, source.target, 1e10)
-    assert read_contents(source.target).state.seq == source.cluster.state.seq
+    assert read_verified_contents(source.target).state.seq == source.cluster.state.seq
     assert "newer than this node's" in caplog.text
 
 
@@ -155,7 +155,7 @@ def test_a_restored_cluster_continues_in_the_folder_and_keeps_what_it_was_restor
     snapshot = (source.target / "state.json").read_bytes()
     with pytest.raises(RingriftError, match="another cluster"):
         write_backup(source.folder, ClusterState(cluster_id=NEW_ID), source.target, 1.0)
-    source.cluster.state = for_new_cluster(source.cluster.state, NEW_ID)  # as on a node that has joined later
+    source.cluster.state = build_new_cluster_state(source.cluster.state, NEW_ID)  # as on a node that has joined later
     assert source.back_up().copied == source.back_up().copied == 0
     assert verify_backup(source.target).cluster_id == NEW_ID
     previous = source.target / "previous" / OLD_ID

@@ -14,7 +14,7 @@ from managers.state.cluster_role import ExclusiveRole
 from managers.state.commands import TakeRole
 from managers.state.members import EXTERNAL_SYNC_LEADER
 from p2p.backup import external_sync
-from p2p.backup.external_sync import HOUR_S, MISSED_MAX, POSTPONED_MAX, RETRY_S, ExternalSync
+from p2p.backup.external_sync import HOUR_S, MISSED_MAX, POSTPONED_MAX, RETRY_S, BackupScheduler
 from tests.commanded import Commanded
 from tests.io_errors import unreadable
 
@@ -22,7 +22,7 @@ WRITER = 'printf x >> "$2/backup.json"'
 
 
 class Node:
-    """ExternalSync with a fake clock, and a shell script for its child."""
+    """BackupScheduler with a fake clock, and a shell script for its child."""
 
     def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.now, self.cluster, self.monkeypatch = time.time(), Commanded(), monkeypatch
@@ -36,12 +36,12 @@ class Node:
         role = ExclusiveRole(EXTERNAL_SYNC_LEADER, "a", 1, self.cluster, write, lambda: self.cluster.now)
         self.conditions = ConditionRegistry(lambda: self.now)
         duties = DutyRegistry(self.conditions, lambda: self.now)
-        self.sync = ExternalSync(root, self.target, 1, role, lambda: self.now, duties)
+        self.sync = BackupScheduler(root, self.target, 1, role, lambda: self.now, duties)
         self.conditions.add_source(lambda: self.sync.list_conditions("a"))
 
     def poll(self, script: str = WRITER, beat=lambda: None) -> set[str]:
         self.monkeypatch.setattr(external_sync, "COMMAND", ("sh", "-c", script, "child"))
-        asyncio.run(self.sync.poll(beat))
+        asyncio.run(self.sync.back_up_if_due(beat))
         return self.wait(10)
 
     def wait(self, seconds: float) -> set[str]:

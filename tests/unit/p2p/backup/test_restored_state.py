@@ -4,7 +4,7 @@ from managers.state.commands import FoundCluster, Join, ReportDataCount, SetVote
 from managers.state.jobs import JobStatus
 from managers.state.learners import DataCount
 from managers.state.members import LEADER
-from p2p.backup.restore import for_new_cluster
+from p2p.backup.restore import build_new_cluster_state
 from tests.commanded import GAME, NODE, alone, digest
 
 NEW_ID = "ab" * 16
@@ -20,7 +20,7 @@ def test_the_old_nodes_are_gone_and_what_they_have_learned_stays():
     loop.crowned(digest(1), elo=1400)
     running = loop.running_selfplay()
     old = loop.state
-    new = for_new_cluster(old, NEW_ID)
+    new = build_new_cluster_state(old, NEW_ID)
 
     assert (new.cluster_id, new.members, new.voters, new.roles) == (NEW_ID, {}, (), {})
     assert new.learner(GAME).champion == digest(1)

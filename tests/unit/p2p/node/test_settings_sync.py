@@ -11,7 +11,7 @@ from config.loading import load_settings
 from managers.local_node import LocalObservations
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import ChangeSettings, FinalizeUpgrade, FoundCluster, Join, Leave, SetVoters, TakeRole
-from p2p.backup.restore import for_new_cluster
+from p2p.backup.restore import build_new_cluster_state
 from p2p.node.settings_conflicts import SettingsConflicts
 from p2p.node.settings_sync import SettingsSync
 from ringrift_core.errors import StorageError
@@ -169,7 +169,7 @@ def test_a_damaged_file_reverts_nothing_and_is_replaced(cluster, caplog):
 
 
 def test_a_restored_cluster_keeps_its_settings_and_takes_the_founders_flags(cluster):
-    cluster.state, cluster.root = for_new_cluster(cluster.state, "2" * 32), cluster.root / "restored"
+    cluster.state, cluster.root = build_new_cluster_state(cluster.state, "2" * 32), cluster.root / "restored"
     cluster.start("a", {STEPS: 9})
     assert cluster.values == {"seed": 2, STEPS: 9}
 
