@@ -21,7 +21,7 @@ from benchmarks.loop_selfplay import NEVER, answer, arguments, loop_command, sho
 from benchmarks.selfplay_sides import READY_S, Rates, Side, await_ready, in_turns, kill_all, register_random_net, start
 from config.loading import load_settings
 from managers.runtime.node_folder import NodeFolder
-from p2p.cli.up import make_token, refuse_taken
+from p2p.cli.up import ensure_cluster_token, require_free_ports
 from p2p.local_cluster.plan import NodePlan, SharedOptions, arguments_of, plan_of
 from ringrift_core.errors import RulesError
 from ringrift_core.storage import make_folder
@@ -35,9 +35,9 @@ def plans(asked: argparse.Namespace, folder: Path) -> tuple[NodePlan, ...]:
     """Plan the nodes, with the cores divided among them as `up` does."""
     node = load_settings(overrides={"node.data_dir": str(folder), "node.port": PORT}).settings.node
     found = plan_of(node, NODES, asked.processes, many_hosts=sys.platform == "linux")
-    refuse_taken(found)
+    require_free_ports(found)
     make_folder(folder)
-    make_token(found[0].token_file)
+    ensure_cluster_token(found[0].token_file)
     return found
 
 

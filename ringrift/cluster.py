@@ -8,7 +8,7 @@ from pathlib import Path
 from config.environment import process_environment
 from managers.report.status_records import NodeStatus
 from p2p.api.scheduling_records import ExportResponse
-from p2p.cli.node_target import TOKEN, call_node, choose_node, read
+from p2p.cli.node_target import TOKEN, call_node, choose_node, parse_json
 from p2p.client.experiments import ExperimentClient
 from p2p.client.pipeline_actions import EXPORT_S
 from p2p.net.node_client import fetch
@@ -29,7 +29,7 @@ class Cluster:
 
     def status(self) -> NodeStatus:
         """The nodes, jobs and champions (docs/formats/status.md)."""
-        return read(NodeStatus, self._send("GET", "/status", None))
+        return parse_json(NodeStatus, self._send("GET", "/status", None))
 
     def export_games(self, game: str) -> Path:
         """Collect the replay window from all machines in a folder on this node, and return that folder.
@@ -42,7 +42,7 @@ class Cluster:
             content = fetch(self._node.data_dir, *request, timeout_s=EXPORT_S)
         else:
             content = replace(self._node.http, timeout_s=EXPORT_S).ask(*request)
-        export = read(ExportResponse, content)
+        export = parse_json(ExportResponse, content)
         if not export.shards:
             raise StorageError("; ".join(export.problems))
         if export.problems:

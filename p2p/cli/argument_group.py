@@ -5,7 +5,7 @@ from typing import Any
 from typer.core import TyperGroup
 
 
-class ArgumentGroup(TyperGroup):
+class OptionalArgumentGroup(TyperGroup):
     """A group that also takes an argument in place of a command, as in `jobs ID` and `config PATH`."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401 - typer has a Context of its own inside

@@ -48,7 +48,7 @@ def backup(
 
     source, result = context.get_parameter_source("data_dir"), dict[str, object]()
     if not verify or games_gb is not None or (source is not None and source.name != "DEFAULT"):
-        result |= asdict(_back_up(data_dir.absolute(), target.absolute(), games_gb, is_quiet=as_json))
+        result |= asdict(_run_backup(data_dir.absolute(), target.absolute(), games_gb, is_quiet=as_json))
     if verify:
         verification = verify_backup(target.absolute())
         result |= asdict(verification)
@@ -84,12 +84,12 @@ def restore(
         typer.echo(f"start it: {shlex.join(['ringrift-p2p', '--data-dir', str(folder.root), *games])}")
 
 
-def _back_up(root: Path, target: Path, games_gb: float | None, *, is_quiet: bool) -> "BackupReport":
+def _run_backup(root: Path, target: Path, games_gb: float | None, *, is_quiet: bool) -> "BackupReport":
     from managers.runtime.node_folder import NodeFolder
     from p2p.backup.backup import write_backup
 
     games_bytes = int(games_gb * GB) if games_gb is not None and math.isfinite(games_gb * GB) else None
-    report = write_backup(NodeFolder(root), _read_state(root), target, now_s(), games_bytes)
+    report = write_backup(NodeFolder(root), _read_cluster_state(root), target, now_s(), games_bytes)
     if not is_quiet:
         size = f"{report.copied_bytes / 1e6:.1f} MB"
         typer.echo(f"copied {report.copied} files ({size}); {report.present} were already in the backup")
@@ -115,11 +115,11 @@ def _print_verification(verification: "BackupVerification") -> None:
         typer.echo("no problems found")
 
 
-def _read_state(root: Path) -> "ClusterState":
+def _read_cluster_state(root: Path) -> "ClusterState":
     """The replicated state as the node in a folder knows it, running or not."""
     from managers.runtime.node_folder import NodeFolder
     from managers.state.machine import StateMachine
-    from p2p.cli.loop import refuse_stranger, run_coroutine, settings_of
+    from p2p.cli.loop import load_cli_settings, require_data_dir, run_coroutine
     from p2p.membership.recovery import recoverable
     from p2p.membership.resting import facts_of
     from p2p.net.node_client import NotRunning, fetch
@@ -129,7 +129,7 @@ def _read_state(root: Path) -> "ClusterState":
     try:
         return StateMachine().load(fetch(root, "GET", "/admin/state", timeout_s=STATE_S))
     except NotRunning:
-        settings = settings_of(None, None, [], {"node.data_dir": str(root)}, None).settings
+        settings = load_cli_settings(None, None, [], {"node.data_dir": str(root)}, None).settings
     folder = NodeFolder(root)
     mode = kind_of(folder, facts_of(folder)) if folder.node_state.exists() else ConsensusMode.ALONE
     if mode is ConsensusMode.FOLLOWER and not folder.state_copy.exists():
@@ -137,7 +137,7 @@ def _read_state(root: Path) -> "ClusterState":
     if mode is not ConsensusMode.ALONE:
         with recoverable(root) as member:
             return member.state
-    refuse_stranger(settings)
+    require_data_dir(settings)
 
     async def read() -> "ClusterState":
         async with opened_state(settings) as consensus:

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.options import SEED_MAX, BoardOption, GameOption, JsonOption, PlayersOption, config_key, prepare
+from p2p.cli.options import SEED_MAX, BoardOption, GameOption, JsonOption, PlayersOption, compile_kernels, resolve_game
 
 bench = typer.Typer(help="Measure the speed of the engine, search, selfplay and training.", no_args_is_help=True)
 
@@ -25,8 +25,8 @@ def engine(
     from ringrift_core.commands.bench_engine import bench_engine, json_report, text_report
     from ringrift_core.game.config_key import ConfigKey
 
-    prepare()
-    key = ConfigKey.parse(config_key(game, board_type, num_players))
+    compile_kernels()
+    key = ConfigKey.parse(resolve_game(game, board_type, num_players))
     report = bench_engine(key, games=games, seed=seed, runs=runs)
     typer.echo(json.dumps(json_report(report)) if as_json else text_report(report))
 
@@ -46,8 +46,8 @@ def bench_search(
     from ringrift_core.commands.bench_search import bench_search as run
     from ringrift_core.commands.bench_search import text_report
 
-    prepare()
-    report = run(config_key(game, board_type, num_players), model, sims or [16, 64], slots, seed)
+    compile_kernels()
+    report = run(resolve_game(game, board_type, num_players), model, sims or [16, 64], slots, seed)
     typer.echo(json.dumps(report) if as_json else text_report(report))
 
 
@@ -69,8 +69,8 @@ def bench_selfplay(
     from ringrift_core.commands.bench_selfplay import bench_selfplay as run
     from ringrift_core.commands.bench_selfplay import text_report
 
-    prepare()
-    report = run(config_key(game, board_type, num_players), size or ["micro", "nano"], sims, seconds, runs, seed)
+    compile_kernels()
+    report = run(resolve_game(game, board_type, num_players), size or ["micro", "nano"], sims, seconds, runs, seed)
     typer.echo(json.dumps(report) if as_json else text_report(report))
 
 
@@ -97,7 +97,7 @@ def bench_train(
     from ringrift_core.commands.bench_train import bench_train as run
     from ringrift_core.commands.bench_train import text_report
 
-    prepare()
+    compile_kernels()
     sizes = size or ["nano", "micro"]
-    report = run(config_key(game, board_type, num_players), folder, sizes, batch=batch, steps=steps, runs=runs)
+    report = run(resolve_game(game, board_type, num_players), folder, sizes, batch=batch, steps=steps, runs=runs)
     typer.echo(json.dumps(report) if as_json else text_report(report))

@@ -6,10 +6,10 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.argument_group import ArgumentGroup
-from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
+from p2p.cli.argument_group import OptionalArgumentGroup
+from p2p.cli.node_target import FolderOption, NodeTarget, RawJsonOption, UrlOption, call_node, choose_node, parse_json
 
-config = typer.Typer(cls=ArgumentGroup, invoke_without_command=True)
+config = typer.Typer(cls=OptionalArgumentGroup, invoke_without_command=True)
 
 PathArgument = Annotated[str | None, typer.Argument(metavar="PATH", help="A setting, or a section, such as training.")]
 GameArgument = Annotated[str, typer.Argument(metavar="GAME", help="Config key, such as hex8_2p.")]
@@ -30,12 +30,12 @@ GAME_COMMANDS = {
 
 
 @config.callback()
-def show(
+def show_settings(
     context: typer.Context,
     path: PathArgument = None,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Show the settings that a node uses: value, source and meaning; or change those of the cluster."""
     if context.invoked_subcommand is not None:
@@ -49,9 +49,9 @@ def show(
         typer.echo(content)
     else:
         from p2p.api.answers import ConfigResponse
-        from p2p.cli.config_view import setting_lines
+        from p2p.cli.config_view import format_settings
 
-        typer.echo("\n".join(setting_lines(read(ConfigResponse, content), path)))
+        typer.echo("\n".join(format_settings(parse_json(ConfigResponse, content), path)))
 
 
 @config.command("set")
@@ -62,11 +62,11 @@ def set_values(
     revision: RevisionOption = None,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Change cluster-wide settings on all nodes: either all the values, or none if one is invalid."""
-    body = {"set": _split_assignments(assignments), "dry_run": dry_run, "reason": reason, "revision": revision}
-    _post(choose_node(url, data_dir), "/admin/config", body, as_json=as_json)
+    body = {"set": _parse_assignments(assignments), "dry_run": dry_run, "reason": reason, "revision": revision}
+    _send_settings_change(choose_node(url, data_dir), "/admin/config", body, as_json=as_json)
 
 
 @config.command()
@@ -77,11 +77,11 @@ def unset(
     revision: RevisionOption = None,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Return cluster-wide settings to their built-in defaults."""
     body = {"unset": keys, "dry_run": dry_run, "reason": reason, "revision": revision}
-    _post(choose_node(url, data_dir), "/admin/config", body, as_json=as_json)
+    _send_settings_change(choose_node(url, data_dir), "/admin/config", body, as_json=as_json)
 
 
 @config.command()
@@ -93,7 +93,7 @@ def apply(
     revision: RevisionOption = None,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Set all cluster-wide settings of a file in one step; its per-node settings are skipped."""
     from config.changes import read_cluster_file
@@ -103,7 +103,7 @@ def apply(
         typer.echo(f"note: {warning}", err=True)
     reason = reason or f"from {file.name}"
     body = {"set": values, "prune": prune, "dry_run": dry_run, "reason": reason, "revision": revision}
-    _post(choose_node(url, data_dir), "/admin/config", body, as_json=as_json)
+    _send_settings_change(choose_node(url, data_dir), "/admin/config", body, as_json=as_json)
 
 
 @config.command()
@@ -112,11 +112,11 @@ def diff(
     prune: PruneOption = False,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Show where the cluster's settings differ from the defaults and from the node's own, or from a file."""
     from p2p.api.settings_records import ClusterConfig
-    from p2p.cli.config_view import diff_lines
+    from p2p.cli.config_view import format_settings_diff
 
     if file is not None:
         apply(file, prune=prune, dry_run=True, url=url, data_dir=data_dir, as_json=as_json)
@@ -124,17 +124,17 @@ def diff(
     if prune:
         raise typer.BadParameter("--prune requires a FILE")
     content = call_node(choose_node(url, data_dir), "/config/cluster")
-    typer.echo(content if as_json else "\n".join(diff_lines(read(ClusterConfig, content))))
+    typer.echo(content if as_json else "\n".join(format_settings_diff(parse_json(ClusterConfig, content))))
 
 
 @config.command()
-def history(url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False) -> None:
+def history(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJsonOption = False) -> None:
     """List the latest revisions of the cluster's settings: who changed what, and when."""
     from p2p.api.settings_records import ConfigHistory
-    from p2p.cli.config_view import history_lines
+    from p2p.cli.config_view import format_history
 
     content = call_node(choose_node(url, data_dir), "/config/history")
-    typer.echo(content if as_json else "\n".join(history_lines(read(ConfigHistory, content))))
+    typer.echo(content if as_json else "\n".join(format_history(parse_json(ConfigHistory, content))))
 
 
 @config.command()
@@ -145,11 +145,11 @@ def undo(
     revision: RevisionOption = None,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Revert the changes of one revision, as a new revision."""
     body = {"undo": number, "dry_run": dry_run, "reason": reason, "revision": revision}
-    _post(choose_node(url, data_dir), "/admin/config/undo", body, as_json=as_json)
+    _send_settings_change(choose_node(url, data_dir), "/admin/config/undo", body, as_json=as_json)
 
 
 @config.command()
@@ -175,18 +175,18 @@ def change_game(
     reason: ReasonOption = "",
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Add, pause, resume or remove a game, depending on the name of the command."""
     body = {"action": str(context.info_name).removesuffix("-game"), "game": game, "dry_run": dry_run, "reason": reason}
-    _post(choose_node(url, data_dir), "/admin/config/games", body, as_json=as_json)
+    _send_settings_change(choose_node(url, data_dir), "/admin/config/games", body, as_json=as_json)
 
 
 for action, summary in GAME_COMMANDS.items():
     config.command(f"{action}-game", help=summary)(change_game)
 
 
-def _split_assignments(assignments: list[str]) -> dict[str, str]:
+def _parse_assignments(assignments: list[str]) -> dict[str, str]:
     """Values as typed, by key; `KEY VALUE` works for one setting. The node parses them, since it may be newer."""
     from config.changes import reject_per_node_key
 
@@ -204,9 +204,9 @@ def _split_assignments(assignments: list[str]) -> dict[str, str]:
     return values
 
 
-def _post(node: NodeTarget, path: str, body: Mapping[str, object], *, as_json: bool) -> None:
+def _send_settings_change(node: NodeTarget, path: str, body: Mapping[str, object], *, as_json: bool) -> None:
     from p2p.api.settings_records import ConfigChangeResult
-    from p2p.cli.config_view import result_lines
+    from p2p.cli.config_view import format_change_result
 
     content = call_node(node, path, "POST", body)
-    typer.echo(content if as_json else "\n".join(result_lines(read(ConfigChangeResult, content))))
+    typer.echo(content if as_json else "\n".join(format_change_result(parse_json(ConfigChangeResult, content))))

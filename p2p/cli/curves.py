@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.node_questions import console
-from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, call_node, choose_node, read
+from p2p.cli.node_questions import make_console
+from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, choose_node, parse_json
 
 if TYPE_CHECKING:
     from managers.report.learning_curves import LearningCurves
@@ -20,7 +20,7 @@ def curves(
     ] = None,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Show or export the losses, Elo, cost and hyperparameters of all training runs."""
     from managers.report.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
@@ -31,24 +31,24 @@ def curves(
     if as_json and csv == Path("-"):
         raise typer.BadParameter("--json and --csv - both use standard output; choose one")
     node = choose_node(url, data_dir)
-    game = str(ConfigKey.parse_typed(game or read(LiveCurves, call_node(node, "/curves")).game))
+    game = str(ConfigKey.parse_typed(game or parse_json(LiveCurves, call_node(node, "/curves")).game))
     content = call_node(node, f"/curves/{game}")
-    history = read(LearningCurves, content)
+    history = parse_json(LearningCurves, content)
     if not history.runs:
         typer.echo(f"no training run of {game} has finished yet", err=True)
     if csv == Path("-"):
         typer.echo(encode_csv(history), nl=False)
     elif csv is not None:
-        _save(csv, encode_csv(history))
+        _write_export_file(csv, encode_csv(history))
     if tensorboard is not None:
-        _save(tensorboard / game / tensorboard_filename(game), encode_tensorboard(history))
+        _write_export_file(tensorboard / game / tensorboard_filename(game), encode_tensorboard(history))
     if as_json:
         typer.echo(content)
     elif history.runs and csv is None and tensorboard is None:
-        _print_table(history)
+        _print_runs_table(history)
 
 
-def _save(path: Path, content: bytes) -> None:
+def _write_export_file(path: Path, content: bytes) -> None:
     from ringrift_core.errors import StorageError
 
     try:
@@ -59,12 +59,14 @@ def _save(path: Path, content: bytes) -> None:
     typer.echo(f"wrote {path}", err=True)
 
 
-def _print_table(history: "LearningCurves") -> None:
-    from p2p.cli.table import Table
+def _print_runs_table(history: "LearningCurves") -> None:
+    from p2p.cli.table import TerminalTable
 
-    table = Table("run", "net", "size", "samples", "dollars", "policy (validation)", "value (validation)", "Elo")
+    table = TerminalTable(
+        "run", "net", "size", "samples", "dollars", "policy (validation)", "value (validation)", "Elo"
+    )
     for run in history.runs:
         figures = ((run.dollars, 2), (run.validation.get("policy"), 3), (run.validation.get("value"), 3), (run.elo, 0))
         cells = (None if value is None else f"{value:.{digits}f}" for value, digits in figures)
-        table.add(run.number, f"v{run.version}", run.arch, f"{run.samples:,}", *cells)
-    console().print(table)
+        table.add_row(run.number, f"v{run.version}", run.arch, f"{run.samples:,}", *cells)
+    make_console().print(table)

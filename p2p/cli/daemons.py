@@ -5,11 +5,11 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
+from p2p.cli.node_target import FolderOption, NodeTarget, RawJsonOption, UrlOption, call_node, choose_node, parse_json
 
 NAME_CHARS_MAX = 128
-SYNC = ("SHARD_SYNC", "MODEL_SYNC", "PART_SYNC", "HANDOVER", "MODEL_DISTRIBUTION")
-TRAINING = ("DATA_COUNTER", "TRAINING_COORDINATOR", "DISPATCHER", "JOB_MANAGER")
+SYNC_DAEMONS = ("SHARD_SYNC", "MODEL_SYNC", "PART_SYNC", "HANDOVER", "MODEL_DISTRIBUTION")
+TRAINING_DAEMONS = ("DATA_COUNTER", "TRAINING_COORDINATOR", "DISPATCHER", "JOB_MANAGER")
 
 
 def daemons(
@@ -25,7 +25,7 @@ def daemons(
     trains: Annotated[bool, typer.Option("--training-only", help="Start the daemons that training needs.")] = False,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Show the daemons (services) of a node, start a group that is down, or start, stop or restart one of them.
 
@@ -39,10 +39,14 @@ def daemons(
         )
     node = choose_node(url, data_dir)
     if every or syncs or trains:
-        _start(node, () if every else (*(SYNC if syncs else ()), *(TRAINING if trains else ())), as_json=as_json)
+        _start_stopped_daemons(
+            node,
+            () if every else (*(SYNC_DAEMONS if syncs else ()), *(TRAINING_DAEMONS if trains else ())),
+            as_json=as_json,
+        )
         return
     if name is None or action is None:
-        _show(node, as_json=as_json)
+        _print_daemons(node, as_json=as_json)
         return
     if action not in {"start", "stop", "restart"}:
         raise typer.BadParameter(f"unknown action {action!r}; use start, stop or restart")
@@ -54,30 +58,30 @@ def daemons(
         return
     from p2p.api.answers import DaemonResponse
 
-    typer.echo(f"{name}: {read(DaemonResponse, content).state}")
+    typer.echo(f"{name}: {parse_json(DaemonResponse, content).state}")
 
 
-def _start(node: NodeTarget, names: Sequence[str], *, as_json: bool) -> None:
+def _start_stopped_daemons(node: NodeTarget, names: Sequence[str], *, as_json: bool) -> None:
     """Start those of some daemons, by default of all, that are down, and show them."""
     from p2p.api.answers import DaemonsResponse
     from p2p.client.daemons import UP
 
-    daemons = read(DaemonsResponse, call_node(node, "/admin/daemons")).daemons
+    daemons = parse_json(DaemonsResponse, call_node(node, "/admin/daemons")).daemons
     for name in names or daemons:
         if name in daemons and daemons[name].state not in UP:
             call_node(node, f"/admin/daemons/{name}/start", "POST", {})
-    _show(node, names, as_json=as_json)
+    _print_daemons(node, names, as_json=as_json)
 
 
-def _show(node: NodeTarget, names: Sequence[str] = (), *, as_json: bool) -> None:
+def _print_daemons(node: NodeTarget, names: Sequence[str] = (), *, as_json: bool) -> None:
     """Show some daemons, by default all; as JSON always all."""
     from p2p.api.answers import DaemonsResponse
-    from p2p.cli.node_questions import console
+    from p2p.cli.node_questions import make_console
     from p2p.cli.node_view import daemons_table
 
     content = call_node(node, "/admin/daemons")
     if as_json:
         typer.echo(content)
     else:
-        daemons = read(DaemonsResponse, content).daemons
-        console().print(daemons_table({name: it for name, it in daemons.items() if not names or name in names}))
+        daemons = parse_json(DaemonsResponse, content).daemons
+        make_console().print(daemons_table({name: it for name, it in daemons.items() if not names or name in names}))

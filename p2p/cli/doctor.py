@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.options import NodeConfOption, ProfileOption, SetOption, now_s, peers_of
+from p2p.cli.options import NodeConfOption, ProfileOption, SetOption, now_s, parse_peers_option
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -49,27 +49,27 @@ def doctor(
 
     from config.environment import process_environment
     from managers.runtime.condition import Severity
-    from p2p.cli.loop import settings_of
+    from p2p.cli.loop import load_cli_settings
     from p2p.doctor.examination import collect_facts, run_checks
     from p2p.doctor.finding import render_result
 
-    settings, sources = load_settings(
-        lambda overrides: settings_of(config, profile, assignments or [], overrides, None, node_conf), data_dir
+    settings, sources = load_settings_or_defaults(
+        lambda overrides: load_cli_settings(config, profile, assignments or [], overrides, None, node_conf), data_dir
     )
     if gpu:
-        raise typer.Exit(measure_gpus(settings, sources, game, size, as_json))
-    peer_addresses = None if peers is None else peers_of(peers)
+        raise typer.Exit(run_gpu_benchmark(settings, sources, game, size, as_json))
+    peer_addresses = None if peers is None else parse_peers_option(peers)
     findings = run_checks(collect_facts(settings, sources, peer_addresses, process_environment(), now_s))
     failed = any(it.severity is Severity.CRITICAL for it in findings)
     if as_json:
         rows = [render_result(finding) for finding in findings]
         typer.echo(json.dumps({"form": JSON_FORMAT, "ok": not failed, "findings": rows}))
     else:
-        typer.echo("\n".join(report(findings)))
+        typer.echo("\n".join(format_findings(findings)))
     raise typer.Exit(FAILED if failed else 0)
 
 
-def measure_gpus(settings: "Settings", sources: "SettingsFacts", game: str, size: str, as_json: bool) -> int:
+def run_gpu_benchmark(settings: "Settings", sources: "SettingsFacts", game: str, size: str, as_json: bool) -> int:
     """Run `doctor --gpu`; returns its exit code."""
     import asyncio
     import json
@@ -110,11 +110,11 @@ def measure_gpus(settings: "Settings", sources: "SettingsFacts", game: str, size
             json.dumps({"form": GPU_JSON_FORMAT, "ok": passed, "findings": rows, "measured": found.model_dump()})
         )
     else:
-        typer.echo("\n".join(report(findings)))
+        typer.echo("\n".join(format_findings(findings)))
     return NO_GPU if not has_usable_gpu(found) else 0 if passed else FAILED
 
 
-def load_settings(
+def load_settings_or_defaults(
     load: "Callable[[dict[str, Plain]], LoadedSettings]", data_dir: Path | None
 ) -> "tuple[Settings, SettingsFacts]":
     """Load the settings, or the defaults if they cannot be read; returns them with the problems found."""
@@ -137,7 +137,7 @@ def load_settings(
     return loaded.settings, SettingsFacts(remarks=loaded.remarks)
 
 
-def report(findings: "Iterable[Condition]") -> list[str]:
+def format_findings(findings: "Iterable[Condition]") -> list[str]:
     """Format the findings, one line each."""
     from p2p.doctor.finding import LEVELS
 

@@ -8,7 +8,7 @@ DURATION_PATTERN = re.compile(r"(?:(\d{1,5})d)?(?:(\d{1,5})h)?(?:(\d{1,5})m)?(?:
 UNITS_S = (86_400, 3600, 60, 1)
 
 
-def seconds_of(text: str) -> float:
+def parse_duration(text: str) -> float:
     """The seconds of a duration; BadParameter if it is none, or 0."""
     found = DURATION_PATTERN.fullmatch(text)
     seconds = (

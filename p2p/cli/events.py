@@ -8,12 +8,12 @@ from urllib.parse import urlencode
 
 import typer
 
-from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
+from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, call_node, choose_node, parse_json
 from p2p.net.node_errors import NodeUnreachable
 
 PAGE = 200  # events in an answer
 PAUSE_S = 1.0  # between two requests when there was nothing new
-PATIENCE_S = 60.0  # how long --follow waits for a node that is not responding, such as during a restart
+OUTAGE_MAX_S = 60.0  # how long --follow waits for a node that is not responding, such as during a restart
 
 
 def events(
@@ -37,7 +37,7 @@ def events(
     """Print the events of a node; --follow continues after a restart of the node."""
     node = choose_node(url, data_dir)
     try:
-        _print(node, since, types or [], as_json=as_json, follow=follow)
+        _print_events(node, since, types or [], as_json=as_json, follow=follow)
     except KeyboardInterrupt:
         return
 
@@ -52,35 +52,35 @@ def incidents(
     from managers.events.events import INCIDENT_TYPES
 
     with suppress(KeyboardInterrupt):
-        count = _print(choose_node(url, data_dir), None, sorted(INCIDENT_TYPES), as_json=as_json, follow=follow)
+        count = _print_events(choose_node(url, data_dir), None, sorted(INCIDENT_TYPES), as_json=as_json, follow=follow)
         if not count and not as_json:
             typer.echo("No incidents have been recorded.")
 
 
-def _print(node: NodeTarget, since: str | None, types: list[str], *, as_json: bool, follow: bool) -> int:
+def _print_events(node: NodeTarget, since: str | None, types: list[str], *, as_json: bool, follow: bool) -> int:
     """Print the events page by page, and return their number."""
     from p2p.api.answers import EventsResponse
-    from p2p.cli.node_view import event_line
+    from p2p.cli.node_view import format_event
 
-    cursor, away_s, count = since, 0.0, 0
+    cursor, outage_s, count = since, 0.0, 0
     while True:
         try:
             content = call_node(node, build_events_path(cursor, types))
         except NodeUnreachable:
-            if not follow or cursor is None or away_s >= PATIENCE_S:
+            if not follow or cursor is None or outage_s >= OUTAGE_MAX_S:
                 raise
-            away_s += PAUSE_S
+            outage_s += PAUSE_S
             time.sleep(PAUSE_S)
             continue
-        away_s = 0.0
-        page = read(EventsResponse, content)
+        outage_s = 0.0
+        page = parse_json(EventsResponse, content)
         if page.gap and cursor is not None:
             typer.echo(
                 f"note: some events after {cursor} are missing; the node no longer keeps them, or that event "
                 "number comes from another data folder",
                 err=True,
             )
-        for line in map(json.dumps, json.loads(content)["events"]) if as_json else map(event_line, page.events):
+        for line in map(json.dumps, json.loads(content)["events"]) if as_json else map(format_event, page.events):
             typer.echo(line)
         count += len(page.events)
         before, cursor = cursor, page.next

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import typer
 
-PASS_ON = {"allow_extra_args": True, "ignore_unknown_options": True, "help_option_names": ["--help"]}
+PASS_THROUGH_ARGS = {"allow_extra_args": True, "ignore_unknown_options": True, "help_option_names": ["--help"]}
 
 
 def guard(context: typer.Context) -> None:

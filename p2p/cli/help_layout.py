@@ -4,7 +4,7 @@ from typing import Any
 
 from typer.core import TyperGroup
 
-PANELS = {
+HELP_PANELS = {
     "ringrift": {
         "Commands to play": ("learn", "play", "show", "serve"),
         "Commands to train continuously": ("loop", "experiment", "promote", "report"),
@@ -31,12 +31,12 @@ PANELS = {
 }
 
 
-class RootGroup(TyperGroup):
+class RootCommandGroup(TyperGroup):
     """The top level of a command line."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401 - typer's Context class is private
         """Lay out the help first, because `--help` prints it during parsing."""
-        for title, names in PANELS[str(self.name)].items():
+        for title, names in HELP_PANELS[str(self.name)].items():
             for name in filter(self.commands.__contains__, names):
                 command: Any = self.commands.pop(name)
                 command.rich_help_panel = title

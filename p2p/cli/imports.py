@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 
 @contextmanager
-def quick_imports() -> Iterator[None]:
+def pause_gc_for_imports() -> Iterator[None]:
     """Collect no garbage among what the block creates: modules stay, and looking at them takes a sixth of the time."""
     gc.disable()
     try:

@@ -14,9 +14,9 @@ INDENT = "  "
 HISTORY_MAX = 20  # events, the latest
 
 
-def describe_job(job: JobDetail) -> list[str]:
+def format_job(job: JobDetail) -> list[str]:
     """The lines of `ringrift-p2p jobs ID`; what is unknown or does not apply is left out."""
-    lines = list(_format_fields(_summarize(job)))
+    lines = list(_format_fields(_build_summary_fields(job)))
     task = job.spec | ({"games": "until stopped"} if job.kind == "selfplay" and job.spec.get("games") == 0 else {})
     for title, record in (("Task", task), ("Result", job.outcome or {})):
         fields = {name: value for name, value in record.items() if name not in {"kind", "game"}}
@@ -32,13 +32,13 @@ def describe_job(job: JobDetail) -> list[str]:
     return lines
 
 
-def describe_tail(tail: LogTail) -> list[str]:
+def format_log_tail(tail: LogTail) -> list[str]:
     """The saved lines of an attempt under a heading."""
     moment = "while it was running" if tail.failure is None else f"when it failed: {tail.failure}"
     return [f"--- attempt on {tail.node}, saved at {format_time(tail.saved_at)} {moment}", *tail.lines]
 
 
-def _summarize(job: JobDetail) -> dict[str, object]:
+def _build_summary_fields(job: JobDetail) -> dict[str, object]:
     speed = None
     if job.per_s is not None:
         is_training = job.kind in {"training", "helper", "rival"}
@@ -70,7 +70,7 @@ def _summarize(job: JobDetail) -> dict[str, object]:
 
 def _format_fields(fields: Mapping[str, object], indent: str = "") -> Iterator[str]:
     """Names and values in two columns; a nested record is indented, and a list of records has a line for each."""
-    present = _drop_empty(fields)
+    present = _drop_empty_fields(fields)
     width = max(map(len, present), default=0)
     for name, value in present.items():
         if isinstance(value, dict):
@@ -83,7 +83,7 @@ def _format_fields(fields: Mapping[str, object], indent: str = "") -> Iterator[s
             yield f"{indent}{name:<{width}}  {value if name == 'seed' and type(value) is int else _format_value(value)}"
 
 
-def _drop_empty(fields: Mapping[str, object]) -> dict[str, object]:
+def _drop_empty_fields(fields: Mapping[str, object]) -> dict[str, object]:
     return {
         one_line(name).replace("_", " "): value for name, value in fields.items() if value not in (None, "", [], {})
     }
@@ -98,7 +98,7 @@ def _format_value(value: object) -> str:
         case list():
             return " ".join(map(_format_value, value))
         case dict():
-            return ", ".join(f"{name} {_format_value(item)}" for name, item in _drop_empty(value).items())
+            return ", ".join(f"{name} {_format_value(item)}" for name, item in _drop_empty_fields(value).items())
         case _:
             text = str(value)
             return text[:DIGEST_CHARS] if DIGEST.fullmatch(text) else one_line(text, LINE_CHARS_MAX)

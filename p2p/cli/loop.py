@@ -9,7 +9,15 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 import typer
 
 from p2p.cli.exit_codes import NO_NODE
-from p2p.cli.options import SEED_MAX, BoardOption, NodeConfOption, PlayersOption, ProfileOption, SetOption, prepare
+from p2p.cli.options import (
+    SEED_MAX,
+    BoardOption,
+    NodeConfOption,
+    PlayersOption,
+    ProfileOption,
+    SetOption,
+    compile_kernels,
+)
 
 if TYPE_CHECKING:
     from config.loading import LoadedSettings
@@ -61,8 +69,8 @@ def loop(
         raise typer.BadParameter("--url can be used only with --halt or --resume, and not with --data-dir")
     flags = {"node.data_dir": None if data_dir is None else str(data_dir), "seed": seed, "node.cores": cores}
     overrides = {path: value for path, value in flags.items() if value is not None}
-    loaded = settings_of(
-        config, profile, assignments or [], overrides, games_of(game, board_type, num_players), node_conf
+    loaded = load_cli_settings(
+        config, profile, assignments or [], overrides, parse_game_options(game, board_type, num_players), node_conf
     )
     for warning in loaded.remarks:
         typer.echo(f"note: {warning}", err=True)
@@ -76,13 +84,13 @@ def loop(
         from p2p.node.running import NodeRunOptions
 
         limits = NodeRunOptions(minutes, champions)
-        raise typer.Exit(run(loaded, limits, plain=plain, as_json=as_json, prepare=prepare))
+        raise typer.Exit(run_in_foreground(loaded, limits, plain=plain, as_json=as_json, prepare=compile_kernels))
 
 
 # ---- settings ----
 
 
-def games_of(game: str | None, board_type: str | None, num_players: int | None) -> tuple[str, ...] | None:
+def parse_game_options(game: str | None, board_type: str | None, num_players: int | None) -> tuple[str, ...] | None:
     """The games that the options name; None: use those in the settings."""
     if board_type is not None or num_players is not None:
         if game is not None:
@@ -91,7 +99,7 @@ def games_of(game: str | None, board_type: str | None, num_players: int | None) 
     return None if game is None else tuple(name.strip() for name in game.split(",") if name.strip())
 
 
-def settings_of(
+def load_cli_settings(
     file: Path | None,
     profile: str | None,
     assignments: list[str],
@@ -118,7 +126,7 @@ def settings_of(
 # ---- the loop itself ----
 
 
-def run(
+def run_in_foreground(
     loaded: "LoadedSettings",
     limits: "NodeRunOptions",
     *,
@@ -128,14 +136,14 @@ def run(
 ) -> int:
     """Run a node in the foreground; returns the exit code. Without `prepare` the first job compiles the kernels."""
     settings = loaded.settings
-    refuse_second(settings)
+    require_no_running_loop(settings)
     from config.environment import process_environment
     from managers.log.log_files import FolderInUseError
     from managers.runtime.node_folder import NodeFolder
     from managers.runtime.resource_watch import check_min_memory
     from managers.runtime.supervisor import ServiceFailedError
     from p2p.cli.loop_screen import JsonLinesDisplay, choose_display
-    from p2p.cli.loop_view import LOOP
+    from p2p.cli.loop_view import LOOP_RENDERER
     from p2p.net.credentials import load_credentials
     from p2p.node.coordination_log import logging_to
     from p2p.node.running import run_node
@@ -150,18 +158,18 @@ def run(
     try:
         with ExitStack() as stack:
             stack.enter_context(logging_to(logs, debug=settings.monitoring.debug, secrets=secrets))
-            display = choose_display(stack, LOOP, JsonLinesDisplay if as_json else None, plain=plain)
+            display = choose_display(stack, LOOP_RENDERER, JsonLinesDisplay if as_json else None, plain=plain)
             gc.freeze()  # a full collection would stop the node for 0.1 s to look at modules, which stay anyway
             return run_coroutine(run_node(settings, limits, display, loaded.provenance))
     except FolderInUseError:
-        refuse_second(settings)
+        require_no_running_loop(settings)
         raise
     except ServiceFailedError as error:
         typer.echo(f"error: {error}; see {logs / 'coordination.log'}", err=True)
         return 1
 
 
-def refuse_second(settings: "Settings") -> None:
+def require_no_running_loop(settings: "Settings") -> None:
     """RingriftError if a loop runs in the folder already."""
     from p2p.net.node_client import NotRunning, request
     from p2p.net.node_socket import living_pid
@@ -184,40 +192,42 @@ def refuse_second(settings: "Settings") -> None:
 def show_status(settings: "Settings", *, as_json: bool) -> None:
     """Print the status of the loop; if none runs, from the state in its folder."""
     from managers.report.status_records import NodeStatus
-    from p2p.cli.loop_view import view_of
-    from p2p.cli.node_questions import console
-    from p2p.cli.node_target import NodeTarget, call_node, read
+    from p2p.cli.loop_view import render_status
+    from p2p.cli.node_questions import make_console
+    from p2p.cli.node_target import NodeTarget, call_node, parse_json
     from p2p.net.node_errors import NodeUnreachable
 
     try:
-        status = read(NodeStatus, call_node(NodeTarget(data_dir=settings.node.data_dir), "/status"))
+        status = parse_json(NodeStatus, call_node(NodeTarget(data_dir=settings.node.data_dir), "/status"))
     except NodeUnreachable:
-        refuse_stranger(settings)
-        status = run_coroutine(stored_status(settings))
+        require_data_dir(settings)
+        status = run_coroutine(read_stored_status(settings))
     if as_json:
         typer.echo(status.model_dump_json())
     else:
-        console().print(view_of(status))
+        make_console().print(render_status(status))
 
 
 def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
     """Show the loop until it ends or Ctrl-C; returns the exit code."""
     from managers.report.status_records import NodeStatus
-    from p2p.cli.loop_view import view_of
-    from p2p.cli.node_questions import show_live
-    from p2p.cli.node_target import NodeTarget, read
+    from p2p.cli.loop_view import render_status
+    from p2p.cli.node_questions import watch_status
+    from p2p.cli.node_target import NodeTarget, parse_json
     from p2p.net.node_errors import NodeUnreachable
 
     node, pause_s = NodeTarget(data_dir=settings.node.data_dir), settings.monitoring.refresh_seconds
     try:
-        show_live(node, lambda content: view_of(read(NodeStatus, content)), pause_s, as_json=as_json, plain=plain)
+        watch_status(
+            node, lambda content: render_status(parse_json(NodeStatus, content)), pause_s, as_json=as_json, plain=plain
+        )
     except NodeUnreachable as error:
         typer.echo(f"{error}; to see the last known state, run: ringrift loop --status", err=True)
         return NO_NODE
     return 0
 
 
-async def stored_status(settings: "Settings") -> "NodeStatus":
+async def read_stored_status(settings: "Settings") -> "NodeStatus":
     """The status from the state in the folder of a loop that does not run."""
     from managers.report.status import StatusInputs, build_node_status
     from managers.runtime.live_settings import resolve_settings
@@ -244,38 +254,38 @@ def print_halt_or_resume(
     """Halt or resume through a node, or in its folder if none runs, and print the result."""
     import json
 
-    changed, message = ordered(settings, name, reason, url)
+    changed, message = halt_or_resume(settings, name, reason, url)
     if as_json:
         typer.echo(json.dumps({"changed": changed, "reason": message}))
     else:
         typer.echo(DONE_MESSAGES[name] if changed else message)
 
 
-def ordered(settings: "Settings", name: str, reason: str, url: str | None = None) -> tuple[bool, str]:
+def halt_or_resume(settings: "Settings", name: str, reason: str, url: str | None = None) -> tuple[bool, str]:
     """Halt or resume; returns whether that changed anything, and why not."""
     from p2p.api.answers import CommandResponse
-    from p2p.cli.node_target import NodeTarget, call_node, choose_node, read
+    from p2p.cli.node_target import NodeTarget, call_node, choose_node, parse_json
     from p2p.net.node_errors import NodeUnreachable
 
     node = NodeTarget(data_dir=settings.node.data_dir) if url is None else choose_node(url, None)
     body = {"reason": reason} if name == "halt" else {}
     try:
-        found = read(CommandResponse, call_node(node, f"/admin/{name}", "POST", body))
+        found = parse_json(CommandResponse, call_node(node, f"/admin/{name}", "POST", body))
     except NodeUnreachable:
         if url is not None:
             raise
     else:
         return found.changed, found.reason
-    refuse_stranger(settings)
+    require_data_dir(settings)
     from managers.state.commands import HaltAll, ResumeAll
     from p2p.api.admin_api import ADMIN
 
     command = HaltAll(by=ADMIN, reason=reason) if name == "halt" else ResumeAll(by=ADMIN)
-    result = run_coroutine(written(settings, command))
+    result = run_coroutine(write_command_offline(settings, command))
     return result.accepted, result.reason
 
 
-async def written(settings: "Settings", payload: "CommandPayload") -> "CommandResult":
+async def write_command_offline(settings: "Settings", payload: "CommandPayload") -> "CommandResult":
     """Write a command into the log of a folder in which no loop runs."""
     import secrets
 
@@ -290,7 +300,7 @@ async def written(settings: "Settings", payload: "CommandPayload") -> "CommandRe
         return await consensus.propose(encode_command(command, consensus.state), 30.0)
 
 
-def refuse_stranger(settings: "Settings") -> None:
+def require_data_dir(settings: "Settings") -> None:
     """RingriftError if no loop has ever run in the folder, so that a mistyped name creates no new folder."""
     from managers.runtime.node_folder import NodeFolder
     from ringrift_core.errors import RingriftError

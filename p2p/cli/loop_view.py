@@ -15,7 +15,7 @@ from managers.report.advice import build_advice
 from managers.report.milestones import format_short_duration
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
 from managers.state.line import one_line
-from p2p.cli.table import NOTHING, Table
+from p2p.cli.table import DASH, TerminalTable
 from p2p.local_cluster.cluster_view import LocalClusterView
 
 RECENT_MAX = 8  # outcomes that are shown
@@ -25,61 +25,61 @@ ADVICE_SHOWN_MAX = 5
 STYLES = {"bad": "bold red", "warn": "yellow", "news": "bold", "quiet": "bold"}
 PROGRESS_LINES = 5  # for each step to the next champion
 MIB = 1 << 20
-Shown = TypeVar("Shown", NodeStatus, LocalClusterView)
+StatusT = TypeVar("StatusT", NodeStatus, LocalClusterView)
 
 
 @dataclass(frozen=True, slots=True)
-class Display(Generic[Shown]):
+class StatusRenderer(Generic[StatusT]):
     """How the state of a node or of a local cluster is shown to people."""
 
-    view: Callable[[Shown], RenderableType]  # in a terminal
-    summary: Callable[[Shown], dict[Hashable, str]]  # plain lines; one is printed when its key is new
+    view: Callable[[StatusT], RenderableType]  # in a terminal
+    summary: Callable[[StatusT], dict[Hashable, str]]  # plain lines; one is printed when its key is new
     summary_s: float  # between two checks for changes
 
 
-def view_of(status: NodeStatus) -> RenderableType:
+def render_status(status: NodeStatus) -> RenderableType:
     """Render a whole status."""
-    return Group(first_line(status), *sentences(status), details(status))
+    return Group(render_header(status), *render_advice(status), render_details(status))
 
 
-def details(status: NodeStatus) -> RenderableType:
+def render_details(status: NodeStatus) -> RenderableType:
     """Render the champions, what is expected and what waits, the jobs and the latest outcomes."""
     parts: list[RenderableType] = [games_table(status)]
     if (efficiency := status.gpu_efficiency) is not None:
-        parts.append(section("rented", [f"{efficiency.text} {efficiency.why}".strip()]))
+        parts.append(render_section("rented", [f"{efficiency.text} {efficiency.why}".strip()]))
     learning = [f"{game.game}: {game.pace}" for game in status.games if game.pace]
-    parts += [section("learning", learning), section("expected", expected_lines(status))]
-    parts.append(section("waiting", wait_lines(status)))
+    parts += [render_section("learning", learning), render_section("expected", format_forecasts(status))]
+    parts.append(render_section("waiting", format_waits(status)))
     if status.jobs:
-        parts.append(_jobs(status))
-    parts.append(section("recent", [clock_line(it) for it in status.recent[-RECENT_MAX:]]))
+        parts.append(_render_jobs_table(status))
+    parts.append(render_section("recent", [format_outcome(it) for it in status.recent[-RECENT_MAX:]]))
     parts += [Text(f"note: {one_line(note)}", "dim") for note in status.notes]
     return Group(*parts)
 
 
-def clock_line(outcome: ActivityLine) -> str:
+def format_outcome(outcome: ActivityLine) -> str:
     """Format an outcome as a line with its local time."""
     at = datetime.fromtimestamp(outcome.at, UTC).astimezone().strftime("%H:%M:%S")
     subject = "" if outcome.game is None else f"{outcome.game}: "
     return f"{at} {subject}{outcome.text}"
 
 
-def summary_lines(status: NodeStatus) -> dict[Hashable, str]:
+def summarize_games(status: NodeStatus) -> dict[Hashable, str]:
     """Summarise each configuration in one line, keyed by how far it has come."""
-    return {_stage(game): _summary(game) for game in status.games}
+    return {_progress_key(game): _summarize_game(game) for game in status.games}
 
 
-def _stage(game: GameStatus) -> Hashable:
+def _progress_key(game: GameStatus) -> Hashable:
     step, champion = game.step, game.champion
     progress = game.training if step is None else (step.number, step.job, int(PROGRESS_LINES * (step.share or 0)))
     return game.game, champion and champion.sha256, game.nets, progress
 
 
-def _summary(game: GameStatus) -> str:
+def _summarize_game(game: GameStatus) -> str:
     parts = (
         []
         if game.champion is None
-        else [f"champion {short_digest(game.champion.sha256)} Elo {elo_text(game.champion)}"]
+        else [f"champion {short_digest(game.champion.sha256)} Elo {format_elo(game.champion)}"]
     )
     parts.append(game.training if game.step is None else game.step.text)
     if game.games_per_h:
@@ -88,7 +88,7 @@ def _summary(game: GameStatus) -> str:
     return f"{game.game}: {'; '.join(parts)}"
 
 
-def elo_text(champion: ChampionStatus) -> str:
+def format_elo(champion: ChampionStatus) -> str:
     """Format the Elo of a champion with its 95 % margin."""
     if champion.elo is None:
         return "unknown"
@@ -96,7 +96,7 @@ def elo_text(champion: ChampionStatus) -> str:
     return f"{champion.elo:.0f}{margin}"
 
 
-def first_line(status: NodeStatus) -> Text:
+def render_header(status: NodeStatus) -> Text:
     """The node and how long it has run, and who has halted it."""
     header = Text(f"RingRift loop {one_line(status.node_id)}", "bold")
     if status.running:
@@ -109,7 +109,7 @@ def first_line(status: NodeStatus) -> Text:
     return header
 
 
-def sentences(status: NodeStatus) -> Iterator[Text]:
+def render_advice(status: NodeStatus) -> Iterator[Text]:
     """How the cluster is doing, then what is wrong and what it costs, as in `/advice`."""
     found = build_advice(status)
     headline, others = found.headline, [it for it in found.advice if it.id != found.headline.id]
@@ -123,31 +123,31 @@ def sentences(status: NodeStatus) -> Iterator[Text]:
         yield Text(f"More advice ({more} not shown): see the dashboard, or /advice.", "dim")
 
 
-def games_table(status: NodeStatus) -> Table:
+def games_table(status: NodeStatus) -> TerminalTable:
     """A table with a row per configuration."""
-    table = Table("game", "champion", "Elo", "won against", "games", "per h", "newest", "reuse")
+    table = TerminalTable("game", "champion", "Elo", "won against", "games", "per h", "newest", "reuse")
     for game in status.games:
         champion = game.champion
-        table.add(
+        table.add_row(
             f"{game.game} (paused)" if game.paused else game.game,
-            f"none ({game.phase})" if champion is None else _champion_text(champion),
-            NOTHING if champion is None else elo_text(champion),
-            NOTHING if champion is None else _win_rates(champion),
+            f"none ({game.phase})" if champion is None else _format_champion(champion),
+            DASH if champion is None else format_elo(champion),
+            DASH if champion is None else _format_win_rates(champion),
             f"{game.games + game.unsaved_games}",
-            NOTHING if game.games_per_h is None else f"{game.games_per_h:.0f}",
-            NOTHING if game.freshness_h is None else f"{format_short_duration(3600 * game.freshness_h)} ago",
+            DASH if game.games_per_h is None else f"{game.games_per_h:.0f}",
+            DASH if game.freshness_h is None else f"{format_short_duration(3600 * game.freshness_h)} ago",
             f"{game.rows_per_new_row:.1f}",
         )
     return table
 
 
-def _champion_text(champion: ChampionStatus) -> str:
+def _format_champion(champion: ChampionStatus) -> str:
     """Its name as everywhere else, and how it became champion unless by a gauntlet."""
     how = "" if champion.kind == "gate" else f", {champion.kind}"
     return f"v{champion.version} ({short_digest(champion.sha256)}{how})"
 
 
-def _win_rates(champion: ChampionStatus) -> list[str]:
+def _format_win_rates(champion: ChampionStatus) -> list[str]:
     """Share of games won, with its bounds at 95 %, by opponent."""
     return [
         f"{row.opponent} {100 * row.share:.0f} % ({100 * row.low:.0f}-{100 * row.high:.0f})"
@@ -155,12 +155,12 @@ def _win_rates(champion: ChampionStatus) -> list[str]:
     ]
 
 
-def expected_lines(status: NodeStatus) -> list[str]:
+def format_forecasts(status: NodeStatus) -> list[str]:
     """What comes next, a line per configuration."""
     return [f"{game.game}: " + "; ".join(it.text for it in game.milestones) for game in status.games if game.milestones]
 
 
-def wait_lines(status: NodeStatus) -> list[str]:
+def format_waits(status: NodeStatus) -> list[str]:
     """What waits, and why."""
     counts = {game.game: game.step.text for game in status.games if game.step and game.step.number == 0}
     lines = []
@@ -172,7 +172,7 @@ def wait_lines(status: NodeStatus) -> list[str]:
     return lines[:WAITS_SHOWN_MAX] + ([f"and {more} more"] if more > 0 else [])
 
 
-def section(title: str, lines: list[str]) -> RenderableType:
+def render_section(title: str, lines: list[str]) -> RenderableType:
     """Render lines next to a title."""
     table = Grid.grid(padding=(0, 1, 0, 0))
     table.add_column(style="dim", width=9)
@@ -182,20 +182,20 @@ def section(title: str, lines: list[str]) -> RenderableType:
     return table
 
 
-def _jobs(status: NodeStatus) -> Table:
-    table = Table("job", "status", "progress", "CPU s", "MiB", right={"CPU s", "MiB"})
+def _render_jobs_table(status: NodeStatus) -> TerminalTable:
+    table = TerminalTable("job", "status", "progress", "CPU s", "MiB", right={"CPU s", "MiB"})
     for job in status.jobs[:JOBS_SHOWN_MAX]:
-        table.add(*_job(job))
+        table.add_row(*_format_job_cells(job))
     more = status.jobs_total - min(len(status.jobs), JOBS_SHOWN_MAX)
     if more > 0:
-        table.add(f"and {more} more")
+        table.add_row(f"and {more} more")
     return table
 
 
-def _job(job: JobStatusRow) -> tuple[str, ...]:
-    cpu = NOTHING if job.cpu_s is None else f"{job.cpu_s:.0f}"
-    memory = NOTHING if job.rss_bytes is None else f"{job.rss_bytes / MIB:.0f}"
+def _format_job_cells(job: JobStatusRow) -> tuple[str, ...]:
+    cpu = DASH if job.cpu_s is None else f"{job.cpu_s:.0f}"
+    memory = DASH if job.rss_bytes is None else f"{job.rss_bytes / MIB:.0f}"
     return job.id, job.status, job.progress or job.reason, cpu, memory
 
 
-LOOP = Display(view_of, summary_lines, summary_s=60.0)
+LOOP_RENDERER = StatusRenderer(render_status, summarize_games, summary_s=60.0)

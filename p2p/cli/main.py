@@ -12,7 +12,7 @@ from p2p.cli.bench import bench
 from p2p.cli.daemons import daemons
 from p2p.cli.exit_codes import run_and_exit
 from p2p.cli.experiment.commands import experiment
-from p2p.cli.help_layout import RootGroup
+from p2p.cli.help_layout import RootCommandGroup
 from p2p.cli.loop import loop
 from p2p.cli.old_names import old_names
 from p2p.cli.options import (
@@ -23,8 +23,8 @@ from p2p.cli.options import (
     PathsArgument,
     PlayersOption,
     VersionOption,
-    config_key,
-    prepare,
+    compile_kernels,
+    resolve_game,
 )
 from p2p.cli.promote import promote
 from p2p.cli.report import report
@@ -39,7 +39,7 @@ SIZES = f"{', '.join(ARCHS)} or BLOCKSxCHANNELS"
 app = typer.Typer(
     name="ringrift",
     no_args_is_help=True,
-    cls=RootGroup,
+    cls=RootCommandGroup,
     pretty_exceptions_enable=False,
 )
 app.command()(loop)
@@ -96,8 +96,8 @@ def play(
     from ringrift_core.game.config_key import ConfigKey
     from ringrift_core.play.lessons import FIRST_OPPONENT
 
-    prepare()
-    key = ConfigKey.parse(config_key(game, board_type, num_players))
+    compile_kernels()
+    key = ConfigKey.parse(resolve_game(game, board_type, num_players))
     play_game(
         Game.start(key, swap=swap and key.players == 2),
         ["human"] + [FIRST_OPPONENT] * (key.players - 1) if agents is None else agent_names(agents),
@@ -118,7 +118,7 @@ def learn(
     from ringrift_core.play.lessons import lesson_named
 
     first = lesson_named(lesson)
-    prepare()
+    compile_kernels()
     teach(first, Console(), input)
 
 
@@ -136,7 +136,7 @@ def show(
     """Show a position of a recorded game, as text or as an SVG picture."""
     from ringrift_core.commands.show import show as show_position
 
-    prepare()
+    compile_kernels()
     typer.echo(show_position(target, svg))
 
 
@@ -145,7 +145,7 @@ def verify_traces(paths: PathsArgument) -> None:
     """Check the rules against recorded games of the reference engine, move by move."""
     from ringrift_core.commands.verify_traces import verify_traces as verify
 
-    prepare()
+    compile_kernels()
     raise typer.Exit(verify(paths, typer.echo))
 
 
@@ -154,7 +154,7 @@ def verify_vectors(paths: PathsArgument) -> None:
     """Check the rules against the reference engine's test cases: a position, a move and its expected result."""
     from ringrift_core.commands.verify_vectors import verify_vectors as verify
 
-    prepare()
+    compile_kernels()
     raise typer.Exit(verify(paths, typer.echo))
 
 
@@ -229,9 +229,9 @@ def selfplay(
 
     if find_wins:
         typer.echo("warning: --find-wins is ignored; --search 2 finds the wins within a turn", err=True)
-    prepare()
+    compile_kernels()
     options = {
-        "game": config_key(game, board_type, num_players),
+        "game": resolve_game(game, board_type, num_players),
         "games": games,
         "model": model,
         "sims": sims,
@@ -265,8 +265,8 @@ def match(
     """Play a match in which every player takes every seat; prints the shares of first places with 95 % bounds."""
     from ringrift_core.commands.match import match as run
 
-    prepare()
-    typer.echo(run(config_key(game, board_type, num_players), agents, games, seed, as_json=as_json))
+    compile_kernels()
+    typer.echo(run(resolve_game(game, board_type, num_players), agents, games, seed, as_json=as_json))
 
 
 @app.command()
@@ -315,9 +315,9 @@ def gauntlet(
 
     if (candidate is None) == (model is None):
         raise typer.BadParameter("specify exactly one candidate, as an argument or with --model")
-    prepare()
+    compile_kernels()
     arguments = GauntletArguments(
-        game=config_key(game, board_type, num_players),
+        game=resolve_game(game, board_type, num_players),
         candidate=candidate or str(model),
         champion=champion,
         anchors=tuple(anchor or ()),
@@ -353,8 +353,8 @@ def gate(
     from ringrift_core.commands.gate import gate as run
 
     has_game = any(value is not None for value in (game, board_type, num_players))
-    key = config_key(game, board_type, num_players) if has_game or model else None
-    prepare()
+    key = resolve_game(game, board_type, num_players) if has_game or model else None
+    compile_kernels()
     raise typer.Exit(run(mode, key, model, seed, output_json))
 
 
@@ -363,7 +363,7 @@ def results_check(paths: PathsArgument, as_json: JsonOption = False) -> None:
     """Check stored matches and gauntlets: names, openings, every game replayed, every count and verdict."""
     from ringrift_core.commands.results import check_results
 
-    prepare()
+    compile_kernels()
     raise typer.Exit(check_results(paths, typer.echo, as_json=as_json))
 
 
@@ -397,7 +397,7 @@ def net_new(
     """Create a net with random weights, or one that starts from the weights of another net."""
     from ringrift_core.commands.net import new_net
 
-    typer.echo(new_net(path, config_key(game, board_type, num_players), size, seed, start, version=net_version))
+    typer.echo(new_net(path, resolve_game(game, board_type, num_players), size, seed, start, version=net_version))
 
 
 @net.command("show")

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.node_questions import console
-from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, call_node, choose_node, read
+from p2p.cli.node_questions import make_console
+from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, choose_node, parse_json
 from p2p.cli.options import GameOption
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ def list_models(
     grow: GrowOption = None,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """List the nets of all games: versions, roles, Elo; or grow the current net of a game."""
     if context.invoked_subcommand is not None:
@@ -55,15 +55,15 @@ def list_models(
         typer.echo(
             content
             if as_json
-            else f"{read(QueuedJobResponse, content).job} will train the net of {key} as a {grow} net"
+            else f"{parse_json(QueuedJobResponse, content).job} will train the net of {key} as a {grow} net"
         )
         return
     content = call_node(node, "/models")
     if as_json:
         typer.echo(content)
     else:
-        rows = read(ModelsResponse, content).models
-        console().print(models_table(row for row in rows if game in {None, row.game}))
+        rows = parse_json(ModelsResponse, content).models
+        make_console().print(models_table(row for row in rows if game in {None, row.game}))
 
 
 @models.command()
@@ -73,12 +73,12 @@ def upload(
     note: NoteOption = None,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Add a net to the cluster without promoting it; by default it is named after its file."""
-    with _connect(url, data_dir) as client:
+    with _open_net_client(url, data_dir) as client:
         net = client.upload(file, name=name, note=note)
-    _show(net, as_json=as_json)
+    _print_net_label(net, as_json=as_json)
 
 
 @models.command()
@@ -93,7 +93,7 @@ def download(
     from ringrift_core.registry.model_files import digest_of
     from ringrift_core.storage import make_folder
 
-    with _connect(url, data_dir) as client:
+    with _open_net_client(url, data_dir) as client:
         model = client.find(net, game)
         path = out / model.filename if out.is_dir() or not (out.suffix or out.exists()) else out
         if digest_of(path) not in {None, model.sha256}:
@@ -111,18 +111,18 @@ def label(
     game: GameOption = None,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Set or show the name and the note of a net; an empty value removes one."""
-    with _connect(url, data_dir) as client:
+    with _open_net_client(url, data_dir) as client:
         model = client.find(net, game)
         if name is not None or note is not None:
             model = client.label(model.sha256, name, note)
-    _show(model, as_json=as_json)
+    _print_net_label(model, as_json=as_json)
 
 
 @contextmanager
-def _connect(url: str | None, data_dir: Path | None) -> Iterator["NetClient"]:
+def _open_net_client(url: str | None, data_dir: Path | None) -> Iterator["NetClient"]:
     from p2p.client.nets import NetClient
     from ringrift_core.commands.progress import progress
 
@@ -131,7 +131,7 @@ def _connect(url: str | None, data_dir: Path | None) -> Iterator["NetClient"]:
         yield NetClient(node.http, node.data_dir, line.show)
 
 
-def _show(net: "ModelRow", *, as_json: bool) -> None:
+def _print_net_label(net: "ModelRow", *, as_json: bool) -> None:
     from managers.state.line import one_line
     from managers.state.net_labels import NOTE_CHARS_MAX
 

@@ -10,9 +10,9 @@ from p2p.cli.curves import curves
 from p2p.cli.doctor import doctor
 from p2p.cli.events import events, incidents
 from p2p.cli.exit_codes import run_and_exit
-from p2p.cli.guard import PASS_ON, guard
-from p2p.cli.help_layout import RootGroup
-from p2p.cli.imports import quick_imports
+from p2p.cli.guard import PASS_THROUGH_ARGS, guard
+from p2p.cli.help_layout import RootCommandGroup
+from p2p.cli.imports import pause_gc_for_imports
 from p2p.cli.jobs import jobs
 from p2p.cli.models import models
 from p2p.cli.node_questions import status
@@ -31,12 +31,12 @@ if TYPE_CHECKING:
 
 app = typer.Typer(
     name="ringrift-p2p",
-    cls=RootGroup,
+    cls=RootCommandGroup,
     pretty_exceptions_enable=False,
 )
 for command in (up, status, probe, events, incidents, curves, doctor, rent):
     app.command()(command)
-app.command(context_settings=PASS_ON)(guard)
+app.command(context_settings=PASS_THROUGH_ARGS)(guard)
 app.add_typer(config_commands, name="config")
 app.add_typer(jobs, name="jobs")
 app.add_typer(models, name="models")
@@ -97,10 +97,10 @@ def ringrift_p2p(
 ) -> None:
     """Run a RingRift node until SIGTERM or Ctrl-C, or one of the commands below."""
     if context.invoked_subcommand is not None:
-        _refuse_options(context)
+        _reject_leading_options(context)
         return
-    with quick_imports():
-        from p2p.cli.loop import games_of, run, settings_of
+    with pause_gc_for_imports():
+        from p2p.cli.loop import load_cli_settings, parse_game_options, run_in_foreground
         from p2p.node.running import NodeRunOptions
 
     flags = {
@@ -111,16 +111,18 @@ def ringrift_p2p(
         "node.advertise": advertise,
         "node.bootstrap_expect": bootstrap_expect,
         "node.spot": spot,
-        "node.data_dir": _text(data_dir),
-        "node.tls_cert": _text(tls_cert),
-        "node.tls_key": _text(tls_key),
-        "node.admin_token_file": _text(admin_token_file),
+        "node.data_dir": _path_to_str(data_dir),
+        "node.tls_cert": _path_to_str(tls_cert),
+        "node.tls_key": _path_to_str(tls_key),
+        "node.admin_token_file": _path_to_str(admin_token_file),
     }
     overrides: dict[str, Plain] = {path: value for path, value in flags.items() if value is not None}
-    loaded = settings_of(config, profile, assignments or [], overrides, games_of(game, None, None), node_conf)
+    loaded = load_cli_settings(
+        config, profile, assignments or [], overrides, parse_game_options(game, None, None), node_conf
+    )
     for warning in loaded.remarks:
         typer.echo(f"note: {warning}", err=True)
-    raise typer.Exit(run(loaded, NodeRunOptions(must_listen=True), plain=True, as_json=as_json))
+    raise typer.Exit(run_in_foreground(loaded, NodeRunOptions(must_listen=True), plain=True, as_json=as_json))
 
 
 def main() -> NoReturn:
@@ -128,11 +130,11 @@ def main() -> NoReturn:
     run_and_exit(app)
 
 
-def _text(path: Path | None) -> str | None:
+def _path_to_str(path: Path | None) -> str | None:
     return None if path is None else str(path)
 
 
-def _refuse_options(context: typer.Context) -> None:
+def _reject_leading_options(context: typer.Context) -> None:
     """BadParameter if an option comes before a command, where it would have no effect."""
     for name in context.params:
         source = context.get_parameter_source(name)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, NoReturn
 
 import typer
 
-from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
+from p2p.cli.node_target import FolderOption, NodeTarget, RawJsonOption, UrlOption, call_node, choose_node, parse_json
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
@@ -19,34 +19,34 @@ WatchOption = Annotated[bool, typer.Option("--watch", help="Refresh the display 
 
 
 def status(
-    url: UrlOption = None, data_dir: FolderOption = None, watch: WatchOption = False, as_json: AsGivenOption = False
+    url: UrlOption = None, data_dir: FolderOption = None, watch: WatchOption = False, as_json: RawJsonOption = False
 ) -> None:
     """Show the status of a node: summary, problems, champions, forecasts, waiting and running jobs."""
     node = choose_node(url, data_dir)
     if watch:
-        show_live(node, status_view, WATCH_S, as_json=as_json)
+        watch_status(node, render_node_status, WATCH_S, as_json=as_json)
         return
     content = call_node(node, "/status")
     if as_json:
         typer.echo(content)
     else:
-        console().print(status_view(content))
+        make_console().print(render_node_status(content))
 
 
-def status_view(content: bytes) -> "RenderableType":
+def render_node_status(content: bytes) -> "RenderableType":
     """Render the status of a node, what matters most first; RingriftError if another version wrote it."""
     from rich.console import Group
     from rich.text import Text
 
     from managers.report.status_records import NodeStatus
-    from p2p.cli.loop_view import details, first_line, sentences
+    from p2p.cli.loop_view import render_advice, render_details, render_header
     from p2p.cli.node_view import format_node_role
 
-    status = read(NodeStatus, content)
-    return Group(*sentences(status), Text(format_node_role(status)), first_line(status), details(status))
+    status = parse_json(NodeStatus, content)
+    return Group(*render_advice(status), Text(format_node_role(status)), render_header(status), render_details(status))
 
 
-def console() -> "Console":
+def make_console() -> "Console":
     """The console for tables; NO_TERMINAL_WIDTH columns wide if the output is not a terminal."""
     from rich.console import Console
 
@@ -54,7 +54,7 @@ def console() -> "Console":
     return found if found.is_terminal else Console(width=NO_TERMINAL_WIDTH, highlight=False)
 
 
-def show_live(
+def watch_status(
     node: NodeTarget, view: Callable[[bytes], "RenderableType"], pause_s: float, *, as_json: bool, plain: bool = False
 ) -> None:
     """Show each new status until Ctrl-C, in place on a terminal; NodeUnreachable when the node stops."""
@@ -69,9 +69,9 @@ def show_live(
     try:
         if as_json:
             show_all(typer.echo)
-        if plain or not console().is_terminal:
-            show_all(lambda content: console().print(view(content), ""))
-        with Live(Text("asks"), console=console(), auto_refresh=False) as live:
+        if plain or not make_console().is_terminal:
+            show_all(lambda content: make_console().print(view(content), ""))
+        with Live(Text("asks"), console=make_console(), auto_refresh=False) as live:
             show_all(lambda content: live.update(view(content), refresh=True))
     except KeyboardInterrupt:
         return

@@ -42,7 +42,7 @@ UrlOption = Annotated[
 FolderOption = Annotated[
     Path | None, typer.Option("--data-dir", help="Ask the node that runs in this data folder, through its Unix socket.")
 ]
-AsGivenOption = Annotated[bool, typer.Option("--json", help="Print the node's raw JSON response.")]
+RawJsonOption = Annotated[bool, typer.Option("--json", help="Print the node's raw JSON response.")]
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,28 +59,28 @@ def choose_node(url: str | None, data_dir: Path | None, environment: Mapping[str
     if url is not None and data_dir is not None:
         raise ConfigError("use either --url or --data-dir, not both")
     if url is not None:
-        return _over_http(check_url(url), variables)
+        return _build_http_target(validate_url(url), variables)
     if data_dir is not None:
         return NodeTarget(data_dir=data_dir)
     if any(variables.get(name) for name in URL_VARIABLES):
-        return _over_http(p2p_url(variables), variables)
+        return _build_http_target(p2p_url(variables), variables)
     from p2p.net.node_socket import read_record
 
-    return _over_http(DEFAULT_URL, variables) if read_record(Path()) is None else NodeTarget()
+    return _build_http_target(DEFAULT_URL, variables) if read_record(Path()) is None else NodeTarget()
 
 
-def _over_http(url: str, variables: Mapping[str, str]) -> NodeTarget:
+def _build_http_target(url: str, variables: Mapping[str, str]) -> NodeTarget:
     """The node at a URL; prints a warning if others could read the admin token on its way there."""
     from p2p.client.node_http import NodeHttp
 
-    elsewhere = "specify a running node with --url or --data-dir" if url == DEFAULT_URL else "use another --url"
-    http = NodeHttp(url, read_secret(TOKEN, variables), url_advice=elsewhere)
+    advice = "specify a running node with --url or --data-dir" if url == DEFAULT_URL else "use another --url"
+    http = NodeHttp(url, read_secret(TOKEN, variables), url_advice=advice)
     if http.token_warning:
         typer.echo(f"warning: {http.token_warning}", err=True)
     return NodeTarget(http)
 
 
-def check_url(text: str) -> str:
+def validate_url(text: str) -> str:
     """Check the URL of `--url` and remove a slash at its end; ConfigError if it is invalid."""
     try:
         return str(URL.parse(text))
@@ -98,14 +98,14 @@ def call_node(node: NodeTarget, path: str, method: str = "GET", body: Mapping[st
     try:
         if node.http is not None:
             return node.http.ask(method, path, body)
-        return _through_socket(node.data_dir, path, method, body)
+        return _call_via_socket(node.data_dir, path, method, body)
     except RingriftError as error:
         if str(error) == NO_PATH:
-            raise RingriftError(_no_route(node, path.partition("?")[0])) from None
+            raise RingriftError(_no_route_message(node, path.partition("?")[0])) from None
         raise
 
 
-def read(schema: type[ResponseT], content: bytes) -> ResponseT:
+def parse_json(schema: type[ResponseT], content: bytes) -> ResponseT:
     """Parse an answer as the record that nodes make it from; RingriftError if it has another form.
 
     Fields that only newer nodes send are ignored.
@@ -122,7 +122,7 @@ def read(schema: type[ResponseT], content: bytes) -> ResponseT:
         ) from None
 
 
-def as_object(content: bytes) -> dict[str, object]:
+def parse_dict(content: bytes) -> dict[str, object]:
     """Parse an answer as a JSON object; RingriftError if it is none."""
     try:
         found = json.loads(content)
@@ -135,7 +135,7 @@ def as_object(content: bytes) -> dict[str, object]:
     return found
 
 
-def _through_socket(data_dir: Path, path: str, method: str, body: Mapping[str, object] | None) -> bytes:
+def _call_via_socket(data_dir: Path, path: str, method: str, body: Mapping[str, object] | None) -> bytes:
     from p2p.net.node_client import NotRunning, fetch
     from p2p.net.node_errors import NodeUnreachable
 
@@ -146,11 +146,11 @@ def _through_socket(data_dir: Path, path: str, method: str, body: Mapping[str, o
         raise NodeUnreachable(
             f"no node is running in {folder}; check --data-dir, or start one: ringrift-p2p --data-dir {folder}"
         ) from None
-    as_object(content)
+    parse_dict(content)
     return content
 
 
-def _no_route(node: NodeTarget, path: str) -> str:
+def _no_route_message(node: NodeTarget, path: str) -> str:
     from urllib.parse import urlsplit
 
     more = "" if node.http is None else urlsplit(node.http.url).path

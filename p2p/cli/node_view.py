@@ -13,7 +13,7 @@ from managers.report.model_rows import ModelRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, NodeStatus
 from managers.state.line import one_line
 from p2p.api.answers import NodeUsageRow
-from p2p.cli.table import Table
+from p2p.cli.table import TerminalTable
 from p2p.membership.voter_report import VoterRow, VotersResponse
 
 UNKNOWN = "unknown"
@@ -25,7 +25,7 @@ LISTED_MAX = 30  # nodes that get a line each
 CAUSES_MAX = 50  # lines; the dashboard has all
 LINE_CHARS_MAX = 1000  # of a line
 USAGE_HEADINGS = ("CPU", "memory", "disk", "GPU")
-NUMBERS = ("cores", *USAGE_HEADINGS)
+NUMERIC_COLUMNS = ("cores", *USAGE_HEADINGS)
 
 
 def format_node_role(status: NodeStatus) -> str:
@@ -41,26 +41,28 @@ def format_node_role(status: NodeStatus) -> str:
     return one_line(", ".join(parts))
 
 
-def jobs_table(jobs: Iterable[JobStatusRow], total: int) -> Table:
+def jobs_table(jobs: Iterable[JobStatusRow], total: int) -> TerminalTable:
     """Jobs, a line each, and how many more there are."""
-    table = Table("job", "game", "status", "node", "attempts", "left", "details")
+    table = TerminalTable("job", "game", "status", "node", "attempts", "left", "details")
     for job in jobs:
         left = None if job.left_s is None else format_short_duration(job.left_s)
-        table.add(job.id, job.game, job.status, job.node, job.attempts, left, job.progress or job.reason)
+        table.add_row(job.id, job.game, job.status, job.node, job.attempts, left, job.progress or job.reason)
     if total > len(table.rows):
-        table.add(f"and {total - len(table.rows)} more")
+        table.add_row(f"and {total - len(table.rows)} more")
     return table
 
 
-def nodes_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> Table:
+def nodes_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> TerminalTable:
     """Members, a line each; the leader and the voters come first."""
-    table = Table("node", "state", "role", "version", "address", "cores", *USAGE_HEADINGS, "jobs", right=NUMBERS)
+    table = TerminalTable(
+        "node", "state", "role", "version", "address", "cores", *USAGE_HEADINGS, "jobs", right=NUMERIC_COLUMNS
+    )
     roles = {node: row.role for node, row in usage.items()}
     for node in sorted(nodes, key=lambda node: (roles.get(node.node_id) != "leader", not node.voter, node.node_id)):
         row = usage.get(node.node_id)
-        table.add(
+        table.add_row(
             f"{node.node_id} (this one)" if node.self else node.node_id,
-            _describe_state(node),
+            _describe_node_state(node),
             roles.get(node.node_id, "voter" if node.voter else None),
             node.versions and node.versions.ringrift,
             node.addresses[0] if node.addresses else None,
@@ -71,7 +73,7 @@ def nodes_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> 
     return table
 
 
-def _describe_state(node: NodeRow) -> str:
+def _describe_node_state(node: NodeRow) -> str:
     if not node.alive:
         return "down" if node.heard_ago_s is None else f"down for {format_short_duration(node.heard_ago_s)}"
     state = "draining" if node.draining else "up"
@@ -86,17 +88,24 @@ def _format_usage(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -
         yield f"{fmean(values):.0f}%" if values else None
 
 
-def groups_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> Table:
+def hardware_groups_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> TerminalTable:
     """Machines that are alike, a line for each group; the largest first."""
     groups: dict[tuple[str, int, int], list[NodeRow]] = {}
     for node in nodes:
         groups.setdefault((node.hardware, node.cores, node.gpus), []).append(node)
-    table = Table(
-        "machines", "up", "hardware", "cores each", "GPUs each", "games per hour", *USAGE_HEADINGS, right=NUMBERS
+    table = TerminalTable(
+        "machines",
+        "up",
+        "hardware",
+        "cores each",
+        "GPUs each",
+        "games per hour",
+        *USAGE_HEADINGS,
+        right=NUMERIC_COLUMNS,
     )
     for (hardware, cores, gpus), group in sorted(groups.items(), key=lambda it: -len(it[1])):
         games = f"{sum(it.games_per_h or 0.0 for it in group):.0f}"
-        table.add(
+        table.add_row(
             len(group),
             sum(it.alive for it in group),
             hardware or UNKNOWN,
@@ -108,12 +117,14 @@ def groups_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) ->
     return table
 
 
-def members_view(
+def render_members(
     nodes: Sequence[NodeRow], usage: Mapping[str, NodeUsageRow], *, list_all: bool = False
-) -> list[Table | str]:
+) -> list[TerminalTable | str]:
     """What `ringrift-p2p nodes` prints; of many nodes, the voters, those with a problem, and groups by hardware."""
     if list_all or len(nodes) <= LISTED_MAX:
-        return [it for it in (nodes_table(nodes, usage), gpus_table(nodes), causes_table(nodes)) if it is not None]
+        return [
+            it for it in (nodes_table(nodes, usage), gpus_table(nodes), slowdown_causes_table(nodes)) if it is not None
+        ]
     odd = [it for it in nodes if not it.alive or it.draining or it.unfit or any(gpu.trouble for gpu in it.gpu_devices)]
     leaders = {name for name, row in usage.items() if row.role == "leader"}
     names = leaders | {node.node_id for node in odd[:LISTED_MAX]}
@@ -121,16 +132,16 @@ def members_view(
     tables = (
         nodes_table(shown, usage) if shown else None,
         gpus_table(shown),
-        causes_table(nodes),
-        groups_table(nodes, usage),
+        slowdown_causes_table(nodes),
+        hardware_groups_table(nodes, usage),
     )
     summary = f"{len(nodes)} nodes; unresponsive, draining or unable to work: {len(odd)}. Use --all to list every node."
     return [summary, *(it for it in tables if it is not None)]
 
 
-def gpus_table(nodes: Iterable[NodeRow]) -> Table | None:
+def gpus_table(nodes: Iterable[NodeRow]) -> TerminalTable | None:
     """The GPUs of the nodes, a line each; None if no node reports any."""
-    table = Table("node", "GPU", "name", "load", "memory in use", "jobs")
+    table = TerminalTable("node", "GPU", "name", "load", "memory in use", "jobs")
     for node in nodes:
         for gpu in node.gpu_devices:
             load = UNKNOWN if gpu.busy_percent is None else f"{gpu.busy_percent:.0f} %"
@@ -139,21 +150,21 @@ def gpus_table(nodes: Iterable[NodeRow]) -> Table | None:
                 taken = gpu.memory_bytes - gpu.memory_free_bytes
                 memory = f"{taken / GIB:.1f} of {gpu.memory_bytes / GIB:.1f} GiB"
             jobs = gpu.trouble or ", ".join(gpu.jobs) or None
-            table.add(node.node_id, gpu.index, gpu.name, load, memory, jobs)
+            table.add_row(node.node_id, gpu.index, gpu.name, load, memory, jobs)
     return table if table.rows else None
 
 
-def causes_table(nodes: Iterable[NodeRow]) -> Table | None:
+def slowdown_causes_table(nodes: Iterable[NodeRow]) -> TerminalTable | None:
     """Why machines play less than they should, a line for each cause; None if there is none."""
-    table = Table("node", "games per hour", "expected", "why")
+    table = TerminalTable("node", "games per hour", "expected", "why")
     for node in nodes:
         for cause in node.causes[: CAUSES_MAX - len(table.rows)]:
             rates = (None if it is None else f"{it:.0f}" for it in (node.games_per_h, node.expected_per_h))
-            table.add(node.node_id, *rates, cause.text)
+            table.add_row(node.node_id, *rates, cause.text)
     return table if table.rows else None
 
 
-def voters_lines(response: VotersResponse) -> list[str]:
+def format_voters_summary(response: VotersResponse) -> list[str]:
     """The lines that are printed above the table of voters."""
     leader = "no leader" if response.leader_id is None else f"leader {response.leader_id}"
     term = "" if response.term is None else f"term {response.term}, "
@@ -169,46 +180,46 @@ def voters_lines(response: VotersResponse) -> list[str]:
     return lines
 
 
-def voters_table(voters: Iterable[VoterRow]) -> Table:
+def voters_table(voters: Iterable[VoterRow]) -> TerminalTable:
     """Voters, a line each."""
-    table = Table("node", "place", "connected", "missing for", "epoch", "seq", "version", "trouble")
+    table = TerminalTable("node", "place", "connected", "missing for", "epoch", "seq", "version", "trouble")
     for it in voters:
         connected = None if it.connected is None else "yes" if it.connected else "no"
         missing = None if it.missing_s is None else f"{it.missing_s:.0f} s"
-        table.add(it.node, it.place, connected, missing, it.epoch, it.seq, it.version, it.trouble or None)
+        table.add_row(it.node, it.place, connected, missing, it.epoch, it.seq, it.version, it.trouble or None)
     return table
 
 
-def models_table(models: Iterable[ModelRow]) -> Table:
+def models_table(models: Iterable[ModelRow]) -> TerminalTable:
     """Versions of nets, a line each."""
-    table = Table("game", "version", "sha256", "role", "status", "Elo", "made", "MiB", "name")
+    table = TerminalTable("game", "version", "sha256", "role", "status", "Elo", "made", "MiB", "name")
     for model in models:
         elo = None if model.elo is None else f"{model.elo:.0f}"
         digest, size = model.sha256[:DIGEST_CHARS], f"{model.size_bytes / MIB:.1f}"
-        made = _at(model.at).strftime("%Y-%m-%d %H:%M")
-        table.add(model.game, model.version, digest, model.role, model.status, elo, made, size, model.name)
+        made = _to_local_datetime(model.at).strftime("%Y-%m-%d %H:%M")
+        table.add_row(model.game, model.version, digest, model.role, model.status, elo, made, size, model.name)
     return table
 
 
-def daemons_table(daemons: Mapping[str, DaemonRow]) -> Table:
+def daemons_table(daemons: Mapping[str, DaemonRow]) -> TerminalTable:
     """Services, a line each."""
-    table = Table("daemon", "state", "critical", "restarts", "last error")
+    table = TerminalTable("daemon", "state", "critical", "restarts", "last error")
     for name, daemon in daemons.items():
-        table.add(name, daemon.state, "yes" if daemon.critical else "", daemon.restarts, daemon.last_error)
+        table.add_row(name, daemon.state, "yes" if daemon.critical else "", daemon.restarts, daemon.last_error)
     return table
 
 
-def event_line(event: EventRow) -> str:
+def format_event(event: EventRow) -> str:
     """Format an event as a line, with its time in this machine's time zone."""
     time = format_time(event.timestamp)
     if event.type in INCIDENT_TYPES:
         return f"{event.seq} {time} {event.type} {event.text}"
-    payload = value_text(dict(event.payload)) if event.payload else ""
+    payload = format_value(dict(event.payload)) if event.payload else ""
     text = payload if len(payload) <= PAYLOAD_CHARS_MAX else f"{payload[: PAYLOAD_CHARS_MAX - 1]}…"
     return one_line(f"{event.seq} {time} {event.type} {event.source} {text}", LINE_CHARS_MAX)
 
 
-def value_text(value: object) -> str:
+def format_value(value: object) -> str:
     """Format any JSON value in one line."""
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
     return one_line(text)
@@ -216,10 +227,10 @@ def value_text(value: object) -> str:
 
 def format_time(seconds: float) -> str:
     """Unix seconds as date and time in this machine's time zone."""
-    return _at(seconds).strftime("%Y-%m-%d %H:%M:%S")
+    return _to_local_datetime(seconds).strftime("%Y-%m-%d %H:%M:%S")
 
 
-def _at(seconds: float) -> datetime:
+def _to_local_datetime(seconds: float) -> datetime:
     try:
         return datetime.fromtimestamp(seconds, UTC).astimezone()
     except (OverflowError, ValueError, OSError):  # a node may send any number

@@ -8,21 +8,21 @@ from urllib.parse import quote
 
 import typer
 
-from p2p.cli.duration import seconds_of
-from p2p.cli.node_questions import console
+from p2p.cli.duration import parse_duration
+from p2p.cli.node_questions import make_console
 from p2p.cli.node_target import (
-    AsGivenOption,
     FolderOption,
     NodeTarget,
+    RawJsonOption,
     UrlOption,
-    as_object,
     call_node,
     choose_node,
-    read,
+    parse_dict,
+    parse_json,
 )
 
 POLL_S = 1.0
-PATIENCE_S = 30.0  # for a new leader, once an order has been accepted
+RETRY_MAX_S = 30.0  # for a new leader, once an order has been accepted
 
 nodes = typer.Typer(
     help="List the nodes of the cluster; drain, pause, resume or remove one, or read its log.",
@@ -42,12 +42,12 @@ ResultsOption = Annotated[bool, typer.Option("--with-results", help="Also delete
 
 
 @nodes.callback()
-def _group(
+def _list_nodes_by_default(
     context: typer.Context,
     list_all: AllOption = False,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """List the nodes with their role, version, address, use and jobs, and why some are slower than expected."""
     if context.invoked_subcommand is None:
@@ -62,7 +62,7 @@ def drain(
     wait: WaitOption = False,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Give a node no new jobs, let its jobs finish and copy its files; then its machine can be switched off."""
     _run_node_action(choose_node(url, data_dir), node, "drain", wait=wait, as_json=as_json)
@@ -74,20 +74,20 @@ def pause(
     for_time: ForOption = None,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Free the GPUs and cores of a machine for its owner within seconds; its jobs continue elsewhere.
 
     On that machine itself, this works even while the cluster has no leader.
     """
-    body: dict[str, object] = {} if for_time is None else {"for_s": seconds_of(for_time)}
+    body: dict[str, object] = {} if for_time is None else {"for_s": parse_duration(for_time)}
     _run_node_action(choose_node(url, data_dir), node, "pause", body, as_json=as_json)
 
 
 @nodes.command("unretire", help="The same as `resume`.")
 @nodes.command()
 def resume(
-    node: NodeArgument, url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False
+    node: NodeArgument, url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJsonOption = False
 ) -> None:
     """Let a node accept jobs again after a pause or a drain."""
     _run_node_action(choose_node(url, data_dir), node, "resume", as_json=as_json)
@@ -99,7 +99,7 @@ def remove(
     with_results: ResultsOption = False,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Remove a node and its key from the cluster, which frees its name. If it is still running, it exits."""
     body: dict[str, object] = {"with_results": True} if with_results else {}
@@ -112,39 +112,39 @@ def log(
     lines: LinesOption = 200,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Print the end of the log of any node that is running."""
     from p2p.api.answers import NodeLogResponse
 
-    content = call_node(choose_node(url, data_dir), f"/nodes/{_check_name(node)}/log?lines={lines}")
-    typer.echo(content if as_json else "\n".join(read(NodeLogResponse, content).lines))
+    content = call_node(choose_node(url, data_dir), f"/nodes/{_validate_node_name(node)}/log?lines={lines}")
+    typer.echo(content if as_json else "\n".join(parse_json(NodeLogResponse, content).lines))
 
 
 def _list_nodes(target: NodeTarget, *, list_all: bool, as_json: bool) -> None:
     from p2p.api.answers import ClusterUsageResponse, NodesResponse
-    from p2p.cli.node_view import members_view
+    from p2p.cli.node_view import render_members
     from ringrift_core.errors import RingriftError
 
     content = call_node(target, "/nodes")
     if as_json:
         typer.echo(content)
         return
-    rows = read(NodesResponse, content).nodes
+    rows = parse_json(NodesResponse, content).nodes
     try:
-        response = read(ClusterUsageResponse, call_node(target, "/usage"))
+        response = parse_json(ClusterUsageResponse, call_node(target, "/usage"))
         usage, note = response.nodes, response.note
     except RingriftError as error:
         usage, note = {}, f"roles, use and jobs are not available: {error}"
-    first, *rest = members_view(rows, usage, list_all=list_all)
-    console().print(first)
+    first, *rest = render_members(rows, usage, list_all=list_all)
+    make_console().print(first)
     for more in rest:
-        console().print("", more)
+        make_console().print("", more)
     if note:
         typer.echo(f"note: {note}", err=True)
 
 
-def _check_name(node: str) -> str:
+def _validate_node_name(node: str) -> str:
     """The name of a node if it is safe to use in a path; BadParameter if not."""
     if not node.strip(".") or quote(node, safe="") != node:
         raise typer.BadParameter(f"{node[:100]!r} is not a node name; `ringrift-p2p nodes` lists them")
@@ -161,27 +161,27 @@ def _run_node_action(
     as_json: bool,
 ) -> None:
     """Send an order, again and again until it is done if `wait` is set; print how it goes."""
-    path, shown = f"/admin/nodes/{_check_name(node)}/{action}", ""
+    path, shown = f"/admin/nodes/{_validate_node_name(node)}/{action}", ""
     content = call_node(target, path, "POST", dict(body))
     while True:
-        progress = as_object(content)
-        text = _text(progress)
+        progress = parse_dict(content)
+        text = _format_progress(progress)
         if not as_json and text != shown:
             typer.echo(text)
             shown = text
         if progress.get("done") or not wait:
             break
         time.sleep(POLL_S)
-        content = _patiently(target, path, body)
+        content = _post_with_retries(target, path, body)
     if as_json:
         typer.echo(content)
 
 
-def _patiently(target: NodeTarget, path: str, body: Mapping[str, object]) -> bytes:
+def _post_with_retries(target: NodeTarget, path: str, body: Mapping[str, object]) -> bytes:
     """Repeat an order that was accepted before; another node may have to become leader first."""
     from ringrift_core.errors import RingriftError
 
-    until = time.monotonic() + PATIENCE_S
+    until = time.monotonic() + RETRY_MAX_S
     while True:
         try:
             return call_node(target, path, "POST", dict(body))
@@ -191,7 +191,7 @@ def _patiently(target: NodeTarget, path: str, body: Mapping[str, object]) -> byt
         time.sleep(POLL_S)
 
 
-def _text(progress: dict[str, object]) -> str:
+def _format_progress(progress: dict[str, object]) -> str:
     """The node's state in words, and a line for each thing that is still to be done."""
     from managers.state.line import one_line
 

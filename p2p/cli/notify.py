@@ -2,19 +2,19 @@
 
 import typer
 
-from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, call_node, choose_node, read
+from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, choose_node, parse_json
 from ringrift_core.errors import RingriftError
 
 notify = typer.Typer(help="Check that notifications arrive.", no_args_is_help=True)
 
 
 @notify.command("test")
-def send_test(url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False) -> None:
+def send_test(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJsonOption = False) -> None:
     """Have a node post a test message to each of its notification URLs; fails unless all of them accept it."""
     from p2p.notify.records import DeliveryReport
 
     content = call_node(choose_node(url, data_dir), "/admin/notify/test", "POST", {})
-    report = read(DeliveryReport, content)
+    report = parse_json(DeliveryReport, content)
     if as_json:
         typer.echo(content)
     else:

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 
-def list_games() -> list[str]:
+def complete_game_names() -> list[str]:
     """The values of `--game`, for shell completion."""
     from ringrift_core.game.config_key import CONFIG_KEYS
 
@@ -14,7 +14,7 @@ def list_games() -> list[str]:
 
 
 GameOption = Annotated[
-    str | None, typer.Option("--game", help="Config key, such as hex8_2p.", autocompletion=list_games)
+    str | None, typer.Option("--game", help="Config key, such as hex8_2p.", autocompletion=complete_game_names)
 ]
 BoardOption = Annotated[str | None, typer.Option("--board-type", help="square8, square19, hex8 or hexagonal.")]
 PlayersOption = Annotated[int | None, typer.Option("--num-players", help="2, 3 or 4.")]
@@ -53,14 +53,14 @@ VersionOption = Annotated[
 ]
 
 
-def prepare() -> None:
+def compile_kernels() -> None:
     """Compile the rules if that was not done on this machine yet, with a note on standard error."""
     from ringrift_core.kernel_cache import KernelSet, ensure_compiled
 
     ensure_compiled(KernelSet.ALL, lambda line: typer.echo(line, err=True))
 
 
-def config_key(game: str | None, board_type: str | None, num_players: int | None) -> str:
+def resolve_game(game: str | None, board_type: str | None, num_players: int | None) -> str:
     """The game named by --game, or by --board-type and --num-players (default hex8 with two)."""
     from ringrift_core.game.config_key import ConfigKey
 
@@ -78,7 +78,7 @@ def now_s() -> float:
     return datetime.now(UTC).timestamp()
 
 
-def peers_of(text: str) -> tuple[str, ...]:
+def parse_peers_option(text: str) -> tuple[str, ...]:
     """Parse peers into HOST:PORT, as the setting `node.peers` does; ConfigError if one is not an address."""
     from config.addresses import parse_peers
     from config.environment import ConfigError

@@ -7,9 +7,9 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.options import BoardOption, GameOption, JsonOption, PlayersOption, config_key, prepare
+from p2p.cli.options import BoardOption, GameOption, JsonOption, PlayersOption, compile_kernels, resolve_game
 
-BY_HAND = "by hand, with ringrift promote"
+DEFAULT_REASON = "by hand, with ringrift promote"
 INTERRUPTED = 130  # exit code after Ctrl-C
 
 GamesOption = Annotated[
@@ -50,7 +50,9 @@ def promote(
     games: GamesOption = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Play the gauntlet without promoting the net.")] = False,
     force: ForceOption = False,
-    reason: Annotated[str, typer.Option(help="Reason for --force or --rollback, kept in the history.")] = BY_HAND,
+    reason: Annotated[
+        str, typer.Option(help="Reason for --force or --rollback, kept in the history.")
+    ] = DEFAULT_REASON,
     sync_to_cluster: SyncOption = False,
     rollback: Annotated[bool, typer.Option("--rollback", help="Undo a promotion and block that net.")] = False,
     to_version: ToVersionOption = None,
@@ -64,7 +66,9 @@ def promote(
     """Make a net champion if it passes a gauntlet, or by force; or return to an earlier champion."""
     if sum((model is not None, candidate is not None, rollback, daemon)) != 1:
         raise typer.BadParameter("use only one of --model, --candidate, --rollback and --daemon")
-    _check_mode(force=force, plays=gauntlet or dry_run, has_model=model is not None, has_net=not (rollback or daemon))
+    _validate_mode_flags(
+        force=force, plays=gauntlet or dry_run, has_model=model is not None, has_net=not (rollback or daemon)
+    )
     if to_version is not None and not rollback:
         raise typer.BadParameter("--to-version needs --rollback")
     if url is not None and data_dir is not None:
@@ -76,7 +80,7 @@ def promote(
     from p2p.node.promotion import ended_by_signals, games_with_champions, net_named
     from ringrift_core.game.config_key import ConfigKey
 
-    path, key = model or candidate, ConfigKey.parse(config_key(game, board_type, num_players))
+    path, key = model or candidate, ConfigKey.parse(resolve_game(game, board_type, num_players))
     named = (game, board_type, num_players) != (None, None, None)
     settings = command.settings_of(config, data_dir, daemon=daemon, games=(str(key),) if named else None)
     http = None if url is None else choose_node(url, None).http
@@ -85,11 +89,11 @@ def promote(
             ended_by_signals(games_with_champions(settings, http)), board_type, num_players, key
         )
     if http is None:
-        prepare()
+        compile_kernels()
         key = key if named or path is None else command.game_of_net(path, key)
     elif path is not None:
         path, key = command.provide_net(http, path, key, any_game=not named)
-    with _resumable():
+    with _resume_hint_on_interrupt():
         if daemon:
             code = command.run_daemon(settings, interval, http)
         elif path is None:
@@ -104,7 +108,7 @@ def promote(
     raise typer.Exit(code)
 
 
-def _check_mode(*, force: bool, plays: bool, has_model: bool, has_net: bool) -> None:
+def _validate_mode_flags(*, force: bool, plays: bool, has_model: bool, has_net: bool) -> None:
     if force and (plays or not has_model):
         raise typer.BadParameter("--force requires --model, and cannot be combined with --gauntlet or --dry-run")
     if plays and not has_net:
@@ -112,7 +116,7 @@ def _check_mode(*, force: bool, plays: bool, has_model: bool, has_net: bool) -> 
 
 
 @contextmanager
-def _resumable() -> Iterator[None]:
+def _resume_hint_on_interrupt() -> Iterator[None]:
     try:
         yield
     except KeyboardInterrupt:

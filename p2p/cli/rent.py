@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
+from p2p.cli.node_target import FolderOption, NodeTarget, RawJsonOption, UrlOption, call_node, choose_node, parse_json
 
 if TYPE_CHECKING:
     from config.loading import LoadedSettings
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from p2p.rental.ledger_file import LedgerFile
 
 POLL_S = 5.0
-EVERYWHERE = "0.0.0.0"  # noqa: S104 - rented machines join from outside
+ALL_INTERFACES = "0.0.0.0"  # noqa: S104 - rented machines join from outside
 TOKEN_BYTES = 32
 
 FileArgument = Annotated[
@@ -38,7 +38,7 @@ def rent(
     end_all: EndOption = False,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
     dry_run: DryRunOption = False,
 ) -> None:
     """Rent machines for the cluster as set in a file, or show what is rented.
@@ -51,7 +51,7 @@ def rent(
 
     if dry_run and (file is None or end_all):
         raise typer.BadParameter("--dry-run needs a FILE, and cannot be combined with --end-all")
-    loaded, target = settings_of(file, data_dir), choose_node(url, data_dir)
+    loaded, target = load_rental_settings(file, data_dir), choose_node(url, data_dir)
     if file is not None and not end_all:
         current = read_current_costs(loaded, target, is_remote=url is not None)
         show_forecast(loaded, current, as_json=as_json and dry_run, to_stderr=not dry_run)
@@ -59,27 +59,29 @@ def rent(
         return
     try:
         if end_all:
-            costs = end_running(target)
+            costs = destroy_all_via_node(target)
         elif file is None:
-            costs = read_costs(target)
+            costs = fetch_costs(target)
         else:
             plan = loaded.settings.rental.plan.model_dump(mode="json")
-            costs = read_costs(target, "/admin/budget", "POST", plan)
-            warn_of_sleep(loaded, "the node was already running, so this command does not prevent sleep")
+            costs = fetch_costs(target, "/admin/budget", "POST", plan)
+            warn_keep_awake(loaded, "the node was already running, so this command does not prevent sleep")
     except NodeUnreachable:
         if url is not None or (file is None and not end_all):
             raise
-        raise typer.Exit(end_alone(loaded) if end_all else start(loaded, as_json=as_json)) from None
+        raise typer.Exit(
+            destroy_all_without_node(loaded) if end_all else run_renting_node(loaded, as_json=as_json)
+        ) from None
     if as_json:
         typer.echo(costs.model_dump_json())
     else:
-        from p2p.cli.node_questions import console
-        from p2p.cli.rent_view import costs_view
+        from p2p.cli.node_questions import make_console
+        from p2p.cli.rent_view import render_costs
 
-        console().print(costs_view(costs))
+        make_console().print(render_costs(costs))
 
 
-def settings_of(file: Path | None, data_dir: Path | None) -> "LoadedSettings":
+def load_rental_settings(file: Path | None, data_dir: Path | None) -> "LoadedSettings":
     """The settings in the file, for a node that rented machines reach and that only people with its token change."""
     from config.environment import process_environment, read_secret
     from config.loading import DEFAULT, load_settings
@@ -89,19 +91,19 @@ def settings_of(file: Path | None, data_dir: Path | None) -> "LoadedSettings":
     folder = {} if data_dir is None else {"node.data_dir": str(data_dir)}
     loaded = load_settings(file, overrides=folder, node_conf=NODE_CONF)
     node = loaded.settings.node
-    more = {"node.host": EVERYWHERE} if loaded.provenance["node.host"] == DEFAULT else {}
+    more = {"node.host": ALL_INTERFACES} if loaded.provenance["node.host"] == DEFAULT else {}
     if node.admin_token_file is None and read_secret(ADMIN_VARIABLE, process_environment()) is None:
         more["node.admin_token_file"] = str(node.data_dir / "identity" / "admin.token")
     return load_settings(file, overrides={**folder, **more}, node_conf=NODE_CONF)
 
 
-def read_costs(
+def fetch_costs(
     target: NodeTarget, path: str = "/costs", method: str = "GET", body: dict[str, object] | None = None
 ) -> "CostReport":
     """The costs, as a node answers."""
     from managers.rental.costs import CostReport
 
-    return read(CostReport, call_node(target, path, method, body))
+    return parse_json(CostReport, call_node(target, path, method, body))
 
 
 def read_current_costs(loaded: "LoadedSettings", target: NodeTarget, *, is_remote: bool) -> "CostReport":
@@ -113,19 +115,19 @@ def read_current_costs(loaded: "LoadedSettings", target: NodeTarget, *, is_remot
     from ringrift_core.errors import StorageError
 
     try:
-        return read_costs(target)
+        return fetch_costs(target)
     except NodeUnreachable:
         if is_remote:
             raise
     try:
-        ledger = asyncio.run(ledger_file(loaded).read())
+        ledger = asyncio.run(open_ledger_file(loaded).read())
     except StorageError as error:  # the node must still start, to end the machines
         typer.echo(f"warning: the forecast leaves out earlier spending: {error}", err=True)
         return CostReport()
     return CostReport() if ledger is None else build_cost_report(ledger, "", (), ledger.charged_at, nothing_left=False)
 
 
-def ledger_file(loaded: "LoadedSettings") -> "LedgerFile":
+def open_ledger_file(loaded: "LoadedSettings") -> "LedgerFile":
     """The ledger of the node with these settings."""
     from managers.runtime.node_folder import NodeFolder
     from p2p.rental.ledger_file import LedgerFile
@@ -138,16 +140,16 @@ def show_forecast(loaded: "LoadedSettings", costs: "CostReport", *, as_json: boo
     import asyncio
 
     from config.environment import process_environment
-    from p2p.cli.rent_view import forecast_lines
+    from p2p.cli.rent_view import format_forecast
     from p2p.rental.forecast import fetch_forecast
     from p2p.rental.keys import keys_of
 
     settings = loaded.settings
     forecast = asyncio.run(fetch_forecast(settings.rental, len(settings.games), keys_of(process_environment()), costs))
-    typer.echo(forecast.model_dump_json() if as_json else "\n".join(forecast_lines(forecast)), err=to_stderr)
+    typer.echo(forecast.model_dump_json() if as_json else "\n".join(format_forecast(forecast)), err=to_stderr)
 
 
-def warn_of_sleep(loaded: "LoadedSettings", reason: str) -> None:
+def warn_keep_awake(loaded: "LoadedSettings", reason: str) -> None:
     """Tell the user to keep the node's machine awake."""
     typer.echo(
         f"warning: {reason}. Keep the node's machine awake: while it sleeps, rented machines are still billed, and they "
@@ -156,28 +158,28 @@ def warn_of_sleep(loaded: "LoadedSettings", reason: str) -> None:
     )
 
 
-def start(loaded: "LoadedSettings", *, as_json: bool) -> int:
+def run_renting_node(loaded: "LoadedSettings", *, as_json: bool) -> int:
     """Run a node that rents, in the foreground; returns the exit code."""
     import asyncio
 
-    from p2p.cli.loop import run
+    from p2p.cli.loop import run_in_foreground
     from p2p.node.running import NodeRunOptions
     from p2p.rental.sleep_inhibitor import inhibit_sleep, inhibitor_command
     from p2p.rental.without_node import give_plan
 
-    asyncio.run(give_plan(ledger_file(loaded), loaded.settings.rental.plan))
+    asyncio.run(give_plan(open_ledger_file(loaded), loaded.settings.rental.plan))
     token = loaded.settings.node.admin_token_file
     if token is not None and not token.exists():
-        make_token(token)
+        create_admin_token(token)
     with inhibit_sleep(inhibitor_command()) as problem:
         if problem:
-            warn_of_sleep(loaded, f"cannot prevent sleep ({problem})")
+            warn_keep_awake(loaded, f"cannot prevent sleep ({problem})")
         else:
             typer.echo("keeping this machine awake; leave a laptop plugged in with its lid open", err=True)
-        return run(loaded, NodeRunOptions(must_listen=True), plain=True, as_json=as_json)
+        return run_in_foreground(loaded, NodeRunOptions(must_listen=True), plain=True, as_json=as_json)
 
 
-def make_token(path: Path) -> None:
+def create_admin_token(path: Path) -> None:
     """Make an admin token that only this user can read."""
     import secrets
 
@@ -192,20 +194,20 @@ def make_token(path: Path) -> None:
 # ---- the end ----
 
 
-def end_running(target: NodeTarget) -> "CostReport":
+def destroy_all_via_node(target: NodeTarget) -> "CostReport":
     """Have the node that rents destroy all machines; returns when it has proven that none is left."""
-    costs, shown = read_costs(target, "/admin/budget", "POST", {"end_all": True}), ""
+    costs, shown = fetch_costs(target, "/admin/budget", "POST", {"end_all": True}), ""
     while not costs.nothing_left:
         text = f"{len(costs.machines)} machines are not yet confirmed destroyed"
         if text != shown:
             typer.echo(text, err=True)
             shown = text
         time.sleep(POLL_S)
-        costs = read_costs(target)
+        costs = fetch_costs(target)
     return costs
 
 
-def end_alone(loaded: "LoadedSettings") -> int:
+def destroy_all_without_node(loaded: "LoadedSettings") -> int:
     """Destroy all machines that the node in this folder has rented, without running it; returns the exit code."""
     import asyncio
 
@@ -218,6 +220,6 @@ def end_alone(loaded: "LoadedSettings") -> int:
     def show(ledger: "Ledger") -> None:
         typer.echo(f"{len(ledger.rentals)} machines are not yet confirmed destroyed", err=True)
 
-    asyncio.run(end_all(ledger_file(loaded), settings.rental, keys_of(process_environment()), show))
+    asyncio.run(end_all(open_ledger_file(loaded), settings.rental, keys_of(process_environment()), show))
     typer.echo("no rented machines are left")
     return 0

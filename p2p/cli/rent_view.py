@@ -9,33 +9,33 @@ from rich.text import Text
 
 from managers.rental.costs import CostReport
 from managers.state.line import one_line
-from p2p.cli.table import Table
+from p2p.cli.table import TerminalTable
 
 if TYPE_CHECKING:
     from p2p.rental.forecast import Forecast
 
 
-def costs_view(costs: CostReport) -> RenderableType:
+def render_costs(costs: CostReport) -> RenderableType:
     """What is spent, a line for each machine and each kind, and why no more machines are rented."""
-    parts: list[RenderableType] = [Text(line) for line in lines_of(costs)]
+    parts: list[RenderableType] = [Text(line) for line in format_cost_summary(costs)]
     if costs.machines:
-        machines = Table("machine", "node", "kind", "phase", "$ per hour", "$", "games")
+        machines = TerminalTable("machine", "node", "kind", "phase", "$ per hour", "$", "games")
         for it in costs.machines:
             phase = f"{it.phase}: {it.why}" if it.why else it.phase
             texts = (it.name, it.node, f"{it.provider}, {it.kind}", phase)
             numbers = (f"{it.dollars_per_hour:.3f}", f"{it.dollars:.2f}", str(it.games))
-            machines.add(*texts, *numbers)
+            machines.add_row(*texts, *numbers)
         parts += ["", machines]
     if costs.kinds:
-        kinds = Table("kind", "hours", "$", "games per $", "Elo per $")
+        kinds = TerminalTable("kind", "hours", "$", "games per $", "Elo per $")
         for kind in costs.kinds:
             rates = ("-" if it is None else f"{it:.1f}" for it in (kind.games_per_dollar, kind.elo_per_dollar))
-            kinds.add(kind.kind, f"{kind.hours:.1f}", f"{kind.dollars:.2f}", *rates)
+            kinds.add_row(kind.kind, f"{kind.hours:.1f}", f"{kind.dollars:.2f}", *rates)
         parts += ["", kinds]
     return Group(*parts)
 
 
-def lines_of(costs: CostReport) -> list[str]:
+def format_cost_summary(costs: CostReport) -> list[str]:
     """The money, and what waits for what."""
     plan = costs.plan
     lasts = "" if costs.lasts_h is None else f"; the remaining budget lasts {costs.lasts_h:.1f} h at this rate"
@@ -58,7 +58,7 @@ def lines_of(costs: CostReport) -> list[str]:
     return [one_line(it) for it in lines]
 
 
-def forecast_lines(forecast: "Forecast") -> list[str]:
+def format_forecast(forecast: "Forecast") -> list[str]:
     """The expected machines, cost, duration and load."""
     owner, notes = forecast.owner, [f"note:      {one_line(note)}" for note in forecast.notes]
     if not forecast.machines:

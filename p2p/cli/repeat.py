@@ -14,15 +14,15 @@ EveryOption = Annotated[
 ]
 
 
-def repeat(every_s: float | None, work: Callable[[], None]) -> None:
+def run_repeatedly(every_s: float | None, work: Callable[[], None]) -> None:
     """Work once; with an interval again and again, where errors become lines on standard error."""
     if every_s is None:
         work()
         return
     while True:
-        began = monotonic()
+        started = monotonic()
         try:
             work()
         except (RingriftError, OSError) as error:
             typer.echo(f"error: {error}", err=True)
-        sleep(max(0.0, began + every_s - monotonic()))
+        sleep(max(0.0, started + every_s - monotonic()))

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
+from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, call_node, choose_node, parse_json
 
 BYTES_MAX = 5_000_000
 HEADER_BYTES = 1000  # in which a report says that it is one
@@ -24,18 +24,18 @@ def report(
     If no node is running in --data-dir, the page shows what that folder contains.
     """
     from managers.report.status_records import NodeStatus
-    from p2p.cli.report_answers import Recorder, record_views
-    from p2p.cli.report_page import page_of
+    from p2p.cli.report_answers import ResponseRecorder, record_dashboard_data
+    from p2p.cli.report_page import build_report_page
     from ringrift_core.storage import write_whole
 
-    refuse_file(file, force=force)
+    validate_output_file(file, force=force)
     fetch = choose_data_source(choose_node(url, data_dir))
     first = fetch("/status")
-    status = read(NodeStatus, first)
-    recorder = Recorder(fetch, BYTES_MAX - len(page_of(status.at, {})))
+    status = parse_json(NodeStatus, first)
+    recorder = ResponseRecorder(fetch, BYTES_MAX - len(build_report_page(status.at, {})))
     recorder.store_if_fits("status", first)
-    record_views(recorder, status)
-    content = page_of(status.at, recorder.responses)
+    record_dashboard_data(recorder, status)
+    content = build_report_page(status.at, recorder.responses)
     write_whole(file, content)
     typer.echo(
         f"{file}: {len(content) / 1e6:.1f} MB, data from {status.node_id} at "
@@ -54,17 +54,17 @@ def choose_data_source(node: NodeTarget) -> Callable[[str], bytes]:
     except NodeUnreachable:
         if node.http is not None:
             raise
-        from p2p.cli.report_stored import stored_node
+        from p2p.cli.report_stored import load_offline_node
 
-        stored = stored_node(node.data_dir)
+        stored = load_offline_node(node.data_dir)
         typer.echo("no node is running in that folder, so the report has no machines, events or logs", err=True)
         return stored.handle_get
     return lambda path: call_node(node, path)
 
 
-def refuse_file(file: Path, *, force: bool) -> None:
+def validate_output_file(file: Path, *, force: bool) -> None:
     """RingriftError if a page may not be written there: browsers would not open it, or another file would be lost."""
-    from p2p.cli.report_page import MARK
+    from p2p.cli.report_page import REPORT_MARKER
     from ringrift_core.errors import RingriftError
 
     if file.suffix.lower() not in {".html", ".htm"}:
@@ -77,5 +77,5 @@ def refuse_file(file: Path, *, force: bool) -> None:
         raise RingriftError(f"{file} is a folder")
     if file.exists() and not force:
         with file.open("rb") as found:
-            if MARK not in found.read(HEADER_BYTES):
+            if REPORT_MARKER not in found.read(HEADER_BYTES):
                 raise RingriftError(f"{file} exists and is not a report; use --force to overwrite it")

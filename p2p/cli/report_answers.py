@@ -30,8 +30,8 @@ from p2p.api.answers import (
     ModelsResponse,
     NodesResponse,
 )
-from p2p.cli.node_target import read
-from p2p.cli.report_page import page_part
+from p2p.cli.node_target import parse_json
+from p2p.cli.report_page import encode_response
 from p2p.net.node_errors import NodeUnreachable
 from ringrift_core.errors import RingriftError
 from ringrift_core.play.records import DecisivePositionsResponse, GamesResponse, LiveGamesResponse, Recording
@@ -49,7 +49,7 @@ RECORDING_S = 60.0  # after which nothing more is asked: nodes that do not answe
 ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
-class Recorder:
+class ResponseRecorder:
     """Answers by route, without a slash before them; `room_bytes` are left."""
 
     def __init__(
@@ -61,16 +61,16 @@ class Recorder:
         self.fetch = ask
         self._free_bytes = free_bytes
         self._monotonic = monotonic
-        self._end = monotonic() + RECORDING_S
+        self._deadline = monotonic() + RECORDING_S
 
-    def take(self, schema: type[ResponseT], route: str, query: str = "") -> ResponseT | None:
+    def record(self, schema: type[ResponseT], route: str, query: str = "") -> ResponseT | None:
         """Request and keep a response. None if the node refuses, which is kept too, or if space or time has run out."""
-        if self._monotonic() > self._end:
+        if self._monotonic() > self._deadline:
             self.left_out += 1
             return None
         try:
             content = self.fetch(f"/{route}{query}")
-            found = read(schema, content)
+            found = parse_json(schema, content)
         except NodeUnreachable:
             raise
         except RingriftError as error:
@@ -80,7 +80,7 @@ class Recorder:
 
     def store_if_fits(self, route: str, content: bytes) -> bool:
         """Keep an answer if there is room."""
-        size = len(page_part(route, content))
+        size = len(encode_response(route, content))
         if size > self._free_bytes:
             self.left_out += 1
             return False
@@ -89,34 +89,34 @@ class Recorder:
         return True
 
 
-def record_views(recorder: Recorder, status: NodeStatus) -> None:
+def record_dashboard_data(recorder: ResponseRecorder, status: NodeStatus) -> None:
     """Ask for all that the views show besides the status."""
     games = [game.game for game in status.games]
-    recorder.take(Advice, "advice")
-    models = recorder.take(ModelsResponse, "models")
-    jobs = recorder.take(JobsResponse, "jobs", f"?limit={ROWS_MAX}")
-    recorder.take(NodesResponse, "nodes", f"?limit={ROWS_MAX}")
-    recorder.take(ClusterUsageResponse, "usage")
+    recorder.record(Advice, "advice")
+    models = recorder.record(ModelsResponse, "models")
+    jobs = recorder.record(JobsResponse, "jobs", f"?limit={ROWS_MAX}")
+    recorder.record(NodesResponse, "nodes", f"?limit={ROWS_MAX}")
+    recorder.record(ClusterUsageResponse, "usage")
     record_events(recorder)
-    recorder.take(CostReport, "costs")
+    recorder.record(CostReport, "costs")
     for game in games:
-        recorder.take(LiveCurves, f"curves?game={game}")
+        recorder.record(LiveCurves, f"curves?game={game}")
     decisive = [] if models is None else list(record_nets(recorder, models.models, games))
     for game in games:
-        recorder.take(LearningCurves, f"curves/{game}")
+        recorder.record(LearningCurves, f"curves/{game}")
     record_games(recorder, decisive, games)
     if jobs is not None:
         record_jobs(recorder, jobs.jobs)
 
 
-def record_events(recorder: Recorder) -> None:
+def record_events(recorder: ResponseRecorder) -> None:
     """The latest events, in one answer; steps are many, so few of them."""
     path = f"/events?limit={ROWS_MAX}"
     with suppress(RingriftError):  # without them the other views are still worth it
-        page = read(EventsResponse, recorder.fetch(path))
+        page = parse_json(EventsResponse, recorder.fetch(path))
         events = list(page.events)
         while len(page.events) == ROWS_MAX and len(events) < EVENTS_MAX:
-            page = read(EventsResponse, recorder.fetch(f"{path}&since={quote(page.next, safe='')}"))
+            page = parse_json(EventsResponse, recorder.fetch(f"{path}&since={quote(page.next, safe='')}"))
             events += page.events
         steps = [event for event in events if event.weight == "step"][-STEPS_MAX:]
         others = [event for event in events if event.weight != "step"][-(ROWS_MAX - STEPS_MAX) :]
@@ -124,39 +124,39 @@ def record_events(recorder: Recorder) -> None:
         recorder.store_if_fits("events", page.model_copy(update={"events": latest}).model_dump_json().encode())
 
 
-def record_nets(recorder: Recorder, models: Sequence[ModelRow], games: Iterable[str]) -> Iterator[str]:
+def record_nets(recorder: ResponseRecorder, models: Sequence[ModelRow], games: Iterable[str]) -> Iterator[str]:
     """Why the latest nets of each board are champions or not; yields the games that decided."""
     digests = {net.sha256 for net in models}
     for game in games:
         nets = sorted((net for net in models if net.game == game), key=lambda net: net.role != "champion")
         for net in nets[:NETS_MAX]:
-            recorder.take(LineageResponse, f"models/{net.sha256}/lineage")
-            gate = recorder.take(GateResponse, f"models/{net.sha256}/gate")
+            recorder.record(LineageResponse, f"models/{net.sha256}/lineage")
+            gate = recorder.record(GateResponse, f"models/{net.sha256}/gate")
             for old in () if gate is None else {row.sha256 for row in gate.rows} & digests:
-                found = recorder.take(DecisivePositionsResponse, f"models/{net.sha256}/against/{old}")
+                found = recorder.record(DecisivePositionsResponse, f"models/{net.sha256}/against/{old}")
                 yield from () if found is None else (position.id for position in found.positions)
 
 
-def record_games(recorder: Recorder, decisive: Iterable[str], games: Sequence[str]) -> None:
+def record_games(recorder: ResponseRecorder, decisive: Iterable[str], games: Sequence[str]) -> None:
     """What is played now, the games that decided, and the latest ones of each board; those with search data first."""
     with suppress(RingriftError):
-        live = read(LiveGamesResponse, recorder.fetch("/games/live")).games[:LIVE_MAX]
-        shown = [game for game in live if recorder.take(Recording, f"games/live/{game.id}") is not None]
+        live = parse_json(LiveGamesResponse, recorder.fetch("/games/live")).games[:LIVE_MAX]
+        shown = [game for game in live if recorder.record(Recording, f"games/live/{game.id}") is not None]
         recorder.store_if_fits("games/live", LiveGamesResponse(games=tuple(shown)).model_dump_json().encode())
     chosen = list(decisive)
     for game in games:
         with suppress(RingriftError):
-            found = read(GamesResponse, recorder.fetch(f"/games?game={game}&limit=100")).games
+            found = parse_json(GamesResponse, recorder.fetch(f"/games?game={game}&limit=100")).games
             rows = sorted(found, key=lambda row: not row.searched)  # stable: the newest first
             chosen += [row.id for row in rows[: max(1, GAMES_MAX // len(games))]]
     for game_id in list(dict.fromkeys(chosen))[:GAMES_MAX]:
-        recorder.take(Recording, f"games/{game_id}")
+        recorder.record(Recording, f"games/{game_id}")
 
 
-def record_jobs(recorder: Recorder, jobs: Iterable[JobStatusRow]) -> None:
+def record_jobs(recorder: ResponseRecorder, jobs: Iterable[JobStatusRow]) -> None:
     """History, log and curve of some jobs, training runs and gauntlets first."""
     for job in sorted(jobs, key=lambda job: job.kind not in KINDS)[:JOBS_MAX]:
-        recorder.take(JobResponse, f"jobs/{job.id}")
-        recorder.take(JobLogResponse, f"jobs/{job.id}/log")
+        recorder.record(JobResponse, f"jobs/{job.id}")
+        recorder.record(JobLogResponse, f"jobs/{job.id}/log")
         if job.kind == "training":
-            recorder.take(LossCurveResponse, f"jobs/{job.id}/curve")
+            recorder.record(LossCurveResponse, f"jobs/{job.id}/curve")

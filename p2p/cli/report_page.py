@@ -12,30 +12,30 @@ from collections.abc import Mapping
 
 from p2p.api.dashboard_api import PAGE, StaticFile, load_dashboard_files
 
-MARK = b'<meta name="generator" content="ringrift report">'
+REPORT_MARKER = b'<meta name="generator" content="ringrift report">'
 HEAD = '<meta charset="utf-8">\n'
 BODY = "<body>\n"
 IMPORT = re.compile(r"""(\b(?:from|import)\s*\(?["'])(\.[^"']+)""")
 PRELOAD = re.compile(r'<link rel="modulepreload".*\n')
-PART = re.compile(r'"dashboard/([^"]+)"')
+ASSET_LINK = re.compile(r'"dashboard/([^"]+)"')
 POLICY = "default-src 'none'; script-src data: 'sha256-{}'; style-src data:; img-src data:; base-uri 'none'"
 
 
-def page_of(at: float, responses: Mapping[str, bytes]) -> bytes:
+def build_report_page(at: float, responses: Mapping[str, bytes]) -> bytes:
     """The page with answers, JSON by route, as it was `at` (unix seconds)."""
     files = dict(load_dashboard_files())
     page = files.pop(PAGE).plain.decode()
-    urls = {name: _url(name, file) for name, file in files.items()}
+    urls = {name: _to_data_url(name, file) for name, file in files.items()}
     names = {name: url for name, url in urls.items() if url.startswith("data:text/javascript")}
     imports = json.dumps({"imports": names})
     digest = base64.b64encode(hashlib.sha256(imports.encode()).digest()).decode()
     head = (
-        f'{HEAD}{MARK.decode()}\n<meta http-equiv="Content-Security-Policy" content="{POLICY.format(digest)}">\n'
+        f'{HEAD}{REPORT_MARKER.decode()}\n<meta http-equiv="Content-Security-Policy" content="{POLICY.format(digest)}">\n'
         f'<script type="importmap">{imports}</script>\n'
     )
-    rows = b"".join(page_part(route, content) for route, content in responses.items())[:-1]
+    rows = b"".join(encode_response(route, content) for route, content in responses.items())[:-1]
     record = b'{"at":%s,"answers":{%s}}' % (json.dumps(at).encode(), rows)
-    page = PART.sub(lambda found: f'"{urls[found[1]]}"', PRELOAD.sub("", page)).replace(HEAD, head)
+    page = ASSET_LINK.sub(lambda found: f'"{urls[found[1]]}"', PRELOAD.sub("", page)).replace(HEAD, head)
     before, after = page.encode().split(BODY.encode())
     return b"".join((
         before, BODY.encode(), b'<script type="application/json" id="record">',
@@ -43,12 +43,12 @@ def page_of(at: float, responses: Mapping[str, bytes]) -> bytes:
     ))  # fmt: skip
 
 
-def page_part(route: str, content: bytes) -> bytes:
+def encode_response(route: str, content: bytes) -> bytes:
     """An answer escaped for the page, so that no text in it can close its element."""
     return (b"%s:%s," % (json.dumps(route).encode(), content)).replace(b"<", b"\\u003c")
 
 
-def _url(name: str, file: StaticFile) -> str:
+def _to_data_url(name: str, file: StaticFile) -> str:
     """A file as a URL; modules import each other by their names below the folder."""
     folder = posixpath.dirname(name)
     text = IMPORT.sub(

@@ -22,8 +22,8 @@ from managers.runtime.live_settings import resolve_settings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from p2p.api.answers import JobsResponse, LineageResponse, ModelsResponse
-from p2p.cli.loop import refuse_stranger, run_coroutine, settings_of, stored_status
-from p2p.cli.options import now_s, prepare
+from p2p.cli.loop import load_cli_settings, read_stored_status, require_data_dir, run_coroutine
+from p2p.cli.options import compile_kernels, now_s
 from p2p.membership.recovery import recoverable
 from p2p.membership.resting import facts_of
 from p2p.node.data_folder import ConsensusMode, kind_of, named_as_before, opened_state
@@ -36,7 +36,7 @@ FIRST_NODE = "node-1"  # folder of the first node of `ringrift-p2p up`
 
 
 @dataclass(frozen=True, slots=True)
-class StoredNode:
+class OfflineNode:
     """What the folder of a node holds."""
 
     state: ClusterState
@@ -49,9 +49,9 @@ class StoredNode:
 
     def handle_get(self, path: str) -> bytes:
         """The JSON that the node would answer; RingriftError if the folder does not hold it."""
-        return self._found(path).model_dump_json(by_alias=True).encode()
+        return self._build_response(path).model_dump_json(by_alias=True).encode()
 
-    def _found(self, path: str) -> BaseModel:
+    def _build_response(self, path: str) -> BaseModel:
         parts = urlsplit(path)
         query = {name: values[0] for name, values in parse_qs(parts.query).items()}
         games = {net.sha256: net.game for net in self.models}
@@ -85,29 +85,31 @@ class StoredNode:
         raise RingriftError("no node is running, and this information is not stored in its folder")
 
 
-def stored_node(data_dir: Path) -> StoredNode:
+def load_offline_node(data_dir: Path) -> OfflineNode:
     """Read the folder of a node, or of the first node of a local cluster; RingriftError if none has worked there."""
     if (data_dir / FIRST_NODE).is_dir() and not NodeFolder(data_dir).log.exists():
         data_dir /= FIRST_NODE
     folder = NodeFolder(data_dir.absolute())
-    settings = settings_of(None, None, [], {"node.data_dir": str(data_dir)}, None).settings
-    refuse_stranger(settings)
+    settings = load_cli_settings(None, None, [], {"node.data_dir": str(data_dir)}, None).settings
+    require_data_dir(settings)
     is_alone = not folder.node_state.exists() or kind_of(folder, facts_of(folder)) is ConsensusMode.ALONE
-    state, status = run_coroutine(_of_single_node(settings)) if is_alone else _of_member(settings, folder)
-    prepare()
+    state, status = (
+        run_coroutine(_load_standalone_state(settings)) if is_alone else _load_member_state(settings, folder)
+    )
+    compile_kernels()
     folders = Folders(status.node_id, folder.games, folder.results(""), folder.shards(""), folder.fetched)
     registry = ModelRegistry(folder.models)
     models = list_model_rows(state, registry, tuple(game.game for game in status.games))
-    return StoredNode(state, status, models, registry, GameArchive(folders, now_s), settings, read_spending(folder))
+    return OfflineNode(state, status, models, registry, GameArchive(folders, now_s), settings, read_spending(folder))
 
 
-async def _of_single_node(settings: Settings) -> tuple[ClusterState, NodeStatus]:
+async def _load_standalone_state(settings: Settings) -> tuple[ClusterState, NodeStatus]:
     async with opened_state(settings) as consensus:
         state = consensus.state
-    return state, await stored_status(settings)
+    return state, await read_stored_status(settings)
 
 
-def _of_member(settings: Settings, folder: NodeFolder) -> tuple[ClusterState, NodeStatus]:
+def _load_member_state(settings: Settings, folder: NodeFolder) -> tuple[ClusterState, NodeStatus]:
     """The state as a node of a larger cluster last had it; its log is only read."""
     with recoverable(folder.root) as found:
         state, settings = found.state, resolve_settings(named_as_before(settings, found.node), found.state)

@@ -4,10 +4,10 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, call_node, choose_node, read
-from p2p.cli.repeat import EveryOption, repeat
+from p2p.cli.node_target import FolderOption, NodeTarget, RawJsonOption, UrlOption, call_node, choose_node, parse_json
+from p2p.cli.repeat import EveryOption, run_repeatedly
 
-WHATS = ("games", "models", "all")
+SYNC_TARGETS = ("games", "models", "all")
 
 
 def sync(
@@ -15,15 +15,15 @@ def sync(
     url: UrlOption = None,
     data_dir: FolderOption = None,
     every: EveryOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Make a node fetch its missing shards, champions and gauntlets from other nodes now."""
-    if what not in WHATS:
-        raise typer.BadParameter(f"cannot sync {what!r}; choose from {', '.join(WHATS)}")
-    repeat(every, lambda: fetch(choose_node(url, data_dir), what, as_json=as_json))
+    if what not in SYNC_TARGETS:
+        raise typer.BadParameter(f"cannot sync {what!r}; choose from {', '.join(SYNC_TARGETS)}")
+    run_repeatedly(every, lambda: sync_once(choose_node(url, data_dir), what, as_json=as_json))
 
 
-def fetch(node: NodeTarget, what: str, *, as_json: bool) -> None:
+def sync_once(node: NodeTarget, what: str, *, as_json: bool) -> None:
     """Ask a node once, and print what came."""
     content = call_node(node, "/admin/sync", "POST", {"what": what})
     if as_json:
@@ -32,7 +32,7 @@ def fetch(node: NodeTarget, what: str, *, as_json: bool) -> None:
     from managers.state.line import one_line
     from p2p.api.answers import SyncResponse
 
-    found = read(SyncResponse, content)
+    found = parse_json(SyncResponse, content)
     more = "" if found.done else "; the node is still fetching more"
     typer.echo(
         f"asked {len(found.nodes)} other nodes and received {found.files} files{more}"

@@ -1,4 +1,4 @@
-"""Table: rows for a terminal of any width. Cells are text, never markup, and wrap only between words.
+"""TerminalTable: rows for a terminal of any width. Cells are text, never markup, and wrap only between words.
 
 Where the words of a row do not fit side by side, each row is shown as a block, with a line for each column.
 """
@@ -12,13 +12,13 @@ from rich.text import Text
 
 from managers.state.line import one_line
 
-NOTHING = "-"
+DASH = "-"
 CELL_CHARS_MAX = 1000
 GAP = 2  # between columns
 WORD_MAX = 32  # columns; longer words, such as paths, may be broken
 
 
-class Table:
+class TerminalTable:
     """A table with headings, which `Console.print` accepts."""
 
     def __init__(self, *headings: str, right: Collection[str] = ()) -> None:
@@ -27,16 +27,16 @@ class Table:
         self._right = right
         self.rows: list[tuple[str, ...]] = []
 
-    def add(self, *cells: object) -> None:
+    def add_row(self, *cells: object) -> None:
         """Add a row; None is shown as a dash, and a list has a line for each item."""
-        self.rows.append((*map(_text, cells), *[""] * (len(self._headings) - len(cells))))
+        self.rows.append((*map(_format_cell, cells), *[""] * (len(self._headings) - len(cells))))
 
     def __rich_console__(self, _console: Console, options: ConsoleOptions) -> RenderResult:
         columns = list(zip(self._headings, *self.rows, strict=True))
-        widths = _widths(columns, options.max_width - GAP * (len(columns) - 1))
-        yield self._blocks() if widths is None else self._side_by_side(widths)
+        widths = _fit_column_widths(columns, options.max_width - GAP * (len(columns) - 1))
+        yield self._render_as_blocks() if widths is None else self._render_as_columns(widths)
 
-    def _side_by_side(self, widths: Sequence[int]) -> table.Table:
+    def _render_as_columns(self, widths: Sequence[int]) -> table.Table:
         shown = table.Table(box=None, pad_edge=False, padding=(0, GAP, 0, 0))
         for heading, width in zip(self._headings, widths, strict=True):
             side: JustifyMethod = "right" if heading in self._right else "left"
@@ -45,25 +45,25 @@ class Table:
             shown.add_row(*map(Text, row))
         return shown
 
-    def _blocks(self) -> table.Table:
+    def _render_as_blocks(self) -> table.Table:
         shown = table.Table.grid(padding=(0, GAP, 0, 0))
         shown.add_column(style="bold", width=max(len(word) for it in self._headings for word in it.split()))
         shown.add_column(overflow="fold")
         for row in self.rows:
             shown.add_row()
             for heading, cell in zip(self._headings, row, strict=True):
-                if cell not in {"", NOTHING}:
+                if cell not in {"", DASH}:
                     shown.add_row(heading, Text(cell))
         return shown
 
 
-def _text(cell: object) -> str:
+def _format_cell(cell: object) -> str:
     if isinstance(cell, list):
-        return "\n".join(map(_text, cell))
-    return NOTHING if cell is None else one_line(str(cell), CELL_CHARS_MAX)
+        return "\n".join(map(_format_cell, cell))
+    return DASH if cell is None else one_line(str(cell), CELL_CHARS_MAX)
 
 
-def _widths(columns: Sequence[Sequence[str]], width_max: int) -> list[int] | None:
+def _fit_column_widths(columns: Sequence[Sequence[str]], width_max: int) -> list[int] | None:
     """Room for the longest word of each column, and the rest for longer cells; None if the words do not fit."""
     widths = [min(WORD_MAX, max(cell_len(word) for cell in it for word in cell.split())) for it in columns]
     if sum(widths) > width_max:

@@ -6,8 +6,8 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.duration import seconds_of
-from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, as_object, call_node, choose_node
+from p2p.cli.duration import parse_duration
+from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, choose_node, parse_dict
 
 tokens = typer.Typer(
     help=(
@@ -34,25 +34,25 @@ def create(
     look: ViewOnlyOption = False,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Print a new token, and the name of the node that will join with it. Anyone with the token can use it."""
     from p2p.membership.invitation import FOR_S_MAX, FOR_S_MIN
 
-    for_s = seconds_of(for_time)
+    for_s = parse_duration(for_time)
     if not FOR_S_MIN <= for_s <= FOR_S_MAX:
         raise typer.BadParameter(
             f"a token can last from {FOR_S_MIN // 60} minute to {FOR_S_MAX / 86_400:g} days, not {for_time}",
             param_hint="--for",
         )
     body = {"for_s": for_s, "uses": uses, **({"look": True} if look else {})}  # older nodes know no look
-    _show(call_node(choose_node(url, data_dir), "/admin/tokens", "POST", body), as_json=as_json)
+    _print_tokens(call_node(choose_node(url, data_dir), "/admin/tokens", "POST", body), as_json=as_json)
 
 
 @tokens.command("list")
-def list_tokens(url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False) -> None:
+def list_tokens(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJsonOption = False) -> None:
     """List the names of view-only tokens and of unused join tokens."""
-    _show(call_node(choose_node(url, data_dir), "/admin/tokens"), as_json=as_json)
+    _print_tokens(call_node(choose_node(url, data_dir), "/admin/tokens"), as_json=as_json)
 
 
 @tokens.command()
@@ -60,7 +60,7 @@ def revoke(
     node: Annotated[str, typer.Argument(metavar="NODE", help="Name of the token or its node, as list shows it.")],
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Revoke a token immediately; a node that has joined with it is removed."""
     from p2p.cli.nodes import remove
@@ -81,13 +81,13 @@ def use(
     typer.echo(f"this folder is ready for the node {node}; start it: ringrift-p2p --data-dir {root}")
 
 
-def _show(content: bytes, *, as_json: bool) -> None:
+def _print_tokens(content: bytes, *, as_json: bool) -> None:
     if as_json:
         typer.echo(content)
         return
     from managers.state.line import one_line
 
-    found = as_object(content).get("tokens")
+    found = parse_dict(content).get("tokens")
     rows = [it for it in found if isinstance(it, dict)] if isinstance(found, list) else []
     for row in rows:
         until = datetime.fromtimestamp(float(row.get("until", 0)), UTC)

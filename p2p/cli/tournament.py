@@ -5,8 +5,8 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.options import SEED_MAX, BoardOption, GameOption, JsonOption, PlayersOption, config_key, prepare
-from p2p.cli.repeat import EveryOption, repeat
+from p2p.cli.options import SEED_MAX, BoardOption, GameOption, JsonOption, PlayersOption, compile_kernels, resolve_game
+from p2p.cli.repeat import EveryOption, run_repeatedly
 
 RESULTS = Path("results")
 
@@ -48,9 +48,9 @@ def tournament(
     if data_dir is not None and out != RESULTS:
         raise typer.BadParameter("use either --data-dir or --out")
     named = (game, board_type, num_players) != (None, None, None)
-    key = config_key(game, board_type, num_players)
+    key = resolve_game(game, board_type, num_players)
     if not leaderboard_only:
-        prepare()
+        compile_kernels()
 
     def play(key: str, results: Path, nets: tuple[str, ...]) -> None:
         if not leaderboard_only:
@@ -70,4 +70,4 @@ def tournament(
             if nets := newest_nets(folder.models, each):
                 play(each, folder.results(each), nets)
 
-    repeat(every, play_round)
+    run_repeatedly(every, play_round)

@@ -7,7 +7,16 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.options import SEED_MAX, BoardOption, GameOption, JsonOption, PlayersOption, config_key, now_s, prepare
+from p2p.cli.options import (
+    SEED_MAX,
+    BoardOption,
+    GameOption,
+    JsonOption,
+    PlayersOption,
+    compile_kernels,
+    now_s,
+    resolve_game,
+)
 from ringrift_core.nn.arch import ARCHS
 
 DataDirOption = Annotated[Path | None, typer.Option(help="Read from the data folder of a node, running or stopped.")]
@@ -85,8 +94,8 @@ def train(
         "threads": threads or default_threads(processes),
     } | ({} if root_share is None else {"root_share": root_share})
     options |= parse_settings(assignments or [])
-    with _open_shards(data, data_dir, game, out) as folders:
-        prepare()
+    with _open_training_shards(data, data_dir, game, out) as folders:
+        compile_kernels()
         raise typer.Exit(run(options | {"data": folders}, seed=seed, processes=processes, as_json=as_json))
 
 
@@ -103,9 +112,9 @@ def curve(
     from managers.files.game_folders import list_match_folders
     from ringrift_core.commands.curve import curve as run
 
-    _require_one_source(results, data_dir)
+    _require_paths_or_data_dir(results, data_dir)
     if data_dir is not None:
-        results = list_match_folders(data_dir, game and config_key(game, None, None))
+        results = list_match_folders(data_dir, game and resolve_game(game, None, None))
     typer.echo(run(results or [], svg, game, as_json=as_json))
 
 
@@ -118,7 +127,7 @@ def shards_ls(
     """List the shards of a folder or a node, damaged manifests included."""
     from ringrift_core.commands.shards import list_shards
 
-    list_shards(_find_shards([folder] if folder else None, data_dir), now_s(), typer.echo, as_json=as_json)
+    list_shards(_find_shard_folders([folder] if folder else None, data_dir), now_s(), typer.echo, as_json=as_json)
 
 
 @shards.command("check")
@@ -131,8 +140,8 @@ def shards_check(
     """Check shards: digests, rules, every game replayed, duplicates within a folder."""
     from ringrift_core.commands.shards import check_shards
 
-    paths = _find_shards(paths, data_dir)
-    prepare()
+    paths = _find_shard_folders(paths, data_dir)
+    compile_kernels()
     raise typer.Exit(check_shards(paths, now_s(), typer.echo, move=quarantine, as_json=as_json))
 
 
@@ -149,21 +158,21 @@ def shards_show(
     from ringrift_core.commands.shards import show_shard
 
     if data_dir is not None:
-        paths = [folder / f"{file.stem}.npz" for folder in _find_shards(None, data_dir)]
+        paths = [folder / f"{file.stem}.npz" for folder in _find_shard_folders(None, data_dir)]
         file = next(filter(Path.exists, paths), paths[0])
-    prepare()
+    compile_kernels()
     show_shard(file, game, typer.echo, as_json=as_json)
 
 
-def _require_one_source(paths: object, data_dir: Path | None) -> None:
+def _require_paths_or_data_dir(paths: object, data_dir: Path | None) -> None:
     if bool(paths) == (data_dir is not None):
         raise typer.BadParameter("specify either the folders to read, or a node's --data-dir")
 
 
-def _find_shards(paths: list[Path] | None, data_dir: Path | None, game: str | None = None) -> list[Path]:
+def _find_shard_folders(paths: list[Path] | None, data_dir: Path | None, game: str | None = None) -> list[Path]:
     from managers.files.game_folders import list_shard_folders
 
-    _require_one_source(paths, data_dir)
+    _require_paths_or_data_dir(paths, data_dir)
     return list_shard_folders(data_dir, game) if data_dir else paths or []
 
 
@@ -172,17 +181,19 @@ def _choose_game(data_dir: Path | None, game: str | None, board_type: str | None
 
     if data_dir is not None and (game, board_type, num_players) == (None, None, None):
         return infer_game(data_dir)
-    return config_key(game, board_type, num_players)
+    return resolve_game(game, board_type, num_players)
 
 
 @contextmanager
-def _open_shards(paths: list[Path] | None, data_dir: Path | None, game: str, run: Path) -> Iterator[tuple[Path, ...]]:
+def _open_training_shards(
+    paths: list[Path] | None, data_dir: Path | None, game: str, run: Path
+) -> Iterator[tuple[Path, ...]]:
     """The folders that a training run reads."""
     from managers.runtime.node_folder import NodeFolder
     from ringrift_core.commands.shard_snapshot import snapshot_shards
     from ringrift_core.commands.train import shard_folders
 
-    folders = _find_shards(paths, data_dir, game)
+    folders = _find_shard_folders(paths, data_dir, game)
     if data_dir is not None:
         with snapshot_shards(folders, run, lambda text: typer.echo(text, err=True)) as snapshot:
             yield snapshot

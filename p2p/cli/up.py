@@ -52,40 +52,40 @@ def up(
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per line.")] = False,
 ) -> None:
     """Run a cluster of several nodes on this machine until Ctrl-C; continues where it left off."""
-    from p2p.cli.loop import games_of, settings_of
+    from p2p.cli.loop import load_cli_settings, parse_game_options
     from p2p.local_cluster.plan import SharedOptions, assigned, plan_of
     from ringrift_core.capacity import usable_cores
 
-    sets, games = assigned(assignments or []), games_of(game, None, None)
+    sets, games = assigned(assignments or []), parse_game_options(game, None, None)
     overrides: dict[str, Plain] = {"node.data_dir": str(data_dir)}
     if port is not None:
         overrides["node.port"] = port
-    loaded = settings_of(config, profile, assignments or [], overrides, games)
+    loaded = load_cli_settings(config, profile, assignments or [], overrides, games)
     node = loaded.settings.node
-    refuse_tls(node)
+    reject_custom_certificate(node)
     plans = plan_of(node, nodes, node.cores or usable_cores(), many_hosts=sys.platform == "linux", tls=tls)
-    settings_of(config, profile, assignments or [], {**overrides, "node.peers": plans[0].peers}, games)
+    load_cli_settings(config, profile, assignments or [], {**overrides, "node.peers": plans[0].peers}, games)
     for warning in loaded.remarks:
         typer.echo(f"note: {warning}", err=True)
     shared = SharedOptions(profile, config, games, sets)
-    with locked_for_cluster(node.data_dir.absolute()):
-        refuse_taken(plans)
-        make_token(plans[0].token_file)
-        prepare_tls(plans[0])
-        for stranger in left_over(plans):
+    with lock_cluster_folder(node.data_dir.absolute()):
+        require_free_ports(plans)
+        ensure_cluster_token(plans[0].token_file)
+        ensure_certificate(plans[0])
+        for leftover in find_leftover_folders(plans):
             typer.echo(
-                f"note: {stranger} is left over from a larger cluster and was not started; use --nodes to start it",
+                f"note: {leftover} is left over from a larger cluster and was not started; use --nodes to start it",
                 err=True,
             )
         spec = build_cluster_spec(loaded, plans, shared, minutes, until_champion=until_champion)
         spec = replace(spec, stays=stay and sys.stdout.isatty())
-        raise typer.Exit(run(spec, node.data_dir.absolute(), plain=plain, as_json=as_json))
+        raise typer.Exit(run_and_display(spec, node.data_dir.absolute(), plain=plain, as_json=as_json))
 
 
 # ---- before anything is started ----
 
 
-def refuse_tls(node: "NodeSettings") -> None:
+def reject_custom_certificate(node: "NodeSettings") -> None:
     """ConfigError if the settings name a certificate: it would not cover all addresses of a local cluster."""
     from config.environment import ConfigError
 
@@ -96,7 +96,7 @@ def refuse_tls(node: "NodeSettings") -> None:
 
 
 @contextmanager
-def locked_for_cluster(folder: Path) -> Iterator[None]:
+def lock_cluster_folder(folder: Path) -> Iterator[None]:
     """Lock the folder against other clusters until the block ends; RingriftError if one uses it."""
     from managers.log.log_files import DiskFolder, FolderInUseError
     from ringrift_core.errors import RingriftError
@@ -115,7 +115,7 @@ def locked_for_cluster(folder: Path) -> Iterator[None]:
         lock.unlock()
 
 
-def refuse_taken(plans: "tuple[NodePlan, ...]") -> None:
+def require_free_ports(plans: "tuple[NodePlan, ...]") -> None:
     """RingriftError if a port that a node needs is not free."""
     import socket
 
@@ -135,7 +135,7 @@ def refuse_taken(plans: "tuple[NodePlan, ...]") -> None:
         )
 
 
-def make_token(path: Path) -> None:
+def ensure_cluster_token(path: Path) -> None:
     """Create the cluster token, which admits nodes, unless it exists; only this user can read it."""
     import secrets
 
@@ -146,7 +146,7 @@ def make_token(path: Path) -> None:
     repair_mode(path, path.parent)
 
 
-def prepare_tls(plan: "NodePlan") -> None:
+def ensure_certificate(plan: "NodePlan") -> None:
     """Create the certificate of a cluster with TLS, unless it exists."""
     from datetime import UTC, datetime
 
@@ -156,7 +156,7 @@ def prepare_tls(plan: "NodePlan") -> None:
         make_certificate(*plan.tls, datetime.now(UTC))
 
 
-def left_over(plans: "tuple[NodePlan, ...]") -> list[str]:
+def find_leftover_folders(plans: "tuple[NodePlan, ...]") -> list[str]:
     """Names of node folders that an earlier, larger cluster left."""
     known = {plan.folder.name for plan in plans}
     folder = plans[0].folder.parent
@@ -198,39 +198,39 @@ def build_cluster_spec(
 # ---- while it runs ----
 
 
-def run(spec: "LocalClusterSpec", folder: Path, *, plain: bool, as_json: bool) -> int:
+def run_and_display(spec: "LocalClusterSpec", folder: Path, *, plain: bool, as_json: bool) -> int:
     """Run the cluster and show it; returns the exit code."""
     import asyncio
     import resource
 
     from p2p.cli.loop_screen import choose_display
-    from p2p.cli.up_screen import EndLine, JsonClusterDisplay
-    from p2p.cli.up_view import CLUSTER
+    from p2p.cli.up_screen import FinalJsonLine, JsonClusterDisplay
+    from p2p.cli.up_view import CLUSTER_RENDERER
     from p2p.local_cluster.nodes import run_cluster
     from p2p.node.coordination_log import logging_to
 
     with ExitStack() as stack:
         stack.enter_context(logging_to(folder / "logs", debug=False))
-        display = choose_display(stack, CLUSTER, JsonClusterDisplay if as_json else None, plain=plain)
+        display = choose_display(stack, CLUSTER_RENDERER, JsonClusterDisplay if as_json else None, plain=plain)
         display.show_message(f"dashboard: {spec.plans[0].url}/dashboard (available as soon as the nodes have started)")
         display.show_message(
             f"{len(spec.plans)} nodes are training {', '.join(spec.games)} in {folder}; press Ctrl-C to stop"
         )
         if (first := spec.plans[0]).tls is not None:
             display.show_message(f"to query a node: SSL_CERT_FILE={first.tls[0]} ringrift-p2p status --url {first.url}")
-        ending = asyncio.run(run_cluster(spec, display))
+        result = asyncio.run(run_cluster(spec, display))
     used = resource.getrusage(resource.RUSAGE_CHILDREN)
-    files = canonical_files(spec, ending)
+    files = list_champion_files(spec, result)
     cpu_s = used.ru_utime + used.ru_stime
     if as_json:
-        line = EndLine(code=ending.code, reached=ending.reached, seconds=ending.seconds, cpu_s=cpu_s, files=files)
+        line = FinalJsonLine(code=result.code, reached=result.reached, seconds=result.seconds, cpu_s=cpu_s, files=files)
         typer.echo(line.model_dump_json())
     else:
-        typer.echo("\n".join(format_final_summary(ending, cpu_s, files)))
-    return ending.code
+        typer.echo("\n".join(format_final_summary(result, cpu_s, files)))
+    return result.code
 
 
-def canonical_files(spec: "LocalClusterSpec", ending: "ClusterResult") -> dict[str, tuple[str, ...]]:
+def list_champion_files(spec: "LocalClusterSpec", result: "ClusterResult") -> dict[str, tuple[str, ...]]:
     """Paths of the installed champions on the nodes, by game."""
     from p2p.local_cluster.cluster_view import installed
 
@@ -240,19 +240,19 @@ def canonical_files(spec: "LocalClusterSpec", ending: "ClusterResult") -> dict[s
         if (
             found := tuple(
                 str(node.plan.folder / "models" / f"canonical_{game}.pth")
-                for node in ending.view.nodes
+                for node in result.view.nodes
                 if installed(node, game) is not None
             )
         )
     }
 
 
-def format_final_summary(ending: "ClusterResult", cpu_s: float, files: Mapping[str, tuple[str, ...]]) -> list[str]:
+def format_final_summary(result: "ClusterResult", cpu_s: float, files: Mapping[str, tuple[str, ...]]) -> list[str]:
     """The final lines: how long it took, where the champions are, and how to play against one."""
     from managers.report.milestones import format_short_duration
 
     lines = [
-        f"took {format_short_duration(ending.seconds)}, and {format_short_duration(cpu_s)} of CPU time across all processes"
+        f"took {format_short_duration(result.seconds)}, and {format_short_duration(cpu_s)} of CPU time across all processes"
     ]
     for game, paths in files.items():
         lines += [f"champion of {game}: {path}" for path in paths]

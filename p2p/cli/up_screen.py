@@ -5,13 +5,13 @@ from typing import TextIO
 
 from managers.state.record import StateRecord
 from p2p.cli.loop_screen import BackgroundWriter, JsonLinesDisplay
-from p2p.cli.up_view import alive_text
+from p2p.cli.up_view import describe_liveness
 from p2p.local_cluster.cluster_view import LocalClusterView, installed, missing_champions, own_jobs
 
-PICTURE_S = 5.0  # between two JSON lines on the cluster when nothing changes
+REPEAT_S = 5.0  # between two JSON lines on the cluster when nothing changes
 
 
-class NodeLine(StateRecord):
+class NodeJsonLine(StateRecord):
     """A node in a line of JSON."""
 
     node_id: str
@@ -28,7 +28,7 @@ class NodeLine(StateRecord):
     restarts: int
 
 
-class ClusterLine(StateRecord):
+class ClusterJsonLine(StateRecord):
     """The cluster in a line of JSON."""
 
     at: float  # unix seconds
@@ -40,7 +40,7 @@ class ClusterLine(StateRecord):
     games_per_s: float | None
     champions: dict[str, str]
     missing: tuple[str, ...]  # what is missing until every node has a champion of every game
-    nodes: tuple[NodeLine, ...]
+    nodes: tuple[NodeJsonLine, ...]
 
 
 class JsonClusterDisplay(JsonLinesDisplay[LocalClusterView]):
@@ -52,15 +52,15 @@ class JsonClusterDisplay(JsonLinesDisplay[LocalClusterView]):
         self._shown_at = 0.0
 
     def show(self, view: LocalClusterView, /) -> None:
-        """Print the cluster if a node's state has changed or PICTURE_S have passed."""
-        line = cluster_line(view, self._wall())
+        """Print the cluster if a node's state has changed or REPEAT_S have passed."""
+        line = build_cluster_json_line(view, self._wall())
         standing = (line.leader_id, line.missing, *((it.pid, it.process, it.alive, it.role) for it in line.nodes))
-        if standing != self._shown or view.uptime_s - self._shown_at >= PICTURE_S:
+        if standing != self._shown or view.uptime_s - self._shown_at >= REPEAT_S:
             self._shown, self._shown_at = standing, view.uptime_s
-            self._print(line)
+            self._print_record(line)
 
 
-class EndLine(StateRecord):
+class FinalJsonLine(StateRecord):
     """The last line of JSON."""
 
     event: str = "ended"
@@ -71,10 +71,10 @@ class EndLine(StateRecord):
     files: dict[str, tuple[str, ...]]  # canonical nets by game
 
 
-def cluster_line(view: LocalClusterView, at: float) -> ClusterLine:
+def build_cluster_json_line(view: LocalClusterView, at: float) -> ClusterJsonLine:
     """The state of a cluster as a record."""
     leading = view.leading
-    return ClusterLine(
+    return ClusterJsonLine(
         at=at,
         uptime_s=view.uptime_s,
         leader_id=None if leading is None else leading.leader_id,
@@ -84,13 +84,13 @@ def cluster_line(view: LocalClusterView, at: float) -> ClusterLine:
         champions={} if leading is None else {game: it.sha256 for game, it in leading.champions.items()},
         missing=tuple(missing_champions(view)),
         nodes=tuple(
-            NodeLine(
+            NodeJsonLine(
                 node_id=node.plan.name,
                 address=node.plan.address,
                 data_dir=str(node.plan.folder),
                 process=node.process,
                 pid=node.pid,
-                alive=alive_text(node),
+                alive=describe_liveness(node),
                 role=None if node.status is None else node.status.role,
                 cores=node.plan.cores,
                 jobs=len(own_jobs(node)),

@@ -11,41 +11,50 @@ from managers.report.status_records import NodeStatus
 from managers.state.line import one_line
 from p2p.cli.loop_view import (
     RECENT_MAX,
-    Display,
-    clock_line,
-    expected_lines,
+    StatusRenderer,
+    format_forecasts,
+    format_outcome,
+    format_waits,
     games_table,
-    section,
-    sentences,
-    summary_lines,
-    wait_lines,
+    render_advice,
+    render_section,
+    summarize_games,
 )
-from p2p.cli.table import NOTHING, Table
+from p2p.cli.table import DASH, TerminalTable
 from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, installed, missing_champions, own_jobs
 
 COLUMNS = ("node", "role", "address", "alive", "cores", "jobs", "games/h", "installed", "restarts")
-NUMBERS = frozenset({"cores", "jobs", "games/h", "restarts"})
+NUMERIC_COLUMNS = frozenset({"cores", "jobs", "games/h", "restarts"})
 STARTING = "starting the nodes"
 BUSY_MAX = 8  # jobs that are shown
-SHOWN = {"starts again": "restarting", "given up": "failed", "ends": "stopping", "does not end": "not stopping"}
+LIVENESS_LABELS = {
+    "starts again": "restarting",
+    "given up": "failed",
+    "ends": "stopping",
+    "does not end": "not stopping",
+}
 
 
-def view_of(view: LocalClusterView) -> RenderableType:
+def render_cluster(view: LocalClusterView) -> RenderableType:
     """Render the whole cluster."""
     if view.is_starting:
         return Group(_render_header(view), Text(STARTING))
     leading = view.leading
     parts: list[RenderableType] = [_render_header(view)]
     if leading is not None:
-        parts += [*sentences(leading), games_table(leading), section("expected", expected_lines(leading))]
-        parts.append(section("busy", list(_busy(view))))
-    parts += [_nodes(view), section("leader", [leader_line(view)]), section("waiting", _waits(view, leading))]
+        parts += [*render_advice(leading), games_table(leading), render_section("expected", format_forecasts(leading))]
+        parts.append(render_section("busy", list(_format_running_jobs(view))))
+    parts += [
+        _render_nodes_table(view),
+        render_section("leader", [describe_leader(view)]),
+        render_section("waiting", _format_cluster_waits(view, leading)),
+    ]
     if leading is not None:
-        parts.append(section("recent", [clock_line(it) for it in leading.recent[-RECENT_MAX:]]))
+        parts.append(render_section("recent", [format_outcome(it) for it in leading.recent[-RECENT_MAX:]]))
     return Group(*parts)
 
 
-def leader_line(view: LocalClusterView) -> str:
+def describe_leader(view: LocalClusterView) -> str:
     """Describe who leads."""
     leading = view.leading
     if leading is None:
@@ -59,21 +68,21 @@ def leader_line(view: LocalClusterView) -> str:
     return f"{leading.leader_id}, epoch {leading.epoch}{term}"
 
 
-def lines_of(view: LocalClusterView) -> dict[Hashable, str]:
+def summarize_cluster(view: LocalClusterView) -> dict[Hashable, str]:
     """Summarise the cluster in plain lines."""
     lines = [view.kernels] if view.kernels else []
     if view.is_starting:
         return {line: line for line in (STARTING, *lines)}
     leading, responding = view.leading, sum(node.status is not None for node in view.nodes)
-    lines.append(f"{responding} of {len(view.nodes)} nodes responding; leader: {leader_line(view)}")
-    lines += [f"{node.plan.name}: {_shown(node)}" for node in view.nodes if not node.is_healthy]
+    lines.append(f"{responding} of {len(view.nodes)} nodes responding; leader: {describe_leader(view)}")
+    lines += [f"{node.plan.name}: {_liveness_label(node)}" for node in view.nodes if not node.is_healthy]
     if view.goal and leading is not None and leading.champions:
         lines += missing_champions(view)
     summary: dict[Hashable, str] = {line: line for line in lines}
-    return summary if leading is None else summary | summary_lines(leading)
+    return summary if leading is None else summary | summarize_games(leading)
 
 
-def alive_text(node: NodeView) -> str:
+def describe_liveness(node: NodeView) -> str:
     """Whether a node is responding, or why not."""
     if node.status is None:
         return node.process if node.process != "running" else node.silence_reason
@@ -81,10 +90,10 @@ def alive_text(node: NodeView) -> str:
     return "yes" if health.status == "ok" else health.status
 
 
-def _shown(node: NodeView) -> str:
-    """`alive_text` for people; the JSON output keeps the values that programs know."""
-    text = alive_text(node)
-    return SHOWN.get(text, text)
+def _liveness_label(node: NodeView) -> str:
+    """`describe_liveness` for people; the JSON output keeps the values that programs know."""
+    text = describe_liveness(node)
+    return LIVENESS_LABELS.get(text, text)
 
 
 def _render_header(view: LocalClusterView) -> Text:
@@ -101,41 +110,41 @@ def _render_header(view: LocalClusterView) -> Text:
     return header
 
 
-def _busy(view: LocalClusterView) -> Iterator[str]:
+def _format_running_jobs(view: LocalClusterView) -> Iterator[str]:
     """Running jobs with their progress, as their own nodes report it; training and gauntlets come first."""
     found = [(node.plan.name, job) for node in view.nodes for job in own_jobs(node)]
     found.sort(key=lambda it: it[1].kind == "selfplay")
     yield from (f"{name}: {job.kind} of {job.game}: {job.progress or 'starting'}" for name, job in found[:BUSY_MAX])
 
 
-def _waits(view: LocalClusterView, leading: NodeStatus | None) -> list[str]:
+def _format_cluster_waits(view: LocalClusterView, leading: NodeStatus | None) -> list[str]:
     lines = list(missing_champions(view)) if view.goal else []
     if leading is not None:
-        lines += wait_lines(leading)
+        lines += format_waits(leading)
     return [*lines, view.kernels] if view.kernels else lines
 
 
-def _nodes(view: LocalClusterView) -> Table:
-    table = Table(*COLUMNS, right=NUMBERS)
+def _render_nodes_table(view: LocalClusterView) -> TerminalTable:
+    table = TerminalTable(*COLUMNS, right=NUMERIC_COLUMNS)
     for node in view.nodes:
-        table.add(*_cells(view, node))
+        table.add_row(*_format_node_cells(view, node))
     return table
 
 
-def _cells(view: LocalClusterView, node: NodeView) -> tuple[str, ...]:
+def _format_node_cells(view: LocalClusterView, node: NodeView) -> tuple[str, ...]:
     status, rate = node.status, view.games_per_h(node)
     nets = [short_digest(sha256) for game in view.games if (sha256 := installed(node, game)) is not None]
     return (
         node.plan.name,
-        NOTHING if status is None else status.role,
+        DASH if status is None else status.role,
         node.plan.address,
-        _shown(node),
+        _liveness_label(node),
         f"{node.plan.cores}",
         f"{len(own_jobs(node))}",
-        NOTHING if rate is None else f"{rate:.0f}",
-        " ".join(nets) or NOTHING,
+        DASH if rate is None else f"{rate:.0f}",
+        " ".join(nets) or DASH,
         f"{node.restarts}",
     )
 
 
-CLUSTER = Display(view_of, lines_of, summary_s=5.0)
+CLUSTER_RENDERER = StatusRenderer(render_cluster, summarize_cluster, summary_s=5.0)

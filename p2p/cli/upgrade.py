@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.node_target import AsGivenOption, UrlOption, call_node, choose_node, read
+from p2p.cli.node_target import RawJsonOption, UrlOption, call_node, choose_node, parse_json
 
 if TYPE_CHECKING:
     from config.schema import Settings
@@ -25,7 +25,7 @@ IgnoreOfflineOption = Annotated[
 
 
 @upgrade.command()
-def status(url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False) -> None:
+def status(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJsonOption = False) -> None:
     """Show the cluster's state schema, and which members support the newest one."""
     from managers.state.line import one_line
     from p2p.membership.upgrade_status import UpgradeStatus
@@ -33,11 +33,11 @@ def status(url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGive
     if (settings := _find_stopped_node(url, data_dir)) is None:
         content = call_node(choose_node(url, data_dir), "/upgrade")
     else:
-        content = _read_stored_status(settings).model_dump_json().encode()
+        content = _read_offline_status(settings).model_dump_json().encode()
     if as_json:
         typer.echo(content)
         return
-    report = read(UpgradeStatus, content)
+    report = parse_json(UpgradeStatus, content)
     width = max((len(member.node) for member in report.members), default=0)
     for member in report.members:
         typer.echo(f"{one_line(member.node):{width}}  {member.status.replace('_', ' ')}")
@@ -49,7 +49,7 @@ def finalize(
     ignore_offline: IgnoreOfflineOption = False,
     url: UrlOption = None,
     data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
+    as_json: RawJsonOption = False,
 ) -> None:
     """Switch the cluster to the newest state schema. Afterwards no node can go back to an earlier release."""
     from managers.state.line import one_line
@@ -59,8 +59,8 @@ def finalize(
         body = {"ignore_offline": ignore_offline}
         content = call_node(choose_node(url, data_dir), "/admin/upgrade/finalize", "POST", body)
     else:
-        content = _finalize_stored(settings, ignore_offline=ignore_offline).model_dump_json().encode()
-    typer.echo(content if as_json else one_line(read(FinalizeResponse, content).text, TEXT_CHARS_MAX))
+        content = _finalize_offline(settings, ignore_offline=ignore_offline).model_dump_json().encode()
+    typer.echo(content if as_json else one_line(parse_json(FinalizeResponse, content).text, TEXT_CHARS_MAX))
 
 
 def _find_stopped_node(url: str | None, data_dir: Path | None) -> "Settings | None":
@@ -70,7 +70,7 @@ def _find_stopped_node(url: str | None, data_dir: Path | None) -> "Settings | No
     """
     from config.environment import URL_VARIABLES, process_environment
     from managers.runtime.node_folder import NodeFolder
-    from p2p.cli.loop import settings_of
+    from p2p.cli.loop import load_cli_settings
     from p2p.net.node_client import NotRunning, fetch
 
     names_url = url is not None or (data_dir is None and any(map(process_environment().get, URL_VARIABLES)))
@@ -80,11 +80,11 @@ def _find_stopped_node(url: str | None, data_dir: Path | None) -> "Settings | No
     try:
         fetch(root, "GET", "/health")
     except NotRunning:
-        return settings_of(None, None, [], {"node.data_dir": str(root)}, None).settings
+        return load_cli_settings(None, None, [], {"node.data_dir": str(root)}, None).settings
     return None
 
 
-def _read_stored_status(settings: "Settings") -> "UpgradeStatus":
+def _read_offline_status(settings: "Settings") -> "UpgradeStatus":
     from managers.state.schema import SCHEMA_NEWEST
     from p2p.cli.loop import run_coroutine
     from p2p.membership.upgrade_status import build_upgrade_status
@@ -101,18 +101,18 @@ def _read_stored_status(settings: "Settings") -> "UpgradeStatus":
     return run_coroutine(load())
 
 
-def _finalize_stored(settings: "Settings", *, ignore_offline: bool) -> "FinalizeResponse":
+def _finalize_offline(settings: "Settings", *, ignore_offline: bool) -> "FinalizeResponse":
     from managers.state.commands import FinalizeUpgrade
-    from p2p.cli.loop import run_coroutine, written
+    from p2p.cli.loop import run_coroutine, write_command_offline
     from p2p.membership.upgrade_status import build_finalize_response, describe_blockers, select_members
     from ringrift_core.errors import RingriftError
 
-    report = _read_stored_status(settings)
+    report = _read_offline_status(settings)
     if report.finalized:
         return build_finalize_response(changed=False)
     if describe_blockers(report.members, ignore_offline=ignore_offline):
         raise RingriftError(report.text)
-    result = run_coroutine(written(settings, FinalizeUpgrade(schema_version=report.newest_schema)))
+    result = run_coroutine(write_command_offline(settings, FinalizeUpgrade(schema_version=report.newest_schema)))
     if not result.accepted:
         raise RingriftError(f"the upgrade was not finalized: {result.reason}")
     return build_finalize_response(changed=True, ignored=select_members(report.members, "offline"))

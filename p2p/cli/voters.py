@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, call_node, choose_node, read
+from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, choose_node, parse_json
 
 ID_CHARS = 8  # of a cluster id that a person types
 
@@ -16,28 +16,28 @@ voters = typer.Typer(
     invoke_without_command=True,
 )
 
-RestingOption = Annotated[Path, typer.Option("--data-dir", help="Data folder of a stopped node.")]
+StoppedNodeOption = Annotated[Path, typer.Option("--data-dir", help="Data folder of a stopped node.")]
 YesOption = Annotated[bool, typer.Option("--yes", help="Do not ask for confirmation.")]
 
 
 @voters.callback()
-def _group(
-    context: typer.Context, url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False
+def _list_voters_by_default(
+    context: typer.Context, url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJsonOption = False
 ) -> None:
     if context.invoked_subcommand is None:
-        _show(url, data_dir, as_json=as_json)
+        _print_voters(url, data_dir, as_json=as_json)
     elif url is not None or data_dir is not None or as_json:
         raise typer.BadParameter(f"put options after {context.invoked_subcommand}")
 
 
 @voters.command("list")
-def list_voters(url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False) -> None:
+def list_voters(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJsonOption = False) -> None:
     """Show the voters, the leader, who is missing, and what a change of voters is waiting for (the default)."""
-    _show(url, data_dir, as_json=as_json)
+    _print_voters(url, data_dir, as_json=as_json)
 
 
 @voters.command()
-def recover(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
+def recover(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
     """Start a new cluster from the state of this stopped node, when most voters are permanently lost."""
     from p2p.membership.recovery import recover as go_on
     from p2p.membership.recovery import recoverable
@@ -45,7 +45,7 @@ def recover(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
     root = data_dir.absolute()
     with recoverable(root) as found:
         typer.echo("\n".join(found.lines()))
-        _confirm(found.node, yes=yes, what="the name of this node")
+        _require_confirmation(found.node, yes=yes, what="the name of this node")
         done = go_on(found, datetime.now(UTC))
     typer.echo(
         f"this node now forms the new cluster {done.cluster_id} by itself; its old data is kept in {done.archived}"
@@ -58,14 +58,14 @@ def recover(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
 
 
 @voters.command()
-def leave(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
+def leave(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
     """Take a stopped node out of its cluster and set its log aside; it can then join a cluster with --peers."""
     from p2p.membership.leaving import leavable
     from p2p.membership.leaving import leave as forget
 
     with leavable(data_dir.absolute()) as found:
         typer.echo("\n".join(found.lines()))
-        _confirm(found.node, yes=yes, what="the name of this node")
+        _require_confirmation(found.node, yes=yes, what="the name of this node")
         kept = forget(found, datetime.now(UTC))
     typer.echo("this node has left its cluster; its key, nets and games are unchanged")
     if kept is not None:
@@ -73,7 +73,7 @@ def leave(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
 
 
 @voters.command("forget-id")
-def forget_id(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
+def forget_id(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
     """Make a stopped node forget a cluster id that it adopted and that was never founded; refused if it has a log."""
     from p2p.membership.forgetting import adopted, forget
 
@@ -83,31 +83,33 @@ def forget_id(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
             return
         cluster_id = found.adoption.cluster_id
         typer.echo(f"this node has adopted the cluster id {cluster_id}, proposed by {found.adoption.proposer}")
-        _confirm(cluster_id[:ID_CHARS], yes=yes or not _has_terminal(), what="the first digits of the cluster id")
+        _require_confirmation(
+            cluster_id[:ID_CHARS], yes=yes or not _has_terminal(), what="the first digits of the cluster id"
+        )
         forget(found)
     typer.echo(f"the node has forgotten the cluster id {cluster_id}; it will adopt another one the next time it starts")
 
 
-def _show(url: str | None, data_dir: Path | None, *, as_json: bool) -> None:
-    from p2p.cli.node_questions import console
-    from p2p.cli.node_view import voters_lines, voters_table
+def _print_voters(url: str | None, data_dir: Path | None, *, as_json: bool) -> None:
+    from p2p.cli.node_questions import make_console
+    from p2p.cli.node_view import format_voters_summary, voters_table
     from p2p.membership.voter_report import VotersResponse
 
     content = call_node(choose_node(url, data_dir), "/cluster/voters")
     if as_json:
         typer.echo(content)
         return
-    voters = read(VotersResponse, content)
-    typer.echo("\n".join(voters_lines(voters)))
+    voters = parse_json(VotersResponse, content)
+    typer.echo("\n".join(format_voters_summary(voters)))
     if voters.voters:
-        console().print(voters_table(voters.voters))
+        make_console().print(voters_table(voters.voters))
 
 
 def _has_terminal() -> bool:
     return sys.stdin.isatty()
 
 
-def _confirm(expected: str, *, yes: bool, what: str) -> None:
+def _require_confirmation(expected: str, *, yes: bool, what: str) -> None:
     """Ask the user to confirm by typing a word; RingriftError if they type anything else."""
     from ringrift_core.errors import RingriftError
 

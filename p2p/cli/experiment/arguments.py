@@ -11,7 +11,7 @@ from pydantic import ValidationError
 from config.changes import reject_per_node_key
 from managers.experiments.records import ExperimentRequest
 from managers.state.tasks import VARIANTS_MAX
-from p2p.cli.duration import seconds_of
+from p2p.cli.duration import parse_duration
 
 GROUPED_NUMBER = re.compile(r"(^|,)\d+,0\d")  # 0,003 or 1,000: one number to its writer, but two values here
 
@@ -59,4 +59,4 @@ def parse_budget(text: str) -> float:
     """Seconds from 90m, 1h30m or 1.5h."""
     text = text.lower().replace(" ", "")
     decimal = re.fullmatch(r"([0-9]*[.][0-9]+)([dhms])", text)
-    return float(decimal[1]) * seconds_of(f"1{decimal[2]}") if decimal else seconds_of(text)
+    return float(decimal[1]) * parse_duration(f"1{decimal[2]}") if decimal else parse_duration(text)

@@ -112,7 +112,7 @@ def list_all(url: UrlOption = None, data_dir: DataDirOption = None, as_json: Jso
     from p2p.cli.experiment.session import open_session
 
     with open_session(url, data_dir, as_json=as_json) as session:
-        session.print_list()
+        session.print_experiments()
 
 
 @experiment.command()
@@ -154,7 +154,7 @@ def adopt(
     from p2p.cli.experiment.session import open_session
 
     with open_session(url, data_dir, as_json=as_json) as session:
-        session.print_change(session.client.adopt(number, variant, force=force))
+        session.print_settings_change(session.client.adopt(number, variant, force=force))
 
 
 @experiment.command()
@@ -165,4 +165,4 @@ def undo(
     from p2p.cli.experiment.session import open_session
 
     with open_session(url, data_dir, as_json=as_json) as session:
-        session.print_change(session.client.undo(number))
+        session.print_settings_change(session.client.undo(number))

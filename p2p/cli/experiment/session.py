@@ -19,9 +19,9 @@ from managers.experiments.records import ExperimentReport, ExperimentRequest
 from managers.runtime.node_folder import NodeFolder
 from managers.state.experiments import ExperimentStatus
 from p2p.api.settings_records import ConfigChangeResult
-from p2p.cli.config_view import result_lines
+from p2p.cli.config_view import format_change_result
 from p2p.cli.node_target import NodeTarget, call_node, choose_node
-from p2p.cli.table import Table
+from p2p.cli.table import TerminalTable
 from p2p.client.experiments import ExperimentClient
 from p2p.client.nets import NetClient
 from p2p.net.node_client import NotRunning, fetch
@@ -32,7 +32,7 @@ from ringrift_core.players.names import existing_net, parse_player
 NET_SUFFIXES = frozenset({".pth", ".pt", ".safetensors"})
 
 
-class Session:
+class ExperimentSession:
     """One command's use of a node; a node that `is_temporary` ends with the command."""
 
     def __init__(self, node: NodeTarget, *, as_json: bool, is_temporary: bool) -> None:
@@ -69,27 +69,27 @@ class Session:
             title = f"Experiment {report.id}" if report.id else "Plan"
             typer.echo("\n  ".join([f"{title}: {report.name}", *report.plan]))
         if wait:
-            report = self._wait(report.id)
-        typer.echo(report.model_dump_json() if self._as_json else "\n".join(_result_lines(report, is_new=is_new)))
+            report = self._wait_for_verdict(report.id)
+        typer.echo(report.model_dump_json() if self._as_json else "\n".join(_format_result(report, is_new=is_new)))
         if wait and (report.status is not ExperimentStatus.FINISHED or not report.trials):
             raise typer.Exit(1)
 
-    def print_list(self) -> None:
+    def print_experiments(self) -> None:
         """Print all experiments."""
         if self._as_json:
             typer.echo(call_node(self._node, "/experiments"))
             return
-        table = Table("id", "game", "name", "status", "result")
+        table = TerminalTable("id", "game", "name", "status", "result")
         for report in self.client.list():
             status = "adopted" if report.adopted else report.status
-            table.add(report.id, report.game, report.name, status, report.summary)
+            table.add_row(report.id, report.game, report.name, status, report.summary)
         Console().print(table if table.rows else "No experiments yet; start one with `ringrift experiment train`.")
 
-    def print_change(self, result: ConfigChangeResult) -> None:
+    def print_settings_change(self, result: ConfigChangeResult) -> None:
         """Print a change of the settings."""
-        typer.echo(result.model_dump_json() if self._as_json else "\n".join(result_lines(result)))
+        typer.echo(result.model_dump_json() if self._as_json else "\n".join(format_change_result(result)))
 
-    def _wait(self, number: int) -> ExperimentReport:
+    def _wait_for_verdict(self, number: int) -> ExperimentReport:
         try:
             with progress() as line:
                 return self.client.wait(number, lambda report: line.show(report.summary))
@@ -99,7 +99,7 @@ class Session:
             raise
 
 
-def _result_lines(report: ExperimentReport, *, is_new: bool) -> Iterator[str]:
+def _format_result(report: ExperimentReport, *, is_new: bool) -> Iterator[str]:
     if is_new and report.status is ExperimentStatus.RUNNING:
         yield f"Started. Follow it with `ringrift experiment show {report.id} --wait`." if report.id else report.summary
         return
@@ -116,19 +116,19 @@ def _result_lines(report: ExperimentReport, *, is_new: bool) -> Iterator[str]:
 @contextmanager
 def open_session(
     url: str | None, data_dir: Path | None, *, as_json: bool, computes: bool = False, may_create: bool = False
-) -> Iterator[Session]:
+) -> Iterator[ExperimentSession]:
     """A session with the node that the options name. A temporary one runs trials only if the command `computes`."""
     has_url = url is not None or any(process_environment().get(name) for name in URL_VARIABLES)
     if data_dir is None and not has_url and NodeFolder(Path()).log.exists():
         data_dir = Path()
     node = choose_node(url, data_dir)
     may_run = node.http is None and (may_create or NodeFolder(node.data_dir).log.exists())
-    is_temporary = may_run and not _is_running(node.data_dir)
-    with _temporary_node(node.data_dir, computes=computes) if is_temporary else nullcontext():
-        yield Session(node, as_json=as_json, is_temporary=is_temporary)
+    is_temporary = may_run and not _is_node_running(node.data_dir)
+    with _run_temporary_node(node.data_dir, computes=computes) if is_temporary else nullcontext():
+        yield ExperimentSession(node, as_json=as_json, is_temporary=is_temporary)
 
 
-def _is_running(data_dir: Path) -> bool:
+def _is_node_running(data_dir: Path) -> bool:
     try:
         fetch(data_dir, "GET", "/livez")
     except NotRunning:
@@ -137,7 +137,7 @@ def _is_running(data_dir: Path) -> bool:
 
 
 @contextmanager
-def _temporary_node(data_dir: Path, *, computes: bool) -> Iterator[None]:
+def _run_temporary_node(data_dir: Path, *, computes: bool) -> Iterator[None]:
     from managers.pipeline import EXPERIMENTS
     from p2p.node.promotion_command import settings_of
     from p2p.node.running import running_node

@@ -5,12 +5,12 @@ import typer
 from typer.testing import CliRunner
 
 from p2p.cli import main, node
-from p2p.cli.help_layout import PANELS
+from p2p.cli.help_layout import HELP_PANELS
 
 
 @pytest.mark.parametrize("app", [main.app, node.app])
 def test_every_command_is_listed_under_its_heading(app):
-    panels, commands = PANELS[app.info.name], typer.main.get_command(app).commands
+    panels, commands = HELP_PANELS[app.info.name], typer.main.get_command(app).commands
     assert commands.keys() <= {name for names in panels.values() for name in names}, "add it to PANELS"
     text = CliRunner().invoke(app, ["--help"]).output
     for title, names in panels.items():

@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 from config.environment import ConfigError
 from config.node_section import NodeSettings
 from config.schema import Settings
-from p2p.cli.loop import games_of, ordered
+from p2p.cli.loop import halt_or_resume, parse_game_options
 from p2p.cli.main import app
 from p2p.node.data_folder import named_as_before, opened_state
 from ringrift_core.errors import RingriftError
@@ -40,10 +40,10 @@ def test_what_cannot_be_is_said_in_a_line(tmp_path: Path, arguments: list[str], 
 
 
 def test_several_games_are_one_word_each():
-    assert games_of("hex8_2p, square8_2p", None, None) == ("hex8_2p", "square8_2p")
-    assert games_of(None, "square8", 3) == ("square8_3p",)
-    assert games_of(None, None, 3) == ("hex8_3p",)
-    assert games_of(None, None, None) is None
+    assert parse_game_options("hex8_2p, square8_2p", None, None) == ("hex8_2p", "square8_2p")
+    assert parse_game_options(None, "square8", 3) == ("square8_3p",)
+    assert parse_game_options(None, None, 3) == ("hex8_3p",)
+    assert parse_game_options(None, None, None) is None
 
 
 def test_a_halt_is_written_where_no_loop_runs_and_stands_until_it_is_taken_back(tmp_path: Path):
@@ -54,7 +54,7 @@ def test_a_halt_is_written_where_no_loop_runs_and_stands_until_it_is_taken_back(
             pass
 
     asyncio.run(begin())
-    assert [ordered(settings, name, "why") for name in ("halt", "halt", "resume", "resume")] == [
+    assert [halt_or_resume(settings, name, "why") for name in ("halt", "halt", "resume", "resume")] == [
         (True, ""),
         (False, "already halted by admin"),
         (True, ""),

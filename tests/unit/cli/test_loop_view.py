@@ -17,7 +17,7 @@ from managers.report.status_records import NodeStatus
 from managers.state.commands import HaltAll
 from managers.state.ports import JobUsage
 from p2p.cli.loop_screen import WAITING_MAX, BackgroundWriter, JsonLinesDisplay, LiveDisplay, PlainTextDisplay
-from p2p.cli.loop_view import LOOP, view_of
+from p2p.cli.loop_view import LOOP_RENDERER, render_status
 from tests.commanded import GAME, Commanded, alone, digest
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
@@ -25,7 +25,7 @@ SETTINGS = Settings(node=NodeSettings(node_id="here"))
 
 def shown(status: NodeStatus) -> str:
     console = Console(file=io.StringIO(), width=120, color_system=None)
-    console.print(view_of(status))
+    console.print(render_status(status))
     assert isinstance(console.file, io.StringIO)
     return console.file.getvalue()
 
@@ -111,7 +111,7 @@ def outcome(text: str, weight: str = "outcome") -> ActivityLine:
 def test_plain_lines_leave_out_steps_and_repeat_nothing():
     out = io.StringIO()
     with BackgroundWriter() as writer:
-        screen = PlainTextDisplay(writer, out, LOOP)
+        screen = PlainTextDisplay(writer, out, LOOP_RENDERER)
         screen.show_outcome(outcome("a step", "step"))
         screen.show_outcome(outcome("a new champion"))
         for uptime_s in (0.0, 30.0, 61.0):
@@ -138,7 +138,7 @@ def test_json_lines_hold_everything_that_happened():
 def test_the_last_live_picture_stays():
     out = io.StringIO()
     console = Console(file=out, width=120, force_terminal=True, color_system=None)
-    with BackgroundWriter() as writer, LiveDisplay(writer, console, LOOP.view) as screen:
+    with BackgroundWriter() as writer, LiveDisplay(writer, console, LOOP_RENDERER.view) as screen:
         screen.show(status(learning()))
     assert "won against" in out.getvalue()
 
@@ -158,7 +158,7 @@ class Blocked(io.StringIO):
 def test_nobody_waits_for_a_reader_who_does_not_read():
     out = Blocked()
     with BackgroundWriter() as writer:
-        screen = PlainTextDisplay(writer, out, LOOP)
+        screen = PlainTextDisplay(writer, out, LOOP_RENDERER)
         for number in range(10 * WAITING_MAX):
             screen.show_message(str(number))
         out.go.set()
@@ -173,8 +173,8 @@ class Gone(io.StringIO):
 
 
 def test_the_loop_goes_on_when_its_reader_has_gone(monkeypatch):
-    monkeypatch.setattr("p2p.cli.loop_screen.silence", lambda _out: None)
+    monkeypatch.setattr("p2p.cli.loop_screen.redirect_to_devnull", lambda _out: None)
     with BackgroundWriter() as writer:
-        screen = PlainTextDisplay(writer, Gone(), LOOP)
+        screen = PlainTextDisplay(writer, Gone(), LOOP_RENDERER)
         screen.show_message("one")
         screen.show_message("two")

@@ -3,7 +3,7 @@
 from rich.console import Console
 
 from managers.report.status_records import NodeRow
-from p2p.cli.node_view import members_view
+from p2p.cli.node_view import render_members
 
 
 def test_nodes_that_stand_out_come_first_and_the_others_in_groups():
@@ -17,7 +17,7 @@ def test_nodes_that_stand_out_come_first_and_the_others_in_groups():
     ]  # fmt: skip
     console = Console(width=200)
     with console.capture() as printed:
-        console.print(*members_view(rows, {}))
+        console.print(*render_members(rows, {}))
     summary, _, silent, _, *groups = printed.get().splitlines()
     assert summary.startswith("1000 nodes; unresponsive, draining or unable to work: 1.")
     assert silent.split()[:2] == ["n777", "down"]

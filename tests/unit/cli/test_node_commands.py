@@ -17,12 +17,12 @@ from managers.report.model_rows import ModelRow
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, encode_status
 from p2p.api.answers import ConfigResponse, DaemonResponse, DaemonsResponse, JobsResponse, ModelsResponse, NodesResponse
-from p2p.cli.config_view import setting_lines
+from p2p.cli.config_view import format_settings
 from p2p.cli.main import app as ringrift
 from p2p.cli.node import app
 from p2p.cli.node import main as node_main
-from p2p.cli.node_questions import show_live
-from p2p.cli.options import peers_of
+from p2p.cli.node_questions import watch_status
+from p2p.cli.options import parse_peers_option
 from p2p.membership.addresses import own_addresses, strangers
 from p2p.membership.voter_report import VoterRow, VotersResponse
 from p2p.net.node_errors import NodeUnreachable
@@ -235,7 +235,7 @@ def test_what_is_no_node_is_not_printed_as_an_answer():
 
 def test_a_setting_that_there_is_not_is_named_with_the_nearest():
     with pytest.raises(ConfigError, match=r"did you mean training\.steps"):
-        setting_lines(ConfigResponse.model_validate(CONFIG), "training.step")
+        format_settings(ConfigResponse.model_validate(CONFIG), "training.step")
 
 
 def test_events_are_asked_page_by_page_from_where_the_last_one_ended():
@@ -311,7 +311,7 @@ def test_options_of_the_node_before_a_command_are_refused():
 
 
 def test_peers_are_a_list_and_the_node_itself_is_no_stranger():
-    assert peers_of("gpu-1:8770, gpu-2:8770,,gpu-1:8770") == ("gpu-1:8770", "gpu-2:8770")
+    assert parse_peers_option("gpu-1:8770, gpu-2:8770,,gpu-1:8770") == ("gpu-1:8770", "gpu-2:8770")
     own = own_addresses(SETTINGS.node)
     port = SETTINGS.node.port
     assert strangers((f"localhost:{port}", f"here:{port}", "gpu-2:8770"), own) == ["gpu-2:8770"]
@@ -345,5 +345,5 @@ def test_watching_into_a_pipe_prints_each_status_as_it_comes(monkeypatch, capsys
         return str(len(printed)).encode()
 
     monkeypatch.setattr("p2p.cli.node_questions.call_node", answer)
-    show_live(None, bytes.decode, 0.0, as_json=False)
+    watch_status(None, bytes.decode, 0.0, as_json=False)
     assert printed == ["", "1", "2"]

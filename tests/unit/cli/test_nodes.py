@@ -7,7 +7,7 @@ import typer
 from typer.testing import CliRunner
 
 from p2p.cli import nodes
-from p2p.cli.duration import seconds_of
+from p2p.cli.duration import parse_duration
 from p2p.cli.node import app
 from tests.recorded_node import RecordedNode
 
@@ -27,13 +27,13 @@ def _soon(monkeypatch: pytest.MonkeyPatch) -> None:
     ("text", "seconds"), [("90m", 5400), ("1h30m", 5400), ("2h", 7200), ("45s", 45), ("1d12h", 129_600)]
 )
 def test_a_duration_is_read(text: str, seconds: float):
-    assert seconds_of(text) == seconds
+    assert parse_duration(text) == seconds
 
 
 @pytest.mark.parametrize("text", ["", "90", "0h", "30m1h", "1.5h", "-1h", "٣h", "2 h", "1e9h"])
 def test_what_is_no_duration_is_refused_with_an_example(text: str):
     with pytest.raises(typer.BadParameter, match="1h30m"):
-        seconds_of(text)
+        parse_duration(text)
 
 
 @pytest.mark.parametrize(

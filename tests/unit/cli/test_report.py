@@ -11,9 +11,9 @@ import pytest
 from config.node_section import NodeSettings
 from config.schema import Settings
 from p2p.cli import report as command
-from p2p.cli.report import refuse_file, report
-from p2p.cli.report_answers import Recorder, record_views
-from p2p.cli.report_page import page_of
+from p2p.cli.report import report, validate_output_file
+from p2p.cli.report_answers import ResponseRecorder, record_dashboard_data
+from p2p.cli.report_page import build_report_page
 from p2p.net.node_errors import NodeUnreachable
 from p2p.node.data_folder import opened_state
 from ringrift_core.errors import RingriftError
@@ -33,13 +33,13 @@ def prepared(cluster: Cluster) -> Callable[[str], bytes]:
 
 def test_only_a_report_is_replaced_unless_it_is_forced(tmp_path: Path):
     file = tmp_path / "run.html"
-    refuse_file(file, force=False)
-    file.write_bytes(page_of(1.0, {}))
-    refuse_file(file, force=False)
+    validate_output_file(file, force=False)
+    file.write_bytes(build_report_page(1.0, {}))
+    validate_output_file(file, force=False)
     file.write_text("<!doctype html> my thesis")
     with pytest.raises(RingriftError, match="is not a report; use --force to overwrite it"):
-        refuse_file(file, force=False)
-    refuse_file(file, force=True)
+        validate_output_file(file, force=False)
+    validate_output_file(file, force=True)
 
 
 @pytest.mark.parametrize(
@@ -54,32 +54,32 @@ def test_a_file_that_cannot_be_is_refused_before_a_node_is_asked(tmp_path: Path,
 def test_a_large_cluster_keeps_its_views_and_leaves_out_the_rest():
     cluster = Cluster(machines=200, now=1e9)
     views = {"advice", "models", "jobs", "nodes", "events"}
-    large = Recorder(prepared(cluster), 10**9)
-    record_views(large, cluster.on_status("", {}))
+    large = ResponseRecorder(prepared(cluster), 10**9)
+    record_dashboard_data(large, cluster.on_status("", {}))
     room_bytes = sum(len(route) + len(large.responses[route]) for route in views) + 2000
-    small = Recorder(prepared(cluster), room_bytes)
-    record_views(small, cluster.on_status("", {}))
+    small = ResponseRecorder(prepared(cluster), room_bytes)
+    record_dashboard_data(small, cluster.on_status("", {}))
     assert views <= small.responses.keys() < large.responses.keys()
     assert (large.left_out, small.left_out > 0) == (0, True)
     assert sum(len(route) + len(content) for route, content in small.responses.items()) <= room_bytes
 
 
 def test_the_room_is_that_in_the_page():
-    recorder = Recorder(lambda _: b"", 100)
+    recorder = ResponseRecorder(lambda _: b"", 100)
     assert recorder.store_if_fits("a", b'"%s"' % (b"<" * 10))
     assert not recorder.store_if_fits("b", b'"%s"' % (b"<" * 10))
-    assert len(page_of(1.0, recorder.responses)) - len(page_of(1.0, {})) <= 100
+    assert len(build_report_page(1.0, recorder.responses)) - len(build_report_page(1.0, {})) <= 100
 
 
 def test_slow_nodes_are_not_asked_for_ever():
-    recorder = Recorder(lambda _: b"{}", 1000, iter((0.0, 100.0, 200.0)).__next__)
-    assert recorder.take(NodeSettings, "a") is None
+    recorder = ResponseRecorder(lambda _: b"{}", 1000, iter((0.0, 100.0, 200.0)).__next__)
+    assert recorder.record(NodeSettings, "a") is None
     assert (recorder.responses, recorder.left_out) == ({}, 1)
 
 
 def test_no_text_can_end_the_element_in_which_it_stands():
     text = "</script><script>alert(1)</script><!--"
-    page = page_of(1.0, {"jobs": json.dumps({"a": text}).encode()}).decode()
+    page = build_report_page(1.0, {"jobs": json.dumps({"a": text}).encode()}).decode()
     assert text not in page
     record = page.split('id="record">')[1].split("</script>")[0]
     assert json.loads(record) == {"at": 1.0, "answers": {"jobs": {"a": text}}}

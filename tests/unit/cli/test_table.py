@@ -5,7 +5,7 @@ import io
 import pytest
 from rich.console import Console
 
-from p2p.cli.table import Table
+from p2p.cli.table import TerminalTable
 
 ROWS = (
     ("selfplay-square8_2p-120", "cancelled", 12, "stopped to make room for canary-square8_2p-129"),
@@ -14,9 +14,9 @@ ROWS = (
 
 
 def lines_at(width: int) -> list[str]:
-    table, out = Table("job", "status", "CPU s", "progress or reason", right={"CPU s"}), io.StringIO()
+    table, out = TerminalTable("job", "status", "CPU s", "progress or reason", right={"CPU s"}), io.StringIO()
     for row in ROWS:
-        table.add(*row)
+        table.add_row(*row)
     Console(file=out, width=width, color_system=None).print(table)
     return [it.rstrip() for it in out.getvalue().splitlines()]
 

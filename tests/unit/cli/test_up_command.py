@@ -9,13 +9,13 @@ from cryptography import x509
 from config.environment import ConfigError
 from config.node_section import NodeSettings
 from p2p.cli.up import (
+    ensure_certificate,
+    ensure_cluster_token,
+    find_leftover_folders,
     format_final_summary,
-    left_over,
-    locked_for_cluster,
-    make_token,
-    prepare_tls,
-    refuse_taken,
-    refuse_tls,
+    lock_cluster_folder,
+    reject_custom_certificate,
+    require_free_ports,
 )
 from p2p.local_cluster.cluster_view import LocalClusterView
 from p2p.local_cluster.nodes import ClusterResult
@@ -32,22 +32,22 @@ def test_every_port_that_is_taken_is_named(tmp_path: Path):
         port: int = one.getsockname()[1]
         for first in (port, port - 10):  # the first node's, the second node's
             with pytest.raises(RingriftError, match=rf"127\.0\.0\.1:{port} \(Address already in use\).*--port"):
-                refuse_taken(plans(tmp_path, first))
+                require_free_ports(plans(tmp_path, first))
 
 
 def test_a_folder_has_one_cluster_at_a_time(tmp_path: Path):
     refused = pytest.raises(RingriftError, match="a local cluster is already running there")
-    with locked_for_cluster(tmp_path), refused, locked_for_cluster(tmp_path):
+    with lock_cluster_folder(tmp_path), refused, lock_cluster_folder(tmp_path):
         pass
-    with locked_for_cluster(tmp_path):
+    with lock_cluster_folder(tmp_path):
         pass
 
 
 def test_the_token_of_a_cluster_is_made_once_for_its_user_alone(tmp_path: Path):
     path = tmp_path / "cluster.token"
-    make_token(path)
+    ensure_cluster_token(path)
     token = path.read_text()
-    make_token(path)
+    ensure_cluster_token(path)
     assert path.read_text() == token
     assert (len(token.strip()) >= 32, path.stat().st_mode & 0o077) == (True, 0)
 
@@ -56,9 +56,9 @@ def test_the_certificate_of_a_cluster_is_made_once_for_every_size(tmp_path: Path
     few, many = (plan_of(NodeSettings(data_dir=tmp_path), it, 2, many_hosts=True, tls=True) for it in (1, 64))
     assert few[0].tls is not None
     cert, key = few[0].tls
-    prepare_tls(few[0])
+    ensure_certificate(few[0])
     made = cert.read_bytes()
-    prepare_tls(many[0])
+    ensure_certificate(many[0])
     assert (cert.read_bytes(), key.stat().st_mode & 0o077) == (made, 0)
     names = x509.load_pem_x509_certificate(made).extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert {plan.host for plan in many} < {str(it) for it in names.get_values_for_type(x509.IPAddress)}
@@ -67,12 +67,12 @@ def test_the_certificate_of_a_cluster_is_made_once_for_every_size(tmp_path: Path
 def test_nodes_of_a_larger_cluster_are_named(tmp_path: Path):
     for name in ("node-1", "node-2", "node-3", "other"):
         (tmp_path / name).mkdir()
-    assert left_over(plans(tmp_path)) == ["node-3"]
+    assert find_leftover_folders(plans(tmp_path)) == ["node-3"]
 
 
 def test_certificates_are_refused(tmp_path: Path):
     with pytest.raises(ConfigError, match="remove the setting and use --tls"):
-        refuse_tls(NodeSettings(tls_cert=tmp_path / "a", tls_key=tmp_path / "b"))
+        reject_custom_certificate(NodeSettings(tls_cert=tmp_path / "a", tls_key=tmp_path / "b"))
 
 
 def test_the_last_words_name_the_files_and_how_to_play(tmp_path: Path):

@@ -17,7 +17,7 @@ from managers.report.status_records import CandidateStage, JobStatusRow, NetDist
 from managers.state.commands import Join
 from p2p.cli.loop_screen import BackgroundWriter, PlainTextDisplay
 from p2p.cli.up_screen import JsonClusterDisplay
-from p2p.cli.up_view import CLUSTER, view_of
+from p2p.cli.up_view import CLUSTER_RENDERER, render_cluster
 from p2p.local_cluster.cluster_view import LocalClusterView, NewOutcomes, NodeView, missing_champions
 from p2p.local_cluster.plan import plan_of
 from tests.commanded import GAME, alone, digest
@@ -59,7 +59,7 @@ def sight(*statuses: NodeStatus | None, aim: str = "a champion on every node", *
 
 def shown(found: LocalClusterView) -> list[str]:
     console = Console(file=io.StringIO(), width=140, color_system=None)
-    console.print(view_of(found))
+    console.print(render_cluster(found))
     assert isinstance(console.file, io.StringIO)
     return [line.rstrip() for line in console.file.getvalue().splitlines()]
 
@@ -126,7 +126,7 @@ def test_plain_lines_tell_each_outcome_once_whoever_leads():
     first, second = said("node-1", recent=(told("one"),)), said("node-2", recent=(told("one"), told("two")))
     out, news = io.StringIO(), NewOutcomes()
     with BackgroundWriter() as writer:
-        screen = PlainTextDisplay(writer, out, CLUSTER)
+        screen = PlainTextDisplay(writer, out, CLUSTER_RENDERER)
         for found in (sight(first, None, None), sight(None, None, None), sight(None, second, None)):
             for outcome in news.of(found.leading):
                 screen.show_outcome(outcome)
@@ -139,11 +139,11 @@ def test_plain_lines_tell_each_outcome_once_whoever_leads():
 def test_a_missing_majority_is_shown_only_after_the_start():
     health = said("node-1").health.model_copy(update={"status": "failing", "reasons": ("no majority",)})
     starting = replace(sight(*(said(plan.name, health=health) for plan in PLANS)), uptime_s=10.0)
-    assert shown(starting)[1:] == list(CLUSTER.summary(starting).values()) == ["starting the nodes"]
+    assert shown(starting)[1:] == list(CLUSTER_RENDERER.summary(starting).values()) == ["starting the nodes"]
     crashed = replace(sight(starting.leading, None, None), uptime_s=10.0)
     for view in (replace(starting, has_started=True), replace(starting, uptime_s=61.0), crashed):
         assert "node-1 is failing" in shown(view)[1]
-        assert "node-1: failing" in CLUSTER.summary(view).values()
+        assert "node-1: failing" in CLUSTER_RENDERER.summary(view).values()
 
 
 def test_a_job_that_is_queued_again_after_a_restart_is_no_alarm():
@@ -156,7 +156,7 @@ def test_a_job_that_is_queued_again_after_a_restart_is_no_alarm():
 def test_plain_lines_report_progress_in_fifths():
     out, status = io.StringIO(), said("node-1")
     with BackgroundWriter() as writer:
-        screen = PlainTextDisplay(writer, out, CLUSTER)
+        screen = PlainTextDisplay(writer, out, CLUSTER_RENDERER)
         for count in range(100):
             step = CandidateStage(number=0, share=count / 100, text=f"{count} new games")
             game = status.games[0].model_copy(update={"step": step, "games_per_h": 1000 + count})

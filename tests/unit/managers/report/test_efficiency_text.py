@@ -7,7 +7,7 @@ from managers.report.advice import build_advice_rows
 from managers.report.efficiency_text import BOTTLENECKS
 from managers.state.line import LINE_MAX
 from p2p.api.metrics import render_metrics
-from p2p.cli.loop_view import view_of
+from p2p.cli.loop_view import render_status
 from tests.rented_fleet import Fleet
 from tests.tidy import ROOT
 
@@ -15,7 +15,7 @@ from tests.tidy import ROOT
 def render(status) -> str:
     console = Console(width=400)
     with console.capture() as captured:
-        console.print(view_of(status))
+        console.print(render_status(status))
     return captured.get()
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from config.rental import MachineRequest, RentalSettings
 from managers.rental.costs import CostReport, build_cost_report
-from p2p.cli.rent_view import forecast_lines
+from p2p.cli.rent_view import format_forecast
 from p2p.rental.forecast import fetch_forecast
 from tests.unit.managers.rental.renting import WISH, Renting
 
@@ -30,7 +30,7 @@ def test_the_forecast_names_its_assumptions_and_what_limits_the_plan(changes, ex
     settings = RentalSettings(
         **{"machines": (REQUEST,), "max_nodes": 100, "max_dollars_per_hour": 50, "budget_dollars": 450, **changes}
     )
-    assert expected in "\n".join(forecast_lines(asyncio.run(fetch_forecast(settings, 1, {}, CostReport(dollars=50)))))
+    assert expected in "\n".join(format_forecast(asyncio.run(fetch_forecast(settings, 1, {}, CostReport(dollars=50)))))
 
 
 def test_machines_that_are_already_rented_are_part_of_the_forecast():
