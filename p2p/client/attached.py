@@ -50,22 +50,22 @@ class Attached:
             raise NodeRefusal(str(refusal), refusal.status, refusal.code) from None
 
 
-_nodes: list[Attached] = []
+_attached_nodes: list[Attached] = []
 
 
 def attach(node: "Pipeline") -> None:
     """Register a node of this process; call it on the node's event loop. Accessors use the latest registered node."""
-    _nodes.append(Attached(node, threading.get_ident()))
+    _attached_nodes.append(Attached(node, threading.get_ident()))
 
 
 def detach(node: "Pipeline") -> None:
     """Remove a node that has stopped."""
-    _nodes[:] = [it for it in _nodes if it.pipeline is not node]
+    _attached_nodes[:] = [it for it in _attached_nodes if it.pipeline is not node]
 
 
 def attached() -> Attached | None:
     """The node of this process; None if there is none, and accessors must use HTTP."""
-    return _nodes[-1] if _nodes else None
+    return _attached_nodes[-1] if _attached_nodes else None
 
 
 def node_on_this_thread() -> "Pipeline | None":

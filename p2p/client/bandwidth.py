@@ -69,7 +69,7 @@ class BandwidthManager:
     def get_status(self) -> dict[str, object]:
         """The transfers that run and those that wait."""
         now = self._monotonic()
-        self._expire(now)
+        self._drop_expired_allocations(now)
         return {
             "total_mbit": self.total_mbit,
             "transfers_max": TRANSFERS_MAX,
@@ -95,7 +95,7 @@ class BandwidthManager:
         number = self._number
         self._waiting[number] = host, priority
         try:
-            while not self._is_next(number):  # noqa: ASYNC110 - an event would belong to one event loop
+            while not self._is_next_in_queue(number):  # noqa: ASYNC110 - an event would belong to one event loop
                 await asyncio.sleep(POLL_S)
             expires_at = self._monotonic() + EXPIRY_S
             held = Allocation(number, host, priority, expires_at, self._compute_share_mbit(priority))
@@ -109,7 +109,7 @@ class BandwidthManager:
 
     def limit_mbit(self, allocation: Allocation) -> float:
         """What a transfer may use now: the total while it is alone, else its share; nothing once it has expired."""
-        self._expire(self._monotonic())
+        self._drop_expired_allocations(self._monotonic())
         if allocation.number not in self._held:
             return 0.0
         return self.total_mbit if len(self._held) == 1 else allocation.mbit
@@ -124,12 +124,12 @@ class BandwidthManager:
     def _free_mbit(self) -> float:
         return self.total_mbit - sum(allocation.mbit for allocation in self._held.values())
 
-    def _expire(self, now: float) -> None:
+    def _drop_expired_allocations(self, now: float) -> None:
         self._held = {number: it for number, it in self._held.items() if it.expires_at > now}
 
-    def _is_next(self, number: int) -> bool:
+    def _is_next_in_queue(self, number: int) -> bool:
         """Whether there is a place for a transfer, and none before it in the queue could take it."""
-        self._expire(self._monotonic())
+        self._drop_expired_allocations(self._monotonic())
         if len(self._held) >= TRANSFERS_MAX or (self.total_mbit and self._free_mbit <= 0):  # the total can be lowered
             return False
         hosts = Counter(it.host for it in self._held.values())
@@ -157,19 +157,19 @@ class BandwidthCoordinatedRsync:
             raise InvalidArgumentError(
                 "source and dest must not be empty or begin with a dash; write a path such as -name as ./-name"
             )
-        began, duration_s, outcome = None, 0.0, None
+        started, duration_s, outcome = None, 0.0, None
         while outcome is None:  # a limited transfer whose allocation has expired queues again
             async with self._manager.allocate(host, priority) as allocation:
-                began = began or time.monotonic()
+                started = started or time.monotonic()
                 # rsync cannot change its limit, so one that began alone resumes at its share when others arrive.
-                outcome = await self._run(source, dest, allocation, self._manager.limit_mbit(allocation))
+                outcome = await self._run_rsync(source, dest, allocation, self._manager.limit_mbit(allocation))
                 if outcome is None and self._manager.limit_mbit(allocation):
-                    outcome = await self._run(source, dest, allocation, allocation.mbit)
-                duration_s = time.monotonic() - began
+                    outcome = await self._run_rsync(source, dest, allocation, allocation.mbit)
+                duration_s = time.monotonic() - started
         exit_code, error = outcome
         return SyncResult(not exit_code, duration_s, (error or f"exit code {exit_code}") if exit_code else None)
 
-    async def _run(self, source: str, dest: str, allocation: Allocation, mbit: float) -> tuple[int, str] | None:
+    async def _run_rsync(self, source: str, dest: str, allocation: Allocation, mbit: float) -> tuple[int, str] | None:
         """Run rsync and return its exit code and errors; None if it was stopped because `mbit` became too much."""
         limit = [f"--bwlimit={max(1, int(mbit * KIB_PER_MBIT))}"] if mbit else []
         process = await asyncio.create_subprocess_exec(

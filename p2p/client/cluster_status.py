@@ -15,7 +15,7 @@ from ringrift_core.game.config_key import ConfigKey
 STATUS = "/status"
 DISTRIBUTION_S = 300.0  # the default of RINGRIFT_DISTRIBUTION_TIMEOUT in the RingRift documents
 CHECK_S = 1.0  # between two checks of the distribution
-NAMES = (("canonical_", ".pth"), ("ringrift_best_", ".pth"))  # of production nets
+CHAMPION_AFFIXES = (("canonical_", ".pth"), ("ringrift_best_", ".pth"))  # of production nets
 
 
 def status() -> dict[str, object]:
@@ -43,7 +43,7 @@ def check_model_availability(model: str) -> dict[str, bool]:
 
     RulesError for another name or if the game has no champion.
     """
-    return _availability(model).nodes
+    return _fetch_net_availability(model).nodes
 
 
 async def wait_for_model_distribution(
@@ -55,7 +55,7 @@ async def wait_for_model_distribution(
     """Wait until every living node has the champion's net; the TimeoutError names the nodes that do not have it."""
     deadline = monotonic() + timeout
     while True:
-        found = await asyncio.to_thread(_availability, model)
+        found = await asyncio.to_thread(_fetch_net_availability, model)
         if found.nodes and not found.awaited:
             return
         if monotonic() >= deadline:
@@ -67,13 +67,13 @@ async def wait_for_model_distribution(
 def game_of(model: str) -> ConfigKey:
     """The configuration in the file name of a production net; RulesError for other files."""
     name = model.rpartition("/")[2]
-    for prefix, tail in NAMES:
-        if name.startswith(prefix) and name.endswith(tail):
-            return ConfigKey.parse(name.removeprefix(prefix).removesuffix(tail))
+    for prefix, suffix in CHAMPION_AFFIXES:
+        if name.startswith(prefix) and name.endswith(suffix):
+            return ConfigKey.parse(name.removeprefix(prefix).removesuffix(suffix))
     raise InvalidArgumentError(f"{model[:100]!r} is not a production net; use a name such as canonical_hex8_2p.pth")
 
 
-def _availability(model: str) -> Availability:
+def _fetch_net_availability(model: str) -> Availability:
     key = game_of(model)
     found = node_http().get(STATUS, NodeStatus)
     champion = found.champions.get(str(key))

@@ -48,74 +48,74 @@ class DaemonAdapter:
         return status.state in UP
 
 
-class _NamedAdapter(DaemonAdapter):
+class _FixedDaemonAdapter(DaemonAdapter):
     DAEMON: ClassVar[str]
 
     def __init__(self) -> None:
         super().__init__(self.DAEMON, ROLES.get(self.DAEMON, ""))
 
 
-class DistillationDaemonAdapter(_NamedAdapter):
+class DistillationDaemonAdapter(_FixedDaemonAdapter):
     """Trains small nets of `training.distilled_size`."""
 
     DAEMON = DaemonType.DISTILLATION
 
 
-class PromotionDaemonAdapter(_NamedAdapter):
+class PromotionDaemonAdapter(_FixedDaemonAdapter):
     """Promotes the candidates that pass their gauntlet."""
 
     DAEMON = DaemonType.AUTO_PROMOTION
 
 
-class ExternalDriveSyncAdapter(_NamedAdapter):
+class ExternalDriveSyncAdapter(_FixedDaemonAdapter):
     """Backs the node up to `exchange.backup_folder`."""
 
     DAEMON = DaemonType.EXTERNAL_SYNC
 
 
-class VastCpuPipelineAdapter(_NamedAdapter):
+class VastCpuPipelineAdapter(_FixedDaemonAdapter):
     """Rents machines within the budget, for all kinds of jobs."""
 
     DAEMON = DaemonType.RENTER
 
 
-class UnifiedDistributionDaemon(_NamedAdapter):
+class UnifiedDistributionDaemon(_FixedDaemonAdapter):
     """Installs champions."""
 
     DAEMON = DaemonType.MODEL_DISTRIBUTION
 
 
-class UnifiedReplicationDaemon(_NamedAdapter):
+class UnifiedReplicationDaemon(_FixedDaemonAdapter):
     """Copies shards between nodes."""
 
     DAEMON = DaemonType.AUTO_SYNC
 
 
-class UnifiedQueuePopulator(_NamedAdapter):
+class UnifiedQueuePopulator(_FixedDaemonAdapter):
     """Fills free cores with selfplay."""
 
     DAEMON = DaemonType.QUEUE_POPULATOR
 
 
-class UnifiedIdleShutdownDaemon(_NamedAdapter):
+class UnifiedIdleShutdownDaemon(_FixedDaemonAdapter):
     """Returns idle rented machines."""
 
     DAEMON = "IDLE_SHUTDOWN"
 
 
-class AutoEvaluationDaemon(_NamedAdapter):
+class AutoEvaluationDaemon(_FixedDaemonAdapter):
     """Queues the gauntlets of new candidates."""
 
     DAEMON = DaemonType.FEEDBACK_LOOP
 
 
-class CurriculumIntegration(_NamedAdapter):
+class CurriculumIntegration(_FixedDaemonAdapter):
     """Publishes changes of the curriculum weights."""
 
     DAEMON = DaemonType.CURRICULUM
 
 
-ADAPTERS = {adapter.DAEMON: adapter for adapter in _NamedAdapter.__subclasses__()}
+ADAPTERS = {adapter.DAEMON: adapter for adapter in _FixedDaemonAdapter.__subclasses__()}
 
 
 def get_daemon_adapter(daemon: str) -> DaemonAdapter:

@@ -41,7 +41,7 @@ class DaemonType(StrEnum):
     RENTER = "RENTER"
 
 
-OTHER_NAMES: Mapping[str, str] = {DaemonType.AUTO_SYNC: "SHARD_SYNC"}
+DAEMON_ALIASES: Mapping[str, str] = {DaemonType.AUTO_SYNC: "SHARD_SYNC"}
 NEEDS_PROVIDER_KEY = "start the node with VAST_API_KEY or RUNPOD_API_KEY, then set a budget"
 ABSENCE_REASONS: Mapping[str, str] = {  # by daemon or loop
     "EXTERNAL_SYNC": "start the node with the setting exchange.backup_folder",
@@ -75,9 +75,9 @@ class DaemonManager:
 
     def get_daemon_status(self, daemon: str) -> DaemonRow:
         """The status of a daemon; RulesError for an unknown one."""
-        name, found = _known(daemon), self.get_all_daemon_status()
+        name, found = _resolve_daemon_alias(daemon), self.get_all_daemon_status()
         if name not in found:
-            _explain_absence(name)
+            _raise_if_known_absent(name)
             raise InvalidArgumentError(f"unknown daemon {name[:100]!r}; choose one of {', '.join(sorted(found))}")
         return found[name]
 
@@ -97,7 +97,7 @@ class LoopManager:
         """The status of a loop, such as JobReaperLoop; RulesError for one that the node does not have."""
         loops = self.get_all_loop_status()
         if loop not in loops:
-            _explain_absence(loop)
+            _raise_if_known_absent(loop)
             raise InvalidArgumentError(
                 f"unknown loop {loop[:100]!r}; choose one of {', '.join(sorted(loops)) or 'none'}"
             )
@@ -118,12 +118,12 @@ def get_loop_manager() -> LoopManager:
     return LoopManager()
 
 
-def _known(daemon: str) -> str:
+def _resolve_daemon_alias(daemon: str) -> str:
     """The name of a daemon in the node."""
-    return OTHER_NAMES.get(daemon, str(daemon))
+    return DAEMON_ALIASES.get(daemon, str(daemon))
 
 
-def _explain_absence(name: str) -> None:
+def _raise_if_known_absent(name: str) -> None:
     """Raise RulesError with the reason why a node lacks a daemon or loop, if the name is a known one."""
     if name in ABSENCE_REASONS:
         raise PreconditionError(f"this node does not run {name}: {ABSENCE_REASONS[name]}")
@@ -132,9 +132,9 @@ def _explain_absence(name: str) -> None:
 def _send_daemon_action(daemon: str, action: str) -> None:
     """Start, stop or restart a daemon; RulesError for an unknown one."""
     try:
-        node_http().post(f"/admin/daemons/{segment(_known(daemon))}/{action}", DaemonResponse, {})
+        node_http().post(f"/admin/daemons/{segment(_resolve_daemon_alias(daemon))}/{action}", DaemonResponse, {})
     except NodeRefusal as refusal:
         if refusal.status == 404:
-            _explain_absence(daemon)
+            _raise_if_known_absent(daemon)
             raise InvalidArgumentError(str(refusal)) from refusal
         raise

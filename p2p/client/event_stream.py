@@ -30,7 +30,7 @@ WAIT_MAX_S = 30.0
 DATA_CHARS_MAX = 1 << 20  # of one message; longer ones cannot be events of a node
 PAGE = 1000  # events in one request
 PAGES_MAX = 50
-AHEAD = 10**17  # a seq beyond all others: the answer has no events, only the cursor of the latest
+FUTURE_SEQ = 10**17  # a seq beyond all others: the answer has no events, only the cursor of the latest
 NAME = "client"  # the source of events that a client publishes
 
 logger = logging.getLogger(__name__)
@@ -123,9 +123,9 @@ class EventFollower:
 
     def open(self) -> None:
         """Get the cursor of the latest event and start both threads; NodeUnreachable if no node answers."""
-        self._cursor = str(self._http.get(STREAM, EventPage, {"since": AHEAD}).next)
-        threading.Thread(target=lambda: asyncio.run(self._serve()), name="events to handlers", daemon=True).start()
-        threading.Thread(target=self._follow, name="events from the node", daemon=True).start()
+        self._cursor = str(self._http.get(STREAM, EventPage, {"since": FUTURE_SEQ}).next)
+        threading.Thread(target=lambda: asyncio.run(self._run_router()), name="events to handlers", daemon=True).start()
+        threading.Thread(target=self._read_with_reconnect, name="events from the node", daemon=True).start()
 
     def close(self) -> None:
         """Stop following; a read in progress ends on its own."""
@@ -140,20 +140,20 @@ class EventFollower:
 
         return asyncio.run_coroutine_threadsafe(call(), loop).result(READY_S)
 
-    async def _serve(self) -> None:
+    async def _run_router(self) -> None:
         """Run the router, in its own thread."""
         async with EventRouter(NAME, secrets.token_hex(4), lambda: datetime.now(UTC).timestamp()) as router:
             self._ready.set_result((router, asyncio.get_running_loop()))
             await asyncio.Event().wait()  # daemon threads end with the process
 
-    def _follow(self) -> None:
+    def _read_with_reconnect(self) -> None:
         """Read one stream after another, in the reader's thread; each starts where the one before ended."""
         wait_s, is_logged = FIRST_WAIT_S, False
         while not self._closed.is_set():
             try:
                 with self._http.stream(STREAM, {"since": self._cursor}, self._cursor) as lines:
                     for message in messages(lines):
-                        self._take(message)
+                        self._handle_message(message)
                         wait_s, is_logged = FIRST_WAIT_S, False
                         if self._closed.is_set():
                             return
@@ -164,7 +164,7 @@ class EventFollower:
             self._pause(wait_s)
             wait_s = backoff_s(wait_s, 1, WAIT_MAX_S)
 
-    def _take(self, message: Message) -> None:
+    def _handle_message(self, message: Message) -> None:
         if message.kind == "gap":
             logger.warning("some events were missed: the node no longer has them")
         elif message.data:

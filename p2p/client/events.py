@@ -36,7 +36,7 @@ from ringrift_core.errors import PreconditionError
 
 ROUTERS_MAX = 8  # one for each node that a process calls
 SENDING_MAX = 1000  # events that are waiting to be sent
-NOTHING = CoordinatorStats(0, 0, 0, 0, 0, 0, 0, (), {})
+EMPTY_STATS = CoordinatorStats(0, 0, 0, 0, 0, 0, 0, (), {})
 
 logger = logging.getLogger(__name__)
 
@@ -75,10 +75,10 @@ class RemoteRouter(BaseRouter):
                 "before publishing more"
             )
         arrived = self._sender.submit(self._http.post, STREAM, NodeAnswer, body)
-        arrived.add_done_callback(self._sent)
+        arrived.add_done_callback(self._on_send_done)
         return PublishResult(event, arrived)
 
-    def _sent(self, arrived: "Future[NodeAnswer]") -> None:
+    def _on_send_done(self, arrived: "Future[NodeAnswer]") -> None:
         self._sending.release()
         if not arrived.cancelled() and (error := arrived.exception()) is not None:
             logger.error("an event was not delivered to the node: %s", error)
@@ -122,7 +122,9 @@ class RemoteRouter(BaseRouter):
     def coordinator_stats(self) -> CoordinatorStats:
         """Counts of the events that this process has received since its first subscription."""
         return (
-            NOTHING if self._follower is None else self._follower.call_router(lambda router: router.coordinator_stats())
+            EMPTY_STATS
+            if self._follower is None
+            else self._follower.call_router(lambda router: router.coordinator_stats())
         )
 
     def close(self) -> None:
@@ -137,13 +139,13 @@ Router = EventRouter | RemoteRouter
 def get_router() -> Router:
     """The router of the node in this process; without one, that of the node at `p2p_url()`."""
     here = attached()
-    return _remote(node_http()) if here is None else here.pipeline.router
+    return _get_remote_router(node_http()) if here is None else here.pipeline.router
 
 
 get_event_router = get_event_bus = get_data_event_bus = get_event_coordinator = get_router
 
 
-class _CalledPlainly(type):
+class _RouterFactoryMeta(type):
     """Metaclass that makes a call of the class without arguments return `get_router()`."""
 
     def __call__(cls, *values: Any, **named: Any) -> Any:  # noqa: ANN401 - as type.__call__
@@ -153,7 +155,7 @@ class _CalledPlainly(type):
         return isinstance(instance, Router)
 
 
-class UnifiedEventCoordinator(EventRouter, metaclass=_CalledPlainly):
+class UnifiedEventCoordinator(EventRouter, metaclass=_RouterFactoryMeta):
     """`UnifiedEventCoordinator()` is `get_router()`; with the arguments of an EventRouter it makes one."""
 
 
@@ -175,6 +177,6 @@ def emit_training_completed(config: str, source: str | None = None, **more: obje
 
 
 @lru_cache(maxsize=ROUTERS_MAX)
-def _remote(http: NodeHttp) -> RemoteRouter:
+def _get_remote_router(http: NodeHttp) -> RemoteRouter:
     """One router per node, so that all subscriptions share one stream."""
     return RemoteRouter(http, lambda: datetime.now(UTC).timestamp())

@@ -25,11 +25,11 @@ class ExperimentClient:
 
     def start(self, request: ExperimentRequest) -> ExperimentReport:
         """Start an experiment, or with `dry_run` only plan it."""
-        return self._report("POST", "/admin/experiments", request.model_dump(mode="json", exclude_unset=True))
+        return self._request_report("POST", "/admin/experiments", request.model_dump(mode="json", exclude_unset=True))
 
     def get(self, experiment: int) -> ExperimentReport:
         """The progress or the verdict of an experiment."""
-        return self._report("GET", f"/experiments/{experiment}")
+        return self._request_report("GET", f"/experiments/{experiment}")
 
     def list(self) -> tuple[ExperimentReport, ...]:
         """All experiments that the cluster remembers, newest first."""
@@ -54,7 +54,7 @@ class ExperimentClient:
 
     def cancel(self, experiment: int) -> ExperimentReport:
         """End an experiment without a verdict."""
-        return self._report("POST", f"/admin/experiments/{experiment}/cancel", {})
+        return self._request_report("POST", f"/admin/experiments/{experiment}/cancel", {})
 
     def adopt(self, experiment: int, variant: int | None = None, *, force: bool = False) -> ConfigChangeResult:
         """Apply the settings of the winner, or of another variant; `force` if it was not shown to be better."""
@@ -66,5 +66,5 @@ class ExperimentClient:
         content = self.send("POST", f"/admin/experiments/{experiment}/undo", {})
         return ConfigChangeResult.model_validate_json(content, extra="ignore")
 
-    def _report(self, method: str, path: str, body: Mapping[str, object] | None = None) -> ExperimentReport:
+    def _request_report(self, method: str, path: str, body: Mapping[str, object] | None = None) -> ExperimentReport:
         return ExperimentReport.model_validate_json(self.send(method, path, body), extra="ignore")

@@ -33,7 +33,7 @@ class HealthCheckOrchestrator:
         The node that is asked is the one of this process, else the one at `p2p_url()`. It knows the other members
         through gossip, even without a leader.
         """
-        return await asyncio.to_thread(_checked, node_id)
+        return await asyncio.to_thread(_fetch_node_health, node_id)
 
 
 def get_health_check_orchestrator() -> HealthCheckOrchestrator:
@@ -41,20 +41,20 @@ def get_health_check_orchestrator() -> HealthCheckOrchestrator:
     return HealthCheckOrchestrator()
 
 
-def _checked(node_id: str) -> NodeHealth:
+def _fetch_node_health(node_id: str) -> NodeHealth:
     http = node_http()
     own = http.get("/health", HealthResponse, fine=(503,))
     if own.node_id == node_id:
-        return _in_process(node_id, own)
+        return _health_from_self_report(node_id, own)
     rows = {row.node_id: row for row in http.get("/nodes", NodesResponse).nodes}
     if node_id not in rows:
         raise InvalidArgumentError(
             f"{node_id[:100]!r} is not a node of this cluster; its nodes are {', '.join(sorted(rows))}"
         )
-    return _seen(rows[node_id])
+    return _health_from_gossip(rows[node_id])
 
 
-def _seen(row: NodeRow) -> NodeHealth:
+def _health_from_gossip(row: NodeRow) -> NodeHealth:
     """The health of another node, as gossip tells it; nodes of version 0.1.0 say only that they are alive."""
     if not row.alive:
         return NodeHealth(
@@ -69,7 +69,7 @@ def _seen(row: NodeRow) -> NodeHealth:
     return NodeHealth(node=row.node_id, status=status, reasons=(cause or label,) if status != "healthy" else ())
 
 
-def _in_process(node: str, health: Health) -> NodeHealth:
+def _health_from_self_report(node: str, health: Health) -> NodeHealth:
     """The result of a health check, from what a node reports about itself."""
     if health.status == "failing":
         return NodeHealth(node=node, status="unhealthy", reasons=(*health.reasons, *health.degraded))

@@ -50,7 +50,9 @@ class AliasImporter(MetaPathFinder, Loader):
             if row in DEPRECATED:
                 warnings.warn(f"{name} is deprecated; use {row.replacement}", DeprecationWarning, stacklevel=2)
         exported = [entry.name for entry in IMPORTS if entry.documented_name == f"{name}.{entry.name}"]
-        vars(module).update(__all__=exported, __getattr__=partial(_resolve, name), __dir__=exported.copy)
+        vars(module).update(
+            __all__=exported, __getattr__=partial(_resolve_alias_attribute, name), __dir__=exported.copy
+        )
 
 
 def install_aliases(package: str) -> None:
@@ -58,7 +60,7 @@ def install_aliases(package: str) -> None:
     sys.meta_path.append(AliasImporter(package))
 
 
-def _resolve(module: str, name: str) -> object:
+def _resolve_alias_attribute(module: str, name: str) -> object:
     """A name of `p2p.client`. Every alias has them all, because the original modules re-export many."""
     if name in EXPORTS or any(row.name == name for row in IMPORTS):
         return getattr(client, name)

@@ -48,9 +48,9 @@ class NetClient:
 
     def upload(self, path: Path, game: str | None = None, name: str | None = None, note: str | None = None) -> ModelRow:
         """Add a local file to the cluster; by default it is named after the file."""
-        label = {"default_name": _as_text(path.stem), **_build_label(name, note)}
+        label = {"default_name": _to_valid_unicode(path.stem), **_build_label(name, note)}
         sent = self.send(path, game)
-        return self._add({"game": sent.game, "model_path": sent.model_path, **label})
+        return self._add_to_cluster({"game": sent.game, "model_path": sent.model_path, **label})
 
     def send(self, path: Path, game: str | None = None) -> UploadStatus:
         """Copy a file to the node and have it validated there, without adding it to the cluster."""
@@ -58,14 +58,19 @@ class NetClient:
             with path.open("rb") as file:
                 size_bytes = path.stat().st_size
                 sha256 = hashlib.file_digest(file, "sha256").hexdigest() if 0 < size_bytes <= SIZE_MAX else None
-                body = {"filename": _as_text(path.name), "size_bytes": size_bytes, "game": game, "sha256": sha256}
+                body = {
+                    "filename": _to_valid_unicode(path.name),
+                    "size_bytes": size_bytes,
+                    "game": game,
+                    "sha256": sha256,
+                }
                 upload = self._request("POST", "/admin/uploads", UploadStatus, body)
                 route = f"/admin/uploads/{upload.id}"
                 try:
                     self._send_chunks(route, file, upload.received_bytes, size_bytes)
                     self._show_progress("validating the net")
                     while not upload.done:
-                        upload = self._retry("POST", f"{route}/complete", UploadStatus)
+                        upload = self._request_with_retries("POST", f"{route}/complete", UploadStatus)
                     return upload
                 finally:
                     with suppress(RingriftError):  # the node deletes idle uploads by itself
@@ -81,17 +86,17 @@ class NetClient:
             file.seek(offset)
             if not (chunk := file.read(chunk_bytes)):
                 raise StorageError(f"{file.name} changed during the upload; upload it again")
-            send = self._request if chunk_bytes > CHUNK_BYTES_MIN else self._retry
+            send = self._request if chunk_bytes > CHUNK_BYTES_MIN else self._request_with_retries
             try:
                 offset = send("POST", f"{route}?offset={offset}", UploadStatus, chunk).received_bytes
             except RingriftError as error:
-                if chunk_bytes <= CHUNK_BYTES_MIN or not _is_transient(error):
+                if chunk_bytes <= CHUNK_BYTES_MIN or not _is_transient_error(error):
                     raise
                 chunk_bytes //= 4
 
-    def _add(self, body: Mapping[str, object]) -> ModelRow:
+    def _add_to_cluster(self, body: Mapping[str, object]) -> ModelRow:
         self._show_progress("adding the net to the cluster")
-        while (model := self._retry("POST", "/admin/models", NetTransferStatus, body).model) is None:
+        while (model := self._request_with_retries("POST", "/admin/models", NetTransferStatus, body).model) is None:
             time.sleep(RETRY_S)
         return model
 
@@ -120,7 +125,7 @@ class NetClient:
     def download(self, sha256: str, path: Path) -> None:
         """Write a net to a file, after checking its digest."""
         self._show_progress("downloading the net")
-        while not self._retry("POST", f"/models/{sha256}/fetch", NetTransferStatus).done:
+        while not self._request_with_retries("POST", f"/models/{sha256}/fetch", NetTransferStatus).done:
             time.sleep(RETRY_S)
         if self._http is None:
             content = read_bounded(NodeFolder(self._data_dir).net(sha256), SIZE_MAX)
@@ -143,14 +148,14 @@ class NetClient:
 
     def dry_run(self, model_path: str, game: str, gauntlet_games: int | None = None) -> PromotionResult:
         """Have the cluster play the gauntlet of a net that is on the node, and wait for it; nothing is promoted."""
-        net = self._add({"game": game, "model_path": model_path})
+        net = self._add_to_cluster({"game": game, "model_path": model_path})
         if net.role == "champion":
             reason = f"{net.sha256[:16]} is already champion"
             return PromotionResult(game=game, promoted=False, dry_run=True, failure_reason=reason)
         body = {"gauntlet_games": gauntlet_games}
-        job_id = self._retry("POST", f"/admin/models/{net.sha256}/dry-run", QueuedJobResponse, body).job
+        job_id = self._request_with_retries("POST", f"/admin/models/{net.sha256}/dry-run", QueuedJobResponse, body).job
         # A follower responds with 404 until it has applied the leader's command.
-        while (job := self._retry("GET", f"/jobs/{job_id}", JobResponse, also=404)).ended_at is None:
+        while (job := self._request_with_retries("GET", f"/jobs/{job_id}", JobResponse, also=404)).ended_at is None:
             self._show_progress(f"{job_id}: {job.why}")
             time.sleep(RETRY_S)
         if job.outcome is None:
@@ -158,7 +163,7 @@ class NetClient:
         task = GauntletTask.model_validate(job.spec, extra="ignore")
         return dry_run_result(task, GauntletOutcome.model_validate(job.outcome, extra="ignore"))
 
-    def _retry(
+    def _request_with_retries(
         self, method: str, path: str, schema: type[Response], body: RequestBody = None, also: int = 0
     ) -> Response:
         """Repeat an idempotent request after transient errors, and after the status `also`."""
@@ -166,7 +171,7 @@ class NetClient:
             try:
                 return self._request(method, path, schema, body)
             except RingriftError as error:
-                if not _is_transient(error) and getattr(error, "status", None) != also:
+                if not _is_transient_error(error) and getattr(error, "status", None) != also:
                     raise
                 self._show_progress(f"retrying: {error}")
             time.sleep(RETRY_S)
@@ -195,10 +200,10 @@ def _build_label(name: str | None, note: str | None) -> dict[str, object]:
     return {"name": None if name is None else normalize_name(name), "note": note}
 
 
-def _as_text(filename: str) -> str:
+def _to_valid_unicode(filename: str) -> str:
     """File names need not be valid Unicode, but JSON must be."""
     return filename.encode(errors="replace").decode()
 
 
-def _is_transient(error: RingriftError) -> bool:
+def _is_transient_error(error: RingriftError) -> bool:
     return isinstance(error, NodeUnreachable) or (isinstance(error, REFUSALS) and error.status in TRANSIENT)

@@ -82,40 +82,44 @@ class NodeHttp:
         NodeUnreachable if no node answers, RulesError for status 400, NodeRefusal for other errors, RingriftError if
         the response does not have this form.
         """
-        return self._read(self.ask("GET", _with(path, query), fine=fine), form)
+        return self._parse_response(self.ask("GET", _append_query(path, query), fine=fine), form)
 
     def post(self, path: str, form: type[ResponseT], body: Mapping[str, object]) -> ResponseT:
         """Send a POST request and parse the response; errors as `get`."""
-        return self._read(self.ask("POST", path, body), form)
+        return self._parse_response(self.ask("POST", path, body), form)
 
     def ask(self, method: str, path: str, body: RequestBody = None, *, fine: tuple[int, ...] = ()) -> bytes:
         """Send a request and return the body of the response, any JSON object; other errors as `get`."""
-        with self._response(method, path, self.timeout_s, body) as response:
+        with self._open_response(method, path, self.timeout_s, body) as response:
             status, content = response.status, whole(response, self.url, self.timeout_s, self.monotonic)
         if status not in fine and not 200 <= status < 300:
-            raise self._refusal(status, content)
+            raise self._error_from_response(status, content)
         if not is_object(content):
-            raise self._not_a_node(status)
+            raise self._not_a_node_error(status)
         return content
 
     def download(self, path: str, bytes_max: int) -> bytes:
         """The first `bytes_max` bytes of a file, however long they take while data arrives; errors as `get`."""
-        with self._response("GET", path, SILENCE_S, headers={"Accept": "*/*"}) as response:
+        with self._open_response("GET", path, SILENCE_S, headers={"Accept": "*/*"}) as response:
             if response.status != 200:
-                raise self._refusal(response.status, whole(response, self.url, self.timeout_s, self.monotonic))
+                raise self._error_from_response(
+                    response.status, whole(response, self.url, self.timeout_s, self.monotonic)
+                )
             return response.read(bytes_max)
 
     @contextmanager
     def stream(self, path: str, query: Mapping[str, str | int], last_id: str) -> Iterator[Iterator[bytes]]:
         """The lines of an event stream as they arrive; NodeUnreachable if it breaks off or pauses for too long."""
         headers = {"Accept": "text/event-stream", "Last-Event-ID": last_id}
-        with self._response("GET", _with(path, query), SILENCE_S, headers=headers) as response:
+        with self._open_response("GET", _append_query(path, query), SILENCE_S, headers=headers) as response:
             if response.status != 200:
-                raise self._refusal(response.status, whole(response, self.url, self.timeout_s, self.monotonic))
-            yield _lines(response)
+                raise self._error_from_response(
+                    response.status, whole(response, self.url, self.timeout_s, self.monotonic)
+                )
+            yield _iter_stream_lines(response)
 
     @contextmanager
-    def _response(
+    def _open_response(
         self,
         method: str,
         path: str,
@@ -124,13 +128,13 @@ class NodeHttp:
         headers: Mapping[str, str] | None = None,
     ) -> Iterator[HTTPResponse]:
         """Send a request; NodeUnreachable if the connection fails, also while the response is read in the block."""
-        shown = {} if self.token is None else {"Authorization": f"Bearer {self.token}"}
+        auth = {} if self.token is None else {"Authorization": f"Bearer {self.token}"}
         parts = urlsplit(self.url)
         kind = HTTPSConnection if parts.scheme == "https" else HTTPConnection
         try:
             connection = kind(parts.netloc, timeout=timeout_s)
             with open_response(
-                connection, method, f"{parts.path}{path}", body, {**shown, **(headers or {})}
+                connection, method, f"{parts.path}{path}", body, {**auth, **(headers or {})}
             ) as response:
                 yield response
         except (OSError, HTTPException, ValueError) as error:
@@ -141,7 +145,7 @@ class NodeHttp:
                 f"no node is responding at {self.url} ({message}); start one with `ringrift-p2p`, or {self.url_advice}"
             ) from error
 
-    def _read(self, content: bytes, schema: type[ResponseT]) -> ResponseT:
+    def _parse_response(self, content: bytes, schema: type[ResponseT]) -> ResponseT:
         try:
             return schema.model_validate_json(content, extra="ignore")
         except ValidationError as error:
@@ -151,11 +155,11 @@ class NodeHttp:
                 f"{self.url} sent a response that this version does not understand ({where[:200]})"
             ) from error
 
-    def _refusal(self, status: int, content: bytes) -> RingriftError:
+    def _error_from_response(self, status: int, content: bytes) -> RingriftError:
         """The exception for an error response: the node's message and advice; NodeUnreachable if no node sent it."""
         fault = fault_in(content)
         if fault is None:
-            return self._not_a_node(status)
+            return self._not_a_node_error(status)
         message = one_line(fault.text, MESSAGE_CHARS_MAX)
         if status == 400:
             return InvalidArgumentError(f"{message}; {OLDER_NODE}" if UNKNOWN_FIELD in message else message)
@@ -165,7 +169,7 @@ class NodeHttp:
             message += f"; {TOKEN} must be a token with permission for this action"
         return NodeRefusal(message, status, fault.code)
 
-    def _not_a_node(self, status: int) -> NodeUnreachable:
+    def _not_a_node_error(self, status: int) -> NodeUnreachable:
         where = f"{self.url} is not a RingRift node, or a proxy in front of it answered (status {status})"
         return NodeUnreachable(f"what answers at {where}; {self.url_advice}")
 
@@ -211,11 +215,11 @@ def segment(text: str) -> str:
     return quote(text, safe="")
 
 
-def _with(path: str, query: Mapping[str, str | int] | None) -> str:
+def _append_query(path: str, query: Mapping[str, str | int] | None) -> str:
     return f"{path}?{urlencode(query)}" if query else path
 
 
-def _lines(response: HTTPResponse) -> Iterator[bytes]:
+def _iter_stream_lines(response: HTTPResponse) -> Iterator[bytes]:
     while line := response.readline(LINE_BYTES_MAX):
         yield line
         if not line.endswith(b"\n"):

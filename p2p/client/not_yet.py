@@ -18,17 +18,17 @@ class NotYet:
 
     def __call__(self, *_values: object, **_named: object) -> NoReturn:
         """Raise NotYetAvailable."""
-        raise self._error()
+        raise self._unavailable_error()
 
     def __getattr__(self, name: str) -> NoReturn:
         if name.startswith("__"):  # what Python itself looks for
             raise AttributeError(name)
-        raise self._error()
+        raise self._unavailable_error()
 
     def __repr__(self) -> str:
         return f"<{self._name}, not in this version>"
 
-    def _error(self) -> NotYetAvailable:
+    def _unavailable_error(self) -> NotYetAvailable:
         return not_yet(self._name, self._meanwhile)
 
 

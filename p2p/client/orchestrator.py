@@ -25,7 +25,7 @@ from p2p.api.answers import JobResponse, QueuedJobResponse
 from p2p.api.scheduling_records import CleanupResponse, NodeSchedule, SchedulingResponse
 from p2p.client.node_http import node_http, segment
 from p2p.client.promotion import PromotionController
-from p2p.client.promotion_client import GATE
+from p2p.client.promotion_client import PROMOTE_PATH
 from p2p.client.sync_facade import SyncPlanner
 from p2p.membership.member_orders import MemberResponse
 from p2p.net.node_errors import NodeRefusal
@@ -44,14 +44,14 @@ class JobManager:
 
     def run_gpu_selfplay_job(self, node: object, config: Config) -> str:
         """Queue `num_games` games (default 100) on a node, on its GPU if it has one; returns the job id."""
-        return _enqueue("/admin/selfplay", node, config)
+        return _enqueue_job("/admin/selfplay", node, config)
 
     def run_training(self, node: object, config: Config) -> str:
         """Queue a training run on a node; returns the job id. RulesError if there are too few games.
 
         With the option `size` the net grows to that size.
         """
-        return _enqueue("/admin/train", node, config)
+        return _enqueue_job("/admin/train", node, config)
 
     def wait_for_job(self, job: str, timeout: float | None = None) -> JobResponse:
         """Wait until a job has ended, and return it; TimeoutError after `timeout` seconds."""
@@ -72,11 +72,11 @@ class SelfplayScheduler:
 
     def pick_weighted_config(self, node: object = None) -> str | None:
         """The configuration that a node should play next; None if all games are paused."""
-        return _fetch_schedule(node).next_config
+        return _fetch_node_schedule(node).next_config
 
     def get_hybrid_job_targets(self, node: object = None) -> JobTargets:
         """How many selfplay jobs a node should run on its GPUs and on its other cores."""
-        schedule = _fetch_schedule(node)
+        schedule = _fetch_node_schedule(node)
         return JobTargets(gpu=schedule.gpu_jobs, cpu=schedule.cpu_jobs)
 
 
@@ -103,7 +103,7 @@ class TrainingCoordinator:
         if run.outcome is None:
             raise PreconditionError(f"{job_id} ended without a net: {run.why}")
         candidate = str(run.outcome["candidate"])
-        return _fetch_verdict(candidate) or _evaluate_and_promote(candidate, ConfigKey.parse(run.game))
+        return _fetch_gauntlet_verdict(candidate) or _evaluate_and_promote(candidate, ConfigKey.parse(run.game))
 
 
 class RemoteNodeSelector:
@@ -151,7 +151,7 @@ class P2POrchestrator:
 
 def unretire(node: object) -> MemberResponse:
     """Let a drained or paused node accept jobs again; one that was only offline does so by itself."""
-    return node_http().post(f"/admin/nodes/{segment(_parse_node(node))}/resume", MemberResponse, {})
+    return node_http().post(f"/admin/nodes/{segment(_parse_node_id(node))}/resume", MemberResponse, {})
 
 
 def fetch_job(job: str) -> JobResponse:
@@ -166,34 +166,34 @@ def fetch_job(job: str) -> JobResponse:
         time.sleep(POLL_S)
 
 
-def _parse_node(node: object) -> str:
+def _parse_node_id(node: object) -> str:
     node_id = node.get("node_id") if isinstance(node, Mapping) else getattr(node, "node_id", node)
     if not isinstance(node_id, str) or not node_id:
         raise InvalidArgumentError(f"{node!r:.100} is not a node; pass a node id, or an object with `node_id`")
     return node_id
 
 
-def _enqueue(path: str, node: object, config: Config) -> str:
+def _enqueue_job(path: str, node: object, config: Config) -> str:
     body: dict[str, object] = dict(config) if isinstance(config, Mapping) else {"config_key": config}
     if "config_key" in body:
         key = ConfigKey.parse_typed(str(body.pop("config_key")))
         body |= {"board_type": key.board_type, "num_players": key.players}
     if node is not None:
-        body["node"] = _parse_node(node)
+        body["node"] = _parse_node_id(node)
     return node_http().post(path, QueuedJobResponse, body).job
 
 
-def _fetch_schedule(node: object) -> NodeSchedule:
-    node_id = None if node is None else _parse_node(node)
+def _fetch_node_schedule(node: object) -> NodeSchedule:
+    node_id = None if node is None else _parse_node_id(node)
     for schedule in RemoteNodeSelector().rank_nodes():
         if node_id in {None, schedule.node_id}:
             return schedule
     raise InvalidArgumentError(f"unknown node {node_id}; `ringrift-p2p nodes` lists them")
 
 
-def _fetch_verdict(candidate: str) -> PromotionResult | None:
+def _fetch_gauntlet_verdict(candidate: str) -> PromotionResult | None:
     try:
-        result = node_http().get(f"{GATE}/{ticket_number(candidate)}", PromotionTicket).result
+        result = node_http().get(f"{PROMOTE_PATH}/{ticket_number(candidate)}", PromotionTicket).result
     except NodeRefusal as refusal:
         if refusal.status != 404:
             raise

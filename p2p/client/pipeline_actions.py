@@ -30,17 +30,17 @@ PROMOTE = (*RINGRIFT, "promote", "--dry-run", "--json")
 EXPORT_S = 1900.0  # longer than a node tries to fetch a replay window
 POLL_S = 2.0  # between two questions whether a job has ended
 
-Found = TypeVar("Found", PromotionResult, SyncResponse, JobResponse, ExportResponse)
+ResultT = TypeVar("ResultT", PromotionResult, SyncResponse, JobResponse, ExportResponse)
 
 
 @dataclass(frozen=True, slots=True)
-class ActionResult(Generic[Found]):
+class ActionResult(Generic[ResultT]):
     """The result of a step."""
 
     success: bool
     duration_seconds: float
     error: str | None
-    result: Found
+    result: ResultT
 
 
 async def trigger_data_sync(
@@ -48,10 +48,10 @@ async def trigger_data_sync(
 ) -> ActionResult[SyncResponse]:
     """Fetch the games that this node lacks from other nodes."""
     del iteration
-    began = monotonic()
+    started = monotonic()
     found = await SyncFacade().sync_games(str(ConfigKey(board_type, num_players)))
     error = None if found.success else "; ".join(found.problems) or "the node is still fetching files"
-    return ActionResult(found.success, monotonic() - began, error, found)
+    return ActionResult(found.success, monotonic() - started, error, found)
 
 
 async def trigger_npz_export(
@@ -63,10 +63,10 @@ async def trigger_npz_export(
     Games of the last few seconds, which the cluster has not counted yet, may be missing.
     """
     del iteration
-    began, http = monotonic(), replace(node_http(), timeout_s=EXPORT_S)
+    started, http = monotonic(), replace(node_http(), timeout_s=EXPORT_S)
     body = {"board_type": board_type, "num_players": num_players}
     export = await asyncio.to_thread(http.post, "/admin/export", ExportResponse, body)
-    return ActionResult(not export.problems, monotonic() - began, "; ".join(export.problems) or None, export)
+    return ActionResult(not export.problems, monotonic() - started, "; ".join(export.problems) or None, export)
 
 
 async def trigger_training(
@@ -74,7 +74,7 @@ async def trigger_training(
 ) -> ActionResult[JobResponse]:
     """Train a net now, whether or not enough new games have arrived; NodeRefusal if a training run is under way."""
     del iteration
-    began = monotonic()
+    started = monotonic()
     body = {"board_type": board_type, "num_players": num_players}
     queued = await asyncio.to_thread(node_http().post, "/admin/train", QueuedJobResponse, body)
     while True:
@@ -83,7 +83,9 @@ async def trigger_training(
             break
         await asyncio.sleep(POLL_S)
     success = job.status == JobStatus.SUCCEEDED
-    return ActionResult(success, monotonic() - began, None if success else f"{job.id} {job.status}: {job.reason}", job)
+    return ActionResult(
+        success, monotonic() - started, None if success else f"{job.id} {job.status}: {job.reason}", job
+    )
 
 
 async def trigger_evaluation(
@@ -100,7 +102,7 @@ async def trigger_evaluation(
     Runs `ringrift promote --dry-run` for the node in this folder, or in this process. RingriftError if it cannot play.
     """
     del iteration
-    began, node = monotonic(), attached()
+    started, node = monotonic(), attached()
     args = ["--model", model_path, "--board-type", board_type, "--num-players", str(num_players)]
     args += [] if gauntlet_games is None else ["--games", str(gauntlet_games)]
     args += [] if node is None else ["--data-dir", str(node.folder)]
@@ -118,7 +120,7 @@ async def trigger_evaluation(
     except ValidationError:
         lines = errors.decode(errors="replace").strip().splitlines() or [f"exit code {process.returncode}"]
         raise RingriftError(lines[-1]) from None
-    return ActionResult(result.passed, monotonic() - began, result.failure_reason, result)
+    return ActionResult(result.passed, monotonic() - started, result.failure_reason, result)
 
 
 async def trigger_promotion(
@@ -132,6 +134,6 @@ async def trigger_promotion(
 ) -> ActionResult[PromotionResult]:
     """Evaluate a net and promote it if it passes; errors as `PromotionController.evaluate_and_promote`."""
     del iteration
-    began = monotonic()
+    started = monotonic()
     result = await PromotionController().evaluate_and_promote(model_path, board_type, num_players, gauntlet_games)
-    return ActionResult(result.promoted, monotonic() - began, result.failure_reason, result)
+    return ActionResult(result.promoted, monotonic() - started, result.failure_reason, result)

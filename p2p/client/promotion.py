@@ -9,7 +9,7 @@ from managers.state.ports import BusyError
 from p2p.api.answers import PromotionsResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
-from p2p.client.promotion_client import GATE, PromotionClient, over_http
+from p2p.client.promotion_client import PROMOTE_PATH, PromotionClient, over_http
 from p2p.net.node_errors import NodeRefusal
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
@@ -30,7 +30,7 @@ class PromotionController:
         """The result of the latest finished gauntlet, whoever requested it."""
         if (pipeline := node_on_this_thread()) is not None:
             return pipeline.promotion.last_evaluation
-        return node_http().get(GATE, PromotionsResponse).last_evaluation
+        return node_http().get(PROMOTE_PATH, PromotionsResponse).last_evaluation
 
     async def evaluate_and_promote(
         self, model_path: str, board_type: str, num_players: int, gauntlet_games: int | None = None
@@ -41,16 +41,16 @@ class PromotionController:
         waiting.
         """
         key = ConfigKey(board_type, num_players)
-        return await _promoted(PromotionRequest.from_key(key, model_path, gauntlet_games=gauntlet_games))
+        return await _promote_and_wait(PromotionRequest.from_key(key, model_path, gauntlet_games=gauntlet_games))
 
     async def force(self, model_path: str, board_type: str, num_players: int, reason: str) -> PromotionResult:
         """Promote a net without any games, even if it is blocked; errors as `evaluate_and_promote`."""
-        return await _promoted(
+        return await _promote_and_wait(
             PromotionRequest.from_key(ConfigKey(board_type, num_players), model_path, force=True, reason=reason)
         )
 
 
-async def _promoted(request: PromotionRequest) -> PromotionResult:
+async def _promote_and_wait(request: PromotionRequest) -> PromotionResult:
     """Send a promotion request and wait for its result."""
     client = PromotionClient(over_http(node_http()))
     try:

@@ -30,9 +30,9 @@ from p2p.net.node_errors import NodeRefusal, NodeUnreachable
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 
-GATE = "/admin/promote"
+PROMOTE_PATH = "/admin/promote"
 POLL_S = 1.0  # between two polls
-SILENCES_MAX = 30  # failed polls in a row, after which the last error is raised
+FAILED_POLLS_MAX = 30  # failed polls in a row, after which the last error is raised
 NOT_FOUND, UNAVAILABLE = 404, 503  # HTTP status of an unknown request, and while there is no leader
 REQUEST_S = 60.0  # for an answer: the leader may have to write the order and to install a net first
 
@@ -49,10 +49,10 @@ class AskNode(Protocol):
 
 def promotion_client(http: NodeHttp | None, data_dir: Path) -> "PromotionClient":
     """The node at `http`; without it the one that runs in `data_dir`."""
-    return PromotionClient(_through_socket(data_dir) if http is None else over_http(http))
+    return PromotionClient(_make_socket_caller(data_dir) if http is None else over_http(http))
 
 
-def _through_socket(data_dir: Path) -> AskNode:
+def _make_socket_caller(data_dir: Path) -> AskNode:
     async def ask(method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
         return await request(data_dir, method, path, body, timeout_s=REQUEST_S)
 
@@ -82,29 +82,31 @@ class PromotionClient:
         Waits also while a new leader is elected or the node is silent for a while. A leader that does not know the
         request gets it again, which does no harm: a gauntlet that was begun is continued.
         """
-        ticket, silences = await self._submit(request), 0
+        ticket, failures = await self._submit_promotion(request), 0
         show_message(f"the running loop is handling this (request {ticket.number})")
         while ticket.progress is not TicketStatus.DONE:
             await asyncio.sleep(POLL_S)
             try:
-                ticket, silences = await self._found(ticket) or await self._submit(request), 0
+                ticket, failures = await self._refresh_ticket(ticket) or await self._submit_promotion(request), 0
             except NotRunning:
                 raise RingriftError("the loop has stopped; run the command again to resume the gauntlet") from None
             except (NodeUnreachable, NodeRefusal, RequestError) as error:
-                silences += 1
-                if silences >= SILENCES_MAX or getattr(error, "status", UNAVAILABLE) != UNAVAILABLE:
+                failures += 1
+                if failures >= FAILED_POLLS_MAX or getattr(error, "status", UNAVAILABLE) != UNAVAILABLE:
                     raise
         if ticket.result is None:
             raise RingriftError(ticket.error or "the node reported neither a result nor an error")
         return ticket.result
 
-    async def _submit(self, request: PromotionRequest) -> PromotionTicket:
-        return _read(await self._call_node("POST", GATE, request.model_dump(exclude_defaults=True)), PromotionTicket)
+    async def _submit_promotion(self, request: PromotionRequest) -> PromotionTicket:
+        return _parse_response(
+            await self._call_node("POST", PROMOTE_PATH, request.model_dump(exclude_defaults=True)), PromotionTicket
+        )
 
-    async def _found(self, ticket: PromotionTicket) -> PromotionTicket | None:
+    async def _refresh_ticket(self, ticket: PromotionTicket) -> PromotionTicket | None:
         """The request as the leader has it now; None if it does not know it."""
         try:
-            found = _read(await self._call_node("GET", f"{GATE}/{ticket.number}"), PromotionTicket)
+            found = _parse_response(await self._call_node("GET", f"{PROMOTE_PATH}/{ticket.number}"), PromotionTicket)
         except (NodeRefusal, RequestError) as error:
             if error.status != NOT_FOUND:
                 raise
@@ -116,11 +118,11 @@ class PromotionClient:
     async def plan(self, request: PromotionRequest) -> GauntletPlan:
         """The gauntlet that a new net would have to pass now."""
         body = request.model_dump(include={"board_type", "num_players", "gauntlet_games"}) | {"dry_run": True}
-        return _read((await self._call_node("POST", GATE, body)).get("plan"), GauntletPlan)
+        return _parse_response((await self._call_node("POST", PROMOTE_PATH, body)).get("plan"), GauntletPlan)
 
     async def roll_back(self, order: RollbackRequest) -> RollbackResult:
         """Make a former champion champion again."""
-        return _read(
+        return _parse_response(
             await self._call_node("POST", "/admin/rollback", order.model_dump(exclude_none=True)), RollbackResult
         )
 
@@ -136,8 +138,8 @@ class PromotionClient:
 
     async def last_evaluation(self) -> PromotionResult | None:
         """The result of the latest gauntlet that was finished; None if there is none."""
-        found = (await self._call_node("GET", GATE)).get("last_evaluation")
-        return None if found is None else _read(found, PromotionResult)
+        found = (await self._call_node("GET", PROMOTE_PATH)).get("last_evaluation")
+        return None if found is None else _parse_response(found, PromotionResult)
 
     async def spread(self, game: ConfigKey, sha256: str, timeout_s: float) -> str:
         """Wait until all online nodes have installed a champion, or time is up; returns a line that lists them.
@@ -147,7 +149,7 @@ class PromotionClient:
         net = {"model_path": version_path(sha256), "board_type": game.board_type, "num_players": game.players}
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
-            found = _read(await self._call_node("POST", "/admin/distribute-model", net), DistributionResponse)
+            found = _parse_response(await self._call_node("POST", "/admin/distribute-model", net), DistributionResponse)
             status = await self._call_node("GET", "/status")
             others = status.get("alive_peers")
             alive = {str(status.get("node_id")), *map(str, others if isinstance(others, list) else [])}
@@ -165,7 +167,7 @@ class PromotionClient:
             await asyncio.sleep(POLL_S)
 
 
-def _read(response: object, schema: type[ResponseT]) -> ResponseT:
+def _parse_response(response: object, schema: type[ResponseT]) -> ResponseT:
     try:
         return schema.model_validate(response, extra="ignore")
     except ValidationError as error:

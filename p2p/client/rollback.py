@@ -20,7 +20,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, RollbackEvent, RollbackThresholds
 
 ROUTE = "/admin/rollback"
-BY_HAND = "asked for by p2p.client"
+DEFAULT_REASON = "asked for by p2p.client"
 
 
 class RollbackManager:
@@ -46,7 +46,7 @@ class RollbackManager:
         return response.should_rollback, response.reason
 
     def rollback_model(
-        self, model_id: str, to_version: int | None = None, reason: str = BY_HAND, to_sha256: str | None = None
+        self, model_id: str, to_version: int | None = None, reason: str = DEFAULT_REASON, to_sha256: str | None = None
     ) -> RollbackResult:
         """Make a former champion champion again, by default the previous one; the net that it replaces is blocked.
 

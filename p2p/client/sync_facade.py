@@ -13,7 +13,7 @@ from ringrift_core.game.config_key import ConfigKey
 
 SYNC = "/admin/sync"
 STRATEGY_KEY = "exchange.strategy"
-WHATS = ("games", "models", "all")
+SYNC_TARGETS = ("games", "models", "all")
 
 
 class SyncStrategy(StrEnum):
@@ -94,6 +94,6 @@ class SyncPlanner:
 
 async def sync(what: str = "all") -> SyncResponse:
     """Fetch `games`, `models` or `all`; errors as those of `NodeHttp.post`."""
-    if what not in WHATS:
+    if what not in SYNC_TARGETS:
         raise InvalidArgumentError(f"cannot sync {what[:20]!r}; choose games, models or all")
     return await asyncio.to_thread(node_http().post, SYNC, SyncResponse, {"what": what})

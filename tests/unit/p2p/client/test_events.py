@@ -207,7 +207,7 @@ def test_a_broken_stream_is_taken_up_with_growing_pauses_and_told_once(caplog: p
             follower.close()
 
     follower = EventFollower(NodeHttp("http://127.0.0.1:1"), pause)
-    follower._follow()
+    follower._read_with_reconnect()
     assert pauses == [0.5, 1, 2, 4, 8, 16, 30, 30, 30]
     assert caplog.text.count("was interrupted") == 1
 
