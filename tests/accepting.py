@@ -48,7 +48,7 @@ class DialledConsensus(RaftConsensus[S, R], Generic[S, R]):
     port = 0
 
     async def __aenter__(self) -> Self:
-        self._guard = accepting(self.port, self.accept)
+        self._guard = accepting(self.port, self.accept_connection)
         await self._guard.__aenter__()
         try:
             return await super().__aenter__()

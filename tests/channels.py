@@ -3,7 +3,7 @@
 import random
 from collections.abc import Mapping
 
-from p2p.consensus.channel import Channel, LocalIdentity
+from p2p.consensus.channel import LocalIdentity, SecureChannel
 from p2p.net.node_key import NodeKey
 from tests.guarded_node import CLUSTER, key_of
 
@@ -18,19 +18,19 @@ def party(node: str, *, cluster: str = CLUSTER, key: NodeKey | None = None) -> L
 
 def dialler(
     me: LocalIdentity | None = None, to: str = B, *, keys: Mapping[str, bytes] = KEYS, seed: int = 1
-) -> Channel:
+) -> SecureChannel:
     """The side of A, which dials."""
-    return Channel(me or party(A), keys.get, random.Random(seed).randbytes, dialled=to)
+    return SecureChannel(me or party(A), keys.get, random.Random(seed).randbytes, dialled=to)
 
 
-def acceptor(me: LocalIdentity | None = None, *, keys: Mapping[str, bytes] = KEYS, seed: int = 2) -> Channel:
+def acceptor(me: LocalIdentity | None = None, *, keys: Mapping[str, bytes] = KEYS, seed: int = 2) -> SecureChannel:
     """The side of B, which is dialled."""
-    return Channel(me or party(B), keys.get, random.Random(seed).randbytes)
+    return SecureChannel(me or party(B), keys.get, random.Random(seed).randbytes)
 
 
-def meet(one: Channel, other: Channel) -> list[bytes]:
+def meet(one: SecureChannel, other: SecureChannel) -> list[bytes]:
     """The whole handshake; what the two sent, in turn. ChannelError where one refuses the other."""
-    sent = [one.begin()]
+    sent = [one.start_handshake()]
     sides = (other, one)
     while sent[-1]:
         received = sides[(len(sent) - 1) % 2].receive(sent[-1])
@@ -39,7 +39,7 @@ def meet(one: Channel, other: Channel) -> list[bytes]:
     return sent[:-1]
 
 
-def met(seed: int = 1) -> tuple[Channel, Channel]:
+def met(seed: int = 1) -> tuple[SecureChannel, SecureChannel]:
     """Both sides of a channel that stands."""
     one, other = dialler(seed=seed), acceptor(seed=seed + 1)
     meet(one, other)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from managers.log.replica import Listener
 from p2p.consensus.pipe import RaftPeer
-from p2p.consensus.raft_consensus import RaftConsensus, Voter
+from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
 from p2p.net.node_key import NodeKey, encode_key
 from tests import waiting
 from tests.accepting import DialledConsensus
@@ -88,11 +88,11 @@ class Group:
     ) -> Consensus:
         """One voter's control side, not entered yet."""
         store, key = self.folder / node / "raft", self.key_path(node)
-        voter = Voter(CLUSTER, node, key, store, tuple(voters))
+        voter = VoterConfig(CLUSTER, node, key, store, tuple(voters))
         made = None if base is None else (base[0], partial(bytes, base[1]))
         served = DialledConsensus(History(), voter, base=made, read_back=read_back)
         served.port = self.ports[node]
-        served.peers(self.peers())
+        served.set_peers(self.peers())
         self.served[node] = served
         return served
 

@@ -17,9 +17,9 @@ from managers.state.codec import InvalidCommandError, decode_command, encode_res
 from managers.state.commands import Command, encode
 from p2p.api.guard import SENDER, RequestRefusedError
 from p2p.api.node_facade import NodeFacade
-from p2p.consensus.following import Proposed
+from p2p.consensus.following import ProposeResponse
 from p2p.consensus.watch import FRAMES_MAX, WatchFeed, WatchRequest
-from p2p.consensus.watch_form import compress
+from p2p.consensus.watch_form import compress_response
 from p2p.membership.voter_view import VoterView
 from p2p.net.command_rights import refusal_of
 from p2p.net.errors import RequestError, body_of
@@ -44,7 +44,7 @@ def non_voter_handlers(
 
     `may_count` tells whether a guest may count its own games.
     """
-    compress_once = lru_cache(FRAMES_MAX)(compress)  # many followers get the same response
+    compress_once = lru_cache(FRAMES_MAX)(compress_response)  # many followers get the same response
 
     async def watch(request: web.Request) -> web.Response:
         _require_voter(voters)
@@ -81,7 +81,7 @@ def non_voter_handlers(
         if refusal is not None:
             raise RequestRefusedError(refusal)
         result = await consensus.propose(content, PROPOSE_S)
-        return json_response(Proposed(result=encode_result(result, command), version=consensus.version))
+        return json_response(ProposeResponse(result=encode_result(result, command), version=consensus.version))
 
     return {"GET /cluster/watch": watch, "POST /cluster/propose": propose}
 

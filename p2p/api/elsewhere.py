@@ -9,7 +9,7 @@ from aiohttp import web
 from pydantic import BaseModel, ValidationError
 
 from p2p.api.guard import SENDER
-from p2p.consensus.following import Calls
+from p2p.consensus.following import NodeRequester
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallError, CallRefused
 from p2p.net.node_errors import NO_PATH
@@ -23,7 +23,7 @@ ResponseT = TypeVar("ResponseT", bound=BaseModel)
 class PeerQueries:
     """The other nodes, for the handlers of one node."""
 
-    def __init__(self, node: str, calls: Calls) -> None:
+    def __init__(self, node: str, calls: NodeRequester) -> None:
         self._node = node
         self._calls = calls
 

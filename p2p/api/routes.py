@@ -34,7 +34,7 @@ from p2p.api.nets import records as nets
 from p2p.api.play_forms import LessonRequest, NewGameRequest, PlyRequest
 from p2p.api.probes import ProbeResponse
 from p2p.api.promotion_forms import PromoteRequest, RollbackRequest
-from p2p.consensus.following import Proposed
+from p2p.consensus.following import ProposeResponse
 from p2p.exchange.audits.guest_shards import ShardListing
 from p2p.exchange.audits.policy import AuditPolicy
 from p2p.exchange.group_invitation import GroupInvitation
@@ -487,7 +487,7 @@ ROUTES = (
     "be relayed to the node that opened it", None, status=101),
     Route("GET", "/cluster/relay/{node}", NODES, "relay this connection to a node that cannot be reached directly "
         "(`Upgrade: tcp`)", None, status=101, queries=LANE),
-    Route("POST", "/cluster/propose", NODES, "append a command from a non-voting node to the log", Proposed,
+    Route("POST", "/cluster/propose", NODES, "append a command from a non-voting node to the log", ProposeResponse,
           Command, queries=PROPOSE_PARAMS, body_bytes_max=COMMAND_BYTES_MAX),
     *GAME_ROUTES,
     *MOVE_ROUTES,

@@ -11,14 +11,14 @@ import signal
 import socket
 import sys
 
-from p2p.consensus.process import run
+from p2p.consensus.process import run_raft_process
 
 
 def main() -> int:
     """Run until the socket closes; return 0 after a clean end, 1 when the process could not continue."""
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
-    return asyncio.run(run(*(socket.socket(fileno=int(it)) for it in sys.argv[1:3])))
+    return asyncio.run(run_raft_process(*(socket.socket(fileno=int(it)) for it in sys.argv[1:3])))
 
 
 if __name__ == "__main__":

@@ -3,7 +3,17 @@
 from dataclasses import dataclass
 from hashlib import blake2b
 
-from p2p.consensus.codec import NO_OP, LogEntry, entry, integer, listed, node_ids, octets, pack, unpack
+from p2p.consensus.codec import (
+    NO_OP,
+    LogEntry,
+    expect_bytes,
+    expect_list,
+    expect_node_ids,
+    expect_uint,
+    pack_msgpack,
+    parse_entry,
+    unpack_msgpack,
+)
 
 STATE_BYTES_MAX = 128 << 20  # half of what a snapshot of the log may hold; entries need the rest
 DIGEST_BYTES = 16
@@ -11,7 +21,7 @@ FORMAT = 1
 
 
 @dataclass(frozen=True, slots=True)
-class Base:
+class RaftSnapshot:
     """A snapshot of the state after a log entry."""
 
     version: int  # number of bodies applied to reach this state
@@ -21,7 +31,7 @@ class Base:
     voters: tuple[str, ...]  # after `last`, sorted
 
     @classmethod
-    def founding(cls, version: int, content: bytes, voters: tuple[str, ...]) -> "Base":
+    def for_new_group(cls, version: int, content: bytes, voters: tuple[str, ...]) -> "RaftSnapshot":
         """Return the base of a new group.
 
         A node that joins has only entry 1. This base begins after it, so the leader's log does not reach back to entry
@@ -29,30 +39,32 @@ class Base:
         """
         return cls(version, content, (NO_OP, 2, 0), (NO_OP, 3, 0), voters)
 
-    def as_values(self) -> list[object]:
+    def to_list(self) -> list[object]:
         """Return the fields as plain values, for msgpack."""
         return [FORMAT, self.version, self.content, self.before, self.last, self.voters]
 
     def encode(self) -> bytes:
         """Encode the base, with a digest, for another voter."""
-        content = pack(self.as_values())
+        content = pack_msgpack(self.to_list())
         return blake2b(content, digest_size=DIGEST_BYTES).digest() + content
 
 
-def base_of(values: object) -> Base:
+def parse_snapshot(values: object) -> RaftSnapshot:
     """Build a base from plain values; ValueError when they are invalid."""
-    format_version, version, content, before, last, voters = listed(values, 6)
+    format_version, version, content, before, last, voters = expect_list(values, 6)
     if format_version != FORMAT:
         raise ValueError("the Raft log's base snapshot has an unknown format")
-    first, second = entry(before), entry(last)
+    first, second = parse_entry(before), parse_entry(last)
     if second[1] != first[1] + 1 or second[2] < first[2]:
         raise ValueError("the entries in the Raft log's base snapshot are not consecutive")
-    return Base(integer(version), octets(content, STATE_BYTES_MAX), first, second, node_ids(voters))
+    return RaftSnapshot(
+        expect_uint(version), expect_bytes(content, STATE_BYTES_MAX), first, second, expect_node_ids(voters)
+    )
 
 
-def decode_base(content: bytes) -> Base:
+def decode_snapshot(content: bytes) -> RaftSnapshot:
     """Decode the result of `encode`; ValueError when any bit of it is wrong."""
     digest, rest = content[:DIGEST_BYTES], content[DIGEST_BYTES:]
     if blake2b(rest, digest_size=DIGEST_BYTES).digest() != digest:
         raise ValueError("the dump is damaged")
-    return base_of(unpack(rest))
+    return parse_snapshot(unpack_msgpack(rest))

@@ -54,7 +54,7 @@ class ChannelError(RingriftError):
     """The other side of a connection is not who or what it should be, or the bytes were tampered with in transit."""
 
 
-class Side(StrEnum):
+class HandshakeSide(StrEnum):
     """The two sides of a connection."""
 
     DIALLER = "dialler"
@@ -62,7 +62,7 @@ class Side(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Hello:
+class HandshakeHello:
     """The first message of each side, not encrypted."""
 
     side: str
@@ -91,7 +91,7 @@ class ReceivedFrames:
     reply: bytes = b""  # to send
 
 
-class Sealer:
+class FrameCipher:
     """Encrypts or decrypts one direction of a channel; the counter never repeats under one key."""
 
     __slots__ = ("_cipher", "_count")
@@ -100,23 +100,23 @@ class Sealer:
         self._cipher = ChaCha20Poly1305(key)
         self._count = 0
 
-    def seal(self, content: bytes) -> bytes:
+    def encrypt(self, content: bytes) -> bytes:
         """Encrypt the next part."""
-        return self._cipher.encrypt(self._next(), content, None)
+        return self._cipher.encrypt(self._next_nonce(), content, None)
 
-    def open(self, sealed: bytes) -> bytes:
+    def decrypt(self, sealed: bytes) -> bytes:
         """Decrypt the next part; ChannelError when it was changed or is not the next one."""
         try:
-            return self._cipher.decrypt(self._next(), sealed, None)
+            return self._cipher.decrypt(self._next_nonce(), sealed, None)
         except InvalidTag:
             raise ChannelError("the message failed authentication, or arrived out of order") from None
 
-    def _next(self) -> bytes:
+    def _next_nonce(self) -> bytes:
         self._count += 1
         return COUNTER.pack(self._count)
 
 
-class Channel:
+class SecureChannel:
     """One side of one connection. After a ChannelError it can no longer be used and the connection must be closed."""
 
     def __init__(
@@ -137,28 +137,30 @@ class Channel:
         self._me = me
         self._keys = keys
         self._dialled = dialled
-        self._side = Side.ACCEPTOR if dialled is None else Side.DIALLER
+        self._side = HandshakeSide.ACCEPTOR if dialled is None else HandshakeSide.DIALLER
         self._private = X25519PrivateKey.from_private_bytes(random_bytes(KEY_BYTES))
         public = self._private.public_key().public_bytes_raw()
         versions = max(oldest, VERSIONS[0]), VERSIONS[1]
-        self._hello = Hello(self._side.value, *versions, me.cluster_id, me.node, public, random_bytes(NONCE_BYTES))
+        self._hello = HandshakeHello(
+            self._side.value, *versions, me.cluster_id, me.node, public, random_bytes(NONCE_BYTES)
+        )
         self._claimed = ""  # the id that the other side claims, not proven yet
         self._transcript = b""
-        self._out: Sealer | None = None
-        self._in: Sealer | None = None
+        self._out: FrameCipher | None = None
+        self._in: FrameCipher | None = None
         self._buffer = bytearray()
         self._next_size: int | None = None  # encrypted size of the next part, once its length has arrived
 
-    def begin(self) -> bytes:
+    def start_handshake(self) -> bytes:
         """Return the bytes to send first; none where the other side begins."""
-        return _framed(encode_hello(self._hello)) if self._side is Side.DIALLER else b""
+        return _prefix_length(encode_hello(self._hello)) if self._side is HandshakeSide.DIALLER else b""
 
-    def seal(self, frame: bytes) -> bytes:
+    def encrypt_frame(self, frame: bytes) -> bytes:
         """Encrypt a frame for the other side; only allowed once `peer` is set."""
         assert self.peer is not None
         if len(frame) > FRAME_BYTES_MAX:
             raise ChannelError(f"a frame of {len(frame)} bytes is too large; the maximum is {FRAME_BYTES_MAX}")
-        return self._sealed(frame)
+        return self._encrypt_part(frame)
 
     def receive(self, content: bytes) -> ReceivedFrames:
         """Process received bytes; a ChannelError ends the connection, and no frame that came with them is delivered."""
@@ -167,18 +169,18 @@ class Channel:
         reply = b""
         while True:
             if self._in is None:
-                if (hello := self._take_hello()) is None:
+                if (hello := self._read_hello()) is None:
                     break
                 reply += self._accept_hello(decode_hello(hello), hello)
-            elif (part := self._take_part(self._in)) is None:
+            elif (part := self._read_encrypted_part(self._in)) is None:
                 break
             elif self.peer is None:
-                reply += self._accept_proof(part)
+                reply += self._verify_identity_proof(part)
             else:
                 frames.append(part)
         return ReceivedFrames(tuple(frames), reply)
 
-    def _take_hello(self) -> bytes | None:
+    def _read_hello(self) -> bytes | None:
         if len(self._buffer) < LENGTH.size:
             return None
         (size,) = LENGTH.unpack_from(self._buffer)
@@ -190,41 +192,41 @@ class Channel:
         del self._buffer[: LENGTH.size + size]
         return hello
 
-    def _take_part(self, sealer: Sealer) -> bytes | None:
+    def _read_encrypted_part(self, cipher: FrameCipher) -> bytes | None:
         """Return the next part decrypted, None until all of it has arrived."""
         if self._next_size is None:
             if len(self._buffer) < LENGTH_SEALED_BYTES:
                 return None
-            (size,) = LENGTH.unpack(sealer.open(bytes(self._buffer[:LENGTH_SEALED_BYTES])))
+            (size,) = LENGTH.unpack(cipher.decrypt(bytes(self._buffer[:LENGTH_SEALED_BYTES])))
             if size > (SIGNATURE_BYTES if self.peer is None else FRAME_BYTES_MAX):
                 raise ChannelError(f"a part of {size} bytes is too large for a message between voters")
             del self._buffer[:LENGTH_SEALED_BYTES]
             self._next_size = size + TAG_BYTES
         if len(self._buffer) < self._next_size:
             return None
-        part = sealer.open(bytes(self._buffer[: self._next_size]))
+        part = cipher.decrypt(bytes(self._buffer[: self._next_size]))
         del self._buffer[: self._next_size]
         self._next_size = None
         return part
 
-    def _accept_hello(self, theirs: Hello, content: bytes) -> bytes:
+    def _accept_hello(self, theirs: HandshakeHello, content: bytes) -> bytes:
         """Check the other side's hello and derive the keys; return the bytes to send."""
-        self._check(theirs)
+        self._check_hello(theirs)
         mine = encode_hello(self._hello)
-        first, second = (mine, content) if self._side is Side.DIALLER else (content, mine)
-        self._transcript = hashlib.sha256(_framed(first) + _framed(second)).digest()
+        first, second = (mine, content) if self._side is HandshakeSide.DIALLER else (content, mine)
+        self._transcript = hashlib.sha256(_prefix_length(first) + _prefix_length(second)).digest()
         try:
             shared = self._private.exchange(X25519PublicKey.from_public_bytes(theirs.ephemeral))
         except ValueError:
             raise ChannelError(f"{theirs.node}: handshake failed because its key is unusable") from None
         keys = HKDF(SHA256(), 2 * KEY_BYTES, self._transcript, KEYS_DOMAIN).derive(shared)
-        sealers = Sealer(keys[:KEY_BYTES]), Sealer(keys[KEY_BYTES:])  # the dialler's, then the acceptor's
-        self._out, self._in = sealers if self._side is Side.DIALLER else sealers[::-1]
+        ciphers = FrameCipher(keys[:KEY_BYTES]), FrameCipher(keys[KEY_BYTES:])  # the dialler's, then the acceptor's
+        self._out, self._in = ciphers if self._side is HandshakeSide.DIALLER else ciphers[::-1]
         self._claimed = theirs.node
         self.version = min(self._hello.newest, theirs.newest)
-        return b"" if self._side is Side.DIALLER else _framed(mine) + self._proof()
+        return b"" if self._side is HandshakeSide.DIALLER else _prefix_length(mine) + self._build_identity_proof()
 
-    def _check(self, theirs: Hello) -> None:
+    def _check_hello(self, theirs: HandshakeHello) -> None:
         mine = self._hello
         name = ascii(theirs.node)
         if theirs.side == mine.side or theirs.node == mine.node or theirs.ephemeral == mine.ephemeral:
@@ -239,31 +241,31 @@ class Channel:
         if self._keys(theirs.node) is None:
             raise ChannelError(f"{name} is not a known voter")
 
-    def _proof(self) -> bytes:
-        return self._sealed(self._me.key.sign(_signed(self._side, self._transcript)))
+    def _build_identity_proof(self) -> bytes:
+        return self._encrypt_part(self._me.key.sign(_build_signed_bytes(self._side, self._transcript)))
 
-    def _accept_proof(self, part: bytes) -> bytes:
+    def _verify_identity_proof(self, part: bytes) -> bytes:
         """Verify the proof of the other side; return the dialler's own proof, to be sent."""
-        other = Side.DIALLER if self._side is Side.ACCEPTOR else Side.ACCEPTOR
+        other = HandshakeSide.DIALLER if self._side is HandshakeSide.ACCEPTOR else HandshakeSide.ACCEPTOR
         public = self._keys(self._claimed)
-        if public is None or not verify(public, _signed(other, self._transcript), part):
+        if public is None or not verify(public, _build_signed_bytes(other, self._transcript), part):
             raise ChannelError(f"{self._claimed}: its key does not match its member record")
         self.peer = self._claimed
-        return self._proof() if self._side is Side.DIALLER else b""
+        return self._build_identity_proof() if self._side is HandshakeSide.DIALLER else b""
 
-    def _sealed(self, content: bytes) -> bytes:
+    def _encrypt_part(self, content: bytes) -> bytes:
         assert self._out is not None
-        return self._out.seal(LENGTH.pack(len(content))) + self._out.seal(content)
+        return self._out.encrypt(LENGTH.pack(len(content))) + self._out.encrypt(content)
 
 
-def encode_hello(hello: Hello) -> bytes:
+def encode_hello(hello: HandshakeHello) -> bytes:
     """Encode a hello."""
     fields = (hello.side, hello.oldest, hello.newest, hello.cluster_id, hello.node, hello.ephemeral, hello.nonce)
     packed: bytes = msgpack.packb((HELLO_DOMAIN, *fields))
     return packed
 
 
-def decode_hello(content: bytes) -> Hello:
+def decode_hello(content: bytes) -> HandshakeHello:
     """Decode a hello; ChannelError when it is invalid or `encode_hello` would write it differently."""
     try:
         found: object = msgpack.unpackb(content, use_list=False, max_ext_len=0)
@@ -280,13 +282,13 @@ def decode_hello(content: bytes) -> Hello:
             bytes() as ephemeral,
             bytes() as nonce,
         ):
-            hello = Hello(side, oldest, newest, cluster_id, node, ephemeral, nonce)
+            hello = HandshakeHello(side, oldest, newest, cluster_id, node, ephemeral, nonce)
             named = all(0 < len(it) <= NAME_CHARS_MAX for it in (cluster_id, node))
             sized = len(ephemeral) == KEY_BYTES and len(nonce) == NONCE_BYTES
             numbered = type(oldest) is type(newest) is int and 1 <= oldest <= newest
             if (
                 domain == HELLO_DOMAIN
-                and side in set(Side)
+                and side in set(HandshakeSide)
                 and named
                 and sized
                 and numbered
@@ -296,9 +298,9 @@ def decode_hello(content: bytes) -> Hello:
     raise ChannelError("did not start with a voter's handshake")
 
 
-def _signed(side: Side, transcript: bytes) -> bytes:
+def _build_signed_bytes(side: HandshakeSide, transcript: bytes) -> bytes:
     return PROOF_DOMAIN + b"/" + side.encode() + b"/" + transcript
 
 
-def _framed(content: bytes) -> bytes:
+def _prefix_length(content: bytes) -> bytes:
     return LENGTH.pack(len(content)) + content

@@ -1,6 +1,6 @@
 """Encodes the entries of the replicated log and their commands as msgpack, never as pickle.
 
-A command is a type byte, as PySyncObj defines it, and its content. PySyncObj calls `dumps` and `loads` in place of
+A command is a type byte, as PySyncObj defines it, and its content. PySyncObj calls `dumps_voter_change` and `loads_voter_change` in place of
 pickle, for changes of the membership only. Invalid data raises ValueError.
 """
 
@@ -13,7 +13,7 @@ import msgpack
 from ringrift_core.errors import InvariantError
 
 LogEntry = tuple[bytes, int, int]  # command, index, term
-BODIES, NO_OP, MEMBERSHIP = b"\x00", b"\x01", b"\x02"  # as in pysyncobj.syncobj._COMMAND_TYPE
+PAYLOADS, NO_OP, MEMBERSHIP = b"\x00", b"\x01", b"\x02"  # as in pysyncobj.syncobj._COMMAND_TYPE
 TAG_BYTES = 16  # a body is the tag of its proposer, followed by a command of the cluster's state
 PAYLOAD_BYTES_MAX = (1 << 20) + TAG_BYTES
 ENTRY_BYTES_MAX = 4 << 20
@@ -29,67 +29,67 @@ class MembershipChange:
     node: str
 
 
-def pack(value: object) -> bytes:
+def pack_msgpack(value: object) -> bytes:
     """Encode plain values."""
     return bytes(msgpack.packb(value))
 
 
-def unpack(content: bytes) -> object:
+def unpack_msgpack(content: bytes) -> object:
     """Decode plain values: lists, ints, bools, texts, bytes, None."""
     return msgpack.unpackb(content, strict_map_key=True)
 
 
-def bodies_command(bodies: Sequence[bytes]) -> bytes:
+def encode_payloads(payloads: Sequence[bytes]) -> bytes:
     """Return a command that carries bodies."""
-    return BODIES + pack(list(bodies))
+    return PAYLOADS + pack_msgpack(list(payloads))
 
 
-def bodies_of(command: bytes) -> tuple[bytes, ...]:
+def decode_payloads(command: bytes) -> tuple[bytes, ...]:
     """Return the bodies that a command carries; none for other commands."""
-    if not command.startswith(BODIES):
+    if not command.startswith(PAYLOADS):
         return ()
-    bodies = listed(unpack(command[1:]))
-    if not bodies:
+    payloads = expect_list(unpack_msgpack(command[1:]))
+    if not payloads:
         raise ValueError("invalid log entry: its list of commands is empty")
-    return tuple(octets(payload, PAYLOAD_BYTES_MAX) for payload in bodies)
+    return tuple(expect_bytes(payload, PAYLOAD_BYTES_MAX) for payload in payloads)
 
 
-def change_of(command: bytes) -> MembershipChange | None:
+def decode_voter_change(command: bytes) -> MembershipChange | None:
     """Return the membership change that a command carries; None for other commands."""
     if not command.startswith(MEMBERSHIP):
         return None
-    kind, node = listed(unpack(command[1:]), 2)
+    kind, node = expect_list(unpack_msgpack(command[1:]), 2)
     if kind not in {"add", "rem"}:
         raise ValueError("the membership change neither adds nor removes a voter")
-    return MembershipChange(kind == "add", node_id(node))
+    return MembershipChange(kind == "add", expect_node_id(node))
 
 
-def dumps(value: object) -> bytes:
+def dumps_voter_change(value: object) -> bytes:
     """Encode a membership change as PySyncObj passes it: kind, id, node. The node is left out."""
     if not isinstance(value, list) or len(value) != 3 or value[0] not in {"add", "rem"}:
         raise InvariantError(f"pysyncobj wants to encode a {type(value).__name__} that is not a membership change")
-    return pack(value[:2])
+    return pack_msgpack(value[:2])
 
 
-def loads(content: bytes) -> object:
+def loads_voter_change(content: bytes) -> object:
     """Decode a membership change for PySyncObj: kind and id."""
-    change = change_of(MEMBERSHIP + content)
+    change = decode_voter_change(MEMBERSHIP + content)
     assert change is not None
     return ["add" if change.adds else "rem", change.node]
 
 
-def entry(value: object) -> LogEntry:
+def parse_entry(value: object) -> LogEntry:
     """Check an entry completely, so that no later reader of it can fail."""
-    command, index, term = listed(value, 3)
-    checked = octets(command, ENTRY_BYTES_MAX)
-    if not (bodies_of(checked) or change_of(checked) or checked == NO_OP):
+    command, index, term = expect_list(value, 3)
+    checked = expect_bytes(command, ENTRY_BYTES_MAX)
+    if not (decode_payloads(checked) or decode_voter_change(checked) or checked == NO_OP):
         raise ValueError("an entry has an unknown kind")
-    return checked, integer(index), integer(term)
+    return checked, expect_uint(index), expect_uint(term)
 
 
-def entries(values: object, after: int, term_before: int) -> tuple[LogEntry, ...]:
+def parse_entries(values: object, after: int, term_before: int) -> tuple[LogEntry, ...]:
     """Check entries: they follow the index `after` without a gap, and their terms never fall."""
-    found = tuple(entry(value) for value in listed(values))
+    found = tuple(parse_entry(value) for value in expect_list(values))
     for offset, (_, index, term) in enumerate(found):
         if index != after + 1 + offset or term < term_before:
             raise ValueError("the entries are out of order")
@@ -97,49 +97,49 @@ def entries(values: object, after: int, term_before: int) -> tuple[LogEntry, ...
     return found
 
 
-def listed(value: object, length: int | None = None) -> list[object]:
+def expect_list(value: object, length: int | None = None) -> list[object]:
     """Check for a list, of a certain length if one is given."""
     if not isinstance(value, list) or (length is not None and len(value) != length):
         raise ValueError("expected a list of the correct length")
     return value
 
 
-def integer(value: object) -> int:
+def expect_uint(value: object) -> int:
     """Check for a number from 0 to 2^63 - 1."""
     if type(value) is not int or not 0 <= value <= INTEGER_MAX:
         raise ValueError("expected a number")
     return value
 
 
-def flag(value: object) -> bool:
+def expect_bool(value: object) -> bool:
     """Check for True or False."""
     if not isinstance(value, bool):
         raise ValueError("expected true or false")  # noqa: TRY004 - one exception for all that is malformed
     return value
 
 
-def octets(value: object, size_max: int) -> bytes:
+def expect_bytes(value: object, size_max: int) -> bytes:
     """Check for bytes, at most `size_max`."""
     if not isinstance(value, bytes) or len(value) > size_max:
         raise ValueError("expected bytes within the size limit")
     return value
 
 
-def node_id(value: object) -> str:
+def expect_node_id(value: object) -> str:
     """Check for the name of a node."""
     if not isinstance(value, str) or not NODE.fullmatch(value):
         raise ValueError("expected a node name")
     return value
 
 
-def node_ids(values: object) -> tuple[str, ...]:
+def expect_node_ids(values: object) -> tuple[str, ...]:
     """Check for names of nodes, each once, sorted."""
-    found = [node_id(value) for value in listed(values)]
+    found = [expect_node_id(value) for value in expect_list(values)]
     if found != sorted(set(found)):
         raise ValueError("the node names are out of order or repeated")
     return tuple(found)
 
 
-def changed(voters: Iterable[str], change: MembershipChange) -> frozenset[str]:
+def apply_voter_change(voters: Iterable[str], change: MembershipChange) -> frozenset[str]:
     """Return the voters after a change."""
     return frozenset(voters) | {change.node} if change.adds else frozenset(voters) - {change.node}

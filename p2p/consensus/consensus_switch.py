@@ -22,7 +22,7 @@ R = TypeVar("R")
 S_co = TypeVar("S_co", covariant=True)
 R_co = TypeVar("R_co", covariant=True)
 STEP_S = 1.0  # longest wait before `changed` checks for a new engine
-PASSING_S = 10.0  # only a change that takes longer is reported as trouble
+SWITCH_GRACE_S = 10.0  # only a change that takes longer is reported as trouble
 CHANGING = "this node is switching consensus modes; try again"
 
 
@@ -34,7 +34,7 @@ class ConsensusEngine(LeaderAwareConsensus[S_co, R_co], AbstractAsyncContextMana
 
 
 @dataclass(frozen=True, slots=True)
-class SwitchRequest(Generic[S, R]):
+class EngineSwitchRequest(Generic[S, R]):
     """A request for another engine."""
 
     make: Callable[
@@ -58,7 +58,7 @@ class ConsensusSwitch(Generic[S, R]):
         self._listeners: list[Listener[S, R]] = []
         self._record_listeners: list[RecordListener] = []
         self._snapshot_listeners: list[SnapshotListener[S]] = []
-        self._changes: asyncio.Queue[SwitchRequest[S, R] | None] = asyncio.Queue(1)
+        self._changes: asyncio.Queue[EngineSwitchRequest[S, R] | None] = asyncio.Queue(1)
         self._tasks = asyncio.TaskGroup()
         self.problem_hint = ""  # set from outside: added to `write_problem` as an explanation; "" for none
 
@@ -128,28 +128,29 @@ class ConsensusSwitch(Generic[S, R]):
             await self._engine.changed(version, min(left_s, STEP_S))
         return self.version
 
-    async def change(
+    async def switch_engine(
         self, make: Callable[[int, S], ConsensusEngine[S, R]], ready: Callable[[], Awaitable[None]]
     ) -> None:
-        """Replace the engine and wait until the new one works; see `SwitchRequest`. One change at a time."""
+        """Replace the engine and wait until the new one works; see `EngineSwitchRequest`. One change at a time."""
         self._serving, self._changing_since = None, asyncio.get_running_loop().time()
         done = asyncio.get_running_loop().create_future()
-        await self._changes.put(SwitchRequest(make, ready, done))
+        await self._changes.put(EngineSwitchRequest(make, ready, done))
         await done
 
     def _describe_slow_switch(self) -> str:
         """Return why a change of engine counts as trouble; "" while it does not."""
-        is_passing = (
-            self._changing_since > -math.inf and asyncio.get_running_loop().time() - self._changing_since < PASSING_S
+        is_recent = (
+            self._changing_since > -math.inf
+            and asyncio.get_running_loop().time() - self._changing_since < SWITCH_GRACE_S
         )
-        return "" if is_passing else CHANGING
+        return "" if is_recent else CHANGING
 
     # ---- start and end ----
 
     async def __aenter__(self) -> Self:
         await self._tasks.__aenter__()
         started = asyncio.get_running_loop().create_future()
-        self._tasks.create_task(self._serve(started), name="seat")
+        self._tasks.create_task(self._run_engines(started), name="seat")
         try:
             await started
         except BaseException as error:
@@ -164,19 +165,19 @@ class ConsensusSwitch(Generic[S, R]):
             self._changes.put_nowait(None)
         await exit_task_group(self._tasks, error)
 
-    async def _serve(self, started: asyncio.Future[None]) -> None:
+    async def _run_engines(self, started: asyncio.Future[None]) -> None:
         """Run one engine after the other."""
-        change: SwitchRequest[S, R] | None = None
+        change: EngineSwitchRequest[S, R] | None = None
         while True:
             async with AsyncExitStack() as stack:
                 try:
-                    await self._begin(stack, change)
+                    await self._start_engine(stack, change)
                 except BaseException as error:
-                    _fail(started if change is None else change.done, error)
+                    _fail_future(started if change is None else change.done, error)
                     if change is None and isinstance(error, Exception):
                         return  # `__aenter__` raises it
                     raise
-                _succeed(started if change is None else change.done)
+                _resolve_future(started if change is None else change.done)
                 change = await self._changes.get()
                 self._serving = None
                 self._floor = self.version, self.state
@@ -185,12 +186,12 @@ class ConsensusSwitch(Generic[S, R]):
             self._floor = max(self._floor, (self._engine.version, self._engine.state), key=lambda it: it[0])
             self._engine = change.make(*self._floor)
 
-    async def _begin(self, stack: AsyncExitStack, change: SwitchRequest[S, R] | None) -> None:
+    async def _start_engine(self, stack: AsyncExitStack, change: EngineSwitchRequest[S, R] | None) -> None:
         engine = self._engine
         engine.on_record(self._notify_record)
         await stack.enter_async_context(engine)
         engine.on_applied(self._notify_applied)
-        engine.on_snapshot(self._take_snapshot)
+        engine.on_snapshot(self._handle_snapshot)
         if change is not None:
             self._notify_snapshot(
                 *self._floor, engine.state
@@ -205,7 +206,7 @@ class ConsensusSwitch(Generic[S, R]):
             for listener in self._listeners:
                 listener(before, after, result)
 
-    def _take_snapshot(self, version: int, before: S, after: S) -> None:
+    def _handle_snapshot(self, version: int, before: S, after: S) -> None:
         """Report a jump of the engine; once it has caught up it may also go back, to what the other nodes have."""
         if version >= self._floor[0]:
             self._floor = 0, before
@@ -224,11 +225,11 @@ class ConsensusSwitch(Generic[S, R]):
                 listener(version, body)
 
 
-def _succeed(done: asyncio.Future[None]) -> None:
+def _resolve_future(done: asyncio.Future[None]) -> None:
     if not done.done():
         done.set_result(None)
 
 
-def _fail(done: asyncio.Future[None], error: BaseException) -> None:
+def _fail_future(done: asyncio.Future[None], error: BaseException) -> None:
     if not done.done():
         done.set_exception(error if isinstance(error, Exception) else StorageError("the node is shutting down"))

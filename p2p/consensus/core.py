@@ -16,10 +16,10 @@ from pysyncobj.transport import Transport
 from p2p.consensus import library_messages, substitutes
 from p2p.consensus.effects import RaftRole
 from p2p.consensus.pre_vote import LogEnd
-from p2p.consensus.snapshots import PART_BYTES, Snapshots
+from p2p.consensus.snapshots import PART_BYTES, SnapshotSerializer
 from p2p.consensus.store import RaftStore
 from p2p.consensus.timing import RaftTiming
-from p2p.consensus.wire import TAIL_BYTES_MAX, AppendEntries, Message
+from p2p.consensus.wire import TAIL_BYTES_MAX, AppendEntries, RaftMessage
 from ringrift_core.errors import InvariantError
 
 COMMANDS_MAX = 128  # commands queued for the next tick; each becomes one entry
@@ -27,20 +27,20 @@ COMMANDS_MAX = 128  # commands queued for the next tick; each becomes one entry
 REQUEST_NUMBERS = 1 << 48
 NEVER = math.inf
 FOLLOWER = 0  # as in pysyncobj.syncobj._RAFT_STATE
-BODIES_TYPE, MEMBERSHIP_TYPE = 0, 2  # as in pysyncobj.syncobj._COMMAND_TYPE
+PAYLOADS_TYPE, MEMBERSHIP_TYPE = 0, 2  # as in pysyncobj.syncobj._COMMAND_TYPE
 ROLES = (RaftRole.FOLLOWER, RaftRole.CANDIDATE, RaftRole.LEADER)  # by pysyncobj.syncobj._RAFT_STATE
 OnOutcome = Callable[[object, int], None]  # result, FAIL_REASON
 
 
 @dataclass(frozen=True, slots=True)
-class LibraryCallbacks:
+class SyncObjCallbacks:
     """Callbacks from PySyncObj."""
 
-    send: Callable[[str, Message], None]
+    send: Callable[[str, RaftMessage], None]
     applied: Callable[[bytes], None]  # called with the command of each committed entry
 
 
-class Core(SyncObj):  # type: ignore[misc]  # the library has no types
+class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
     """The PySyncObj instance of one voter."""
 
     def __init__(
@@ -48,24 +48,26 @@ class Core(SyncObj):  # type: ignore[misc]  # the library has no types
         node: str,
         voters: Collection[str],
         store: RaftStore,
-        dumps: Snapshots,
+        dumps: SnapshotSerializer,
         timing: RaftTiming,
-        callbacks: LibraryCallbacks,
+        callbacks: SyncObjCallbacks,
     ) -> None:
-        substitutes.check_installed()
+        substitutes.check_patched()
         self._SyncObj__raftElectionDeadline: float
         self._callbacks = callbacks
         self._store = store
-        self._links = _Links(self)
+        self._links = _CallbackTransport(self)
         others = [Node(voter) for voter in sorted(voters) if voter != node]
-        super().__init__(Node(node), others, _conf(store, dumps, timing), nodeClass=Node, transport=self._links)
-        self._poller = _Silence()
+        super().__init__(
+            Node(node), others, _build_syncobj_conf(store, dumps, timing), nodeClass=Node, transport=self._links
+        )
+        self._poller = _NullPoller()
         self._SyncObj__needLoadDumpFile = False  # otherwise PySyncObj looks for a dump file
         self._SyncObj__commandsLocalCounter = int(substitutes.random_unit() * REQUEST_NUMBERS)
-        if store.base is not None:
+        if store.snapshot is not None:
             self._SyncObj__loadDumpFile(False)  # noqa: FBT003 - clearJournal: keep the entries after the base
-            self._check_loaded()
-            self.follow_configuration()
+            self._check_snapshot_loaded()
+            self.sync_voter_config()
 
     def set_timeouts(self, timing: RaftTiming) -> None:
         """Change the timeouts, which PySyncObj reads at each use."""
@@ -94,13 +96,13 @@ class Core(SyncObj):  # type: ignore[misc]  # the library has no types
         return int(self.raftLastApplied)
 
     @property
-    def end(self) -> LogEnd:
+    def log_end(self) -> LogEnd:
         """The term and index of the last log entry."""
         _, index, term = self._store[-1]
         return LogEnd(term, index)
 
     @property
-    def settled(self) -> bool:
+    def has_applied_own_term(self) -> bool:
         """Whether an entry of this leader's own term is applied; before that it must not change the voters."""
         first = self._SyncObj__noopIDx
         return first is not None and self.applied_index >= first
@@ -111,31 +113,31 @@ class Core(SyncObj):  # type: ignore[misc]  # the library has no types
         return self._store.voters or tuple(sorted({str(node.id) for node in self.otherNodes | {self.selfNode}}))
 
     @property
-    def missing(self) -> tuple[str, ...]:
+    def disconnected_voters(self) -> tuple[str, ...]:
         """Voters that are not connected."""
         there = {str(node.id) for node in self._SyncObj__connectedNodes} | {str(self.selfNode.id)}
         return tuple(voter for voter in self.voters if voter not in there)
 
-    def linked(self, peer: str) -> bool:
+    def is_connected(self, peer: str) -> bool:
         """Whether a peer is connected."""
         return bool(self.isNodeConnected(Node(peer)))
 
-    def link(self, peer: str) -> None:
+    def mark_connected(self, peer: str) -> None:
         """Report a peer as connected to PySyncObj."""
         self._links._onNodeConnected(Node(peer))  # noqa: SLF001 - for transports to call
 
-    def unlink(self, peer: str) -> None:
+    def mark_disconnected(self, peer: str) -> None:
         """Report a peer as disconnected; if it led, the outcome of commands forwarded to it becomes unknown."""
         self._links._onNodeDisconnected(Node(peer))  # noqa: SLF001
         if self.leader == peer:
             self.forget_leader()
 
-    def deliver(self, peer: str, message: Message) -> None:
+    def deliver_message(self, peer: str, message: RaftMessage) -> None:
         """Pass a message from a connected peer to PySyncObj; the caller has checked that it may count."""
-        self._links._onMessageReceived(Node(peer), library_messages.to_library(message))  # noqa: SLF001
-        self.follow_configuration()
+        self._links._onMessageReceived(Node(peer), library_messages.to_syncobj_message(message))  # noqa: SLF001
+        self.sync_voter_config()
 
-    def unknown_part(self, message: AppendEntries) -> AppendEntries:
+    def strip_known_entries(self, message: AppendEntries) -> AppendEntries:
         """Return the message without the leading entries that this log already has.
 
         PySyncObj would remove and add again every entry that a leader repeats.
@@ -149,38 +151,38 @@ class Core(SyncObj):  # type: ignore[misc]  # the library has no types
             index, term, known = at, of, known + 1
         return AppendEntries(message.term, message.commit_index, index, term, new[known:])
 
-    def overrules(self, message: AppendEntries) -> bool:
+    def conflicts_with_committed(self, message: AppendEntries) -> bool:
         """Return whether a leader has another entry where one is committed here; `message` is without its known part.
 
         Raft excludes that, unless a voter has forgotten what it had confirmed.
         """
         first = self._store[0][1]
-        told = [(message.previous_index, message.previous_term), *((it[1], it[2]) for it in message.entries[:1])]
-        return not self._store.blank and any(
-            first <= index <= self.raftCommitIndex and self._store[index - first][2] != term for index, term in told
+        claimed = [(message.previous_index, message.previous_term), *((it[1], it[2]) for it in message.entries[:1])]
+        return not self._store.is_empty and any(
+            first <= index <= self.raftCommitIndex and self._store[index - first][2] != term for index, term in claimed
         )
 
-    def confirmed(self, peer: str) -> int:
+    def match_index(self, peer: str) -> int:
         """Return the last entry that a follower has confirmed to this leader."""
         return int(self._SyncObj__raftMatchIndex.get(Node(peer), 0))
 
-    def forget_confirmed(self, peer: str, index: int) -> None:
+    def reset_match_index(self, peer: str, index: int) -> None:
         """Take back what a follower has confirmed after an entry."""
         self._SyncObj__raftMatchIndex[Node(peer)] = index
 
     def step(self) -> None:
         """Run one tick of PySyncObj."""
         self.doTick(0.0)
-        self.follow_configuration()
+        self.sync_voter_config()
 
-    def submit(self, command: bytes, on_outcome: OnOutcome, *, membership: bool = False) -> None:
+    def submit_command(self, command: bytes, on_outcome: OnOutcome, *, membership: bool = False) -> None:
         """Queue a command, given without its type byte; `on_outcome` is called with its outcome."""
-        self._applyCommand(command, on_outcome, MEMBERSHIP_TYPE if membership else BODIES_TYPE)
+        self._applyCommand(command, on_outcome, MEMBERSHIP_TYPE if membership else PAYLOADS_TYPE)
 
-    def take_deadline(self) -> float | None:
+    def pop_election_deadline(self) -> float | None:
         """Return the election deadline if PySyncObj has set one since the last call, and disable it.
 
-        `Raft` decides when to campaign. 0.0 means at once: the leader transfers its leadership to this node.
+        `RaftNode` decides when to campaign. 0.0 means at once: the leader transfers its leadership to this node.
         """
         deadline = self._SyncObj__raftElectionDeadline
         self._SyncObj__raftElectionDeadline = NEVER
@@ -194,7 +196,7 @@ class Core(SyncObj):  # type: ignore[misc]  # the library has no types
         """End a transfer of the leadership to this node, so that the leader's heartbeats count again."""
         self._SyncObj__transferInProgress = False
 
-    def reach_term(self, term: int) -> None:
+    def advance_term(self, term: int) -> None:
         """Adopt a higher term and clear the leader, as any message of that term would cause."""
         if term > self.term:
             self._SyncObj__setCurrentTerm(term, None)
@@ -209,17 +211,17 @@ class Core(SyncObj):  # type: ignore[misc]  # the library has no types
     def transfer_to(self, node: str) -> bool:
         """Ask a voter to take over the leadership; False if it is not connected or lacks entries."""
         errors: list[int] = []
-        if self.linked(node):
+        if self.is_connected(node):
             self.transferLeadership(Node(node), lambda _, error: errors.append(error))
         return errors == [FAIL_REASON.SUCCESS]
 
-    def note_installed(self) -> None:
+    def on_snapshot_installed(self) -> None:
         """Mark everything up to a newly installed base as committed.
 
         Commands that wait for entries covered by the base get UNKNOWN_OUTCOME, since PySyncObj did not apply these
         entries.
         """
-        self._check_loaded()
+        self._check_snapshot_loaded()
         self._SyncObj__raftCommitIndex = max(self.raftCommitIndex, self.applied_index)
         self._store.setRaftCommitIndex(self._SyncObj__raftCommitIndex)
         waiting = self._SyncObj__commandsWaitingCommit
@@ -227,7 +229,7 @@ class Core(SyncObj):  # type: ignore[misc]  # the library has no types
             for _, on_outcome in waiting.pop(index):
                 on_outcome(None, FAIL_REASON.UNKNOWN_OUTCOME)
 
-    def follow_configuration(self) -> None:
+    def sync_voter_config(self) -> None:
         """Use the voters as of the latest log entry, committed or not.
 
         PySyncObj ignores entries that it has not applied when it starts, and applies membership changes again that
@@ -242,9 +244,9 @@ class Core(SyncObj):  # type: ignore[misc]  # the library has no types
         for node in others:
             self._SyncObj__lastResponseTime.setdefault(node, substitutes.now())
 
-    def _check_loaded(self) -> None:
+    def _check_snapshot_loaded(self) -> None:
         """Raise InvariantError if PySyncObj failed to load the dump, an error that it only logs."""
-        base = self._store.base
+        base = self._store.snapshot
         if base is None or self.applied_index != base.last[1]:
             raise InvariantError("pysyncobj did not load the dump")
 
@@ -252,12 +254,12 @@ class Core(SyncObj):  # type: ignore[misc]  # the library has no types
         """Pass on the command of a committed entry; changes of the voters took effect when they entered the log."""
         self._callbacks.applied(command)
 
-    def pass_on(self, peer: str, message: dict[str, object]) -> None:
+    def send_to_peer(self, peer: str, message: dict[str, object]) -> None:
         """Send a message of PySyncObj to a peer."""
-        found = library_messages.from_library(message, self.term, self._corrected(message))
+        found = library_messages.from_syncobj_message(message, self.term, self._correct_next_index(message))
         self._callbacks.send(peer, found)
 
-    def _corrected(self, message: dict[str, object]) -> int:
+    def _correct_next_index(self, message: dict[str, object]) -> int:
         """Return the index of the entry that a follower requests next.
 
         Where the logs differ, this is the first entry that is not committed here; PySyncObj would go back by one entry
@@ -266,31 +268,31 @@ class Core(SyncObj):  # type: ignore[misc]  # the library has no types
         wanted = message.get("next_node_idx")
         if not isinstance(wanted, int):
             return 0
-        differs = message["reset"] and wanted <= self.end.index
+        differs = message["reset"] and wanted <= self.log_end.index
         return min(wanted, int(self.raftCommitIndex) + 1) if differs else wanted
 
 
-class _Links(Transport):  # type: ignore[misc]
+class _CallbackTransport(Transport):  # type: ignore[misc]
     """The transport through which PySyncObj sends."""
 
-    def __init__(self, core: Core) -> None:
+    def __init__(self, core: SyncObjAdapter) -> None:
         super().__init__(None, None, ())
         self._core = core
 
     def send(self, node: Node, message: dict[str, object]) -> bool:
         """Send a message to a peer."""
-        self._core.pass_on(str(node.id), message)
+        self._core.send_to_peer(str(node.id), message)
         return True
 
 
-class _Silence:
+class _NullPoller:
     """A poller without anything to poll."""
 
     def poll(self, _timeout: float) -> None:
         """Return at once."""
 
 
-def _conf(store: RaftStore, dumps: Snapshots, timing: RaftTiming) -> SyncObjConf:
+def _build_syncobj_conf(store: RaftStore, dumps: SnapshotSerializer, timing: RaftTiming) -> SyncObjConf:
     return SyncObjConf(
         autoTick=False,
         commandsQueueSize=COMMANDS_MAX,
@@ -302,7 +304,7 @@ def _conf(store: RaftStore, dumps: Snapshots, timing: RaftTiming) -> SyncObjConf
         appendEntriesUseBatch=False,
         # A leader sends its whole tail in one message, so a follower gets back in it every entry that it cuts off.
         appendEntriesBatchSizeBytes=TAIL_BYTES_MAX,
-        logCompactionMinEntries=1 << 62,  # `Raft` starts the compaction
+        logCompactionMinEntries=1 << 62,  # `RaftNode` starts the compaction
         logCompactionMinTime=NEVER,
         logCompactionBatchSize=PART_BYTES,
         commandsWaitLeader=False,

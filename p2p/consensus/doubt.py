@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection
 from p2p.consensus.pre_vote import LogEnd
 
 VOTE_HOLD_S = 10.0  # for the other voters to start too, after a power cut for example
-TERMS = 10_000  # that are left out then: more than there are elections while a copy is of any use
+SKIPPED_TERMS = 10_000  # that are left out then: more than there are elections while a copy is of any use
 
 
 class StartupVoteHold:
@@ -24,29 +24,29 @@ class StartupVoteHold:
         self._now = now
         self._until: float | None = now() + VOTE_HOLD_S
         self._ends: dict[str, LogEnd] = {}  # of the logs of other voters, as they have told since this one started
-        self._later_term = term + TERMS
+        self._later_term = term + SKIPPED_TERMS
 
     @property
-    def lasts(self) -> bool:
+    def is_active(self) -> bool:
         """Whether no leader's message has fitted the log yet."""
         return self._until is not None
 
-    def end(self) -> None:
+    def release(self) -> None:
         """A leader's message has fitted the log, which now has everything."""
         self._until = None
 
-    def note_end(self, peer: str, end: LogEnd) -> None:
+    def record_log_end(self, peer: str, end: LogEnd) -> None:
         """Note where the log of another voter ends."""
         if self._until is not None:
             self._ends[peer] = end
 
-    def allows(self, end: LogEnd, voters: Collection[str]) -> bool:
+    def allows_vote(self, end: LogEnd, voters: Collection[str]) -> bool:
         """Return whether to vote for a voter whose log ends there, which may be this one."""
         if self._until is None or self._now() >= self._until:
             return True
         others = set(voters) - {self._node}
-        return others <= self._ends.keys() and all(end.reaches(self._ends[it]) for it in others)
+        return others <= self._ends.keys() and all(end.is_as_up_to_date(self._ends[it]) for it in others)
 
-    def term_after(self, term: int) -> int:
+    def min_safe_term(self, term: int) -> int:
         """Return the term that an election must exceed if `term` would do for a voter that has forgotten nothing."""
         return term if self._until is None or self._now() < self._until else max(term, self._later_term)

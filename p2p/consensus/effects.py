@@ -1,4 +1,4 @@
-"""Effects that `Raft.tick` returns, to be carried out in order; everything that they depend on is already durable."""
+"""Effects that `RaftNode.tick` returns, to be carried out in order; everything that they depend on is already durable."""
 
 from dataclasses import dataclass
 from enum import StrEnum
@@ -13,7 +13,7 @@ class RaftRole(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Send:
+class SendToPeer:
     """A frame to send to a connected peer."""
 
     peer: str
@@ -21,8 +21,8 @@ class Send:
 
 
 @dataclass(frozen=True, slots=True)
-class Applied:
-    """Committed bodies in log order. They never change, and only `Raft.retell` repeats them."""
+class PayloadsCommitted:
+    """Committed bodies in log order. They never change, and only `RaftNode.retell` repeats them."""
 
     version: int  # of the first body: the number of bodies applied in this cluster up to and including it
     bodies: tuple[bytes, ...]
@@ -39,7 +39,7 @@ class SnapshotInstalled:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotRequested:
-    """Requests a snapshot of the state at this version through `Raft.dumped`; until then the log only grows."""
+    """Requests a snapshot of the state at this version through `RaftNode.dumped`; until then the log only grows."""
 
     version: int
 
@@ -48,10 +48,10 @@ class SnapshotRequested:
 class ProposalFailed:
     """A proposal that failed or whose outcome is unknown.
 
-    If `maybe` is true, a later `Applied` may still contain the body; otherwise none ever will.
+    If `maybe` is true, a later `PayloadsCommitted` may still contain the body; otherwise none ever will.
     """
 
-    number: int  # as passed to `Raft.propose`
+    number: int  # as passed to `RaftNode.propose`
     reason: str
     maybe: bool
 
@@ -68,7 +68,7 @@ class VoterStatus:
     applied_version: int
 
 
-class Outdated(StrEnum):
+class DivergenceKind(StrEnum):
     """What is wrong with the log of a voter that has to be brought up to date."""
 
     FORGOT = "forgot"  # it lacks entries that it had confirmed
@@ -76,15 +76,15 @@ class Outdated(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class VoterOutdated:
+class VoterDiverged:
     """The log of a voter is not the group's, because a folder was restored from an old copy.
 
     The leader reports it of its followers, and an overruled voter of itself.
     """
 
     node: str
-    how: Outdated
+    how: DivergenceKind
 
 
-Update = Applied | SnapshotInstalled | SnapshotRequested | ProposalFailed | VoterStatus | VoterOutdated
-Effect = Send | Update
+ControlUpdate = PayloadsCommitted | SnapshotInstalled | SnapshotRequested | ProposalFailed | VoterStatus | VoterDiverged
+RaftEffect = SendToPeer | ControlUpdate

@@ -29,10 +29,16 @@ from managers.state.members import LEADER
 from managers.state.ports import BusyError, LeaderAwareConsensus
 from managers.state.record import Count, StateRecord
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.consensus.effects import Outdated
-from p2p.consensus.outdated import OutdatedNodes
-from p2p.consensus.state_copy import write_copy
-from p2p.consensus.watch_form import STATE_BYTES_MAX, WHOLE_BYTES_MAX, Records, WatchSnapshotChunk, decode
+from p2p.consensus.effects import DivergenceKind
+from p2p.consensus.outdated import DivergedNodes
+from p2p.consensus.state_copy import write_state_copy
+from p2p.consensus.watch_form import (
+    RESPONSE_BYTES_MAX,
+    STATE_BYTES_MAX,
+    RecordBatch,
+    WatchSnapshotChunk,
+    decode_response,
+)
 from p2p.net.node_calls import CallError, CallRefused
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvalidArgumentError, StorageError
@@ -41,8 +47,8 @@ COMMAND_BYTES_MAX = 1 << 20
 RESULT_BYTES_MAX = 1 << 20
 TRY_S = 10.0  # for one voter to add a command to the log
 WAITING_MAX = 1024  # proposals at once
-APPLY_AT_ONCE = 64  # records, before others have a turn on the loop
-NOT_YOURS = 403  # HTTP status for a command that this node has no right to
+APPLY_BATCH = 64  # records, before others have a turn on the loop
+FORBIDDEN = 403  # HTTP status for a command that this node has no right to
 BUSY = "busy"  # error code of a voter that has too much to do
 SILENT_S = 10.0  # time without an answer from any voter before `trouble` reports it
 NAMED_MAX = 8  # voters named in an error message
@@ -52,7 +58,7 @@ COPY_BYTES_PER_S = 50_000  # at most, on average: a state of 10 MB is copied eve
 logger = logging.getLogger(__name__)
 
 
-class Calls(Protocol):
+class NodeRequester(Protocol):
     """Signed calls to other nodes (p2p/net/node_calls.py)."""
 
     async def request(
@@ -61,7 +67,7 @@ class Calls(Protocol):
         """Return the answer; CallError when there is none."""
 
 
-class Proposed(StateRecord):
+class ProposeResponse(StateRecord):
     """A voter's answer to a command: its result, and a version that includes it."""
 
     result: CommandResult
@@ -69,19 +75,19 @@ class Proposed(StateRecord):
 
 
 @dataclass(frozen=True, slots=True)
-class FollowTiming:
+class NonVoterTiming:
     """Timeouts and intervals in seconds."""
 
     wait_s: float = 15.0  # of a long poll without news
     first_wait_s: float = 2.0  # the same at a voter that may have been locked out, and would never catch up
     slack_s: float = 5.0  # for its answer beyond that
     snapshot_s: float = 60.0  # for a further part of a snapshot
-    least_s: float = 0.1  # between two requests: a voter accepts 34 calls per second from a node
-    polls_per_s: float = 100.0  # of all followers together, as long as each can ask every `most_s`
-    most_s: float = 5.0
+    interval_min_s: float = 0.1  # between two requests: a voter accepts 34 calls per second from a node
+    polls_per_s: float = 100.0  # of all followers together, as long as each can ask every `interval_max_s`
+    interval_max_s: float = 5.0
     pause_min_s: float = 0.2  # after all voters have failed; doubles
     pause_max_s: float = 5.0
-    begin_s: float = 15.0  # for the first state, or the next part of it
+    startup_s: float = 15.0  # for the first state, or the next part of it
     # How long the state here is kept while all voters that answer have an older one.
     behind_s: float = 60.0
 
@@ -95,11 +101,11 @@ class NoVoterError(StorageError):
 
 
 @dataclass(slots=True)
-class _Reach:
+class _VoterContactState:
     """Which voters have answered, and which have not."""
 
     since_s: float  # time of the last answer, or of the start, on the loop's clock
-    missed: dict[str, str] = field(default_factory=dict)  # why requests have failed since then, by node
+    failures: dict[str, str] = field(default_factory=dict)  # why requests have failed since then, by node
     codes: frozenset[str] = frozenset()  # of those failures
     turn: int = 0  # index of the voter to ask
     voter: str = ""  # that responded last
@@ -112,11 +118,11 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
     def __init__(
         self,
         machine: ReplicatedMachine[ClusterState, CommandResult],
-        calls: Calls,
+        calls: NodeRequester,
         contacts: Iterable[str],
         node: str,
         chance: Callable[[], float],
-        timing: FollowTiming | None = None,
+        timing: NonVoterTiming | None = None,
         copy: Path | None = None,
         *,
         schema_min: int = 1,
@@ -131,11 +137,11 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
         self._contacts = tuple(dict.fromkeys(contacts))
         self._node = node
         self._random = chance
-        self._timing = timing or FollowTiming()
+        self._timing = timing or NonVoterTiming()
         self._copy = copy
         self._schema_min = schema_min
         self._copied = 0  # version of the copy
-        self._reach = _Reach(0.0)
+        self._contact = _VoterContactState(0.0)
         self._tasks = asyncio.TaskGroup()
         self._working: list[asyncio.Task[None]] = []
         self._loaded = asyncio.Event()
@@ -143,9 +149,9 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
         self._waiting = 0
         self._awaited = 0  # the version that includes the latest command of this node
         self._hurry = asyncio.Event()  # set when that version rises
-        self._renews = False
-        self._spared = 0  # the latest epoch whose leader this node has left for another voter
-        self.outdated = OutdatedNodes()
+        self._needs_resync = False
+        self._offloaded_epoch = 0  # the latest epoch whose leader this node has left for another voter
+        self.outdated = DivergedNodes()
         self._limit: asyncio.Timeout | None = None  # deadline for the first state
         self._poll: tuple[str, asyncio.Timeout] | None = None  # the voter that is asked for news, and the deadline
 
@@ -159,11 +165,13 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
     @property
     def write_problem(self) -> str:
         """Why the state cannot be written to; "" when no reason is known. For the event loop's thread only."""
-        silent_s = asyncio.get_running_loop().time() - self._reach.since_s
-        if silent_s < SILENT_S or not self._reach.missed:  # a long poll without news alone takes longer than SILENT_S
+        silent_s = asyncio.get_running_loop().time() - self._contact.since_s
+        if (
+            silent_s < SILENT_S or not self._contact.failures
+        ):  # a long poll without news alone takes longer than SILENT_S
             return ""
-        missed = [f"{node} ({reason})" for node, reason in self._reach.missed.items()]
-        shown = ", ".join(missed[:NAMED_MAX]) or ", ".join(self.voters[:NAMED_MAX]) or "none is known"
+        failures = [f"{node} ({reason})" for node, reason in self._contact.failures.items()]
+        shown = ", ".join(failures[:NAMED_MAX]) or ", ".join(self.voters[:NAMED_MAX]) or "none is known"
         return f"no voter has responded for {silent_s:.0f} s: {shown}"
 
     @property
@@ -190,7 +198,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
         self._waiting += 1
         try:
             async with asyncio.timeout(timeout_s):
-                proposed = await self._placed(body, asyncio.get_running_loop().time() + timeout_s)
+                proposed = await self._forward_proposal(body, asyncio.get_running_loop().time() + timeout_s)
                 self._awaited = proposed.version
                 self._hurry.set()
                 while self._version < proposed.version:
@@ -199,15 +207,15 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
         finally:
             self._waiting -= 1
 
-    async def _placed(self, body: bytes, end_s: float) -> Proposed:
+    async def _forward_proposal(self, body: bytes, end_s: float) -> ProposeResponse:
         """Send a command to one voter after the other until one accepts it; StorageError when none does.
 
         BusyError when all of them are busy.
         """
-        loop, voters, turn = asyncio.get_running_loop(), self.voters, self._reach.turn
+        loop, voters, turn = asyncio.get_running_loop(), self.voters, self._contact.turn
         if not voters:
             raise StorageError("no voter is known")
-        missed: list[str] = []
+        failures: list[str] = []
         busy = 0
         for offset in range(len(voters)):
             voter = voters[(turn + offset) % len(voters)]
@@ -215,22 +223,22 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
             try:
                 return await self._propose_to(voter, body, left_s)
             except CallRefused as error:
-                if error.status == NOT_YOURS:
+                if error.status == FORBIDDEN:
                     refused = CommandResult(accepted=False, seq=self._state.seq, reason=str(error))
-                    return Proposed(result=refused, version=0)
+                    return ProposeResponse(result=refused, version=0)
                 busy += error.code == BUSY
-                missed.append(str(error))
+                failures.append(str(error))
             except (CallError, ValidationError) as error:
-                missed.append(
+                failures.append(
                     str(error) if isinstance(error, CallError) else f"{voter}: its response is not a valid result"
                 )
-        text = f"no voter confirmed the command: {'; '.join(missed[:NAMED_MAX])}"
-        raise BusyError(text) if busy == len(missed) else StorageError(text)
+        text = f"no voter confirmed the command: {'; '.join(failures[:NAMED_MAX])}"
+        raise BusyError(text) if busy == len(failures) else StorageError(text)
 
-    async def _propose_to(self, voter: str, body: bytes, left_s: float) -> Proposed:
+    async def _propose_to(self, voter: str, body: bytes, left_s: float) -> ProposeResponse:
         path = f"/cluster/propose?version={self._version}"
         content = await self._calls.request(voter, "POST", path, body, timeout_s=left_s, bytes_max=RESULT_BYTES_MAX)
-        return Proposed.model_validate_json(content)
+        return ProposeResponse.model_validate_json(content)
 
     def leave_voter(self, node: str) -> None:
         """Ask another voter for news if `node` is the one currently being followed: it is not responding to others.
@@ -242,27 +250,30 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
 
     def renew(self) -> None:
         """Reload the state with the next request, because it differs from that of the voters."""
-        self._renews = True
-        self.outdated.note(self._node, Outdated.OVERRULED)
+        self._needs_resync = True
+        self.outdated.record(self._node, DivergenceKind.OVERRULED)
 
     # ---- start and end ----
 
     async def __aenter__(self) -> Self:
         """Load the state from a voter; NoVoterError when none sends it in time."""
         await self._tasks.__aenter__()
-        self._reach.since_s = asyncio.get_running_loop().time()
-        self._working = [self._tasks.create_task(self._watch(), name="watch")]
+        self._contact.since_s = asyncio.get_running_loop().time()
+        self._working = [self._tasks.create_task(self._replicate_loop(), name="watch")]
         try:
-            async with asyncio.timeout(self._timing.begin_s) as self._limit:
+            async with asyncio.timeout(self._timing.startup_s) as self._limit:
                 await self._loaded.wait()
         except BaseException as error:
             self._working[0].cancel()
             await exit_task_group(self._tasks, None)
             if isinstance(error, TimeoutError):
-                missed = (
-                    "; ".join(f"{node}: {reason}" for node, reason in self._reach.missed.items()) or "nobody is known"
+                failures = (
+                    "; ".join(f"{node}: {reason}" for node, reason in self._contact.failures.items())
+                    or "nobody is known"
                 )
-                raise NoVoterError(f"no voter is sending the cluster's state: {missed}", self._reach.codes) from None
+                raise NoVoterError(
+                    f"no voter is sending the cluster's state: {failures}", self._contact.codes
+                ) from None
             raise
         self._serving = True
         if self._copy is not None:
@@ -279,7 +290,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
 
     # ---- following ----
 
-    async def _watch(self) -> None:
+    async def _replicate_loop(self) -> None:
         """Follow one voter until it fails, then the next; runs until cancelled."""
         loop, timing = asyncio.get_running_loop(), self._timing
         pause_s, failed = timing.pause_min_s, 0
@@ -292,41 +303,41 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
             if not voters:
                 failed = 1
                 continue
-            voter, polled_s = voters[self._reach.turn % len(voters)], loop.time()
-            if self._spares(voter):
-                self._reach.turn += 1
-            elif await self._follow(voter):
+            voter, polled_s = voters[self._contact.turn % len(voters)], loop.time()
+            if self._should_skip_leader(voter):
+                self._contact.turn += 1
+            elif await self._poll_voter(voter):
                 pause_s, failed = timing.pause_min_s, 0
-                await self._rest(polled_s)
+                await self._wait_for_next_poll(polled_s)
             else:
-                self._reach.turn += 1
+                self._contact.turn += 1
                 failed += 1
 
-    def _spares(self, voter: str) -> bool:
+    def _should_skip_leader(self, voter: str) -> bool:
         """Whether to turn to the next voter: in a large cluster each follower leaves a new leader once."""
         leadership = self._state.roles.get(LEADER)
-        if leadership is None or leadership.node != voter or self._spared == self._state.epoch:
+        if leadership is None or leadership.node != voter or self._offloaded_epoch == self._state.epoch:
             return False
         if is_large_cluster(self._state):
-            self._spared = self._state.epoch
-        return self._spared == self._state.epoch
+            self._offloaded_epoch = self._state.epoch
+        return self._offloaded_epoch == self._state.epoch
 
-    async def _rest(self, polled_s: float) -> None:
+    async def _wait_for_next_poll(self, polled_s: float) -> None:
         """Wait before the next request: longer in a large cluster, unless a command of this node is not applied yet."""
         timing, time = self._timing, asyncio.get_running_loop().time
-        await asyncio.sleep(max(0.0, polled_s + timing.least_s - time()))
-        due_s = polled_s + min(timing.most_s, len(self._state.members) / timing.polls_per_s)
+        await asyncio.sleep(max(0.0, polled_s + timing.interval_min_s - time()))
+        due_s = polled_s + min(timing.interval_max_s, len(self._state.members) / timing.polls_per_s)
         if time() < due_s and self._version >= self._awaited:
             self._hurry.clear()
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(due_s):
                     await self._hurry.wait()
 
-    async def _follow(self, voter: str) -> bool:
+    async def _poll_voter(self, voter: str) -> bool:
         """Request news from a voter and apply it; False when that fails."""
         timing = self._timing
-        since = 0 if self._renews else self._version
-        is_untested = voter != self._reach.voter and self._state.schema_version == SCHEMA_NEWEST
+        since = 0 if self._needs_resync else self._version
+        is_untested = voter != self._contact.voter and self._state.schema_version == SCHEMA_NEWEST
         wait_s = min(timing.wait_s, timing.first_wait_s) if is_untested else timing.wait_s
         path = f"/cluster/watch?since={since}&wait={wait_s:.0f}&copied={self._copied}"
         try:
@@ -336,77 +347,79 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
                     response = await self._fetch_updates(voter, path, timing.wait_s + timing.slack_s)
                 finally:
                     self._poll = None
-            if isinstance(response, Records):
-                await self._take(response)
+            if isinstance(response, RecordBatch):
+                await self._apply_records(response)
             else:
-                await self._replace(voter, response)
+                await self._download_snapshot(voter, response)
         except (CallError, StorageError, ValueError) as error:
-            self._note_failure(voter, str(error))
+            self._record_failure(voter, str(error))
             if isinstance(error, CallError) and not self._loaded.is_set():
-                self._reach.codes |= error.codes
+                self._contact.codes |= error.codes
             return False
         except TimeoutError:  # by `leave_voter`
-            self._note_failure(voter, "it is not responding")
+            self._record_failure(voter, "it is not responding")
             return False
         # Contacts are asked in order, since voters come first among them. Then followers spread over the voters.
-        turn = self._reach.turn + (0 if self._loaded.is_set() else int(self._random() * len(self.voters)))
-        self._reach = _Reach(asyncio.get_running_loop().time(), turn=turn, voter=voter)
-        if self._state.schema_version < SCHEMA_NEWEST and isinstance(response, Records) and not response.bodies:
-            self._reach.turn += 1  # a voter that was locked out by a finalization never has news
+        turn = self._contact.turn + (0 if self._loaded.is_set() else int(self._random() * len(self.voters)))
+        self._contact = _VoterContactState(asyncio.get_running_loop().time(), turn=turn, voter=voter)
+        if self._state.schema_version < SCHEMA_NEWEST and isinstance(response, RecordBatch) and not response.payloads:
+            self._contact.turn += 1  # a voter that was locked out by a finalization never has news
         self._loaded.set()
         return True
 
-    async def _fetch_updates(self, voter: str, path: str, timeout_s: float) -> Records | WatchSnapshotChunk:
+    async def _fetch_updates(self, voter: str, path: str, timeout_s: float) -> RecordBatch | WatchSnapshotChunk:
         path += "&zlib=1"  # voters of earlier releases ignore it
-        return decode(await self._calls.request(voter, "GET", path, timeout_s=timeout_s, bytes_max=WHOLE_BYTES_MAX))
+        return decode_response(
+            await self._calls.request(voter, "GET", path, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
+        )
 
-    def _note_failure(self, voter: str, reason: str) -> None:
-        if voter not in self._reach.missed:
+    def _record_failure(self, voter: str, reason: str) -> None:
+        if voter not in self._contact.failures:
             logger.warning("cannot follow %s: %s", voter, reason)
-        self._reach.missed[voter] = reason
+        self._contact.failures[voter] = reason
 
-    async def _take(self, news: Records) -> None:
+    async def _apply_records(self, batch: RecordBatch) -> None:
         """Apply records; other tasks get their turn in between. ValueError unless they continue the state here."""
-        if news.first != self._version + 1:
+        if batch.first != self._version + 1:
             raise ValueError(
-                f"received records starting at version {news.first}, but this node is at version {self._version}"
+                f"received records starting at version {batch.first}, but this node is at version {self._version}"
             )
-        for number, body in enumerate(news.bodies, 1):
+        for number, body in enumerate(batch.payloads, 1):
             self._apply(body)
-            if number % APPLY_AT_ONCE == 0:
+            if number % APPLY_BATCH == 0:
                 self._wake_waiters()
                 await asyncio.sleep(0)
-        if news.bodies:
+        if batch.payloads:
             self._wake_waiters()
 
-    async def _replace(self, voter: str, piece: WatchSnapshotChunk) -> None:
+    async def _download_snapshot(self, voter: str, chunk: WatchSnapshotChunk) -> None:
         """Fetch the remaining parts of a snapshot and load it; ValueError when it is older than the state here.
 
         An older one is still loaded once `_must_roll_back` allows it.
         """
-        if piece.version < self._version and not (self._renews or self._must_roll_back()):
-            raise ValueError(f"its state is at version {piece.version}, older than this node's version {self._version}")
+        if chunk.version < self._version and not (self._needs_resync or self._must_roll_back()):
+            raise ValueError(f"its state is at version {chunk.version}, older than this node's version {self._version}")
         content = bytearray()
-        version, total = piece.version, piece.total
+        version, total = chunk.version, chunk.total
         while True:
-            if (piece.version, piece.total, piece.offset) != (version, total, len(content)) or total > STATE_BYTES_MAX:
+            if (chunk.version, chunk.total, chunk.offset) != (version, total, len(content)) or total > STATE_BYTES_MAX:
                 raise ValueError("it sent snapshot parts that do not fit together")
-            content += piece.content
+            content += chunk.content
             if self._limit is not None and not self._loaded.is_set() and not self._limit.expired():
-                self._limit.reschedule(asyncio.get_running_loop().time() + self._timing.begin_s)
+                self._limit.reschedule(asyncio.get_running_loop().time() + self._timing.startup_s)
             if len(content) == total:
                 break
-            if not piece.content:
+            if not chunk.content:
                 raise ValueError("it sent an incomplete snapshot: one part is empty")
             path = f"/cluster/watch?since={self._version}&wait=0&dump={version}&offset={len(content)}"
             response = await self._fetch_updates(voter, path, self._timing.snapshot_s)
             if not isinstance(response, WatchSnapshotChunk):
                 raise ValueError("the voter no longer has the snapshot")  # noqa: TRY004 - one exception for all that is malformed
-            piece = response
+            chunk = response
         state = await asyncio.to_thread(self._machine.load, bytes(content))
         if state.schema_version < max(self._schema_min, self._state.schema_version if self._loaded.is_set() else 1):
             raise ValueError("its state is from before the upgrade was finalized; upgrade RingRift there")
-        renews, self._renews = self._renews, False
+        renews, self._needs_resync = self._needs_resync, False
         if version < self._version and not renews:
             logger.error(
                 "rolled back from version %d to %d: no voter with a newer state has responded for a long time",
@@ -426,7 +439,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
             version, state = self._version, self._state
             if version != self._copied:
                 try:
-                    size = await asyncio.to_thread(self._write_copy, path, version, state)
+                    size = await asyncio.to_thread(self._write_state_copy, path, version, state)
                     self._copied, problem = version, ""
                 except StorageError as error:
                     if not problem:
@@ -434,12 +447,12 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
                     problem = str(error)
             await asyncio.sleep(max(COPY_S, size / COPY_BYTES_PER_S))
 
-    def _write_copy(self, path: Path, version: int, state: ClusterState) -> int:
-        return write_copy(path, version, self._machine.dump(state), state.voters)
+    def _write_state_copy(self, path: Path, version: int, state: ClusterState) -> int:
+        return write_state_copy(path, version, self._machine.dump(state), state.voters)
 
     def _must_roll_back(self) -> bool:
         """Return whether all voters that answered in the last `behind_s` had an older state, so that theirs counts."""
         now = asyncio.get_running_loop().time()
-        if self._reach.behind_s is None:
-            self._reach.behind_s = now
-        return now - self._reach.behind_s >= self._timing.behind_s
+        if self._contact.behind_s is None:
+            self._contact.behind_s = now
+        return now - self._contact.behind_s >= self._timing.behind_s

@@ -15,57 +15,57 @@ RESPONSE_S = 0.3  # without an answer for longer, a follower gets every heartbea
 
 
 @dataclass(slots=True)
-class _Follower:
+class _FollowerState:
     is_old: bool  # of an older release
     latest: AppendEntries | None = None  # the last message to it
     sent_at: float = 0.0
-    unanswered_since: float | None = None
+    unacked_since: float | None = None
 
 
-class Heartbeats:
+class HeartbeatPacer:
     """The heartbeats of one voter while it leads."""
 
     def __init__(self, idle_s: float) -> None:
         """`idle_s` is the time between two heartbeats of an idle leader."""
         self._idle_s = idle_s
-        self._followers: dict[str, _Follower] = {}
+        self._followers: dict[str, _FollowerState] = {}
 
-    def connected(self, peer: str, *, is_old: bool) -> None:
+    def add_follower(self, peer: str, *, is_old: bool) -> None:
         """Register a connection to a peer."""
-        self._followers[peer] = _Follower(is_old)
+        self._followers[peer] = _FollowerState(is_old)
 
-    def disconnected(self, peer: str) -> None:
+    def remove_follower(self, peer: str) -> None:
         """Register the loss of the connection to a peer."""
         self._followers.pop(peer, None)
 
     def record_response(self, peer: str) -> None:
         """Register that a follower has answered."""
         if peer in self._followers:
-            self._followers[peer].unanswered_since = None
+            self._followers[peer].unacked_since = None
 
-    def to_send(
+    def choose_message(
         self, peer: str, message: AppendEntries, voters: Collection[str], now: float
     ) -> AppendEntries | IdleHeartbeat | None:
         """Return what to send to a follower instead of `message`; None: nothing now."""
         follower = self._followers[peer]
         found: AppendEntries | IdleHeartbeat = message
-        if not message.entries and self._is_idle(message, voters, now):
+        if not message.entries and self._is_group_idle(message, voters, now):
             group = [it for name, it in self._followers.items() if name in voters]
             waited_longest = min(group, key=lambda it: it.sent_at)
             if follower is not waited_longest or now - max(it.sent_at for it in group) < self._idle_s:
                 return None
             found = IdleHeartbeat(message.term, message.commit_index, message.previous_index, message.previous_term)
         follower.latest, follower.sent_at = message, now
-        if follower.unanswered_since is None:
-            follower.unanswered_since = now
+        if follower.unacked_since is None:
+            follower.unacked_since = now
         return found
 
-    def _is_idle(self, message: AppendEntries, voters: Collection[str], now: float) -> bool:
+    def _is_group_idle(self, message: AppendEntries, voters: Collection[str], now: float) -> bool:
         """Return whether every connected voter has already received this same heartbeat and is responding."""
         return all(
             not it.is_old
             and it.latest == message
-            and (it.unanswered_since is None or now - it.unanswered_since <= RESPONSE_S)
+            and (it.unacked_since is None or now - it.unacked_since <= RESPONSE_S)
             for name, it in self._followers.items()
             if name in voters
         )

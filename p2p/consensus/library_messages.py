@@ -6,48 +6,48 @@ from pysyncobj.config import FAIL_REASON
 
 from p2p.consensus.wire import (
     AppendEntries,
+    AppendResponse,
     ForwardedCommand,
     ForwardResponse,
     InstallSnapshot,
-    LeadNow,
-    Message,
-    NextIndex,
+    RaftMessage,
     RequestVote,
-    Vote,
+    TimeoutNow,
+    VoteGranted,
 )
 from ringrift_core.errors import InvariantError
 
-LibraryMessage = dict[str, object]
+SyncObjMessage = dict[str, object]
 
 
-def to_library(message: Message) -> LibraryMessage:
+def to_syncobj_message(message: RaftMessage) -> SyncObjMessage:
     """Return the dict that PySyncObj expects."""
     match message:
         case AppendEntries(term, commit, index, before, entries):
-            return _message("append_entries", term=term, commit_index=commit, prevLogIdx=index, prevLogTerm=before,
+            return _build_dict("append_entries", term=term, commit_index=commit, prevLogIdx=index, prevLogTerm=before,
                          entries=entries)  # fmt: skip
         case InstallSnapshot(term, offset, last, content):
             # With a commit index, PySyncObj would treat its own entries up to there as committed, whatever they hold.
-            return _message("append_entries", term=term, commit_index=0, serialized=(content, offset, last))
-        case NextIndex(_, following, reset, success):
-            return _message("next_node_idx", next_node_idx=following, reset=reset, success=success)
+            return _build_dict("append_entries", term=term, commit_index=0, serialized=(content, offset, last))
+        case AppendResponse(_, following, reset, success):
+            return _build_dict("next_node_idx", next_node_idx=following, reset=reset, success=success)
         case RequestVote(term, index, last_term):
-            return _message("request_vote", term=term, last_log_index=index, last_log_term=last_term)
-        case Vote(term):
-            return _message("response_vote", term=term)
+            return _build_dict("request_vote", term=term, last_log_index=index, last_log_term=last_term)
+        case VoteGranted(term):
+            return _build_dict("response_vote", term=term)
         case ForwardedCommand(number, command):
-            return _message("apply_command", command=command, request_id=number)
+            return _build_dict("apply_command", command=command, request_id=number)
         case ForwardResponse(number, FAIL_REASON.SUCCESS, index, term):
-            return _message("apply_command_response", request_id=number, log_idx=index, log_term=term)
+            return _build_dict("apply_command_response", request_id=number, log_idx=index, log_term=term)
         case ForwardResponse(number, error):
-            return _message("apply_command_response", request_id=number, error=error)
-        case LeadNow(term):
-            return _message("timeout_now", term=term)
+            return _build_dict("apply_command_response", request_id=number, error=error)
+        case TimeoutNow(term):
+            return _build_dict("timeout_now", term=term)
     raise InvariantError(f"{type(message).__name__} is not for the library")
 
 
-def from_library(message: LibraryMessage, term: int, next_index: int) -> Message:
-    """Convert a dict of PySyncObj; `term` is the sender's, `next_index` the entry that a NextIndex asks for."""
+def from_syncobj_message(message: SyncObjMessage, term: int, next_index: int) -> RaftMessage:
+    """Convert a dict of PySyncObj; `term` is the sender's, `next_index` the entry that a AppendResponse asks for."""
     fields = cast("dict[str, Any]", message)
     match message:
         case {"type": "append_entries", "serialized": _}:
@@ -57,11 +57,11 @@ def from_library(message: LibraryMessage, term: int, next_index: int) -> Message
             return AppendEntries(fields["term"], fields["commit_index"], fields["prevLogIdx"], fields["prevLogTerm"],
                                  tuple(fields["entries"]))  # fmt: skip
         case {"type": "next_node_idx"}:
-            return NextIndex(term, next_index, fields["reset"], fields["success"])
+            return AppendResponse(term, next_index, fields["reset"], fields["success"])
         case {"type": "request_vote"}:
             return RequestVote(fields["term"], fields["last_log_index"], fields["last_log_term"])
         case {"type": "response_vote"}:
-            return Vote(fields["term"])
+            return VoteGranted(fields["term"])
         case {"type": "apply_command"}:
             return ForwardedCommand(fields["request_id"], fields["command"])
         case {"type": "apply_command_response", "error": _}:
@@ -69,9 +69,9 @@ def from_library(message: LibraryMessage, term: int, next_index: int) -> Message
         case {"type": "apply_command_response"}:
             return ForwardResponse(fields["request_id"], FAIL_REASON.SUCCESS, fields["log_idx"], fields["log_term"])
         case {"type": "timeout_now"}:
-            return LeadNow(fields["term"])
+            return TimeoutNow(fields["term"])
     raise InvariantError(f"pysyncobj sends a {message.get('type')} that is not understood")
 
 
-def _message(kind: str, **fields: object) -> LibraryMessage:
+def _build_dict(kind: str, **fields: object) -> SyncObjMessage:
     return {"type": kind, **fields}

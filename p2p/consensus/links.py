@@ -1,7 +1,7 @@
 """The connections of one voter: it dials every other voter, is dialled by them, and keeps one connection to each.
 
-Either side may dial. If both did, the connection that the smaller node id dialled stays. For each peer, LinkEvents gets
-`connected` and `disconnected` in turn, and frames only in between, each of the connection that was reported last.
+Either side may dial. If both did, the connection that the smaller node id dialled stays. For each peer, ConnectionListener gets
+`connected` and `on_disconnected` in turn, and frames only in between, each of the connection that was reported last.
 Everything runs on the event loop's thread; nothing here waits for a disk.
 """
 
@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Protocol, Self
 
-from p2p.consensus.channel import VERSION_BY_SCHEMA, Channel, ChannelError, LocalIdentity, RandomBytes
+from p2p.consensus.channel import VERSION_BY_SCHEMA, ChannelError, LocalIdentity, RandomBytes, SecureChannel
 from p2p.consensus.pipe import RaftPeer
 from p2p.consensus.round_trip import read_round_trip_s
 from p2p.net.refusal_log import Bucket
@@ -32,7 +32,7 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class LinkTiming:
+class ConnectionTiming:
     """Timeouts and intervals in seconds."""
 
     handshake_s: float = 3.0  # from the connection to the verified proof
@@ -44,34 +44,36 @@ class LinkTiming:
     larger_waits_s: float = 0.3  # the larger node id waits before it dials, so that rarely both do
 
 
-LAN_LINKS = LinkTiming()
-WAN_LINKS = LinkTiming(handshake_s=6.0, idle_s=8.0)
+LAN_LINKS = ConnectionTiming()
+WAN_LINKS = ConnectionTiming(handshake_s=6.0, idle_s=8.0)
 
 
-class LinkEvents(Protocol):
+class ConnectionListener(Protocol):
     """Callbacks for events of the connections."""
 
-    def connected(self, peer: str, version: int) -> None:
+    def on_connected(self, peer: str, version: int) -> None:
         """A connection to the peer is established, with this protocol version; an earlier one has ended before."""
 
-    def disconnected(self, peer: str) -> None:
+    def on_disconnected(self, peer: str) -> None:
         """The connection to the peer has ended."""
 
-    def received(self, peer: str, frame: bytes) -> None:
+    def on_frame(self, peer: str, frame: bytes) -> None:
         """A frame arrived from the peer."""
 
 
-class Link(asyncio.Protocol):
+class VoterConnection(asyncio.Protocol):
     """One connection to another voter."""
 
-    def __init__(self, links: "Links", dialled: str | None) -> None:
+    def __init__(self, links: "VoterConnections", dialled: str | None) -> None:
         self.dialled = dialled
         self.live = False  # reported as connected, and not yet as disconnected
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.settled: asyncio.Future[None] = asyncio.get_running_loop().create_future()  # the handshake succeeded
+        self.handshake_done: asyncio.Future[None] = (
+            asyncio.get_running_loop().create_future()
+        )  # the handshake succeeded
         self.received_s = self.sent_s = links.now()
         self._links = links
-        self._channel = links.channel(dialled)
+        self._channel = links.create_channel(dialled)
         self._transport: asyncio.Transport | None = None
         self._deadline: asyncio.TimerHandle | None = None
         self._address = ""
@@ -101,13 +103,13 @@ class Link(asyncio.Protocol):
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
         self._address = str((transport.get_extra_info("peername") or ("?",))[0])
-        if not self._links.may_greet(self):
-            self.drop("")
+        if not self._links.admit_handshake(self):
+            self.abort("")
             return
         self._deadline = asyncio.get_running_loop().call_later(
-            self._links.timing.handshake_s, self.drop, "did not finish the handshake"
+            self._links.timing.handshake_s, self.abort, "did not finish the handshake"
         )
-        transport.write(self._channel.begin())
+        transport.write(self._channel.start_handshake())
 
     def data_received(self, data: bytes) -> None:
         """Process received bytes; any error in them closes the connection."""
@@ -117,18 +119,18 @@ class Link(asyncio.Protocol):
         try:
             received = self._channel.receive(data)
         except ChannelError as error:
-            self.drop(str(error))
+            self.abort(str(error))
             return
         if received.reply:
             self._transport.write(received.reply)
         if self.peer is not None and self._deadline is not None:
             self._deadline.cancel()
             self._deadline = None
-            self.settled.set_result(None)
-            self._links.established(self)
+            self.handshake_done.set_result(None)
+            self._links.on_handshake_done(self)
         for frame in received.frames:
             if frame and self.live:
-                self._links.received(self, frame)
+                self._links.deliver_frame(self, frame)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's form
         """Clean up after the connection has closed."""
@@ -144,26 +146,32 @@ class Link(asyncio.Protocol):
         if self._transport is None or self._transport.is_closing():
             return False
         if self._transport.get_write_buffer_size() > WRITE_BYTES_MAX:
-            self.drop("is not reading incoming messages")
+            self.abort("is not reading incoming messages")
             return False
         self.sent_s = self._links.now()
-        self._transport.write(self._channel.seal(frame))
+        self._transport.write(self._channel.encrypt_frame(frame))
         return True
 
-    def drop(self, reason: str) -> None:
+    def abort(self, reason: str) -> None:
         """Close the connection at once; a reason that is not empty is logged."""
         if self._transport is not None and not self._transport.is_closing():
             if reason:
-                self._links.warn(f"{self.peer or self.dialled or self._address}: connection ended: {reason}")
+                self._links.warn_rate_limited(
+                    f"{self.peer or self.dialled or self._address}: connection ended: {reason}"
+                )
             self._transport.abort()
         self._links.remove(self)
 
 
-class Links:
+class VoterConnections:
     """All connections of one voter; leaving `async with` closes them."""
 
     def __init__(
-        self, me: LocalIdentity, events: LinkEvents, random_bytes: RandomBytes, timing: LinkTiming | None = None
+        self,
+        me: LocalIdentity,
+        events: ConnectionListener,
+        random_bytes: RandomBytes,
+        timing: ConnectionTiming | None = None,
     ) -> None:
         self.node = me.node
         self.timing = timing or LAN_LINKS
@@ -171,18 +179,18 @@ class Links:
         self._events = events
         self._random_bytes = random_bytes
         self._peers: dict[str, RaftPeer] = {}
-        self._live: dict[str, Link] = {}
-        self._greeting: set[Link] = set()  # links whose handshake is not finished
+        self._live: dict[str, VoterConnection] = {}
+        self._handshaking: set[VoterConnection] = set()  # links whose handshake is not finished
         self._dials: dict[str, asyncio.Task[None]] = {}
         self._tasks = asyncio.TaskGroup()
         self._accepting: set[asyncio.Task[None]] = set()
         self._lines = Bucket(LINES_BURST, LINES_PER_S, LINES_BURST, 0.0)
-        self._unwritten = 0
+        self._suppressed = 0
         self._oldest_version = 1  # of the protocol, that peers may use
         self._round_trips: dict[str, float] = {}  # seconds, by peer
 
     @property
-    def connected(self) -> tuple[str, ...]:
+    def connected_peers(self) -> tuple[str, ...]:
         """The peers that are connected, sorted."""
         return tuple(sorted(self._live))
 
@@ -194,22 +202,22 @@ class Links:
 
     async def __aenter__(self) -> Self:
         await self._tasks.__aenter__()
-        self._checking = self._tasks.create_task(self._check_links(), name="links")
+        self._checking = self._tasks.create_task(self._keep_alive_loop(), name="links")
         return self
 
     async def __aexit__(self, *_error: object) -> None:
         """Close all connections without reporting them as disconnected."""
         for link in self._live.values():
             link.live = False
-        for link in (*self._live.values(), *self._greeting):
-            link.drop("")
+        for link in (*self._live.values(), *self._handshaking):
+            link.abort("")
         for task in (self._checking, *self._dials.values(), *self._accepting):
             task.cancel()
         await self._tasks.__aexit__(None, None, None)
 
     def accept(self, connection: socket.socket) -> None:
         """Use a connection that another node has opened."""
-        task = self._tasks.create_task(self._accept(connection), name="accept")
+        task = self._tasks.create_task(self._accept_connection(connection), name="accept")
         self._accepting.add(task)
         task.add_done_callback(self._accepting.discard)
 
@@ -217,8 +225,8 @@ class Links:
         """Replace the known peers; close connections to removed peers and those under a key that has changed."""
         before, self._peers = self._peers, {it.node: it for it in peers if it.node != self.node}
         for node, link in list(self._live.items()):
-            if self.key_of(node) != before[node].public_key:
-                link.drop("it is no longer a voter, or its key has changed")
+            if self.get_public_key(node) != before[node].public_key:
+                link.abort("it is no longer a voter, or its key has changed")
         for node in before.keys() - self._peers.keys():
             self._dials.pop(node).cancel()
         for node in self._peers.keys() - before.keys():
@@ -228,17 +236,17 @@ class Links:
         """Close the connections to peers that do not support a state schema, and refuse such peers from now on."""
         self._oldest_version = VERSION_BY_SCHEMA[schema]
         for link in [link for link in self._live.values() if link.version < self._oldest_version]:
-            link.drop(TOO_OLD)
+            link.abort(TOO_OLD)
 
     def send(self, peer: str, frame: bytes) -> bool:
         """Send a frame to a peer; False where it is not connected."""
         link = self._live.get(peer)
         return link is not None and link.send(frame)
 
-    def drop(self, peer: str, reason: str) -> None:
+    def disconnect(self, peer: str, reason: str) -> None:
         """Close the connection to a peer and log the reason."""
         if (link := self._live.get(peer)) is not None:
-            link.drop(reason)
+            link.abort(reason)
 
     # ---- called by Link ----
 
@@ -246,68 +254,70 @@ class Links:
         """Return the time of the event loop in seconds."""
         return asyncio.get_running_loop().time()
 
-    def key_of(self, node: str) -> bytes | None:
+    def get_public_key(self, node: str) -> bytes | None:
         """Return the public key of a peer; None when it is unknown."""
         peer = self._peers.get(node)
         return None if peer is None else peer.public_key
 
-    def channel(self, dialled: str | None) -> Channel:
+    def create_channel(self, dialled: str | None) -> SecureChannel:
         """Create the secure channel of a new connection."""
-        return Channel(self._me, self.key_of, self._random_bytes, dialled=dialled, oldest=self._oldest_version)
+        return SecureChannel(
+            self._me, self.get_public_key, self._random_bytes, dialled=dialled, oldest=self._oldest_version
+        )
 
-    def may_greet(self, link: Link) -> bool:
+    def admit_handshake(self, link: VoterConnection) -> bool:
         """Register a link for its handshake; False when too many incoming ones are in progress."""
-        if link.dialled is None and sum(it.dialled is None for it in self._greeting) >= HANDSHAKES_MAX:
-            self.warn(f"{HANDSHAKES_MAX} handshakes are already in progress; closed a new connection")
+        if link.dialled is None and sum(it.dialled is None for it in self._handshaking) >= HANDSHAKES_MAX:
+            self.warn_rate_limited(f"{HANDSHAKES_MAX} handshakes are already in progress; closed a new connection")
             return False
-        self._greeting.add(link)
+        self._handshaking.add(link)
         return True
 
-    def established(self, link: Link) -> None:
+    def on_handshake_done(self, link: VoterConnection) -> None:
         """Keep a link whose peer has proven its identity, unless the existing connection takes precedence."""
-        self._greeting.discard(link)
+        self._handshaking.discard(link)
         peer = link.peer
         assert peer is not None
         if link.version < self._oldest_version:  # raised during the handshake
-            link.drop(TOO_OLD)
+            link.abort(TOO_OLD)
             return
         old = self._live.get(peer)
         if old is not None:
             # A peer that dials again has lost its old connection. If both dialled, both sides keep the smaller id's.
             if link.dialler != old.dialler and link.dialler != min(self.node, peer):
-                link.drop("")
+                link.abort("")
                 return
-            old.drop("")
+            old.abort("")
         self._live[peer] = link
         link.live = True
-        self._events.connected(peer, link.version)
+        self._events.on_connected(peer, link.version)
 
-    def received(self, link: Link, frame: bytes) -> None:
+    def deliver_frame(self, link: VoterConnection, frame: bytes) -> None:
         """Report a frame of a live link."""
         assert link.peer is not None
-        self._events.received(link.peer, frame)
+        self._events.on_frame(link.peer, frame)
 
-    def remove(self, link: Link) -> None:
+    def remove(self, link: VoterConnection) -> None:
         """Remove a closed link and report it as disconnected; may be called more than once."""
-        self._greeting.discard(link)
+        self._handshaking.discard(link)
         if link.live:
             assert link.peer is not None
             link.live = False
             del self._live[link.peer]
-            self._events.disconnected(link.peer)
+            self._events.on_disconnected(link.peer)
 
-    def warn(self, text: str) -> None:
+    def warn_rate_limited(self, text: str) -> None:
         """Log a warning, unless there were too many recently."""
         if not self._lines.take(self.now()):
-            self._unwritten += 1
+            self._suppressed += 1
             return
         more = (
-            (f" ({self._unwritten} earlier warnings were not logged because there were too many)")
-            if self._unwritten
+            (f" ({self._suppressed} earlier warnings were not logged because there were too many)")
+            if self._suppressed
             else ""
         )
         logger.warning("%s%s", text, more)
-        self._unwritten = 0
+        self._suppressed = 0
 
     # ---- tasks ----
 
@@ -318,34 +328,36 @@ class Links:
         while True:
             if self.node > node:
                 await asyncio.sleep(timing.larger_waits_s)
-            if (link := self._live.get(node) or await self._dialled(node)) is not None:
+            if (link := self._live.get(node) or await self._dial_peer(node)) is not None:
                 await asyncio.wait([link.closed])
                 pause_s = timing.pause_min_s
             await asyncio.sleep(pause_s * (0.5 + self._random_bytes(1)[0] / 256))
             pause_s = backoff_s(pause_s, 1, timing.pause_max_s)
 
-    async def _dialled(self, node: str) -> Link | None:
+    async def _dial_peer(self, node: str) -> VoterConnection | None:
         """Dial a peer once at each address; return the link if a handshake succeeded, even if it has closed since."""
         for address in self._peers[node].addresses:
             host, _, port = address.rpartition(":")
             try:
                 async with asyncio.timeout(self.timing.handshake_s):
                     dialled = await safe_connection(host.strip("[]"), int(port))
-                    _, link = await asyncio.get_running_loop().create_connection(lambda: Link(self, node), sock=dialled)
+                    _, link = await asyncio.get_running_loop().create_connection(
+                        lambda: VoterConnection(self, node), sock=dialled
+                    )
             except OSError:  # includes TimeoutError; the peer does not listen there now
                 continue
-            await asyncio.wait([link.closed, link.settled], return_when=asyncio.FIRST_COMPLETED)
-            if link.settled.done():
+            await asyncio.wait([link.closed, link.handshake_done], return_when=asyncio.FIRST_COMPLETED)
+            if link.handshake_done.done():
                 return link
         return None
 
-    async def _accept(self, connection: socket.socket) -> None:
+    async def _accept_connection(self, connection: socket.socket) -> None:
         try:
-            await asyncio.get_running_loop().connect_accepted_socket(lambda: Link(self, None), connection)
+            await asyncio.get_running_loop().connect_accepted_socket(lambda: VoterConnection(self, None), connection)
         except OSError:  # the peer has closed it already
             connection.close()
 
-    async def _check_links(self) -> None:
+    async def _keep_alive_loop(self) -> None:
         """Close silent connections, and send empty frames where this side has been silent."""
         checked_s = self.now()
         while True:
@@ -356,9 +368,9 @@ class Links:
                 if stalled:  # this process was stopped, so the silence says nothing about the peer
                     link.received_s = now
                 if now - link.received_s > self.timing.idle_s:
-                    link.drop(f"nothing was received for {self.timing.idle_s:g} s")
+                    link.abort(f"nothing was received for {self.timing.idle_s:g} s")
                 elif now - link.sent_s >= self._keep_alive_s(link):
                     link.send(b"")
 
-    def _keep_alive_s(self, link: Link) -> float:
+    def _keep_alive_s(self, link: VoterConnection) -> float:
         return self.timing.keep_alive_s if link.version > 1 else self.timing.keep_alive_old_s

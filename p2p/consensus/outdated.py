@@ -3,15 +3,15 @@
 import logging
 import time
 
-from p2p.consensus.effects import Outdated
+from p2p.consensus.effects import DivergenceKind
 
-NAMED_S = 60.0
+REPORTED_S = 60.0
 REASONS = {
-    Outdated.FORGOT: (
+    DivergenceKind.FORGOT: (
         "its data folder was restored from an old backup, or has lost its log; the other voters are sending it "
         "the missing data"
     ),
-    Outdated.OVERRULED: (
+    DivergenceKind.OVERRULED: (
         "its state diverged from the other voters' and was replaced with theirs; either a voter's data folder "
         "was restored from an old backup, or this machine has faulty memory"
     ),
@@ -20,20 +20,20 @@ REASONS = {
 logger = logging.getLogger(__name__)
 
 
-class OutdatedNodes:
+class DivergedNodes:
     """The nodes of which one node knows, itself among them."""
 
     def __init__(self) -> None:
-        self._found: dict[str, tuple[float, Outdated]] = {}  # when it was noticed last, by node
+        self._found: dict[str, tuple[float, DivergenceKind]] = {}  # when it was noticed last, by node
 
-    def note(self, node: str, how: Outdated) -> None:
+    def record(self, node: str, kind: DivergenceKind) -> None:
         """Name a node from now on; logged once."""
         if node not in self.reasons:
-            logger.warning("%s: %s", node, REASONS[how])
-        self._found[node] = time.monotonic(), how
+            logger.warning("%s: %s", node, REASONS[kind])
+        self._found[node] = time.monotonic(), kind
 
     @property
     def reasons(self) -> dict[str, str]:
         """What was wrong with each node that is still named."""
-        since = time.monotonic() - NAMED_S
-        return {node: REASONS[how] for node, (at, how) in self._found.items() if at >= since}
+        since = time.monotonic() - REPORTED_S
+        return {node: REASONS[kind] for node, (at, kind) in self._found.items() if at >= since}

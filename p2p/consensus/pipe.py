@@ -14,13 +14,13 @@ from typing import Generic, TypeVar, get_args, get_origin, get_type_hints
 import msgpack
 
 from p2p.consensus.base import STATE_BYTES_MAX
-from p2p.consensus.effects import Applied, ProposalFailed, SnapshotRequested, VoterOutdated, VoterStatus
+from p2p.consensus.effects import PayloadsCommitted, ProposalFailed, SnapshotRequested, VoterDiverged, VoterStatus
 from ringrift_core.errors import RingriftError
 
 LENGTH = struct.Struct(">I")
 FRAME_BYTES_MAX = 8 << 20
 PART_BYTES = 1 << 20  # of a snapshot, per frame
-BODIES_BYTES_MAX = 4 << 20  # applied bodies in one frame, unless there is only one
+PAYLOADS_BYTES_MAX = 4 << 20  # applied bodies in one frame, unless there is only one
 TEXT_CHARS_MAX = 10_000
 INT_MAX = (1 << 63) - 1
 
@@ -33,7 +33,7 @@ class PipeError(RingriftError):
 
 
 @dataclass(frozen=True, slots=True)
-class Begin:
+class StartRaft:
     """The first message to a raft process: its configuration."""
 
     cluster_id: str
@@ -42,11 +42,11 @@ class Begin:
     store: str  # the folder of its log
     voters: tuple[str, ...]  # used when the store has none
     profile: str  # timing profile: lan or wan
-    founded: bool  # `BasePart` messages follow: the snapshot that a new group starts from, used when the store is blank
+    founded: bool  # `InitialSnapshotChunk` messages follow: the snapshot that a new group starts from, used when the store is blank
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class SnapshotChunk:
     """A part of a snapshot, which can be larger than a frame."""
 
     version: int
@@ -55,17 +55,17 @@ class Part:
 
 
 @dataclass(frozen=True, slots=True)
-class BasePart(Part):
+class InitialSnapshotChunk(SnapshotChunk):
     """A part of the snapshot that a new group starts from."""
 
 
 @dataclass(frozen=True, slots=True)
-class SnapshotPart(Part):
+class RequestedSnapshotChunk(SnapshotChunk):
     """A part of the snapshot that `SnapshotRequested` requested."""
 
 
 @dataclass(frozen=True, slots=True)
-class NoSnapshot:
+class SnapshotUnavailable:
     """No snapshot of this version exists, and none will be made."""
 
     version: int
@@ -81,21 +81,21 @@ class RaftPeer:
 
 
 @dataclass(frozen=True, slots=True)
-class RaftPeers:
+class SetRaftPeers:
     """All nodes that may connect; replaces the previous list."""
 
     peers: tuple[RaftPeer, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Propose:
+class ProposePayload:
     """A body for the log; if it is refused, `ProposalFailed` has the same number."""
 
     number: int
     body: bytes
 
 
-class GroupAction(StrEnum):
+class VoterChangeAction(StrEnum):
     """The changes of the group that can be requested."""
 
     ADD = "add"  # make a node a voter
@@ -104,23 +104,23 @@ class GroupAction(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class GroupChangeRequest:
+class VoterChangeRequest:
     """Requests a change of the group; an `VoterChangeResponse` with the same number follows."""
 
     number: int
-    action: GroupAction
+    action: VoterChangeAction
     node: str | None  # None: the most up-to-date one, for a transfer
 
 
 @dataclass(frozen=True, slots=True)
-class ControlAlive:
-    """Answers `RaftAlive`: the control process works."""
+class ControlHeartbeat:
+    """Answers `RaftProcessHeartbeat`: the control process works."""
 
     may_lead: bool  # False: another voter should lead
 
 
 @dataclass(frozen=True, slots=True)
-class RenewState:
+class ResyncFromLeader:
     """The applied state is not that of the other voters: the log and the state are to be replaced by the leader's."""
 
 
@@ -130,7 +130,7 @@ class StopRaft:
 
 
 @dataclass(frozen=True, slots=True)
-class Failed:
+class RaftProcessFailed:
     """The raft process cannot work and ends."""
 
     reason: str
@@ -138,7 +138,7 @@ class Failed:
 
 
 @dataclass(frozen=True, slots=True)
-class InstalledPart(Part):
+class InstallSnapshotChunk(SnapshotChunk):
     """A part of the snapshot that replaces the applied state."""
 
     takes_back: bool = False  # see SnapshotInstalled
@@ -146,21 +146,21 @@ class InstalledPart(Part):
 
 @dataclass(frozen=True, slots=True)
 class VoterChangeResponse:
-    """The answer to a `GroupChangeRequest`: accepted (it may still fail later), or refused for a reason."""
+    """The answer to a `VoterChangeRequest`: accepted (it may still fail later), or refused for a reason."""
 
     number: int
     reason: str  # "" when accepted
 
 
 @dataclass(frozen=True, slots=True)
-class RaftAlive:
+class RaftProcessHeartbeat:
     """The raft process works and is connected to these peers; sent periodically."""
 
     connected: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class LogLine:
+class ForwardedLogLine:
     """A log line of the raft process."""
 
     level: int
@@ -168,28 +168,28 @@ class LogLine:
 
 
 ToRaft = (
-    Begin
-    | BasePart
-    | SnapshotPart
-    | NoSnapshot
-    | RaftPeers
-    | Propose
-    | GroupChangeRequest
-    | ControlAlive
-    | RenewState
+    StartRaft
+    | InitialSnapshotChunk
+    | RequestedSnapshotChunk
+    | SnapshotUnavailable
+    | SetRaftPeers
+    | ProposePayload
+    | VoterChangeRequest
+    | ControlHeartbeat
+    | ResyncFromLeader
     | StopRaft
 )
 ToControl = (
-    Failed
-    | Applied
-    | InstalledPart
+    RaftProcessFailed
+    | PayloadsCommitted
+    | InstallSnapshotChunk
     | SnapshotRequested
     | ProposalFailed
     | VoterStatus
     | VoterChangeResponse
-    | RaftAlive
-    | LogLine
-    | VoterOutdated
+    | RaftProcessHeartbeat
+    | ForwardedLogLine
+    | VoterDiverged
 )
 TO_RAFT: tuple[type[ToRaft], ...] = get_args(ToRaft)
 TO_CONTROL: tuple[type[ToControl], ...] = get_args(ToControl)
@@ -197,7 +197,7 @@ Message = ToRaft | ToControl
 CODES = {kind: code for table in (TO_RAFT, TO_CONTROL) for code, kind in enumerate(table)}
 
 
-class Frames(Generic[M]):
+class PipeDecoder(Generic[M]):
     """Decodes the bytes of one direction into messages."""
 
     def __init__(self, table: Sequence[type[M]]) -> None:
@@ -218,10 +218,10 @@ class Frames(Generic[M]):
                 return
             content = bytes(memoryview(self._buffer)[LENGTH.size : end])
             del self._buffer[:end]
-            yield decode(content, self._table)
+            yield decode_message(content, self._table)
 
 
-class SnapshotJoiner:
+class SnapshotAssembler:
     """Joins the parts of one kind of snapshot."""
 
     def __init__(self) -> None:
@@ -229,7 +229,7 @@ class SnapshotJoiner:
         self._parts: list[bytes] = []
         self._size = 0
 
-    def feed(self, part: Part) -> bytes | None:
+    def feed(self, part: SnapshotChunk) -> bytes | None:
         """Return the snapshot when this part completes it; PipeError when it is too large or parts of two are mixed."""
         if not self._parts:
             self._version = part.version
@@ -244,7 +244,7 @@ class SnapshotJoiner:
         return whole
 
 
-def encode(message: Message) -> bytes:
+def encode_message(message: Message) -> bytes:
     """Encode a message as a frame."""
     packed: bytes = msgpack.packb((CODES[type(message)], *astuple(message)))
     if len(packed) > FRAME_BYTES_MAX:
@@ -254,66 +254,66 @@ def encode(message: Message) -> bytes:
     return LENGTH.pack(len(packed)) + packed
 
 
-def decode(content: bytes, table: Sequence[type[M]]) -> M:
+def decode_message(content: bytes, table: Sequence[type[M]]) -> M:
     """Decode the content of a frame; PipeError unless it is a message of that direction."""
     try:
         found: object = msgpack.unpackb(content, use_list=False, max_ext_len=0)
         if not isinstance(found, tuple) or type(found[0]) is not int:
             raise PipeError("received an invalid record on the pipe between the control and raft processes")
-        return _record(table[_natural(found[0])], found[1:])
+        return _decode_dataclass(table[_expect_uint(found[0])], found[1:])
     except (ValueError, TypeError, IndexError, RecursionError, msgpack.UnpackException) as error:
         raise PipeError(
             f"received an invalid record on the pipe between the control and raft processes: {error}"[:200]
         ) from None
 
 
-def parts(make: Callable[[int, bytes, bool], P], version: int, snapshot: bytes) -> Iterator[P]:
+def split_snapshot(make: Callable[[int, bytes, bool], P], version: int, snapshot: bytes) -> Iterator[P]:
     """Split a snapshot into parts, at least one."""
     starts = range(0, max(1, len(snapshot)), PART_BYTES)
     for start in starts:
         yield make(version, snapshot[start : start + PART_BYTES], start == starts[-1])
 
 
-def applied_parts(applied: Applied) -> Iterator[Applied]:
+def split_committed(applied: PayloadsCommitted) -> Iterator[PayloadsCommitted]:
     """Split applied bodies into messages that fit a frame."""
-    bodies: list[bytes] = []
+    payloads: list[bytes] = []
     version, size = applied.version, 0
     for payload in applied.bodies:
-        if bodies and size + len(payload) > BODIES_BYTES_MAX:
-            yield Applied(version, tuple(bodies))
-            version, bodies, size = version + len(bodies), [], 0
-        bodies.append(payload)
+        if payloads and size + len(payload) > PAYLOADS_BYTES_MAX:
+            yield PayloadsCommitted(version, tuple(payloads))
+            version, payloads, size = version + len(payloads), [], 0
+        payloads.append(payload)
         size += len(payload)
-    if bodies:
-        yield Applied(version, tuple(bodies))
+    if payloads:
+        yield PayloadsCommitted(version, tuple(payloads))
 
 
-def _record(kind: type[M], values: tuple[object, ...]) -> M:
+def _decode_dataclass(kind: type[M], values: tuple[object, ...]) -> M:
     names = [field.name for field in fields(kind)]  # type: ignore[arg-type] # all of a table are dataclasses
     if len(values) != len(names):
         raise ValueError(f"{kind.__name__} of {len(values)} fields")
     hints = HINTS[kind]
-    return kind(*(_value(hints[name], value) for name, value in zip(names, values, strict=True)))
+    return kind(*(_decode_field(hints[name], value) for name, value in zip(names, values, strict=True)))
 
 
-def _value(hint: object, value: object) -> object:
+def _decode_field(hint: object, value: object) -> object:
     """Return the value as the type that the hint names; ValueError when it does not match."""
     if get_origin(hint) is tuple and isinstance(value, tuple):
-        return tuple(_value(get_args(hint)[0], it) for it in value)
+        return tuple(_decode_field(get_args(hint)[0], it) for it in value)
     if get_origin(hint) is types.UnionType:
-        return None if value is None else _value(get_args(hint)[0], value)
+        return None if value is None else _decode_field(get_args(hint)[0], value)
     if isinstance(hint, type) and hint in HINTS and isinstance(value, tuple):
-        return _record(hint, value)
+        return _decode_dataclass(hint, value)
     if isinstance(hint, type) and issubclass(hint, Enum):
         return hint(value)
     if type(value) is not hint:
         raise ValueError(f"{type(value).__name__} in the place of {hint}")
     if isinstance(value, str) and len(value) > TEXT_CHARS_MAX:
         raise ValueError("a string in the message is too long")
-    return _natural(value) if type(value) is int else value
+    return _expect_uint(value) if type(value) is int else value
 
 
-def _natural(value: int) -> int:
+def _expect_uint(value: int) -> int:
     if not 0 <= value <= INT_MAX:
         raise ValueError("a number in the message is out of range")
     return value

@@ -18,19 +18,19 @@ class LogEnd:
     term: int
     index: int
 
-    def reaches(self, other: "LogEnd") -> bool:
+    def is_as_up_to_date(self, other: "LogEnd") -> bool:
         """Return whether this log is at least as long as the other."""
         return (self.term, self.index) >= (other.term, other.index)
 
 
 @dataclass(slots=True)
-class _Round:
+class _PreVoteRound:
     number: int
     granted: set[str] = field(default_factory=set)
     term: int = 0  # the highest term among the voters that granted the pre-vote
 
 
-class PreElection:
+class PreVoteTracker:
     """The pre-vote rounds of one voter."""
 
     def __init__(self, node: str, first_round: int, now: float, timeout_s: float) -> None:
@@ -42,9 +42,9 @@ class PreElection:
         self._number = first_round
         self._leader_at = now
         self.timeout_s = timeout_s
-        self._round: _Round | None = None
+        self._round: _PreVoteRound | None = None
 
-    def note_leader(self, now: float) -> None:
+    def record_leader_contact(self, now: float) -> None:
         """Record contact with the leader; this ends the current round."""
         self._leader_at = now
         self._round = None
@@ -52,22 +52,22 @@ class PreElection:
     def start_round(self, end: LogEnd) -> PreVote:
         """Start a round and return the request to send to all other voters."""
         self._number += 1
-        self._round = _Round(self._number, {self._node})
+        self._round = _PreVoteRound(self._number, {self._node})
         return PreVote(self._number, end.index, end.term)
 
     def handle_request(self, request: PreVote, end: LogEnd, term: int, *, leads: bool, now: float) -> PreVoteResponse:
         """Answer another voter's request; `end`, `term` and `leads` describe this node."""
-        patient = leads or now - self._leader_at < self.timeout_s
-        granted = not patient and LogEnd(request.last_term, request.last_index).reaches(end)
+        has_live_leader = leads or now - self._leader_at < self.timeout_s
+        granted = not has_live_leader and LogEnd(request.last_term, request.last_index).is_as_up_to_date(end)
         return PreVoteResponse(request.round, term, granted)
 
-    def take(self, peer: str, response: PreVoteResponse) -> None:
+    def handle_response(self, peer: str, response: PreVoteResponse) -> None:
         """Count the answer of another voter, unless it belongs to another round."""
         if self._round is not None and response.round == self._round.number and response.granted:
             self._round.granted.add(peer)
             self._round.term = max(self._round.term, response.term)
 
-    def won(self, voters: Collection[str]) -> int | None:
+    def pop_winning_term(self, voters: Collection[str]) -> int | None:
         """Return the highest term of the majority that granted the round, once; None while there is no majority."""
         found = self._round
         if found is None or len(found.granted & set(voters)) <= len(voters) / 2:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from pysyncobj.config import FAIL_REASON
 
-from p2p.consensus.codec import ENTRY_BYTES_MAX, PAYLOAD_BYTES_MAX, bodies_command
+from p2p.consensus.codec import ENTRY_BYTES_MAX, PAYLOAD_BYTES_MAX, encode_payloads
 from p2p.consensus.effects import ProposalFailed
 from ringrift_core.errors import InvalidArgumentError
 
@@ -25,21 +25,21 @@ OnOutcome = Callable[[object, int], None]
 
 
 @dataclass(frozen=True, slots=True)
-class Proposal:
+class QueuedProposal:
     """A body and the number that its proposer gave it."""
 
     number: int
     payload: bytes
 
 
-class Proposals:
+class ProposalBatcher:
     """The unanswered proposals of one voter."""
 
     def __init__(self, refused: Callable[[ProposalFailed], None], no_leader: Callable[[], str]) -> None:
         """`refused` is called for each failed proposal; `no_leader` returns why there is no leader."""
         self._refused = refused
         self._no_leader = no_leader
-        self._new: list[Proposal] = []
+        self._new: list[QueuedProposal] = []
         self._count = 0
         self._bytes = 0
 
@@ -54,35 +54,35 @@ class Proposals:
                 ProposalFailed(number, f"{self._count} commands are waiting for a response; try again", maybe=False)
             )
             return
-        self._new.append(Proposal(number, payload))
+        self._new.append(QueuedProposal(number, payload))
         self._count += 1
         self._bytes += len(payload)
 
-    def submit_to(self, submit: Callable[[bytes, OnOutcome], None]) -> None:
+    def submit_batches(self, submit: Callable[[bytes, OnOutcome], None]) -> None:
         """Pass the queued bodies to `submit` in as few commands as possible, each with a callback for its outcome."""
-        group: list[Proposal] = []
+        group: list[QueuedProposal] = []
         free_bytes = ENTRY_CAPACITY_BYTES
         for proposal in self._new:
             size = len(proposal.payload) + OVERHEAD_BYTES
             if size > free_bytes:
-                submit(bodies_command([it.payload for it in group]), self._outcome_callback(group))
+                submit(encode_payloads([it.payload for it in group]), self._outcome_callback(group))
                 group, free_bytes = [], ENTRY_CAPACITY_BYTES
             group.append(proposal)
             free_bytes -= size
         if group:
-            submit(bodies_command([it.payload for it in group]), self._outcome_callback(group))
+            submit(encode_payloads([it.payload for it in group]), self._outcome_callback(group))
         self._new = []
 
-    def refuse_new(self, reason: str) -> None:
-        """Refuse all bodies that were not passed to `submit_to` yet."""
-        self._done(self._new)
+    def reject_queued(self, reason: str) -> None:
+        """Refuse all bodies that were not passed to `submit_batches` yet."""
+        self._release_capacity(self._new)
         for proposal in self._new:
             self._refused(ProposalFailed(proposal.number, reason, maybe=False))
         self._new = []
 
-    def _outcome_callback(self, group: Sequence[Proposal]) -> OnOutcome:
+    def _outcome_callback(self, group: Sequence[QueuedProposal]) -> OnOutcome:
         def answer(_result: object, error: int) -> None:
-            self._done(group)
+            self._release_capacity(group)
             if error == FAIL_REASON.SUCCESS:
                 return
             reason, maybe = REASONS.get(error, UNKNOWN)
@@ -93,6 +93,6 @@ class Proposals:
 
         return answer
 
-    def _done(self, group: Sequence[Proposal]) -> None:
+    def _release_capacity(self, group: Sequence[QueuedProposal]) -> None:
         self._count -= len(group)
         self._bytes -= sum(len(it.payload) for it in group)

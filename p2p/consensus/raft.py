@@ -12,44 +12,44 @@ from dataclasses import dataclass, replace
 from pysyncobj.config import FAIL_REASON
 
 from p2p.consensus import substitutes
-from p2p.consensus.codec import bodies_of, pack
-from p2p.consensus.core import Core, LibraryCallbacks
+from p2p.consensus.codec import decode_payloads, pack_msgpack
+from p2p.consensus.core import SyncObjAdapter, SyncObjCallbacks
 from p2p.consensus.doubt import StartupVoteHold
 from p2p.consensus.effects import (
-    Applied,
-    Effect,
-    Outdated,
+    DivergenceKind,
+    PayloadsCommitted,
     ProposalFailed,
+    RaftEffect,
     RaftRole,
-    Send,
+    SendToPeer,
     SnapshotInstalled,
     SnapshotRequested,
-    VoterOutdated,
+    VoterDiverged,
     VoterStatus,
 )
-from p2p.consensus.heartbeats import Heartbeats
-from p2p.consensus.pre_vote import LogEnd, PreElection
-from p2p.consensus.proposals import Proposals
-from p2p.consensus.snapshots import Snapshots
+from p2p.consensus.heartbeats import HeartbeatPacer
+from p2p.consensus.pre_vote import LogEnd, PreVoteTracker
+from p2p.consensus.proposals import ProposalBatcher
+from p2p.consensus.snapshots import SnapshotSerializer
 from p2p.consensus.store import RaftStore
 from p2p.consensus.timing import LAN, RaftTiming
 from p2p.consensus.wire import (
     TAIL_BYTES_MAX,
     AppendEntries,
+    AppendResponse,
     ForwardedCommand,
     ForwardResponse,
     IdleHeartbeat,
     InstallSnapshot,
     LeaderAlive,
-    Message,
-    NextIndex,
     PreVote,
     PreVoteResponse,
+    RaftMessage,
     RequestVote,
-    Vote,
+    VoteGranted,
     WireError,
-    decode,
-    encode,
+    decode_message,
+    encode_message,
 )
 from ringrift_core.errors import PreconditionError, RulesError
 
@@ -59,19 +59,19 @@ FORWARDED_BYTES_MAX = 8 << 20  # of commands forwarded by other voters, per tick
 JOURNAL_BYTES_MAX = TAIL_BYTES_MAX - (24 << 20)
 # Without a leader for this long, a voter that should not lead is elected anyway: perhaps only it has all entries.
 LAST_RESORT_S = 10.0
-EVERYTHING = 1  # next index of a follower whose log does not count: a leader's log begins later, so its base is sent
+RESYNC_INDEX = 1  # next index of a follower whose log does not count: a leader's log begins later, so its base is sent
 FULL = "the Raft log is full because the control process has not sent a state snapshot; check that process's log"
 
 
 @dataclass(frozen=True, slots=True)
-class RaftLimits:
+class CompactionLimits:
     """When to request a new snapshot: after this many entries, or bytes of entries, since the last one."""
 
     compact_entries: int = 10_000
     compact_bytes: int = 16 << 20
 
 
-class Raft:
+class RaftNode:
     """One voter. Calls change memory only; their effects appear after the next `tick` has made them durable."""
 
     def __init__(
@@ -80,43 +80,43 @@ class Raft:
         voters: Collection[str],
         store: RaftStore,
         timing: RaftTiming = LAN,
-        limits: RaftLimits | None = None,
+        limits: CompactionLimits | None = None,
     ) -> None:
         """`store` must be open. `voters` includes this node and is ignored when the store already has the voters."""
         self._node = node
         self._store = store
         self._timing = timing
-        self._limits = limits or RaftLimits()
-        self._effects: list[Effect] = []
-        self._bodies: list[bytes] = []  # applied since the last `Applied` effect
+        self._limits = limits or CompactionLimits()
+        self._effects: list[RaftEffect] = []
+        self._payloads: list[bytes] = []  # applied since the last `PayloadsCommitted` effect
         self._version = 0
         self._applied_entries = self._applied_bytes = 0  # since the last snapshot
         self._granted: set[str] = set()  # voters that voted for this node in `_granted_term`
         self._granted_term = 0
         self._forwarded = 0  # bytes of commands forwarded by other voters since the last tick
-        self._agrees = False  # whether the leader's message that is being processed matched this log
+        self._log_matched = False  # whether the leader's message that is being processed matched this log
         self._changing = False  # a change of the voters waits for the next tick
-        self._from_the_start = False
+        self._needs_replay = False
         self._status: VoterStatus | None = None
-        self._proposals = Proposals(self._effects.append, self._explain_no_leader)
-        self._heartbeats = Heartbeats(timing.idle_s)
-        self._dumps = Snapshots(store, lambda: self._version, self._request_snapshot)
-        callbacks = LibraryCallbacks(self._send, self._apply)
-        self._core = Core(node, voters, store, self._dumps, timing, callbacks)
+        self._proposals = ProposalBatcher(self._effects.append, self._explain_no_leader)
+        self._heartbeats = HeartbeatPacer(timing.idle_s)
+        self._snapshots = SnapshotSerializer(store, lambda: self._version, self._request_snapshot)
+        callbacks = SyncObjCallbacks(self._send, self._on_entry_committed)
+        self._core = SyncObjAdapter(node, voters, store, self._snapshots, timing, callbacks)
         now = substitutes.now()
-        self._election = PreElection(node, int(substitutes.random_unit() * ROUNDS), now, timing.leader_lease_s)
-        drawn = self._core.take_deadline()
+        self._election = PreVoteTracker(node, int(substitutes.random_unit() * ROUNDS), now, timing.leader_lease_s)
+        drawn = self._core.pop_election_deadline()
         self._due = now if drawn is None or self._core.voters == (node,) else drawn  # a single voter need not wait
         self._leadership_offered = False  # the leader is transferring the leadership to this node
         self.may_lead = True  # False: it hands its leadership over, and is elected only as a last resort
         self._offers = 0  # transfers of the leadership, each to another voter
         self._offer_due = now  # of the next one, while this node should not lead
-        self._renews = False  # the next leader's base is to replace the log and the state here
+        self._needs_resync = False  # the next leader's base is to replace the log and the state here
         self._vote_hold = StartupVoteHold(node, self._core.term, substitutes.now)
         if store.is_new:
-            self._vote_hold.end()
-        if store.base is not None:
-            self._note_base(takes_back=store.must_not_vote)
+            self._vote_hold.release()
+        if store.snapshot is not None:
+            self._emit_snapshot(takes_back=store.must_not_vote)
 
     def set_timeouts(self, timing: RaftTiming) -> None:
         """Use other timeouts from the next deadline on; heartbeats keep their pace."""
@@ -124,42 +124,42 @@ class Raft:
         self._election.timeout_s = timing.leader_lease_s
         self._core.set_timeouts(timing)
 
-    def connected(self, peer: str, *, is_old: bool = False) -> None:
+    def on_connected(self, peer: str, *, is_old: bool = False) -> None:
         """Register a connection to a peer; an old one does not know the messages of an idle group."""
-        self._heartbeats.connected(peer, is_old=is_old)
-        self._core.link(peer)
-        if self._vote_hold.lasts and not self._store.must_not_vote:  # the peer has probably just started too
-            end = self._core.end
+        self._heartbeats.add_follower(peer, is_old=is_old)
+        self._core.mark_connected(peer)
+        if self._vote_hold.is_active and not self._store.must_not_vote:  # the peer has probably just started too
+            end = self._core.log_end
             self._send(peer, PreVote(0, end.index, end.term))  # of no round: it only says where the log ends
 
-    def disconnected(self, peer: str) -> None:
+    def on_disconnected(self, peer: str) -> None:
         """Register the loss of the connection to a peer."""
-        self._heartbeats.disconnected(peer)
-        self._dumps.forget_peer(peer)
-        self._core.unlink(peer)
+        self._heartbeats.remove_follower(peer)
+        self._snapshots.reset_transfer(peer)
+        self._core.mark_disconnected(peer)
 
     def receive(self, peer: str, frame: bytes) -> None:
         """Process a frame from a connected peer; after a WireError the caller should drop the connection."""
-        if not self._core.linked(peer):
+        if not self._core.is_connected(peer):
             return
-        message = decode(frame)
+        message = decode_message(frame)
         match message:
             case PreVote():
                 self._handle_pre_vote(peer, message)
             case PreVoteResponse():
                 if peer in self._core.voters:
-                    self._election.take(peer, message)
+                    self._election.handle_response(peer, message)
             case AppendEntries() | InstallSnapshot():
-                self._follow(peer, message)
+                self._handle_leader_message(peer, message)
             case IdleHeartbeat(term, commit, index, before):
-                self._follow(peer, AppendEntries(term, commit, index, before, ()))
-                self._pass_on(peer, term)
+                self._handle_leader_message(peer, AppendEntries(term, commit, index, before, ()))
+                self._relay_leader_alive(peer, term)
             case LeaderAlive(term):
-                self._note_alive(peer, term)
-            case NextIndex():
+                self._handle_leader_alive(peer, term)
+            case AppendResponse():
                 self._handle_append_response(peer, message)
-            case _ if not self._store.must_not_vote and self._is_relevant(peer, message):
-                self._deliver(peer, message)
+            case _ if not self._store.must_not_vote and self._should_deliver(peer, message):
+                self._deliver_to_syncobj(peer, message)
 
     def propose(self, number: int, payload: bytes) -> None:
         """Queue a body for the log; RulesError when it is larger than BODY_BYTES_MAX."""
@@ -167,23 +167,23 @@ class Raft:
 
     def add_voter(self, node: str) -> None:
         """Make a connected node a voter; RulesError if that is impossible now: not the leader, a change is pending."""
-        self._check_changeable()
+        self._check_can_change_voters()
         if node in self._core.voters:
             raise PreconditionError(f"{node} is already a voter")
-        if not self._core.linked(node):
+        if not self._core.is_connected(node):
             raise PreconditionError(f"{node} is not connected, so it cannot become a voter")
-        self._change("add", node)
+        self._submit_voter_change("add", node)
 
     def remove_voter(self, node: str) -> None:
         """Remove a node from the voters; RulesError as in `add_voter`."""
-        self._check_changeable()
+        self._check_can_change_voters()
         if node not in self._core.voters:
             raise PreconditionError(f"{node} is not a voter")
         if node == self._node:
             raise PreconditionError("the leader cannot remove itself; transfer the leadership first")
-        self._change("rem", node)
+        self._submit_voter_change("rem", node)
 
-    def transfer(self, node: str | None) -> None:
+    def transfer_leadership(self, node: str | None) -> None:
         """Ask a voter to take over the leadership, each time another one for None; RulesError if impossible now.
 
         A voter that should not lead ignores it.
@@ -197,66 +197,66 @@ class Raft:
             raise PreconditionError("no eligible voter is connected and up to date; try again")
         self._offers += 1
 
-    def renew(self) -> None:
+    def resync_from_leader(self) -> None:
         """Replace the log and the state by the leader's; one that leads hands over first."""
-        self._renews = True
+        self._needs_resync = True
         with suppress(RulesError):  # it follows already, or nobody else can lead
-            self.transfer(None)
+            self.transfer_leadership(None)
 
     def provide_snapshot(self, version: int, content: bytes | None) -> None:
         """Answer DumpWanted with the snapshot, or None when that state is gone; then a later one will be requested.
 
         An answer for any other version is ignored. RulesError when the snapshot is too large.
         """
-        self._dumps.provide(version, content)
+        self._snapshots.provide_snapshot(version, content)
 
-    def replay(self) -> list[Effect]:
+    def replay_state(self) -> list[RaftEffect]:
         """Like `tick`, but the Installed and Applied effects rebuild the whole applied state from the base."""
-        self._from_the_start = True
+        self._needs_replay = True
         return self.tick()
 
     @property
-    def schema(self) -> int:
+    def required_schema(self) -> int:
         """The state schema that peers must support; the caller disconnects all others before it sends any frame."""
-        return self._store.schema
+        return self._store.required_schema
 
     @property
-    def rest_s(self) -> float:
+    def next_tick_in_s(self) -> float:
         """For how long no tick is needed if nothing arrives; 0 unless this voter follows a leader."""
         if self._core.role is not RaftRole.FOLLOWER or self._core.leader is None or self._leadership_offered:
             return 0.0
         return max(0.0, self._due - substitutes.now())
 
-    def tick(self) -> list[Effect]:
+    def tick(self) -> list[RaftEffect]:
         """Advance the protocol and return the effects; after a StorageError this object must be replaced."""
         if self._store.size_bytes > JOURNAL_BYTES_MAX:
-            self._proposals.refuse_new(FULL)
-        self._proposals.submit_to(lambda command, answer: self._core.submit(command[1:], answer))
-        self._elect()
-        if self._snapshot_due():
+            self._proposals.reject_queued(FULL)
+        self._proposals.submit_batches(lambda command, answer: self._core.submit_command(command[1:], answer))
+        self._tick_election()
+        if self._is_snapshot_due():
             self._core.forceLogCompaction()
-        self._step()
+        self._tick_syncobj()
         if len(self._core.voters) == 1 and self._core.role is RaftRole.LEADER:
-            self._step()  # a single voter needs no answers: commit at once; `sync` below makes it durable
+            self._tick_syncobj()  # a single voter needs no answers: commit at once; `sync` below makes it durable
         self._changing, self._forwarded = False, 0
-        self._flush()
+        self._emit_committed()
         self._emit_status()
         self._store.sync()
-        return self._take_effects()
+        return self._drain_effects()
 
-    def _snapshot_due(self) -> bool:
+    def _is_snapshot_due(self) -> bool:
         limits = self._limits
         due = self._applied_entries >= limits.compact_entries or self._applied_bytes >= limits.compact_bytes
-        return due and not self._dumps.busy
+        return due and not self._snapshots.is_serializing
 
-    def _step(self) -> None:
+    def _tick_syncobj(self) -> None:
         led = self._core.role is RaftRole.LEADER
         self._core.step()
-        self._note_deadline()
+        self._sync_election_deadline()
         if led and self._core.role is not RaftRole.LEADER:
-            self._due = self._draw()
+            self._due = self._random_election_deadline()
 
-    def _follow(self, peer: str, message: AppendEntries | InstallSnapshot) -> None:
+    def _handle_leader_message(self, peer: str, message: AppendEntries | InstallSnapshot) -> None:
         """Process a message of a leader.
 
         Any sender is accepted: a leader was elected by a majority, which may include voters that this node has not
@@ -264,72 +264,72 @@ class Raft:
         """
         core = self._core
         if message.term < core.term:  # PySyncObj does not answer, so a leader of an old term would never step down
-            self._send(peer, NextIndex(core.term, core.end.index + 1, reset=False, success=False))
+            self._send(peer, AppendResponse(core.term, core.log_end.index + 1, reset=False, success=False))
             return
-        self._agrees = False
+        self._log_matched = False
         if isinstance(message, AppendEntries):
-            message = core.unknown_part(message)
-            if self._renews or core.overrules(message):
-                self._give_up_log(peer, message.term)
+            message = core.strip_known_entries(message)
+            if self._needs_resync or core.conflicts_with_committed(message):
+                self._request_resync(peer, message.term)
                 return
-        self._deliver(peer, message)
-        if self._agrees and isinstance(message, AppendEntries):
+        self._deliver_to_syncobj(peer, message)
+        if self._log_matched and isinstance(message, AppendEntries):
             # A leader sends its whole log, so every acknowledged entry is here now.
-            self._vote_hold.end()
+            self._vote_hold.release()
             if self._store.must_not_vote:
                 self._store.set_must_not_vote(must_not_vote=False)
         if core.leader == peer and message.term == core.term:
-            self._election.note_leader(substitutes.now())
-        if self._dumps.installed:
-            self._dumps.installed = self._renews = False
-            core.note_installed()
-            self._note_base(takes_back=True)
+            self._election.record_leader_contact(substitutes.now())
+        if self._snapshots.installed:
+            self._snapshots.installed = self._needs_resync = False
+            core.on_snapshot_installed()
+            self._emit_snapshot(takes_back=True)
         elif isinstance(message, InstallSnapshot):
-            self._send(peer, NextIndex(core.term, core.end.index + 1, reset=False, success=False))
+            self._send(peer, AppendResponse(core.term, core.log_end.index + 1, reset=False, success=False))
 
-    def _give_up_log(self, leader: str, term: int) -> None:
+    def _request_resync(self, leader: str, term: int) -> None:
         """Ask the leader for its base, because the log or the state here is not that of the group."""
         if not self._store.must_not_vote:
             self._store.set_must_not_vote(must_not_vote=True)
-            self._effects.append(VoterOutdated(self._node, Outdated.OVERRULED))
-        self._core.reach_term(term)
-        self._send(leader, NextIndex(term, EVERYTHING, reset=True, success=False))
+            self._effects.append(VoterDiverged(self._node, DivergenceKind.OVERRULED))
+        self._core.advance_term(term)
+        self._send(leader, AppendResponse(term, RESYNC_INDEX, reset=True, success=False))
 
-    def _pass_on(self, leader: str, term: int) -> None:
+    def _relay_leader_alive(self, leader: str, term: int) -> None:
         """Tell the other voters that the leader is alive."""
         if self._core.leader == leader and self._core.term == term:
             for voter in self._core.voters:
                 if voter not in {self._node, leader}:
                     self._send(voter, LeaderAlive(term))
 
-    def _note_alive(self, peer: str, term: int) -> None:
+    def _handle_leader_alive(self, peer: str, term: int) -> None:
         """Put off the next election, as a heartbeat would, unless this voter does not know or reach the leader."""
         if term == self._core.term and self._core.leader not in {None, peer, self._node}:
-            self._election.note_leader(substitutes.now())
-            self._due = self._draw()
+            self._election.record_leader_contact(substitutes.now())
+            self._due = self._random_election_deadline()
 
-    def _deliver(self, peer: str, message: Message) -> None:
+    def _deliver_to_syncobj(self, peer: str, message: RaftMessage) -> None:
         try:
-            self._core.deliver(peer, message)
+            self._core.deliver_message(peer, message)
         except ValueError as error:
             raise WireError(f"an invalid dump: {error}") from error
         finally:
-            self._note_deadline()
+            self._sync_election_deadline()
 
-    def _is_relevant(self, peer: str, message: Message) -> bool:
+    def _should_deliver(self, peer: str, message: RaftMessage) -> bool:
         """Return whether to pass a message to PySyncObj, which would count any vote, answer or command."""
         core = self._core
         match message:
             case ForwardResponse():
                 return True
             case RequestVote(term, index, last_term):
-                return self._may_elect(peer, LogEnd(last_term, index)) and term > self._vote_hold.term_after(0)
+                return self._can_vote_for(peer, LogEnd(last_term, index)) and term > self._vote_hold.min_safe_term(0)
             case ForwardedCommand(number):
                 self._forwarded += len(message.command)
                 if self._store.size_bytes > JOURNAL_BYTES_MAX or self._forwarded > FORWARDED_BYTES_MAX:
                     self._send(peer, ForwardResponse(number, FAIL_REASON.QUEUE_FULL, 0, 0))
                     return False
-            case Vote(term):
+            case VoteGranted(term):
                 if peer not in core.voters or term != core.term:
                     return False
                 if self._granted_term != term:
@@ -339,56 +339,58 @@ class Raft:
                 return not again
         return peer in core.voters
 
-    def _handle_append_response(self, peer: str, message: NextIndex) -> None:
+    def _handle_append_response(self, peer: str, message: AppendResponse) -> None:
         """Process a follower's answer; a later term ends this leadership, an answer from an earlier term is ignored.
 
         A follower with a longer log may ask for an entry after the end of this one. The index is then cut to that end,
         where the search for the first difference begins.
         """
         core = self._core
-        following = core.end.index + 1
+        following = core.log_end.index + 1
         if peer not in core.voters:
             return
         self._heartbeats.record_response(peer)
         if message.term == core.term and not message.success:
             self._detect_divergence(peer, message.next_index)
         if message.term > core.term:
-            core.reach_term(message.term)
+            core.advance_term(message.term)
         elif message.term == core.term and (message.next_index <= following or not message.success):
-            self._deliver(peer, replace(message, next_index=min(message.next_index, following)))
+            self._deliver_to_syncobj(peer, replace(message, next_index=min(message.next_index, following)))
 
     def _detect_divergence(self, peer: str, next_index: int) -> None:
         """Report a follower that asks for entries which it had confirmed, or for everything."""
-        has_forgotten = next_index <= self._core.confirmed(peer)
+        has_forgotten = next_index <= self._core.match_index(peer)
         if has_forgotten:
-            self._core.forget_confirmed(peer, next_index - 1)
-        if has_forgotten or next_index == EVERYTHING:
-            how = Outdated.OVERRULED if next_index == EVERYTHING else Outdated.FORGOT
-            self._effects.append(VoterOutdated(peer, how))
+            self._core.reset_match_index(peer, next_index - 1)
+        if has_forgotten or next_index == RESYNC_INDEX:
+            kind = DivergenceKind.OVERRULED if next_index == RESYNC_INDEX else DivergenceKind.FORGOT
+            self._effects.append(VoterDiverged(peer, kind))
 
     def _handle_pre_vote(self, peer: str, request: PreVote) -> None:
         if self._store.must_not_vote:
             return
         core = self._core
-        if self._may_elect(peer, LogEnd(request.last_term, request.last_index)):
-            leads, term = core.role is RaftRole.LEADER, self._vote_hold.term_after(core.term)
-            self._send(peer, self._election.handle_request(request, core.end, term, leads=leads, now=substitutes.now()))
+        if self._can_vote_for(peer, LogEnd(request.last_term, request.last_index)):
+            leads, term = core.role is RaftRole.LEADER, self._vote_hold.min_safe_term(core.term)
+            self._send(
+                peer, self._election.handle_request(request, core.log_end, term, leads=leads, now=substitutes.now())
+            )
 
-    def _may_elect(self, peer: str, end: LogEnd) -> bool:
+    def _can_vote_for(self, peer: str, end: LogEnd) -> bool:
         """Return whether this voter is sure enough of its own log to vote for a voter whose log ends there."""
-        self._vote_hold.note_end(peer, end)
-        return self._vote_hold.allows(end, self._core.voters)
+        self._vote_hold.record_log_end(peer, end)
+        return self._vote_hold.allows_vote(end, self._core.voters)
 
-    def _elect(self) -> None:
+    def _tick_election(self) -> None:
         """Start a pre-vote after too long without a leader; campaign once a majority would vote for this node."""
         core, now = self._core, substitutes.now()
         if core.role is RaftRole.LEADER:
-            self._vote_hold.end()
+            self._vote_hold.release()
         if core.role is RaftRole.LEADER or self._store.must_not_vote or self._node not in core.voters:
             core.cancel_transfer()
             self._leadership_offered = False
             if not self.may_lead:
-                self._hand_over(now)
+                self._try_leadership_transfer(now)
             return
         if self._leadership_offered:
             self._leadership_offered = False
@@ -397,93 +399,97 @@ class Raft:
                 return
             core.cancel_transfer()
         if now >= self._due + (0.0 if self.may_lead else LAST_RESORT_S):
-            self._due = self._draw()
+            self._due = self._random_election_deadline()
             core.forget_leader()
-            request = self._election.start_round(core.end)
+            request = self._election.start_round(core.log_end)
             for voter in core.voters:
                 if voter != self._node:
                     self._send(voter, request)
-        term = self._election.won(core.voters)
-        if term is not None and self._vote_hold.allows(core.end, core.voters):
-            core.reach_term(self._vote_hold.term_after(term))
+        term = self._election.pop_winning_term(core.voters)
+        if term is not None and self._vote_hold.allows_vote(core.log_end, core.voters):
+            core.advance_term(self._vote_hold.min_safe_term(term))
             core.campaign()
 
-    def _hand_over(self, now: float) -> None:
+    def _try_leadership_transfer(self, now: float) -> None:
         """If this node leads, ask one voter after the other to take over, until one does."""
         if self._core.role is RaftRole.LEADER and now >= self._offer_due:
             with suppress(RulesError):  # tried again at the next tick
-                self.transfer(None)
+                self.transfer_leadership(None)
                 self._offer_due = now + self._timing.timeout_max_s
 
-    def _note_deadline(self) -> None:
+    def _sync_election_deadline(self) -> None:
         """Apply a new election deadline that PySyncObj has set; 0 means that the leader transfers its leadership."""
-        deadline = self._core.take_deadline()
+        deadline = self._core.pop_election_deadline()
         if deadline == 0.0:
             self._leadership_offered = True
         elif deadline is not None and deadline > 0.0:
             self._due = deadline
         elif deadline is not None:
             self._core.cancel_transfer()  # PySyncObj did not start the campaign because no voter is connected
-            self._due = self._draw()
+            self._due = self._random_election_deadline()
 
-    def _draw(self) -> float:
+    def _random_election_deadline(self) -> float:
         timing = self._timing
         spread_s = timing.timeout_max_s - timing.timeout_min_s
         return substitutes.now() + timing.timeout_min_s + spread_s * substitutes.random_unit()
 
-    def _check_changeable(self) -> None:
+    def _check_can_change_voters(self) -> None:
         """Raise RulesError unless the voters may be changed now.
 
         PySyncObj would accept any number of changes at once, each of which may still be undone.
         """
         if self._core.role is not RaftRole.LEADER:
             raise PreconditionError("only the leader can change the voters")
-        if self._changing or not self._core.settled or self._store.change_after(self._core.applied_index):
+        if (
+            self._changing
+            or not self._core.has_applied_own_term
+            or self._store.has_voter_change_after(self._core.applied_index)
+        ):
             raise PreconditionError("an earlier voter change has not been committed yet; try again")
 
-    def _change(self, kind: str, node: str) -> None:
+    def _submit_voter_change(self, kind: str, node: str) -> None:
         self._changing = True
-        self._core.submit(pack([kind, node]), lambda _result, _error: None, membership=True)
+        self._core.submit_command(pack_msgpack([kind, node]), lambda _result, _error: None, membership=True)
 
-    def _send(self, peer: str, message: Message) -> None:
-        if isinstance(message, NextIndex) and message.success:
-            self._agrees = True
-        if not self._core.linked(peer):
+    def _send(self, peer: str, message: RaftMessage) -> None:
+        if isinstance(message, AppendResponse) and message.success:
+            self._log_matched = True
+        if not self._core.is_connected(peer):
             return
-        found: Message | None = message
+        found: RaftMessage | None = message
         if isinstance(message, AppendEntries):
-            found = self._heartbeats.to_send(peer, message, self._core.voters, substitutes.now())
+            found = self._heartbeats.choose_message(peer, message, self._core.voters, substitutes.now())
         if found is not None:
-            self._effects.append(Send(peer, encode(found)))
+            self._effects.append(SendToPeer(peer, encode_message(found)))
 
-    def _apply(self, command: bytes) -> None:
-        bodies = bodies_of(command)
-        self._bodies += bodies
-        self._version += len(bodies)
+    def _on_entry_committed(self, command: bytes) -> None:
+        payloads = decode_payloads(command)
+        self._payloads += payloads
+        self._version += len(payloads)
         self._applied_entries += 1
         self._applied_bytes += len(command)
 
     def _request_snapshot(self, version: int) -> None:
-        self._flush()
+        self._emit_committed()
         self._effects.append(SnapshotRequested(version))
         self._applied_entries = self._applied_bytes = 0
 
-    def _note_base(self, *, takes_back: bool) -> None:
-        base = self._store.base
+    def _emit_snapshot(self, *, takes_back: bool) -> None:
+        base = self._store.snapshot
         assert base is not None
-        self._flush()
+        self._emit_committed()
         self._version = base.version
         self._effects.append(SnapshotInstalled(base.version, base.content, takes_back))
         self._applied_entries = self._applied_bytes = 0
 
-    def _flush(self) -> None:
-        if self._bodies:
-            self._effects.append(Applied(self._version - len(self._bodies) + 1, tuple(self._bodies)))
-            self._bodies.clear()
+    def _emit_committed(self) -> None:
+        if self._payloads:
+            self._effects.append(PayloadsCommitted(self._version - len(self._payloads) + 1, tuple(self._payloads)))
+            self._payloads.clear()
 
     def _emit_status(self) -> None:
         core = self._core
-        missing = core.missing
+        missing = core.disconnected_voters
         status = VoterStatus(
             role=core.role,
             leader=core.leader,
@@ -497,41 +503,41 @@ class Raft:
             self._effects.append(status)
         self._status = status
 
-    def _take_effects(self) -> list[Effect]:
+    def _drain_effects(self) -> list[RaftEffect]:
         """Return the collected effects: all others in their order, then the frames, sorted by peer."""
-        sends = [it for it in self._effects if isinstance(it, Send) and self._core.linked(it.peer)]
-        news: list[Effect] = [it for it in self._effects if not isinstance(it, Send)]
+        sends = [it for it in self._effects if isinstance(it, SendToPeer) and self._core.is_connected(it.peer)]
+        updates: list[RaftEffect] = [it for it in self._effects if not isinstance(it, SendToPeer)]
         self._effects.clear()
-        if self._from_the_start:
-            self._from_the_start = False
-            news = self._replay_effects() + [it for it in news if isinstance(it, ProposalFailed | VoterStatus)]
+        if self._needs_replay:
+            self._needs_replay = False
+            updates = self._replay_effects() + [it for it in updates if isinstance(it, ProposalFailed | VoterStatus)]
         sends.sort(key=lambda it: it.peer)
-        return [*news, *sends]
+        return [*updates, *sends]
 
-    def _replay_effects(self) -> list[Effect]:
+    def _replay_effects(self) -> list[RaftEffect]:
         """Return the effects that rebuild the applied state from the base."""
-        base = self._store.base
+        base = self._store.snapshot
         if base is None:
             return []
-        bodies = [
+        payloads = [
             payload
             for command, index, _ in self._store[:]
             if base.last[1] < index <= self._core.applied_index
-            for payload in bodies_of(command)
+            for payload in decode_payloads(command)
         ]
-        story: list[Effect] = [SnapshotInstalled(base.version, base.content, self._store.must_not_vote)]
-        first, wanted = base.version + 1, self._dumps.awaited_version
+        effects: list[RaftEffect] = [SnapshotInstalled(base.version, base.content, self._store.must_not_vote)]
+        first, wanted = base.version + 1, self._snapshots.awaited_version
         if wanted is not None:
-            before, bodies = bodies[: wanted - base.version], bodies[wanted - base.version :]
-            story += [Applied(first, tuple(before))] if before else []
-            story.append(SnapshotRequested(wanted))
+            before, payloads = payloads[: wanted - base.version], payloads[wanted - base.version :]
+            effects += [PayloadsCommitted(first, tuple(before))] if before else []
+            effects.append(SnapshotRequested(wanted))
             first = wanted + 1
-        return story + ([Applied(first, tuple(bodies))] if bodies else [])
+        return effects + ([PayloadsCommitted(first, tuple(payloads))] if payloads else [])
 
     def _explain_no_leader(self) -> str:
         core = self._core
-        missing, voters = core.missing, core.voters
-        if self._store.blank:
+        missing, voters = core.disconnected_voters, core.voters
+        if self._store.is_empty:
             return "this node has not received the cluster's state from the other voters yet"
         if len(voters) - len(missing) <= len(voters) / 2:
             return (

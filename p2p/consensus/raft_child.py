@@ -13,7 +13,7 @@ from typing import Self
 
 from config.environment import SECRETS, process_environment
 from managers.runtime.uncancelled import run_shielded
-from p2p.consensus.pipe import TO_CONTROL, Frames, StopRaft, ToControl, ToRaft, encode
+from p2p.consensus.pipe import TO_CONTROL, PipeDecoder, StopRaft, ToControl, ToRaft, encode_message
 from ringrift_core.errors import StorageError
 
 COMMAND = (sys.executable, "-P", "-m", "p2p.consensus")  # followed by the file descriptors of its two sockets
@@ -23,7 +23,7 @@ HANDED = b"\0"  # accompanies a connection, since a file descriptor cannot be se
 END_S = 5.0  # for a clean end, and again after SIGKILL
 
 
-class RaftChild:
+class RaftChildProcess:
     """One raft process; it ends when its socket is closed, even if the control process is killed."""
 
     def __init__(
@@ -46,7 +46,7 @@ class RaftChild:
             return await run_shielded(starting)
         except asyncio.CancelledError:
             with suppress(StorageError):
-                await starting.result().end()
+                await starting.result().stop()
             raise
 
     @classmethod
@@ -55,7 +55,7 @@ class RaftChild:
         dialled, handed = socket.socketpair()
         dialled.setblocking(False)  # noqa: FBT003 - a method of the library
         try:
-            popen = await asyncio.to_thread(_spawn, theirs.fileno(), handed.fileno())
+            popen = await asyncio.to_thread(_spawn_raft_process, theirs.fileno(), handed.fileno())
         except OSError as error:
             mine.close()
             dialled.close()
@@ -75,7 +75,7 @@ class RaftChild:
         transport = self._writer.transport
         if transport.is_closing() or transport.get_write_buffer_size() > UNREAD_BYTES_MAX:
             return False
-        self._writer.write(encode(message))
+        self._writer.write(encode_message(message))
         return True
 
     def pass_connection(self, connection: socket.socket) -> None:
@@ -83,25 +83,25 @@ class RaftChild:
         with connection, suppress(OSError):  # the process has ended, or has not taken earlier ones
             socket.send_fds(self._dialled, [HANDED], [connection.fileno()])
 
-    async def send_large(self, message: ToRaft) -> None:
+    async def send_and_drain(self, message: ToRaft) -> None:
         """Send a message and wait until most of it is read."""
-        self._writer.write(encode(message))
-        with suppress(ConnectionError):  # the process has ended, which the reader of `messages` notices
+        self._writer.write(encode_message(message))
+        with suppress(ConnectionError):  # the process has ended, which the reader of `read_messages` notices
             await self._writer.drain()
 
-    async def messages(self) -> AsyncGenerator[ToControl, None]:
+    async def read_messages(self) -> AsyncGenerator[ToControl, None]:
         """Yield its messages until it ends; PipeError for an invalid one."""
-        frames = Frames(TO_CONTROL)
+        frames = PipeDecoder(TO_CONTROL)
         with suppress(ConnectionError):
             while content := await self._reader.read(READ_BYTES):
                 for message in frames.feed(content):
                     yield message
 
-    async def end(self) -> None:
+    async def stop(self) -> None:
         """Stop the process, by SIGKILL if necessary. Returns when it is reaped, or END_S after SIGKILL."""
-        await run_shielded(self._end())
+        await run_shielded(self._stop_or_kill())
 
-    async def _end(self) -> None:
+    async def _stop_or_kill(self) -> None:
         self.send(StopRaft())
         self._writer.close()
         self._dialled.close()
@@ -115,7 +115,7 @@ class RaftChild:
                 return
 
 
-def _spawn(*numbers: int) -> subprocess.Popen[bytes]:
+def _spawn_raft_process(*numbers: int) -> subprocess.Popen[bytes]:
     environment = {name: value for name, value in process_environment().items() if name not in SECRETS}
     return subprocess.Popen(  # noqa: S603 - our own module
         [*COMMAND, *map(str, numbers)],

@@ -21,49 +21,49 @@ from managers.state.ports import Consensus
 from p2p.consensus.base import STATE_BYTES_MAX
 from p2p.consensus.codec import TAG_BYTES
 from p2p.consensus.effects import (
-    Applied,
+    PayloadsCommitted,
     ProposalFailed,
     RaftRole,
     SnapshotRequested,
-    VoterOutdated,
+    VoterDiverged,
     VoterStatus,
 )
-from p2p.consensus.outdated import OutdatedNodes
+from p2p.consensus.outdated import DivergedNodes
 from p2p.consensus.pipe import (
-    BasePart,
-    Begin,
-    ControlAlive,
-    Failed,
-    GroupAction,
-    InstalledPart,
-    LogLine,
-    NoSnapshot,
+    ControlHeartbeat,
+    ForwardedLogLine,
+    InitialSnapshotChunk,
+    InstallSnapshotChunk,
     PipeError,
-    RaftAlive,
     RaftPeer,
-    RaftPeers,
-    RenewState,
-    SnapshotJoiner,
-    SnapshotPart,
+    RaftProcessFailed,
+    RaftProcessHeartbeat,
+    RequestedSnapshotChunk,
+    ResyncFromLeader,
+    SetRaftPeers,
+    SnapshotAssembler,
+    SnapshotUnavailable,
+    StartRaft,
     ToControl,
     ToRaft,
+    VoterChangeAction,
     VoterChangeResponse,
-    parts,
+    split_snapshot,
 )
-from p2p.consensus.raft_child import RaftChild
-from p2p.consensus.requests import TAG_PREFIX_BYTES, Requests
+from p2p.consensus.raft_child import RaftChildProcess
+from p2p.consensus.requests import TAG_PREFIX_BYTES, PendingRequests
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import PreconditionError, RulesError, StorageError
 
 S = TypeVar("S")
 R = TypeVar("R")
-APPLY_AT_ONCE = 64  # records applied before other tasks get a turn on the loop
+APPLY_BATCH = 64  # records applied before other tasks get a turn on the loop
 RESTART_MIN_S, RESTART_MAX_S = 0.1, 5.0  # before a raft process is started again; doubles
-SOUND_S = 10.0  # after a run of this length the pause starts at its minimum again
+STABLE_RUN_S = 10.0  # after a run of this length the pause starts at its minimum again
 LEADERLESS_S = 2.0  # an election may take this long before `trouble` reports it
 SILENT_S = 2.0  # a raft process that is silent for this long counts as stuck
 # For a raft process to report its status; the one of an earlier control process may have to end first.
-BEGIN_S = 15.0
+STARTUP_S = 15.0
 STATUS_LISTENERS_MAX = 16
 
 logger = logging.getLogger(__name__)
@@ -73,7 +73,7 @@ StatusListener = Callable[[VoterStatus | None], None]
 
 
 @dataclass(frozen=True, slots=True)
-class Voter:
+class VoterConfig:
     """The identity and files of this voter."""
 
     cluster_id: str
@@ -92,8 +92,8 @@ class _RaftReports:
     leaderless_s: float  # since when the voters have had no leader, if they have none
     connected: tuple[str, ...] = ()
     status: VoterStatus | None = None
-    failed: Failed | None = None
-    installing: SnapshotJoiner = field(default_factory=SnapshotJoiner)
+    failed: RaftProcessFailed | None = None
+    installing: SnapshotAssembler = field(default_factory=SnapshotAssembler)
 
 
 class RaftConsensus(Replica[S, R], Consensus[S, R]):
@@ -106,7 +106,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
     def __init__(
         self,
         machine: ReplicatedMachine[S, R],
-        voter: Voter,
+        voter: VoterConfig,
         *,
         base: tuple[int, Callable[[], bytes]] | None = None,
         read_back: Listener[S, R] | None = None,
@@ -121,19 +121,21 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         self._base = base
         self._read_back = () if read_back is None else (read_back,)
         self._reading_back = True
-        self.outdated = OutdatedNodes()
+        self.outdated = DivergedNodes()
         self.may_lead = True  # False: another voter takes over the leadership, if it can
-        self._peers = RaftPeers(())
-        self._child: RaftChild | None = None
+        self._peers = SetRaftPeers(())
+        self._child: RaftChildProcess | None = None
         self._reports: _RaftReports | None = None
         self._ended = ""  # how the previous raft process ended, until the next one has reported its status
         self._status_listeners: list[StatusListener] = []
-        self._requests = Requests[R](self._send, lambda: self.write_problem, secrets.token_bytes(TAG_PREFIX_BYTES))
+        self._requests = PendingRequests[R](
+            self._send, lambda: self.write_problem, secrets.token_bytes(TAG_PREFIX_BYTES)
+        )
         self._serving = False
         self._closing = asyncio.Event()
         self._tasks = asyncio.TaskGroup()
         self._started: asyncio.Future[None] | None = None
-        self._dumping: asyncio.Task[None] | None = None
+        self._snapshot_task: asyncio.Task[None] | None = None
 
     # ---- status ----
 
@@ -154,7 +156,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         return None if self._child is None else self._child.pid
 
     @property
-    def connected(self) -> tuple[str, ...]:
+    def connected_peers(self) -> tuple[str, ...]:
         """The peers that the raft process is connected to."""
         return () if self._reports is None else self._reports.connected
 
@@ -186,12 +188,12 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
 
     # ---- requests ----
 
-    def peers(self, peers: tuple[RaftPeer, ...]) -> None:
+    def set_peers(self, peers: tuple[RaftPeer, ...]) -> None:
         """Replace the list of nodes that may connect and their addresses; anyone who is to vote must be in it."""
-        self._peers = RaftPeers(peers)
+        self._peers = SetRaftPeers(peers)
         self._send(self._peers)
 
-    def accept(self, connection: socket.socket) -> None:
+    def accept_connection(self, connection: socket.socket) -> None:
         """Take over a connection that another voter has opened to the node's port; close it if nobody needs it."""
         if self._child is None:
             connection.close()
@@ -212,28 +214,28 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
 
         RulesError when it is impossible now, StorageError without an answer; the same holds for the two methods below.
         """
-        await self._requests.change_group(GroupAction.ADD, node)
+        await self._requests.change_voters(VoterChangeAction.ADD, node)
 
     async def remove_voter(self, node: str) -> None:
         """Remove a node from the voters."""
-        await self._requests.change_group(GroupAction.REMOVE, node)
+        await self._requests.change_voters(VoterChangeAction.REMOVE, node)
 
-    async def transfer(self, node: str | None = None) -> None:
+    async def transfer_leadership(self, node: str | None = None) -> None:
         """Transfer the leadership to another voter, the most up-to-date one if none is named."""
-        await self._requests.change_group(GroupAction.TRANSFER, node)
+        await self._requests.change_voters(VoterChangeAction.TRANSFER, node)
 
     def renew(self) -> None:
         """Replace the log and the state by those of the leader: the state here is not that of the other voters."""
-        self._send(RenewState())
+        self._send(ResyncFromLeader())
 
     # ---- start and end ----
 
     async def __aenter__(self) -> Self:
         await self._tasks.__aenter__()
         self._started = asyncio.get_running_loop().create_future()
-        serving = self._tasks.create_task(self._serve(self._started), name="raft")
+        serving = self._tasks.create_task(self._supervise_process(self._started), name="raft")
         try:
-            async with asyncio.timeout(BEGIN_S + RESTART_MAX_S):
+            async with asyncio.timeout(STARTUP_S + RESTART_MAX_S):
                 await self._started
         except BaseException as error:
             serving.cancel()
@@ -253,65 +255,65 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         self._requests.fail_all("the log was closed")
         try:
             if self._child is not None:
-                await self._child.end()
+                await self._child.stop()
         finally:
             await exit_task_group(self._tasks, error)
 
-    async def _serve(self, started: asyncio.Future[None]) -> None:
+    async def _supervise_process(self, started: asyncio.Future[None]) -> None:
         """Run one raft process after the other, until closed."""
         loop = asyncio.get_running_loop()
         first_s, pause_s = loop.time(), RESTART_MIN_S
         while not self._closing.is_set():
             started_s = loop.time()
-            self._ended, passing = await self._live()
+            self._ended, is_temporary = await self._run_process()
             if self._closing.is_set():
                 return
-            if not started.done() and (not passing or loop.time() - first_s > BEGIN_S):
+            if not started.done() and (not is_temporary or loop.time() - first_s > STARTUP_S):
                 started.set_exception(StorageError(f"the raft process {self._ended}"))
                 return
             logger.error("the raft process %s; restarting it", self._ended)
-            pause_s = RESTART_MIN_S if loop.time() - started_s > SOUND_S else pause_s
+            pause_s = RESTART_MIN_S if loop.time() - started_s > STABLE_RUN_S else pause_s
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
                     await self._closing.wait()
             pause_s = backoff_s(pause_s, 1, RESTART_MAX_S)
 
-    async def _live(self) -> tuple[str, bool]:
+    async def _run_process(self) -> tuple[str, bool]:
         """Run one raft process; return how it ended and whether another process was in its way."""
         loop = asyncio.get_running_loop()
         try:
-            child = await RaftChild.start()
+            child = await RaftChildProcess.start()
         except StorageError as error:
             return f"cannot be started: {error}", False
         reports = self._reports = _RaftReports(loop.time(), loop.time())
         self._child = child
         try:
-            await self._configure(child)
-            async with aclosing(child.messages()) as messages:
+            await self._send_configuration(child)
+            async with aclosing(child.read_messages()) as messages:
                 async for message in messages:
                     reports.at_s = loop.time()
-                    await self._take(message, reports)
+                    await self._handle_message(message, reports)
         except (PipeError, StorageError) as error:
             return f"sent invalid data: {error}", False
         finally:
             self._child = self._reports = None
-            if self._dumping is not None:
-                self._dumping.cancel()
+            if self._snapshot_task is not None:
+                self._snapshot_task.cancel()
             self._ended = "has ended" if reports.failed is None else f"cannot work: {reports.failed.reason}"
             self._requests.fail_all("the raft process has ended")
             self._notify_status(None)
-            await child.end()
+            await child.stop()
         return self._ended, reports.failed is not None and reports.failed.passing
 
-    async def _configure(self, child: RaftChild) -> None:
+    async def _send_configuration(self, child: RaftChildProcess) -> None:
         """Send a new raft process its configuration, the base of a new group and the peers."""
         it, founded = self._voter, self._base is not None
         paths = str(it.key_path.absolute()), str(it.store.absolute())
-        child.send(Begin(it.cluster_id, it.node, *paths, it.voters, it.profile, founded=founded))
+        child.send(StartRaft(it.cluster_id, it.node, *paths, it.voters, it.profile, founded=founded))
         if self._base is not None:
             version, snapshot = self._base
-            for part in parts(BasePart, version, await asyncio.to_thread(snapshot)):
-                await child.send_large(part)
+            for part in split_snapshot(InitialSnapshotChunk, version, await asyncio.to_thread(snapshot)):
+                await child.send_and_drain(part)
         child.send(self._peers)
 
     def _send(self, message: ToRaft) -> bool:
@@ -319,35 +321,35 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
 
     # ---- messages of the raft process ----
 
-    async def _take(self, message: ToControl, reports: _RaftReports) -> None:
+    async def _handle_message(self, message: ToControl, reports: _RaftReports) -> None:
         match message:
-            case Applied():
-                await self._apply_all(message)
-            case InstalledPart(version):
+            case PayloadsCommitted():
+                await self._apply_committed(message)
+            case InstallSnapshotChunk(version):
                 snapshot = reports.installing.feed(message)
                 if snapshot is not None and (version > self._version or message.takes_back):
-                    await self._replace(version, snapshot)
+                    await self._load_snapshot(version, snapshot)
             case VoterStatus():
-                self._take_status(message, reports)
+                self._handle_status(message, reports)
             case ProposalFailed():
-                self._requests.refused(message)
+                self._requests.on_proposal_failed(message)
             case VoterChangeResponse():
                 self._requests.on_change_response(message)
             case SnapshotRequested(version):
                 self._start_snapshot(version)
-            case RaftAlive(connected):
+            case RaftProcessHeartbeat(connected):
                 reports.connected = connected
-                self._send(ControlAlive(self.may_lead))
-            case Failed():
+                self._send(ControlHeartbeat(self.may_lead))
+            case RaftProcessFailed():
                 reports.failed = message
-            case VoterOutdated(node, how):
-                self.outdated.note(node, how)
-            case LogLine(level, text):
+            case VoterDiverged(node, kind):
+                self.outdated.record(node, kind)
+            case ForwardedLogLine(level, text):
                 raft_log.log(level, "%s", text)
             case _:
                 assert_never(message)
 
-    async def _apply_all(self, applied: Applied) -> None:
+    async def _apply_committed(self, applied: PayloadsCommitted) -> None:
         """Apply the bodies that are not applied yet; other tasks get their turn in between."""
         read_back = self._read_back if self._reading_back else None
         for version, body in enumerate(applied.bodies, applied.version):
@@ -355,13 +357,13 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
                 continue
             if version != self._version + 1:
                 raise PipeError(f"version {version} after {self._version}")
-            self._requests.applied(body, self._apply(body[TAG_BYTES:], read_back))
-            if version % APPLY_AT_ONCE == 0:
+            self._requests.on_applied(body, self._apply(body[TAG_BYTES:], read_back))
+            if version % APPLY_BATCH == 0:
                 self._wake_waiters()
                 await asyncio.sleep(0)
         self._wake_waiters()
 
-    async def _replace(self, version: int, snapshot: bytes) -> None:
+    async def _load_snapshot(self, version: int, snapshot: bytes) -> None:
         """Load a snapshot as the new state.
 
         Pending proposals may be part of it, but their results are lost, so their outcome is reported as unknown.
@@ -374,7 +376,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         self._requests.fail_all("this node's copy of the cluster state was replaced by a newer snapshot")
         self._wake_waiters()
 
-    def _take_status(self, status: VoterStatus, reports: _RaftReports) -> None:
+    def _handle_status(self, status: VoterStatus, reports: _RaftReports) -> None:
         if status.leader is None and (reports.status is None or reports.status.leader is not None):
             reports.leaderless_s = asyncio.get_running_loop().time()
         reports.status = status
@@ -393,23 +395,25 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         """Make a snapshot if the state is still at this version; older states are not kept."""
         child = self._child
         assert child is not None
-        if version != self._version or (self._dumping is not None and not self._dumping.done()):
-            child.send(NoSnapshot(version))
+        if version != self._version or (self._snapshot_task is not None and not self._snapshot_task.done()):
+            child.send(SnapshotUnavailable(version))
             return
-        self._dumping = self._tasks.create_task(self._send_snapshot(child, version, self._state), name="raft dump")
+        self._snapshot_task = self._tasks.create_task(
+            self._send_snapshot(child, version, self._state), name="raft dump"
+        )
 
-    async def _send_snapshot(self, child: RaftChild, version: int, state: S) -> None:
+    async def _send_snapshot(self, child: RaftChildProcess, version: int, state: S) -> None:
         try:
             snapshot = await asyncio.to_thread(self._machine.dump, state)
         except (StorageError, RulesError):
             logger.exception("could not create a snapshot; the voters' log will keep growing")
-            child.send(NoSnapshot(version))
+            child.send(SnapshotUnavailable(version))
             return
         if len(snapshot) > STATE_BYTES_MAX:
             logger.error(
                 "a state of %d bytes is too large for a snapshot; the maximum is %d", len(snapshot), STATE_BYTES_MAX
             )
-            child.send(NoSnapshot(version))
+            child.send(SnapshotUnavailable(version))
             return
-        for part in parts(SnapshotPart, version, snapshot):
-            await child.send_large(part)
+        for part in split_snapshot(RequestedSnapshotChunk, version, snapshot):
+            await child.send_and_drain(part)

@@ -14,7 +14,7 @@ from managers.log.log_format import RECORD_BYTES_MAX
 from managers.state.ports import BusyError
 from p2p.consensus.codec import TAG_BYTES
 from p2p.consensus.effects import ProposalFailed
-from p2p.consensus.pipe import GroupAction, GroupChangeRequest, Propose, ToRaft, VoterChangeResponse
+from p2p.consensus.pipe import ProposePayload, ToRaft, VoterChangeAction, VoterChangeRequest, VoterChangeResponse
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 
@@ -23,17 +23,17 @@ TAG_PREFIX_BYTES = 8  # the random part of a tag
 COUNT_BYTES = TAG_BYTES - TAG_PREFIX_BYTES
 WAITING_MAX = 4096  # proposals
 WAITING_BYTES_MAX = 64 << 20
-AGAIN_MIN_S, AGAIN_MAX_S = 0.02, 0.5  # before a proposal that reached no log is tried again; doubles
+RETRY_MIN_S, RETRY_MAX_S = 0.02, 0.5  # before a proposal that reached no log is tried again; doubles
 CHANGE_S = 5.0  # for an answer to a change of the group
 MAYBE = "the change may or may not have been saved"
 
 
-class _NotPlacedError(Exception):
+class _NotAppendedError(Exception):
     """The proposal is in no log."""
 
 
 @dataclass(slots=True)
-class _Proposal(Generic[R]):
+class _PendingProposal(Generic[R]):
     """A pending body and the future for its result."""
 
     payload: bytes  # with its tag
@@ -41,7 +41,7 @@ class _Proposal(Generic[R]):
     reason: str = ""  # why the last attempt failed
 
 
-class Requests(Generic[R]):
+class PendingRequests(Generic[R]):
     """All pending requests; for the event loop's thread only."""
 
     def __init__(self, send: Callable[[ToRaft], bool], trouble: Callable[[], str], tag_prefix: bytes) -> None:
@@ -51,9 +51,9 @@ class Requests(Generic[R]):
         self._get_problem = trouble
         self._tag_prefix = tag_prefix
         self._count = 0
-        self._waiting: dict[bytes, _Proposal[R]] = {}  # by tag
+        self._waiting: dict[bytes, _PendingProposal[R]] = {}  # by tag
         self._waiting_bytes = 0
-        self._placed: dict[int, _Proposal[R]] = {}  # by number, sent to the present raft process
+        self._in_flight: dict[int, _PendingProposal[R]] = {}  # by number, sent to the present raft process
         self._group_changes: dict[int, asyncio.Future[str]] = {}
         self._retry = asyncio.Event()  # set, and replaced, when another attempt may succeed
 
@@ -67,13 +67,13 @@ class Requests(Generic[R]):
             raise BusyError(
                 f"{len(self._waiting)} commands are waiting for the voters, so no more are accepted; try again later"
             )
-        tag = self._tag_prefix + self._next().to_bytes(COUNT_BYTES, "big")
-        proposal = _Proposal[R](tag + payload, asyncio.get_running_loop().create_future())
+        tag = self._tag_prefix + self._next_number().to_bytes(COUNT_BYTES, "big")
+        proposal = _PendingProposal[R](tag + payload, asyncio.get_running_loop().create_future())
         self._waiting[tag] = proposal
         self._waiting_bytes += len(payload)
         try:
             async with asyncio.timeout(timeout_s):
-                return await self._pursue(proposal)
+                return await self._send_until_appended(proposal)
         except TimeoutError:
             reason = self._get_problem() or proposal.reason or f"no answer in {timeout_s:g} s"
             raise TimeoutError(f"{reason}; {MAYBE}") from None
@@ -81,10 +81,10 @@ class Requests(Generic[R]):
             del self._waiting[tag]
             self._waiting_bytes -= len(payload)
 
-    async def change_group(self, action: GroupAction, node: str | None) -> None:
+    async def change_voters(self, action: VoterChangeAction, node: str | None) -> None:
         """Request a change of the group; RulesError when it is refused, StorageError without an answer."""
-        number = self._next()
-        if not self._send(GroupChangeRequest(number, action, node)):
+        number = self._next_number()
+        if not self._send(VoterChangeRequest(number, action, node)):
             raise StorageError(self._get_problem() or "the raft process is not accepting requests")
         future = self._group_changes[number] = asyncio.get_running_loop().create_future()
         try:
@@ -97,17 +97,17 @@ class Requests(Generic[R]):
         if reason:
             raise PreconditionError(reason)
 
-    def applied(self, payload: bytes, result: R) -> None:
+    def on_applied(self, payload: bytes, result: R) -> None:
         """Pass the result of an applied body, given with its tag, to its proposer."""
         proposal = self._waiting.get(payload[:TAG_BYTES])
         if proposal is not None and not proposal.result.done():
             proposal.result.set_result(result)
 
-    def refused(self, refused: ProposalFailed) -> None:
+    def on_proposal_failed(self, refused: ProposalFailed) -> None:
         """Handle a refused proposal: it is tried again, or fails if its outcome is unknown."""
-        proposal = self._placed.get(refused.number)
+        proposal = self._in_flight.get(refused.number)
         if proposal is not None and not proposal.result.done():
-            error = StorageError(f"{refused.reason}; {MAYBE}") if refused.maybe else _NotPlacedError(refused.reason)
+            error = StorageError(f"{refused.reason}; {MAYBE}") if refused.maybe else _NotAppendedError(refused.reason)
             proposal.result.set_exception(error)
 
     def on_change_response(self, response: VoterChangeResponse) -> None:
@@ -118,7 +118,7 @@ class Requests(Generic[R]):
 
     def fail_all(self, reason: str) -> None:
         """Fail all requests that the raft process has received: no more answers will come."""
-        for proposal in self._placed.values():
+        for proposal in self._in_flight.values():
             if not proposal.result.done():
                 proposal.result.set_exception(StorageError(f"{reason}; {MAYBE}"))
         for future in self._group_changes.values():
@@ -130,25 +130,25 @@ class Requests(Generic[R]):
         self._retry.set()
         self._retry = asyncio.Event()
 
-    async def _pursue(self, proposal: _Proposal[R]) -> R:
+    async def _send_until_appended(self, proposal: _PendingProposal[R]) -> R:
         """Send a proposal until it is placed in the log; return its result."""
-        pause_s = AGAIN_MIN_S
+        pause_s = RETRY_MIN_S
         while True:
             proposal.result = asyncio.get_running_loop().create_future()
-            number = self._next()
-            if self._send(Propose(number, proposal.payload)):
-                self._placed[number] = proposal
+            number = self._next_number()
+            if self._send(ProposePayload(number, proposal.payload)):
+                self._in_flight[number] = proposal
                 try:
                     return await proposal.result
-                except _NotPlacedError as error:
+                except _NotAppendedError as error:
                     proposal.reason = str(error)
                 finally:
-                    del self._placed[number]
+                    del self._in_flight[number]
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
                     await self._retry.wait()
-            pause_s = backoff_s(pause_s, 1, AGAIN_MAX_S)
+            pause_s = backoff_s(pause_s, 1, RETRY_MAX_S)
 
-    def _next(self) -> int:
+    def _next_number(self) -> int:
         self._count += 1
         return self._count

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pysyncobj.config import SERIALIZER_STATE
 from pysyncobj.node import Node
 
-from p2p.consensus.base import STATE_BYTES_MAX, Base, decode_base
+from p2p.consensus.base import STATE_BYTES_MAX, RaftSnapshot, decode_snapshot
 from p2p.consensus.codec import LogEntry
 from p2p.consensus.store import RaftStore
 from ringrift_core.errors import PreconditionError
@@ -30,7 +30,7 @@ class SnapshotRequest:
     last: LogEntry
 
 
-class Snapshots:
+class SnapshotSerializer:
     """The snapshots of one voter."""
 
     def __init__(self, store: RaftStore, version: Callable[[], int], wanted: Callable[[int], None]) -> None:
@@ -50,7 +50,7 @@ class Snapshots:
         self.installed = False  # a leader's base was installed; the reader resets this
 
     @property
-    def busy(self) -> bool:
+    def is_serializing(self) -> bool:
         """Whether a snapshot is being made."""
         return self._requested is not None
 
@@ -60,7 +60,7 @@ class Snapshots:
         is_resolved = self._content is not None or self._failed
         return None if self._requested is None or is_resolved else self._requested.version
 
-    def provide(self, version: int, content: bytes | None) -> None:
+    def provide_snapshot(self, version: int, content: bytes | None) -> None:
         """Take the requested snapshot, None when it cannot be made; any other version is ignored.
 
         PreconditionError when it is too large.
@@ -72,7 +72,7 @@ class Snapshots:
         if version == self.awaited_version:
             self._content, self._failed = content, content is None
 
-    def forget_peer(self, peer: str) -> None:
+    def reset_transfer(self, peer: str) -> None:
         """Forget what was sent to a peer, so that the next transfer starts from the beginning."""
         self._sent.pop(peer, None)
         if not self._sent:
@@ -92,7 +92,7 @@ class Snapshots:
         if content is None:
             return SERIALIZER_STATE.SERIALIZING, wanted.before[1]
         voters = self._store.voters_at(wanted.last[1])
-        self._take(Base(wanted.version, content, wanted.before, wanted.last, voters))
+        self._install_snapshot(RaftSnapshot(wanted.version, content, wanted.before, wanted.last, voters))
         return SERIALIZER_STATE.SUCCESS, wanted.before[1]
 
     def serialize(self, data: tuple[object, LogEntry, LogEntry, Collection[Node]], _id: int) -> None:
@@ -107,7 +107,7 @@ class Snapshots:
 
     def deserialize(self) -> tuple[None, LogEntry, LogEntry, list[Node]]:
         """Return what PySyncObj needs of the base."""
-        base = self._store.base
+        base = self._store.snapshot
         assert base is not None
         return None, base.last, base.before, [Node(voter) for voter in base.voters]
 
@@ -117,14 +117,14 @@ class Snapshots:
         There always is one: without a part, PySyncObj would ask again at once.
         """
         if self._encoded is None:
-            assert self._store.base is not None
-            self._encoded = self._store.base.encode()
+            assert self._store.snapshot is not None
+            self._encoded = self._store.snapshot.encode()
         start = self._sent.get(node.id, 0)
         part = self._encoded[start : start + PART_BYTES]
         last = start + PART_BYTES >= len(self._encoded)
         self._sent[node.id] = start + len(part)
         if last:
-            self.forget_peer(node.id)
+            self.reset_transfer(node.id)
         return part, start, last
 
     def setTransmissionData(self, part: Part) -> bool:  # noqa: N802
@@ -143,20 +143,20 @@ class Snapshots:
         self._received += content
         if not last:
             return False
-        base, self._received = decode_base(bytes(self._received)), None
-        if not self._store.must_not_vote and self._known(base):
+        base, self._received = decode_snapshot(bytes(self._received)), None
+        if not self._store.must_not_vote and self._is_covered_by_log(base):
             return False
-        if self._store.blank:
+        if self._store.is_empty:
             self._store.set_must_not_vote(must_not_vote=True)
-        self._take(base)
+        self._install_snapshot(base)
         self.installed = True
         return True
 
     def cancelTransmisstion(self, node: Node) -> None:  # noqa: N802 - pysyncobj's spelling
         """Abort the transfer to a peer."""
-        self.forget_peer(node.id)
+        self.reset_transfer(node.id)
 
-    def _known(self, base: Base) -> bool:
+    def _is_covered_by_log(self, base: RaftSnapshot) -> bool:
         """Return whether the log here contains everything that a base covers."""
         index = base.last[1]
         if index <= self._store.getRaftCommitIndex():
@@ -164,8 +164,8 @@ class Snapshots:
         first = self._store[0][1]
         return first <= index < first + len(self._store) and self._store[index - first] == base.last
 
-    def _take(self, base: Base) -> None:
-        self._store.replace_base(base)
+    def _install_snapshot(self, base: RaftSnapshot) -> None:
+        self._store.replace_snapshot(base)
         self._requested = self._content = self._encoded = None
         self._failed = False
         self._sent.clear()

@@ -5,29 +5,29 @@ One file, replaced as a whole: a snapshot with its version, its voters and a dig
 
 from pathlib import Path
 
-from p2p.consensus.base import STATE_BYTES_MAX, Base, decode_base
+from p2p.consensus.base import STATE_BYTES_MAX, RaftSnapshot, decode_snapshot
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, make_folder, read_bounded, sync_folder, write_whole
 
 
-def write_copy(path: Path, version: int, snapshot: bytes, voters: tuple[str, ...]) -> int:
+def write_state_copy(path: Path, version: int, snapshot: bytes, voters: tuple[str, ...]) -> int:
     """Write a copy durably and return its size in bytes; StorageError if that fails."""
     if len(snapshot) > STATE_BYTES_MAX:
         raise StorageError(
             f"{path}: a state of {len(snapshot)} bytes is too large for a copy; the maximum is {STATE_BYTES_MAX}"
         )
-    content = Base.founding(version, snapshot, voters).encode()
+    content = RaftSnapshot.for_new_group(version, snapshot, voters).encode()
     make_folder(path.parent)
     write_whole(path, content)
     sync_folder(path.parent)
     return len(content)
 
 
-def read_copy(path: Path) -> Base | None:
+def read_state_copy(path: Path) -> RaftSnapshot | None:
     """The copy in a file; None if the file is missing, StorageError if it is damaged."""
     if not exists(path):
         return None
     try:
-        return decode_base(read_bounded(path, 2 * STATE_BYTES_MAX))
+        return decode_snapshot(read_bounded(path, 2 * STATE_BYTES_MAX))
     except ValueError as error:
         raise StorageError(f"{path} is damaged ({error}); run the recovery on another node") from error

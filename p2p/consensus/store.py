@@ -18,21 +18,21 @@ from managers.log.log_files import LogFolder
 from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
 from managers.log.log_recovery import read_log_folder
 from managers.state.schema_marks import FINALIZE_KIND, read_finalized_schema, read_snapshot_schema
-from p2p.consensus.base import Base, base_of
+from p2p.consensus.base import RaftSnapshot, parse_snapshot
 from p2p.consensus.codec import (
     TAG_BYTES,
     LogEntry,
     MembershipChange,
-    bodies_of,
-    change_of,
-    changed,
-    entries,
-    flag,
-    integer,
-    listed,
-    node_id,
-    pack,
-    unpack,
+    apply_voter_change,
+    decode_payloads,
+    decode_voter_change,
+    expect_bool,
+    expect_list,
+    expect_node_id,
+    expect_uint,
+    pack_msgpack,
+    parse_entries,
+    unpack_msgpack,
 )
 from ringrift_core.errors import PreconditionError, StorageError
 
@@ -42,7 +42,7 @@ LOG_BYTES = 128 << 20  # from this size on the log is compacted even without a n
 
 
 @dataclass(frozen=True, slots=True)
-class Meta:
+class HardState:
     """The durable values other than the entries and the base."""
 
     term: int = 0
@@ -58,14 +58,14 @@ class RaftStore:
         self._where = files.where
         self._files = files
         self._log = DurableLog(files, random_bytes)
-        self._base: Base | None = None
+        self._snapshot: RaftSnapshot | None = None
         self._entries: list[LogEntry] = []
         self._changes: list[tuple[int, MembershipChange]] = []  # changes of the voters in the entries, by index
         self._bytes = 0  # size of all commands
-        self._meta = self._durable_meta = Meta()
+        self._meta = self._durable_meta = HardState()
         self._durable_entries = 0  # number of first entries that are the same on the disk
         self._removed: deque[LogEntry] = deque()  # the entries after these on the disk, which are removed here
-        self._whole = False  # the next sync writes everything
+        self._needs_full_write = False  # the next sync writes everything
         self._commit_due = False
         self._added_schema = 1  # the highest that an entry or base has needed since the store was opened
         self.is_new = False  # a group was founded here since the store was opened, so nothing can be forgotten
@@ -74,38 +74,38 @@ class RaftStore:
         """Lock the folder and read it; StorageError when it is damaged, FolderInUseError when another process has it."""
         found = self._log.recover()
         try:
-            self._read_back(found.snapshot, found.records, lost=bool(found.damaged))
+            self._restore(found.snapshot, found.records, lost=bool(found.damaged))
         except StorageError:
             self._log.close()
             raise
 
-    def read(self) -> None:
+    def load_read_only(self) -> None:
         """Read the folder for inspection, without locking or writing anything; `sync` must not be called."""
         found = read_log_folder(self._files)
         if found is not None:
-            self._read_back(found.snapshot, found.records, lost=bool(found.damaged))
+            self._restore(found.snapshot, found.records, lost=bool(found.damaged))
 
-    def _read_back(self, snapshot: bytes | None, records: Collection[bytes], *, lost: bool) -> None:
+    def _restore(self, snapshot: bytes | None, records: Collection[bytes], *, lost: bool) -> None:
         try:
             if snapshot is not None:
-                self._read_image(unpack(snapshot))
-            for content in _joined(records):
-                self._read_change(unpack(content), lost=lost)
+                self._load_image(unpack_msgpack(snapshot))
+            for content in _join_records(records):
+                self._replay_change(unpack_msgpack(content), lost=lost)
         except ValueError as error:
             raise StorageError(f"{self._where} does not contain a voter's log ({error}); move it aside") from error
         self._durable_meta = self._meta
         self._durable_entries = len(self._entries)
         self._bytes = sum(len(command) for command, _, _ in self._entries)
-        self._note_changes(self._entries)
+        self._index_voter_changes(self._entries)
 
     def close(self) -> None:
         """Close the log; changes since the last `sync` are lost. Idempotent."""
         self._log.close()
 
     @property
-    def blank(self) -> bool:
+    def is_empty(self) -> bool:
         """Whether the base is missing: the node has no state of its group yet."""
-        return self._base is None
+        return self._snapshot is None
 
     @property
     def must_not_vote(self) -> bool:
@@ -115,15 +115,15 @@ class RaftStore:
         it has acknowledged entries and given votes that it has no record of. Or its log no longer counts, and a
         leader's base has not replaced it yet.
         """
-        return self.blank or self._meta.must_not_vote
+        return self.is_empty or self._meta.must_not_vote
 
     @property
-    def base(self) -> Base | None:
+    def snapshot(self) -> RaftSnapshot | None:
         """The snapshot that the log starts from; None while there is none."""
-        return self._base
+        return self._snapshot
 
     @property
-    def schema(self) -> int:
+    def required_schema(self) -> int:
         """The state schema that a reader of this log must support, even if its finalization is not committed yet."""
         return max(self._log.schema, self._added_schema)
 
@@ -135,40 +135,40 @@ class RaftStore:
     @property
     def voters(self) -> tuple[str, ...] | None:
         """The voters as of the latest entry in the log, committed or not, sorted; None while blank."""
-        return None if self._base is None else self.voters_at(self._entries[-1][1])
+        return None if self._snapshot is None else self.voters_at(self._entries[-1][1])
 
     def voters_at(self, index: int) -> tuple[str, ...]:
         """Return the voters as of an entry, sorted."""
-        assert self._base is not None
-        voters: Collection[str] = self._base.voters
+        assert self._snapshot is not None
+        voters: Collection[str] = self._snapshot.voters
         for at, change in self._changes:
-            if self._base.last[1] < at <= index:
-                voters = changed(voters, change)
+            if self._snapshot.last[1] < at <= index:
+                voters = apply_voter_change(voters, change)
         return tuple(sorted(voters))
 
-    def change_after(self, index: int) -> bool:
+    def has_voter_change_after(self, index: int) -> bool:
         """Return whether an entry after this index changes the voters."""
         return any(at > index for at, _ in self._changes)
 
-    def found(self, version: int, content: bytes, voters: Collection[str]) -> None:
+    def bootstrap_group(self, version: int, content: bytes, voters: Collection[str]) -> None:
         """Start a group from a snapshot, durably; RulesError when the store has one already, StorageError as `sync`."""
-        if not self.blank:
+        if not self.is_empty:
             raise PreconditionError(f"{self._where} already holds the state of a Raft group; use an empty folder")
         if len(self._entries) > 1:
             raise PreconditionError(f"{self._where} already holds log entries of a Raft group; use an empty folder")
-        base = Base.founding(version, content, tuple(sorted(voters)))
+        base = RaftSnapshot.for_new_group(version, content, tuple(sorted(voters)))
         self.clear()
         self.add(*base.before)
         self.add(*base.last)
-        self.replace_base(base)
+        self.replace_snapshot(base)
         self.sync()
         self.is_new = True
 
-    def replace_base(self, base: Base) -> None:
+    def replace_snapshot(self, base: RaftSnapshot) -> None:
         """Set a new base; the entries must begin with the two of the base by the next `sync`."""
-        self._base = base
+        self._snapshot = base
         self._added_schema = max(self._added_schema, read_snapshot_schema(base.content))
-        self._whole = True
+        self._needs_full_write = True
         self.setRaftCommitIndex(max(self._meta.commit_index, base.last[1]))
 
     def set_must_not_vote(self, *, must_not_vote: bool) -> None:
@@ -181,75 +181,75 @@ class RaftStore:
         A change of the commit index alone is written once a second at most, since the leader sends it again.
         """
         self._log.require_schema(self._added_schema)
-        if self._whole:
-            self._write_all()
-        elif self._removed or self._durable_entries < len(self._entries) or self._meta_due():
+        if self._needs_full_write:
+            self._write_full_image()
+        elif self._removed or self._durable_entries < len(self._entries) or self._is_hard_state_dirty():
             cut = (
                 self._entries[self._durable_entries][1]
                 if self._durable_entries < len(self._entries)
                 else self._entries[-1][1] + 1
             )
             change = [FORMAT, cut, self._entries[self._durable_entries :], *astuple(self._meta)]
-            for records in _frames(pack(change)):
+            for records in _split_into_frames(pack_msgpack(change)):
                 self._log.append(records)
             if self._log.wants_compaction(1 << 62, LOG_BYTES):  # also after too many files: each start makes one
-                self._log.compact(self._image())
+                self._log.compact(self._encode_image())
         else:
             return
         self._removed.clear()
         self._durable_entries = len(self._entries)
         self._durable_meta, self._commit_due = self._meta, False
 
-    def _write_all(self) -> None:
+    def _write_full_image(self) -> None:
         """Write everything as one snapshot of the log.
 
         The log requires a record before it, which holds the index of the snapshot's first entry.
         """
-        assert self._base is None or self._entries[:2] == [self._base.before, self._base.last]
+        assert self._snapshot is None or self._entries[:2] == [self._snapshot.before, self._snapshot.last]
         start = self._entries[0][1] if self._entries else 1
-        self._log.append([bytes([FIRST | LAST]) + pack([FORMAT, start])])
-        self._log.compact(self._image())
-        self._whole = False
+        self._log.append([bytes([FIRST | LAST]) + pack_msgpack([FORMAT, start])])
+        self._log.compact(self._encode_image())
+        self._needs_full_write = False
 
-    def _meta_due(self) -> bool:
+    def _is_hard_state_dirty(self) -> bool:
         durable = self._durable_meta
         must = self._meta != replace(durable, commit_index=self._meta.commit_index)
         return must or (self._commit_due and self._meta != durable)
 
-    def _image(self) -> bytes:
-        base = None if self._base is None else self._base.as_values()
-        return pack([FORMAT, base, self._entries, *astuple(self._meta)])
+    def _encode_image(self) -> bytes:
+        base = None if self._snapshot is None else self._snapshot.to_list()
+        return pack_msgpack([FORMAT, base, self._entries, *astuple(self._meta)])
 
-    def _read_image(self, values: object) -> None:
-        format_version, base, items, *meta = listed(values, 7)
-        _known(format_version)
-        self._base = None if base is None else base_of(base)
-        self._entries = list(entries(items, _index_before(items), 0))
-        if self._base is not None and self._entries[:2] != [self._base.before, self._base.last]:
+    def _load_image(self, values: object) -> None:
+        format_version, base, items, *meta = expect_list(values, 7)
+        _check_format(format_version)
+        self._snapshot = None if base is None else parse_snapshot(base)
+        self._entries = list(parse_entries(items, _index_before_first(items), 0))
+        if self._snapshot is not None and self._entries[:2] != [self._snapshot.before, self._snapshot.last]:
             raise ValueError("the entries do not begin where the snapshot ends")
-        self._meta = _meta(meta)
+        self._meta = _parse_hard_state(meta)
 
-    def _read_change(self, values: object, *, lost: bool) -> None:
+    def _replay_change(self, values: object, *, lost: bool) -> None:
         """Apply a change from the log; `lost` says that a snapshot existed which cannot be read."""
-        format_version, cut, *rest = listed(values)
-        _known(format_version)
-        start = integer(cut)
+        format_version, cut, *rest = expect_list(values)
+        _check_format(format_version)
+        start = expect_uint(cut)
         if not rest:
             # This record announces a snapshot of the entries from `start` on. If it was never written, the entries read
             # so far lead up to it; if they do not, it is lost.
             if lost and (not self._entries or self._entries[-1][1] < start):
                 raise ValueError(f"the snapshot that begins with entry {start} cannot be read")
             return
-        items, *meta = listed(rest, 5)
+        items, *meta = expect_list(rest, 5)
         kept = [it for it in self._entries if it[1] < start]
         last, term = (kept[-1][1], kept[-1][2]) if kept else (0, 0)
         if last != start - 1:
             raise ValueError(f"entry {start - 1} is missing")
-        self._entries = [*kept, *entries(items, start - 1, term)]
-        self._meta = _meta(meta)
+        self._entries = [*kept, *parse_entries(items, start - 1, term)]
+        self._meta = _parse_hard_state(meta)
 
-    def _note_changes(self, added: Collection[LogEntry]) -> None:
-        self._changes += [(it[1], change) for it in added if (change := change_of(it[0])) is not None]
+    def _index_voter_changes(self, added: Collection[LogEntry]) -> None:
+        self._changes += [(it[1], change) for it in added if (change := decode_voter_change(it[0])) is not None]
 
     # The interface that PySyncObj expects of a journal, with PySyncObj's names.
 
@@ -272,15 +272,15 @@ class RaftStore:
             self._removed.popleft()
         self._entries.append(added)
         self._bytes += len(command)
-        self._note_changes((added,))
+        self._index_voter_changes((added,))
         if FINALIZE_KIND in command:
-            schemas = (read_finalized_schema(payload[TAG_BYTES:]) for payload in bodies_of(command))
+            schemas = (read_finalized_schema(payload[TAG_BYTES:]) for payload in decode_payloads(command))
             self._added_schema = max((self._added_schema, *schemas))
 
     def clear(self) -> None:
         """Remove all entries."""
         self.deleteEntriesFrom(0)
-        self._whole = True
+        self._needs_full_write = True
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:  # noqa: N802, N803
         """Remove the entries from a position on."""
@@ -299,7 +299,7 @@ class RaftStore:
         self._bytes -= sum(len(command) for command, _, _ in self._entries[:entryTo])
         self._entries = self._entries[entryTo:]
         self._changes = [it for it in self._changes if it[0] >= self._entries[0][1]]
-        self._whole = True
+        self._needs_full_write = True
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:  # noqa: N802, N803
         """Set the commit index."""
@@ -329,7 +329,7 @@ class RaftStore:
         """Do nothing: PySyncObj calls this on shutdown, but the code that opened the store closes it."""
 
 
-def _frames(content: bytes) -> Iterator[list[bytes]]:
+def _split_into_frames(content: bytes) -> Iterator[list[bytes]]:
     """Split a change into records, grouped so that each group fits a frame of the log."""
     step = RECORD_BYTES_MAX - 1
     starts = range(0, len(content), step)
@@ -346,7 +346,7 @@ def _frames(content: bytes) -> Iterator[list[bytes]]:
     yield group
 
 
-def _joined(records: Collection[bytes]) -> Iterator[bytes]:
+def _join_records(records: Collection[bytes]) -> Iterator[bytes]:
     """Yield the changes whose records are all there."""
     parts: list[bytes] = []
     for record in records:
@@ -360,17 +360,22 @@ def _joined(records: Collection[bytes]) -> Iterator[bytes]:
             parts = []
 
 
-def _known(format_version: object) -> None:
+def _check_format(format_version: object) -> None:
     if format_version != FORMAT:
         raise ValueError("written by another version of this program")
 
 
-def _index_before(items: object) -> int:
+def _index_before_first(items: object) -> int:
     """Return the index before the first of some entries; 0 when there are none."""
-    first = next(iter(listed(items)), None)
-    return 0 if first is None else integer(listed(first, 3)[1]) - 1
+    first = next(iter(expect_list(items)), None)
+    return 0 if first is None else expect_uint(expect_list(first, 3)[1]) - 1
 
 
-def _meta(values: list[object]) -> Meta:
-    term, vote, commit_index, mute = values
-    return Meta(integer(term), None if vote is None else node_id(vote), integer(commit_index), flag(mute))
+def _parse_hard_state(values: list[object]) -> HardState:
+    term, vote, commit_index, must_not_vote = values
+    return HardState(
+        expect_uint(term),
+        None if vote is None else expect_node_id(vote),
+        expect_uint(commit_index),
+        expect_bool(must_not_vote),
+    )

@@ -9,7 +9,7 @@
 | random | a source of randomness passed to `install` | a seed replays a run |
 | PIPE_NOTIFIER_ENABLED | False | the pipe would wake a thread that does not exist here |
 
-`Core` (core.py) replaces what can be replaced per object.
+`SyncObjAdapter` (core.py) replaces what can be replaced per object.
 """
 
 from collections.abc import Callable
@@ -29,20 +29,20 @@ class RandomSource(Protocol):
         """A number in [0, 1)."""
 
 
-def install(clock: Callable[[], float], rng: RandomSource) -> None:
+def patch_pysyncobj(clock: Callable[[], float], rng: RandomSource) -> None:
     """Replace the names in the table above, for the whole process; `clock` is monotonic, in seconds."""
-    syncobj.pickle = SimpleNamespace(dumps=codec.dumps, loads=codec.loads)
-    syncobj.createJournal = _journal
-    syncobj.Serializer = _serializer
+    syncobj.pickle = SimpleNamespace(dumps=codec.dumps_voter_change, loads=codec.loads_voter_change)
+    syncobj.createJournal = _pass_through_journal
+    syncobj.Serializer = _pass_through_serializer
     syncobj.monotonicTime = clock
     syncobj.random = rng
     syncobj.PIPE_NOTIFIER_ENABLED = False
 
 
-def check_installed() -> None:
+def check_patched() -> None:
     """InvariantError unless `install` was called."""
-    if syncobj.createJournal is not _journal:
-        raise InvariantError("call p2p.consensus.substitutes.install before a voter is made")
+    if syncobj.createJournal is not _pass_through_journal:
+        raise InvariantError("call p2p.consensus.substitutes.patch_pysyncobj before a voter is made")
 
 
 def now() -> float:
@@ -55,9 +55,9 @@ def random_unit() -> float:
     return float(syncobj.random.random())
 
 
-def _journal(journal: object) -> object:
+def _pass_through_journal(journal: object) -> object:
     return journal
 
 
-def _serializer(_file: object, _batch: object, _fork: object, dumps: object, *_rest: object) -> object:
+def _pass_through_serializer(_file: object, _batch: object, _fork: object, dumps: object, *_rest: object) -> object:
     return dumps

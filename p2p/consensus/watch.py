@@ -13,15 +13,15 @@ from typing import Generic, Protocol, TypeVar
 
 from managers.log.replica import RecordListener
 from managers.state.ports import BusyError
-from p2p.consensus.watch_form import Records, WatchSnapshotChunk, encode
+from p2p.consensus.watch_form import RecordBatch, WatchSnapshotChunk, encode_response
 
 S_co = TypeVar("S_co", covariant=True)
 S = TypeVar("S")
 FRAMES_MAX = 16  # encoded answers kept for equal requests; a new version discards all
-DUMPS_MAX = 2  # snapshots kept for followers that have begun to fetch them
+SNAPSHOTS_MAX = 2  # snapshots kept for followers that have begun to fetch them
 
 
-class Watched(Protocol[S_co]):
+class WatchedReplica(Protocol[S_co]):
     """The replica that is followed."""
 
     @property
@@ -40,7 +40,7 @@ class Watched(Protocol[S_co]):
 
 
 @dataclass(frozen=True, slots=True)
-class FeedSettings:
+class WatchFeedLimits:
     """How much is kept, and for how many followers."""
 
     records_max: int = 8192
@@ -63,25 +63,27 @@ class WatchRequest:
 class WatchFeed(Generic[S]):
     """Serves the records of one replica from now on, and snapshots of its state."""
 
-    def __init__(self, replica: Watched[S], dump: Callable[[S], bytes], settings: FeedSettings | None = None) -> None:
+    def __init__(
+        self, replica: WatchedReplica[S], dump: Callable[[S], bytes], settings: WatchFeedLimits | None = None
+    ) -> None:
         """`dump` makes a snapshot of a state; it runs in a thread."""
         self._replica = replica
         self._serialize = dump
-        self._settings = settings or FeedSettings()
+        self._settings = settings or WatchFeedLimits()
         self._records: deque[bytes] = deque()
         self._bytes = 0
-        self._last = replica.version  # version of the last record that is kept, or of the replica when none is
+        self._last_version = replica.version  # version of the last record that is kept, or of the replica when none is
         self._frames: OrderedDict[int, bytes] = OrderedDict()
-        self._frames_of = -1  # the version that `_frames` belongs to
-        self._dumps: OrderedDict[int, bytes] = OrderedDict()
-        self._dumping = asyncio.Lock()
+        self._frames_version = -1  # the version that `_frames` belongs to
+        self._snapshots: OrderedDict[int, bytes] = OrderedDict()
+        self._snapshot_lock = asyncio.Lock()
         self.waiters = 0
-        replica.on_record(self._take)
+        replica.on_record(self._append_record)
 
     async def answer(self, wanted: WatchRequest) -> bytes:
         """Answer a follower; BusyError when too many wait already."""
-        if wanted.snapshot is not None and (content := self._dumps.get(wanted.snapshot[0])) is not None:
-            return self._piece(wanted.snapshot[0], content, wanted.snapshot[1])
+        if wanted.snapshot is not None and (content := self._snapshots.get(wanted.snapshot[0])) is not None:
+            return self._encode_chunk(wanted.snapshot[0], content, wanted.snapshot[1])
         if self.waiters >= self._settings.waiters_max:
             raise BusyError(f"{self.waiters} nodes are already following this voter; ask another voter")
         self.waiters += 1
@@ -90,65 +92,65 @@ class WatchFeed(Generic[S]):
                 # A follower that comes from another voter may be ahead of this one, which gets time to catch up.
                 ahead = wanted.since > self._replica.version
                 await self._replica.changed(wanted.since - ahead, wanted.wait_s)
-            self._align()
-            if wanted.since and self._first <= wanted.since + 1 and wanted.since <= self._last:
-                return self._records_since(wanted.since)
-            return self._piece(*await self._get_snapshot(), 0)
+            self._drop_stale_records()
+            if wanted.since and self._first_version <= wanted.since + 1 and wanted.since <= self._last_version:
+                return self._encode_records_since(wanted.since)
+            return self._encode_chunk(*await self._get_snapshot(), 0)
         finally:
             self.waiters -= 1
 
     @property
-    def _first(self) -> int:
+    def _first_version(self) -> int:
         """The version of the first record that is kept, or of the next one when none is."""
-        return self._last - len(self._records) + 1
+        return self._last_version - len(self._records) + 1
 
-    def _align(self, version: int | None = None) -> None:
+    def _drop_stale_records(self, version: int | None = None) -> None:
         """Drop the kept records if they do not lead up to the replica's state: a snapshot was installed since."""
-        if (here := self._replica.version if version is None else version) != self._last:
+        if (here := self._replica.version if version is None else version) != self._last_version:
             self._records.clear()
-            self._bytes, self._last = 0, here
+            self._bytes, self._last_version = 0, here
 
-    def _take(self, version: int, body: bytes) -> None:
-        self._align(version - 1)
+    def _append_record(self, version: int, body: bytes) -> None:
+        self._drop_stale_records(version - 1)
         self._records.append(body)
-        self._last = version
+        self._last_version = version
         self._bytes += len(body)
         while len(self._records) > self._settings.records_max or self._bytes > self._settings.bytes_max:
             self._bytes -= len(self._records.popleft())
 
-    def _records_since(self, since: int) -> bytes:
+    def _encode_records_since(self, since: int) -> bytes:
         """Return the records after a version, as many as fit; the encoded answer is kept for equal requests."""
-        if self._frames_of != self._last:
+        if self._frames_version != self._last_version:
             self._frames.clear()
-            self._frames_of = self._last
+            self._frames_version = self._last_version
         if (known := self._frames.get(since)) is not None:
             return known
         bodies: list[bytes] = []
         size = 0
-        for body in islice(self._records, since + 1 - self._first, None):
+        for body in islice(self._records, since + 1 - self._first_version, None):
             size += len(body)
             if bodies and size > self._settings.response_bytes_max:
                 break
             bodies.append(body)
-        frame = self._frames[since] = encode(Records(since + 1, tuple(bodies)))
+        frame = self._frames[since] = encode_response(RecordBatch(since + 1, tuple(bodies)))
         while len(self._frames) > FRAMES_MAX:
             self._frames.popitem(last=False)
         return frame
 
     async def _get_snapshot(self) -> tuple[int, bytes]:
         """Return a snapshot that the kept records continue; one is made at a time."""
-        async with self._dumping:
-            if self._dumps:
-                version = next(reversed(self._dumps))
-                if self._first <= version + 1 and version <= self._replica.version:
-                    return version, self._dumps[version]
+        async with self._snapshot_lock:
+            if self._snapshots:
+                version = next(reversed(self._snapshots))
+                if self._first_version <= version + 1 and version <= self._replica.version:
+                    return version, self._snapshots[version]
             version, state = self._replica.version, self._replica.state
             content = await asyncio.to_thread(self._serialize, state)
-            self._dumps[version] = content
-            while len(self._dumps) > DUMPS_MAX:
-                self._dumps.popitem(last=False)
+            self._snapshots[version] = content
+            while len(self._snapshots) > SNAPSHOTS_MAX:
+                self._snapshots.popitem(last=False)
             return version, content
 
-    def _piece(self, version: int, content: bytes, offset: int) -> bytes:
+    def _encode_chunk(self, version: int, content: bytes, offset: int) -> bytes:
         part = content[offset : offset + self._settings.response_bytes_max]
-        return encode(WatchSnapshotChunk(version, len(content), min(offset, len(content)), part))
+        return encode_response(WatchSnapshotChunk(version, len(content), min(offset, len(content)), part))

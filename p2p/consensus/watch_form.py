@@ -14,7 +14,7 @@ from managers.log.log_format import RECORD_BYTES_MAX, SNAPSHOT_BYTES_MAX
 
 CONTENT_BYTES_MAX = 4 << 20  # of records, or of a part of a snapshot
 SPARE_BYTES = RECORD_BYTES_MAX + (64 << 10)  # room for one record beyond the limit, and the encoding
-WHOLE_BYTES_MAX = CONTENT_BYTES_MAX + SPARE_BYTES  # longest answer that a follower accepts
+RESPONSE_BYTES_MAX = CONTENT_BYTES_MAX + SPARE_BYTES  # longest answer that a follower accepts
 STATE_BYTES_MAX = SNAPSHOT_BYTES_MAX
 RECORDS_MAX = 100_000  # in an answer: the smallest record has some bytes
 VERSION_MAX = (1 << 62) - 1
@@ -22,11 +22,11 @@ RECORDS, SNAPSHOT, COMPRESSED = 1, 2, 3
 
 
 @dataclass(frozen=True, slots=True)
-class Records:
+class RecordBatch:
     """Records in their order; none if nothing is new."""
 
     first: int  # version of the first record, or of the next one when there are none
-    bodies: tuple[bytes, ...]
+    payloads: tuple[bytes, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,32 +39,37 @@ class WatchSnapshotChunk:
     content: bytes
 
 
-def encode(response: Records | WatchSnapshotChunk) -> bytes:
+def encode_response(response: RecordBatch | WatchSnapshotChunk) -> bytes:
     """Encode an answer."""
-    if isinstance(response, Records):
-        return bytes(msgpack.packb([RECORDS, response.first, list(response.bodies)]))
+    if isinstance(response, RecordBatch):
+        return bytes(msgpack.packb([RECORDS, response.first, list(response.payloads)]))
     return bytes(msgpack.packb([SNAPSHOT, response.version, response.total, response.offset, response.content]))
 
 
-def compress(content: bytes) -> bytes:
+def compress_response(content: bytes) -> bytes:
     """An encoded response in its compressed form, unless that is longer."""
     return min(content, bytes(msgpack.packb([COMPRESSED, zlib.compress(content)])), key=len)
 
 
-def decode(content: bytes) -> Records | WatchSnapshotChunk:
+def decode_response(content: bytes) -> RecordBatch | WatchSnapshotChunk:
     """Decode an answer."""
-    if len(content) > WHOLE_BYTES_MAX:
+    if len(content) > RESPONSE_BYTES_MAX:
         raise ValueError("the voter's response exceeds the size limit")
     fields = msgpack.unpackb(content, strict_map_key=True)
     match fields:
         case [3, bytes() as compressed]:
             fields = msgpack.unpackb(_decompress(compressed), strict_map_key=True)
     match fields:
-        case [1, first, list() as bodies] if len(bodies) <= RECORDS_MAX:
-            return Records(_number(first), tuple(_octets(payload, RECORD_BYTES_MAX) for payload in bodies))
-        case [2, version, total, offset, piece]:
+        case [1, first, list() as payloads] if len(payloads) <= RECORDS_MAX:
+            return RecordBatch(
+                _expect_uint(first), tuple(_expect_bytes(payload, RECORD_BYTES_MAX) for payload in payloads)
+            )
+        case [2, version, total, offset, chunk]:
             found = WatchSnapshotChunk(
-                _number(version), _number(total), _number(offset), _octets(piece, CONTENT_BYTES_MAX)
+                _expect_uint(version),
+                _expect_uint(total),
+                _expect_uint(offset),
+                _expect_bytes(chunk, CONTENT_BYTES_MAX),
             )
             if found.total > STATE_BYTES_MAX or found.offset + len(found.content) > found.total:
                 raise ValueError("invalid response: the snapshot is too large, or a part extends past its end")
@@ -76,7 +81,7 @@ def decode(content: bytes) -> Records | WatchSnapshotChunk:
 def _decompress(compressed: bytes) -> bytes:
     stream = zlib.decompressobj()
     try:
-        content = stream.decompress(compressed, WHOLE_BYTES_MAX)
+        content = stream.decompress(compressed, RESPONSE_BYTES_MAX)
     except zlib.error as error:
         raise ValueError(f"invalid response: it cannot be decompressed ({error})") from error
     if not stream.eof:
@@ -84,13 +89,13 @@ def _decompress(compressed: bytes) -> bytes:
     return content
 
 
-def _number(value: object) -> int:
+def _expect_uint(value: object) -> int:
     if type(value) is not int or not 0 <= value <= VERSION_MAX:
         raise ValueError("expected a number")
     return value
 
 
-def _octets(value: object, size_max: int) -> bytes:
+def _expect_bytes(value: object, size_max: int) -> bytes:
     if not isinstance(value, bytes) or len(value) > size_max:
         raise ValueError("invalid response: a field is too large or is not binary data")
     return value

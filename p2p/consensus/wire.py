@@ -1,6 +1,6 @@
 """The messages between voters, encoded as msgpack: a list of the message type's number and the fields.
 
-`decode` checks every field: types and ranges, that entries follow each other, and that the receiver can apply
+`decode_message` checks every field: types and ranges, that entries follow each other, and that the receiver can apply
 them.
 """
 
@@ -10,14 +10,14 @@ from dataclasses import dataclass
 from p2p.consensus.codec import (
     ENTRY_BYTES_MAX,
     LogEntry,
-    bodies_of,
-    entries,
-    flag,
-    integer,
-    listed,
-    octets,
-    pack,
-    unpack,
+    decode_payloads,
+    expect_bool,
+    expect_bytes,
+    expect_list,
+    expect_uint,
+    pack_msgpack,
+    parse_entries,
+    unpack_msgpack,
 )
 from ringrift_core.errors import RingriftError
 
@@ -68,7 +68,7 @@ class InstallSnapshot:
 
 
 @dataclass(frozen=True, slots=True)
-class NextIndex:
+class AppendResponse:
     """A follower's answer to a leader: the entry that it needs next."""
 
     term: int  # of the sender when it answered
@@ -87,7 +87,7 @@ class RequestVote:
 
 
 @dataclass(frozen=True, slots=True)
-class Vote:
+class VoteGranted:
     """Gives the sender's vote to a candidate; a refusal is not sent."""
 
     term: int
@@ -112,7 +112,7 @@ class ForwardResponse:
 
 
 @dataclass(frozen=True, slots=True)
-class LeadNow:
+class TimeoutNow:
     """A leader asks another voter to take over the leadership."""
 
     term: int
@@ -136,15 +136,15 @@ class PreVoteResponse:
     granted: bool
 
 
-Message = (
+RaftMessage = (
     AppendEntries
     | InstallSnapshot
-    | NextIndex
+    | AppendResponse
     | RequestVote
-    | Vote
+    | VoteGranted
     | ForwardedCommand
     | ForwardResponse
-    | LeadNow
+    | TimeoutNow
     | PreVote
     | PreVoteResponse
     | IdleHeartbeat
@@ -152,73 +152,73 @@ Message = (
 )
 
 
-def encode(message: Message) -> bytes:
+def encode_message(message: RaftMessage) -> bytes:
     """Encode a message as a frame."""
-    return pack([NUMBERS[type(message)], *(getattr(message, name) for name in message.__slots__)])
+    return pack_msgpack([NUMBERS[type(message)], *(getattr(message, name) for name in message.__slots__)])
 
 
-def decode(frame: bytes) -> Message:
+def decode_message(frame: bytes) -> RaftMessage:
     """Decode a frame; WireError when it holds no valid message."""
     try:
-        number, *fields = listed(unpack(frame))
-        return DECODERS[integer(number)](fields)
+        number, *fields = expect_list(unpack_msgpack(frame))
+        return DECODERS[expect_uint(number)](fields)
     except (ValueError, IndexError) as error:
         raise WireError(f"an invalid frame: {error}") from error
 
 
-def _append_entries(fields: list[object]) -> AppendEntries:
-    term, commit, index, before, items = listed(fields, 5)
-    found = entries(items, integer(index), integer(before))
-    if max((it[2] for it in found), default=integer(before)) > integer(term):
+def _decode_append_entries(fields: list[object]) -> AppendEntries:
+    term, commit, index, before, items = expect_list(fields, 5)
+    found = parse_entries(items, expect_uint(index), expect_uint(before))
+    if max((it[2] for it in found), default=expect_uint(before)) > expect_uint(term):
         raise ValueError("an entry has a later term than its leader")
-    return AppendEntries(integer(term), integer(commit), integer(index), integer(before), found)
+    return AppendEntries(expect_uint(term), expect_uint(commit), expect_uint(index), expect_uint(before), found)
 
 
 def _decode_install_snapshot(fields: list[object]) -> InstallSnapshot:
-    term, offset, last, content = listed(fields, 4)
-    part = octets(content, PART_BYTES_MAX)
-    return InstallSnapshot(integer(term), integer(offset), flag(last), part)
+    term, offset, last, content = expect_list(fields, 4)
+    part = expect_bytes(content, PART_BYTES_MAX)
+    return InstallSnapshot(expect_uint(term), expect_uint(offset), expect_bool(last), part)
 
 
-def _next_index(fields: list[object]) -> NextIndex:
-    term, next_index, reset, success = listed(fields, 4)
-    return NextIndex(integer(term), integer(next_index), flag(reset), flag(success))
+def _decode_append_response(fields: list[object]) -> AppendResponse:
+    term, next_index, reset, success = expect_list(fields, 4)
+    return AppendResponse(expect_uint(term), expect_uint(next_index), expect_bool(reset), expect_bool(success))
 
 
-def _command(fields: list[object]) -> ForwardedCommand:
-    number, content = listed(fields, 2)
-    command = octets(content, ENTRY_BYTES_MAX)
-    if not bodies_of(command):
+def _decode_forwarded_command(fields: list[object]) -> ForwardedCommand:
+    number, content = expect_list(fields, 2)
+    command = expect_bytes(content, ENTRY_BYTES_MAX)
+    if not decode_payloads(command):
         raise ValueError("a forwarded command is empty")
-    return ForwardedCommand(integer(number), command)
+    return ForwardedCommand(expect_uint(number), command)
 
 
 def _decode_pre_vote_response(fields: list[object]) -> PreVoteResponse:
-    number, term, granted = listed(fields, 3)
-    return PreVoteResponse(integer(number), integer(term), flag(granted))
+    number, term, granted = expect_list(fields, 3)
+    return PreVoteResponse(expect_uint(number), expect_uint(term), expect_bool(granted))
 
 
-def _numbers(make: Callable[..., Message], count: int) -> Callable[[list[object]], Message]:
+def _make_int_decoder(make: Callable[..., RaftMessage], count: int) -> Callable[[list[object]], RaftMessage]:
     """Return the decoder of a message whose fields are all numbers."""
-    return lambda fields: make(*(integer(value) for value in listed(fields, count)))
+    return lambda fields: make(*(expect_uint(value) for value in expect_list(fields, count)))
 
 
-DECODERS: tuple[Callable[[list[object]], Message], ...] = (
-    _append_entries,
+DECODERS: tuple[Callable[[list[object]], RaftMessage], ...] = (
+    _decode_append_entries,
     _decode_install_snapshot,
-    _next_index,
-    _numbers(RequestVote, 3),
-    _numbers(Vote, 1),
-    _command,
-    _numbers(ForwardResponse, 4),
-    _numbers(LeadNow, 1),
-    _numbers(PreVote, 3),
+    _decode_append_response,
+    _make_int_decoder(RequestVote, 3),
+    _make_int_decoder(VoteGranted, 1),
+    _decode_forwarded_command,
+    _make_int_decoder(ForwardResponse, 4),
+    _make_int_decoder(TimeoutNow, 1),
+    _make_int_decoder(PreVote, 3),
     _decode_pre_vote_response,
-    _numbers(IdleHeartbeat, 4),
-    _numbers(LeaderAlive, 1),
+    _make_int_decoder(IdleHeartbeat, 4),
+    _make_int_decoder(LeaderAlive, 1),
 )
 KINDS = (
-    AppendEntries, InstallSnapshot, NextIndex, RequestVote, Vote, ForwardedCommand, ForwardResponse, LeadNow, PreVote,
+    AppendEntries, InstallSnapshot, AppendResponse, RequestVote, VoteGranted, ForwardedCommand, ForwardResponse, TimeoutNow, PreVote,
     PreVoteResponse, IdleHeartbeat, LeaderAlive,
 )  # fmt: skip
 NUMBERS = {kind: number for number, kind in enumerate(KINDS)}  # the index into DECODERS

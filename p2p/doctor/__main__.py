@@ -107,18 +107,18 @@ def state_found(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[str, ...
     from managers.log.log_files import DiskFolder  # noqa: PLC0415
     from managers.log.log_recovery import read_log_folder  # noqa: PLC0415
     from managers.state.machine import StateMachine  # noqa: PLC0415
-    from p2p.consensus.state_copy import read_copy  # noqa: PLC0415
+    from p2p.consensus.state_copy import read_state_copy  # noqa: PLC0415
     from p2p.consensus.store import RaftStore  # noqa: PLC0415
     from p2p.membership.recovery import state_of  # noqa: PLC0415
 
     machine, store = StateMachine(), RaftStore(DiskFolder(paths.group))
     if paths.group.exists():
-        store.read()
-    if not store.blank:
+        store.load_read_only()
+    if not store.is_empty:
         return *state_of(store)[:2], ()
     found = read_log_folder(DiskFolder(paths.log))
     if found is None:
-        copy = read_copy(paths.state_copy)
+        copy = read_state_copy(paths.state_copy)
         return (machine.initial(), 0, ()) if copy is None else (machine.load(copy.content), copy.version, ())
     state = machine.initial() if found.snapshot is None else machine.load(found.snapshot)
     for body in found.records:

@@ -18,7 +18,7 @@ from managers.runtime.service import Service
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.members import LEADER
-from p2p.consensus.following import Calls
+from p2p.consensus.following import NodeRequester
 from p2p.net.node_calls import CallError, CallRefused
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import StorageError
@@ -72,7 +72,7 @@ class LogShipper:
     def __init__(
         self,
         local: LocalNode,
-        calls: Calls,
+        calls: NodeRequester,
         store: LogTailStore,
         secrets: Callable[[], Iterable[str]],
         monotonic: Callable[[], float] = time.monotonic,

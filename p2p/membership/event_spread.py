@@ -24,7 +24,7 @@ from managers.events.events import make_event
 from managers.runtime.service import Beat
 from managers.state.ports import BusyError, StateSource
 from managers.state.record import StateRecord
-from p2p.consensus.following import Calls
+from p2p.consensus.following import NodeRequester
 from p2p.membership.budget import Rate, SiteBudget
 from p2p.membership.event_seal import EventSeal, SharedEvent
 from p2p.membership.gossip_service import GossipService
@@ -59,7 +59,7 @@ class EventBroadcaster:
     def __init__(
         self,
         router: EventRouter,
-        calls: Calls,
+        calls: NodeRequester,
         gossip: GossipService,
         source: StateSource,
         seal: EventSeal,

@@ -27,7 +27,7 @@ from managers.state.bounds import OUT_OF_BOUNDS, find_violation
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.members import LEADER, RoleLease
 from managers.state.record import Count, StateRecord
-from p2p.consensus.following import Calls
+from p2p.consensus.following import NodeRequester
 from p2p.net.node_calls import CallError, CallRefused
 
 BEATS_PER_LEASE = 4
@@ -92,7 +92,7 @@ class Heartbeat:
     def __init__(
         self,
         node: str,
-        calls: Calls,
+        calls: NodeRequester,
         consensus: Followed,
         report: Callable[[HeartbeatTimes], NodeReport],
         clocks: Clocks,

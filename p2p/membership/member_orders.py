@@ -17,7 +17,7 @@ from managers.state.commands import CommandPayload, Drain, Leave, SetVoters
 from managers.state.members import Member
 from managers.state.record import Name, StateRecord, Text
 from managers.state.tokens import PendingGuest
-from p2p.consensus.following import Calls
+from p2p.consensus.following import NodeRequester
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallError, CallRefused
 
@@ -64,7 +64,7 @@ class MemberResponse(StateRecord):
 class MemberAdmin:
     """Carries out orders about members; RequestError for one that is impossible says what to do instead."""
 
-    def __init__(self, local: "LocalNode", voters: "VoterView", exchange: "Exchange", calls: Calls) -> None:
+    def __init__(self, local: "LocalNode", voters: "VoterView", exchange: "Exchange", calls: NodeRequester) -> None:
         self._local = local
         self._view = voters
         self._exchange = exchange

@@ -15,7 +15,7 @@ from pathlib import Path
 from managers.runtime.node_store import Json
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
-from p2p.consensus.following import Calls
+from p2p.consensus.following import NodeRequester
 from p2p.membership.resting import GUEST_FACT, NAME_FACT, REMOVED_FACT
 from p2p.membership.voter_view import fetch_status
 from p2p.net.node_calls import CallError
@@ -35,7 +35,9 @@ class MembershipStatus(Enum):
 class MembershipWatch:
     """Watches the membership of one node; call `check` every few seconds."""
 
-    def __init__(self, node: str, calls: Calls, forget_after_s: Callable[[], float], wall: Callable[[], float]) -> None:
+    def __init__(
+        self, node: str, calls: NodeRequester, forget_after_s: Callable[[], float], wall: Callable[[], float]
+    ) -> None:
         """`forget_after_s` returns the silence after which a node like this one is forgotten, 0 for never.
 
         `wall` gives unix seconds by the machine's clock, which keeps running while the machine sleeps.

@@ -23,8 +23,8 @@ from managers.log.log_files import DiskFolder
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
-from p2p.consensus.codec import TAG_BYTES, bodies_of
-from p2p.consensus.state_copy import read_copy
+from p2p.consensus.codec import TAG_BYTES, decode_payloads
+from p2p.consensus.state_copy import read_state_copy
 from p2p.consensus.store import RaftStore
 from p2p.membership.adoption import FACT
 from p2p.membership.kept import ADOPTED, CONTACTS
@@ -115,12 +115,12 @@ def recoverable(root: Path) -> Iterator[Recoverable]:
         path = fresh if interrupted else folder.group
         store = RaftStore(DiskFolder(path))
         if path.exists():
-            store.read()
-        if store.base is not None:
+            store.load_read_only()
+        if store.snapshot is not None:
             state, version, uncertain = state_of(store)
             mute, voters = store.must_not_vote, store.voters or ()
             yield Recoverable(folder, node, state, version, voters, uncertain, mute, interrupted)
-        elif (copy := read_copy(folder.state_copy)) is not None:
+        elif (copy := read_state_copy(folder.state_copy)) is not None:
             state = StateMachine().load(copy.content)
             yield Recoverable(
                 folder, node, state, copy.version, copy.voters, uncertain=0, mute=False, interrupted=False, copied=True
@@ -134,11 +134,11 @@ def recoverable(root: Path) -> Iterator[Recoverable]:
 
 def state_of(store: RaftStore) -> tuple[ClusterState, int, int]:
     """Apply all commands of a voter's log: the state, its version, and how many were not known to be agreed on."""
-    machine, base = StateMachine(), store.base
+    machine, base = StateMachine(), store.snapshot
     assert base is not None
     state, version, uncertain = machine.load(base.content), base.version, 0
     for command, index, _term in store[2:]:  # the first two are in the dump
-        for payload in bodies_of(command):
+        for payload in decode_payloads(command):
             state, _ = machine.apply(state, payload[TAG_BYTES:])
             version += 1
             uncertain += index > store.getRaftCommitIndex()
@@ -176,7 +176,7 @@ def _found(path: Path, found: Recoverable, cluster_id: str) -> None:
     store = RaftStore(DiskFolder(path))
     store.open()
     try:
-        store.found(found.version, StateMachine().dump(found.state.model_copy(update=new)), (found.node,))
+        store.bootstrap_group(found.version, StateMachine().dump(found.state.model_copy(update=new)), (found.node,))
     finally:
         store.close()
     sync_folder(path.parent)

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 
 from managers.state.cluster_state import ClusterState
-from p2p.consensus.following import Calls
+from p2p.consensus.following import NodeRequester
 from p2p.membership.bootstrap import CONTACTS_MAX, Contact
 from p2p.membership.voter_report import VoterReport
 from p2p.membership.voter_view import QUERIED_MAX, VoterView, fetch_status
@@ -30,7 +30,7 @@ class Removal:
     def __init__(
         self,
         node: str,
-        calls: Calls,
+        calls: NodeRequester,
         voters: VoterView,
         learned: Callable[[Iterable[Contact]], None],
         monotonic: Callable[[], float],

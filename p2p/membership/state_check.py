@@ -18,7 +18,7 @@ from pydantic import Field, ValidationError
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.record import Count, Digest, Name, StateRecord
 from p2p.consensus.consensus_switch import ConsensusSwitch
-from p2p.consensus.following import Calls, NonVoterConsensus
+from p2p.consensus.following import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.net.node_calls import CallError
 
@@ -47,7 +47,7 @@ class StateCheck:
         self,
         node: str,
         consensus: ConsensusSwitch[ClusterState, CommandResult],
-        calls: Calls,
+        calls: NodeRequester,
         serialize: Callable[[ClusterState], bytes],
         monotonic: Callable[[], float],
     ) -> None:

@@ -14,7 +14,7 @@ from pydantic import ValidationError
 from managers.local_node import LocalNode
 from managers.state.commands import FinalizeUpgrade
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.consensus.following import Calls
+from p2p.consensus.following import NodeRequester
 from p2p.membership.upgrade_status import (
     FinalizeResponse,
     SupportedSchema,
@@ -39,7 +39,7 @@ CHECK_S = 5.0  # between two checks whether this node is too old
 class ClusterUpgrade:
     """The upgrade of the cluster, as one node sees it."""
 
-    def __init__(self, local: LocalNode, calls: Calls) -> None:
+    def __init__(self, local: LocalNode, calls: NodeRequester) -> None:
         self._local = local
         self._calls = calls
         self._support = local.membership.schemas

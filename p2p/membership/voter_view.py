@@ -13,7 +13,7 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.line import one_line
 from managers.state.members import LEADER, Member
 from p2p.consensus.consensus_switch import ConsensusSwitch
-from p2p.consensus.following import Calls, NonVoterConsensus
+from p2p.consensus.following import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.bootstrap import contacts_in
 from p2p.membership.voter_report import VOTERS_MAX, VoterReport, VotersResponse, put_together
@@ -36,7 +36,7 @@ class VoterView:
         self,
         node: "LocalNode",
         seat: ConsensusSwitch[ClusterState, CommandResult],
-        calls: Calls,
+        calls: NodeRequester,
         monotonic: Callable[[], float],
     ) -> None:
         self._node = node
@@ -88,7 +88,7 @@ class VoterView:
         engine, now = self._seat.engine, self._monotonic()
         missing: set[str] = set()
         if isinstance(engine, RaftConsensus) and engine.voter_status is not None:
-            missing = set(engine.voter_status.voters) - {self._node.name, *engine.connected}
+            missing = set(engine.voter_status.voters) - {self._node.name, *engine.connected_peers}
         self._missing = {node: self._missing.get(node, now) for node in missing}
 
     def own_report(self) -> VoterReport:
@@ -136,13 +136,13 @@ class VoterView:
         return f"{waits}; these nodes cannot vote, because no other node can connect to them: {unreachable}"
 
 
-async def fetch_status(calls: Calls, nodes: Iterable[str]) -> dict[str, VoterReport | CallError]:
+async def fetch_status(calls: NodeRequester, nodes: Iterable[str]) -> dict[str, VoterReport | CallError]:
     """Ask nodes for their own status, or get the error if one does not respond. Only the first QUERIED_MAX, at once."""
     names = [*nodes][:QUERIED_MAX]
     return dict(zip(names, await asyncio.gather(*(_fetch_report(calls, node) for node in names)), strict=True))
 
 
-async def _fetch_report(calls: Calls, node: str) -> VoterReport | CallError:
+async def _fetch_report(calls: NodeRequester, node: str) -> VoterReport | CallError:
     try:
         content = await calls.request(node, "GET", REPORT_ROUTE, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
         found = VoterReport.model_validate_json(content)

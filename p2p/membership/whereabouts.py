@@ -15,7 +15,7 @@ from config.node_section import NodeSettings
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.ports import StateSource
-from p2p.consensus.following import Calls
+from p2p.consensus.following import NodeRequester
 from p2p.membership.addresses import names_of
 from p2p.membership.reach import NAMED_MAX, DialBackRequest, Reached, reached_by
 from p2p.net.node_calls import CallError
@@ -41,7 +41,7 @@ class AddressMonitor:
         self,
         node: NodeSettings,
         public_key: str,
-        calls: Calls,
+        calls: NodeRequester,
         source: StateSource,
         save_addresses: SaveAddresses,
         relays: Relays,

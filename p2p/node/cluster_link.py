@@ -18,7 +18,7 @@ from managers.state.cluster_state import ClusterState, CommandResult, Transition
 from managers.state.machine import StateMachine
 from p2p.consensus.consensus_switch import ConsensusEngine, ConsensusSwitch
 from p2p.consensus.following import NonVoterConsensus
-from p2p.consensus.raft_consensus import RaftConsensus, Voter
+from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
 from p2p.exchange.rate_limiter import MBIT_BYTES, RateLimiter
 from p2p.membership.bootstrap import CONTACTS_MAX, Contact
 from p2p.membership.gossip_service import GossipService
@@ -111,7 +111,7 @@ class ClusterLink:
         """Take over a connection that another voter has opened to the node's port; close it if this node follows."""
         engine = self.consensus.engine
         if isinstance(engine, RaftConsensus):
-            engine.accept(connection)
+            engine.accept_connection(connection)
         else:
             connection.close()
 
@@ -204,7 +204,7 @@ class ClusterLink:
     def _raft(
         self, cluster_id: str, voters: tuple[str, ...], base: tuple[int, Callable[[], bytes]] | None = None
     ) -> ClusterEngine:
-        voter = Voter(
+        voter = VoterConfig(
             cluster_id=cluster_id,
             node=self._node.node_id,
             key_path=self.basics.folder.key,

@@ -20,7 +20,7 @@ from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
-from p2p.consensus.following import Calls
+from p2p.consensus.following import NodeRequester
 from p2p.net.node_calls import CallError, CallRefused
 from p2p.notify.notifier import Notifier, Sender
 from p2p.notify.records import LOGS_BYTES_MAX, NotificationLogs
@@ -36,7 +36,12 @@ class ClusterSender(Sender):
     """A node as one of the possible senders of its cluster."""
 
     def __init__(
-        self, node: LocalNode, calls: Calls, board: StatusCache, outages: OutageDetector, link: Callable[[], str]
+        self,
+        node: LocalNode,
+        calls: NodeRequester,
+        board: StatusCache,
+        outages: OutageDetector,
+        link: Callable[[], str],
     ) -> None:
         super().__init__(node.name, link)
         self._node, self._calls, self._board, self._outages = node, calls, board, outages

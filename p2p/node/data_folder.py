@@ -129,7 +129,7 @@ def has_group(folder: NodeFolder) -> bool:
     except FolderInUseError:
         return True
     try:
-        return not store.blank
+        return not store.is_empty
     finally:
         store.close()
 

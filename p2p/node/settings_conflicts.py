@@ -33,7 +33,7 @@ from managers.state.schema import FINALIZE_COMMAND
 from managers.state.settings import SettingValues
 from p2p.api.answers import ConfigResponse
 from p2p.api.settings_records import ClusterConfig
-from p2p.consensus.following import Calls
+from p2p.consensus.following import NodeRequester
 from p2p.net.node_calls import CallError
 from p2p.node.settings_sync import SettingsSync
 from ringrift_core.backoff import backoff_s
@@ -74,7 +74,9 @@ class _Fetch:
 class SettingsConflicts:
     """Keeps `local.status.settings_conflicts` up to date."""
 
-    def __init__(self, local: LocalNode, sync: SettingsSync, calls: Calls, monotonic: Callable[[], float]) -> None:
+    def __init__(
+        self, local: LocalNode, sync: SettingsSync, calls: NodeRequester, monotonic: Callable[[], float]
+    ) -> None:
         self._local, self._sync, self._calls, self._monotonic = local, sync, calls, monotonic
         self._fetches: dict[tuple[str, int, bool], _Fetch] = {}  # by node, session and whether the state is seeded
 

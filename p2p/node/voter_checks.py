@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Sequence, Set
 from managers.local_node import LocalNode
 from managers.state.cluster_state import ClusterState, CommandResult
 from p2p.consensus.consensus_switch import ConsensusSwitch
-from p2p.consensus.following import Calls, NonVoterConsensus
+from p2p.consensus.following import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.heartbeat import BEATS_PER_LEASE, Heartbeat
 from p2p.membership.voter_report import VoterReport
@@ -34,7 +34,7 @@ class VoterChecks:
     def __init__(
         self,
         local: LocalNode,
-        calls: Calls,
+        calls: NodeRequester,
         consensus: ConsensusSwitch[ClusterState, CommandResult],
         heartbeat: Heartbeat,
         monotonic: Callable[[], float] = time.monotonic,
@@ -67,7 +67,7 @@ class VoterChecks:
         if not isinstance(engine, RaftConsensus):
             return
         if leads:
-            engine.may_lead = self._is_reached({*engine.connected}) and not self._is_outvoted
+            engine.may_lead = self._is_reached({*engine.connected_peers}) and not self._is_outvoted
         else:
             engine.may_lead = engine.may_lead or self._heartbeat.answer is not None
 
@@ -111,7 +111,7 @@ class VoterChecks:
 
     async def _find_voter_problems(self) -> dict[str, str]:
         state, engine = self._consensus.state, self._consensus.engine
-        connected = engine.connected if isinstance(engine, RaftConsensus) else ()
+        connected = engine.connected_peers if isinstance(engine, RaftConsensus) else ()
         voters = sorted({*state.voters} - {self._node})
         responses = await fetch_status(self._calls, self._doubtful(voters, connected))
         if any(isinstance(it, CallError) or it.trouble for it in responses.values()):  # perhaps the trouble is our own

@@ -71,14 +71,14 @@ class VoterSync:
         adding = () if leader is None else (leader.node,)
         peers = peers_of(state, {*known, *state.voters, *adding} - {self._node}, self._link.moved_addresses())
         if peers != self._sent_peers:
-            engine.peers(peers)
+            engine.set_peers(peers)
             self._sent_peers = peers
 
     async def _change_group(self, engine: RaftConsensus[ClusterState, CommandResult], state: ClusterState) -> None:
         """Add or remove one voter; later looks change the next ones."""
         if engine.voter_status is None:
             return
-        present, heard = {*engine.voter_status.voters}, {self._node, *engine.connected}
+        present, heard = {*engine.voter_status.voters}, {self._node, *engine.connected_peers}
         after = next_voters(present, {*state.voters}, heard, self._node)
         try:
             for node in after - present:
@@ -87,7 +87,7 @@ class VoterSync:
             for node in present - after:
                 await self._leave_out(engine, node)
             if after == present and (better := self._local.status.better_leader) in heard & present:
-                await engine.transfer(better)
+                await engine.transfer_leadership(better)
                 logger.info("voters: transferring leadership to %s, because this node is a spot instance", better)
             self._last_problem = ""
         except (RulesError, StorageError) as error:  # one change at a time, none before a new leader's first entry
@@ -100,17 +100,17 @@ class VoterSync:
             await engine.remove_voter(node)
             logger.info("voters: removing %s", node)
         else:
-            await engine.transfer()  # a leader does not remove itself; the next leader does
+            await engine.transfer_leadership()  # a leader does not remove itself; the next leader does
 
     async def _found(self) -> None:
         await asyncio.to_thread(remove_group, self._folder)
-        await self._consensus.change(self._link.founder, self._forget_log)
+        await self._consensus.switch_engine(self._link.founder, self._forget_log)
         self._sent_peers = ()
         logger.info("voters: this single-node cluster is switching to Raft")
 
     async def _join(self) -> None:
         await asyncio.to_thread(remove_group, self._folder)
-        await self._consensus.change(self._link.joiner, self._forget_log)
+        await self._consensus.switch_engine(self._link.joiner, self._forget_log)
         self._sent_peers = ()
         logger.info("voters: this node is starting with an empty log and waiting for the leader to add it")
 
@@ -119,7 +119,7 @@ class VoterSync:
             await self._link.basics.store.save_state({FOLLOWS_FACT: True})  # for the next start
             await asyncio.to_thread(remove_group, self._folder)
 
-        await self._consensus.change(self._link.create_non_voter, ready)
+        await self._consensus.switch_engine(self._link.create_non_voter, ready)
         self._consensus.problem_hint = ""
         logger.info("voters: this node is no longer a voter; it now gets the cluster state from the voters")
 

@@ -30,7 +30,7 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_role import ExclusiveRole
 from managers.state.members import RENTER, RoleLease
-from p2p.consensus.following import Calls
+from p2p.consensus.following import NodeRequester
 from p2p.membership.member_orders import MemberAdmin
 from p2p.net.credentials import Token
 from p2p.net.node_calls import CallError
@@ -68,7 +68,7 @@ class Renting:
         node: LocalNode,
         orders: MemberAdmin,
         keys: Mapping[str, Token],
-        calls: Calls,
+        calls: NodeRequester,
         withdrawn: Container[str] = (),
     ) -> None:
         """`keys`: by provider; without one this node never rents. `withdrawn`: guests that failed verification."""

@@ -10,7 +10,7 @@ from pydantic import ValidationError
 from managers.local_node import LocalNode
 from managers.rental.spending import BYTES_MAX, SpendingHistory, read_spending, write_spending
 from managers.runtime.every import periodic_service
-from p2p.consensus.following import Calls
+from p2p.consensus.following import NodeRequester
 from p2p.exchange.node_files import leader_of
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_calls import CallError
@@ -26,7 +26,7 @@ logger = logging.getLogger(__name__)
 class SpendingSync:
     """Keeps this node's data/spending.json up to date."""
 
-    def __init__(self, node: LocalNode, renting: Renting, calls: Calls) -> None:
+    def __init__(self, node: LocalNode, renting: Renting, calls: NodeRequester) -> None:
         self._node, self._renting, self._calls = node, renting, calls
         self._passes = count()
         self.service = periodic_service("SPENDING_SYNC", INTERVAL_S, self.sync, timeout_s=10 * INTERVAL_S)

@@ -8,7 +8,7 @@ from pydantic import ValidationError
 
 from managers.rental.ledger import Ledger, RentalPhase
 from managers.rental.traffic import FREE, READING_S, TrafficCounters, TrafficReading
-from p2p.consensus.following import Calls
+from p2p.consensus.following import NodeRequester
 from p2p.net.node_calls import CallError
 from p2p.rental.worker_pool import for_each
 
@@ -33,7 +33,7 @@ def read_own_counters() -> TrafficCounters:
 class TrafficPoller:
     """Keeps the latest reading of each machine whose traffic costs money."""
 
-    def __init__(self, calls: Calls, clock: Callable[[], float]) -> None:
+    def __init__(self, calls: NodeRequester, clock: Callable[[], float]) -> None:
         self._calls = calls
         self._clock = clock
         self._polled_at: dict[str, float] = {}

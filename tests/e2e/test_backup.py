@@ -18,7 +18,7 @@ from p2p.backup import external_sync
 from p2p.backup.contents import verify_backup
 from p2p.backup.head import read_backup_header
 from p2p.backup.restore import restore
-from p2p.consensus.state_copy import write_copy
+from p2p.consensus.state_copy import write_state_copy
 from p2p.membership.recovery import recover, recoverable
 from p2p.membership.resting import FOLLOWS_FACT, write_node_facts
 from p2p.node.running import running_node
@@ -106,7 +106,7 @@ def test_stopped_voters_and_non_voters_are_backed_up_even_after_a_recovery(old: 
     non_voter.node_state.parent.mkdir(parents=True)
     write_node_facts(non_voter, {FOLLOWS_FACT: True})
     assert "start its node" in typed("backup", backup, "--data-dir", non_voter.root).stderr
-    write_copy(non_voter.state_copy, 1, (backup / "state.json").read_bytes(), ("node-1",))
+    write_state_copy(non_voter.state_copy, 1, (backup / "state.json").read_bytes(), ("node-1",))
     assert backed_up(non_voter.root, backup, "--verify")["cluster_id"] == first["cluster_id"]
 
     with recoverable(voter) as member:

@@ -239,7 +239,7 @@ def test_a_leader_whose_disk_is_full_says_so_gives_way_and_comes_back_by_itself(
     assert int(str(back[0]["seq"])) >= max(int(str(it)) for it in written)
     cluster.stop(victim)
     store = RaftStore(DiskFolder(NodeFolder(cluster.folder / victim).group))
-    store.read()
+    store.load_read_only()
     assert store.voters == ("a", "b", "c")
 
 

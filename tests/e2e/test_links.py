@@ -12,7 +12,7 @@ import pytest
 from p2p.consensus import channel
 from p2p.consensus import links as module
 from p2p.consensus.channel import LocalIdentity
-from p2p.consensus.links import Links, LinkTiming
+from p2p.consensus.links import ConnectionTiming, VoterConnections
 from p2p.consensus.pipe import RaftPeer
 from tests import waiting
 from tests.accepting import accepting
@@ -20,7 +20,7 @@ from tests.guarded_node import CLUSTER, key_of
 
 A, B = "voter-a", "voter-b"
 WAIT_S = 60.0
-SOON = LinkTiming(
+SOON = ConnectionTiming(
     handshake_s=1.0,
     idle_s=WAIT_S,
     keep_alive_s=0.1,
@@ -57,7 +57,7 @@ class Told:
 class End:
     """One voter's end."""
 
-    def __init__(self, node: str, links: Links, told: Told, port: int) -> None:
+    def __init__(self, node: str, links: VoterConnections, told: Told, port: int) -> None:
         self.node, self.links, self.told, self.port = node, links, told, port
 
     def peer(self, key: str | None = None) -> RaftPeer:
@@ -69,13 +69,15 @@ class End:
 
 
 @asynccontextmanager
-async def ends(*nodes: str, timing: LinkTiming = SOON, keys: dict[str, str] | None = None) -> AsyncIterator[list[End]]:
+async def ends(
+    *nodes: str, timing: ConnectionTiming = SOON, keys: dict[str, str] | None = None
+) -> AsyncIterator[list[End]]:
     found = []
     async with AsyncExitStack() as stack:
         for node in nodes:
             told = Told()
             me = LocalIdentity(CLUSTER, node, key_of((keys or {}).get(node, node)))
-            links = await stack.enter_async_context(Links(me, told, secrets.token_bytes, timing))
+            links = await stack.enter_async_context(VoterConnections(me, told, secrets.token_bytes, timing))
             found.append(End(node, links, told, await stack.enter_async_context(accepting(0, links.accept))))
         yield found
 
@@ -88,13 +90,13 @@ def test_two_voters_connect_whichever_can_dial():
         async with ends(A, B) as (a, b):
             a.links.set_peers([b.peer() if first_dials else b.nowhere()])
             b.links.set_peers([a.peer() if second_dials else a.nowhere()])
-            await until(lambda: a.links.connected == (B,) and b.links.connected == (A,))
+            await until(lambda: a.links.connected_peers == (B,) and b.links.connected_peers == (A,))
             assert a.links.send(B, b"there")
             await until(lambda: (A, b"there") in b.told.heard)
             assert b.links.send(A, b"x" * 3_000_000)
             await until(lambda: (B, b"x" * 3_000_000) in a.told.heard)
             assert a.links.measure_round_trip_s() > 0
-            a.links.drop(B, "")
+            a.links.disconnect(B, "")
             assert a.links.measure_round_trip_s() > 0, "timeouts must not shrink when a distant voter is lost"
             a.links.set_peers([])
             assert a.links.measure_round_trip_s() == 0
@@ -111,7 +113,7 @@ def test_where_both_dial_the_one_of_the_smaller_id_stays_on_both_sides():
                 b.links.set_peers([a.nowhere()])
                 smaller, larger = await asyncio.gather(dial(a.links, b), dial(b.links, a))
                 await until(larger.closed.done)
-                await until(lambda: a.links.connected and b.links.connected and same_dialler(a, b))
+                await until(lambda: a.links.connected_peers and b.links.connected_peers and same_dialler(a, b))
                 assert a.links._live[B] is smaller
 
     asyncio.run(run())
@@ -122,7 +124,7 @@ def test_the_smaller_ids_dial_takes_the_place_of_the_larger_ones():
         async with ends(A, B) as (a, b):
             a.links.set_peers([b.nowhere()])
             b.links.set_peers([a.peer()])
-            await until(lambda: a.links.connected and b.links.connected)
+            await until(lambda: a.links.connected_peers and b.links.connected_peers)
             assert a.links._live[B].dialler == B
             link = await dial(a.links, b)
             await until(lambda: b.links._live.get(A) is not None and b.links._live[A].dialler == A)
@@ -137,11 +139,11 @@ def test_the_smaller_ids_dial_takes_the_place_of_the_larger_ones():
     asyncio.run(run())
 
 
-async def dial(links: Links, to: End) -> module.Link:
+async def dial(links: VoterConnections, to: End) -> module.VoterConnection:
     """One more connection, whether there is one or not."""
     loop = asyncio.get_running_loop()
-    _, link = await loop.create_connection(lambda: module.Link(links, to.node), "127.0.0.1", to.port)
-    await asyncio.wait([link.settled, link.closed], return_when=asyncio.FIRST_COMPLETED)
+    _, link = await loop.create_connection(lambda: module.VoterConnection(links, to.node), "127.0.0.1", to.port)
+    await asyncio.wait([link.handshake_done, link.closed], return_when=asyncio.FIRST_COMPLETED)
     return link
 
 
@@ -157,7 +159,7 @@ def test_a_peer_that_goes_is_told_of_and_comes_back_by_itself():
             # both dial, so for a moment each may hold a different connection
             await until(lambda: B in a.links._live and A in b.links._live and same_dialler(a, b))
             before = len(a.told.heard)
-            b.links.drop(A, "for the test")
+            b.links.disconnect(A, "for the test")
             assert b.told.last(A) == "-"
             await until(lambda: a.told.heard[before : before + 1] == [(B, "-")] and a.told.last(B) == "+")
 
@@ -166,7 +168,7 @@ def test_a_peer_that_goes_is_told_of_and_comes_back_by_itself():
 
 def test_a_peer_that_is_silent_is_given_up_and_one_that_has_nothing_to_say_is_not(monkeypatch):
     now = 0.0
-    monkeypatch.setattr(Links, "now", lambda _: now)
+    monkeypatch.setattr(VoterConnections, "now", lambda _: now)
 
     def tick() -> None:
         nonlocal now
@@ -176,7 +178,7 @@ def test_a_peer_that_is_silent_is_given_up_and_one_that_has_nothing_to_say_is_no
         async with ends(A, B, timing=replace(SOON, idle_s=0.6)) as (a, b):
             a.links.set_peers([b.peer()])
             b.links.set_peers([a.nowhere()])
-            await until(lambda: a.links.connected and b.links.connected)
+            await until(lambda: a.links.connected_peers and b.links.connected_peers)
             for _ in range(5):
                 tick()
                 await until(lambda: a.links._live[B].received_s == b.links._live[A].received_s == now)
@@ -207,15 +209,15 @@ def test_a_voter_that_is_removed_or_gets_another_key_is_cut_off():
         async with ends(A, B) as (a, b):
             a.links.set_peers([b.peer()])
             b.links.set_peers([a.peer()])
-            await until(lambda: a.links.connected and b.links.connected)
+            await until(lambda: a.links.connected_peers and b.links.connected_peers)
             a.links.set_peers([b.peer(key="another")])
             assert a.told.last(B) == "-"
             a.links.set_peers([b.peer()])
-            await until(lambda: a.links.connected)
+            await until(lambda: a.links.connected_peers)
             a.links.set_peers([])
-            assert a.links.connected == ()
+            assert a.links.connected_peers == ()
             await asyncio.sleep(0.2)
-            assert a.links.connected == ()
+            assert a.links.connected_peers == ()
 
     asyncio.run(run())
 
@@ -235,10 +237,10 @@ def test_strangers_are_kept_waiting_neither_too_many_nor_too_long(monkeypatch):
             waiting = [await asyncio.open_connection("127.0.0.1", a.port) for _ in range(3)]
             late, writer = await asyncio.open_connection("127.0.0.1", a.port)
             assert await ended(late)
-            assert len(a.links._greeting) == 3
+            assert len(a.links._handshaking) == 3
             b.links.set_peers([a.nowhere()])
             a.links.set_peers([b.peer()])
-            await until(lambda: a.links.connected)  # dialling out goes on
+            await until(lambda: a.links.connected_peers)  # dialling out goes on
             waiting[0][1].write(b"GET / HTTP/1.1\r\n\r\n")
             for reader, _ in waiting:
                 assert await ended(reader)
@@ -255,7 +257,7 @@ def test_a_peer_that_reads_nothing_is_cut_off_before_memory_ends(monkeypatch):
         async with ends(A, B) as (a, b):
             a.links.set_peers([b.peer()])
             b.links.set_peers([a.nowhere()])
-            await until(lambda: a.links.connected and b.links.connected)
+            await until(lambda: a.links.connected_peers and b.links.connected_peers)
             transport = b.links._live[A]._transport
             assert transport is not None
             transport.pause_reading()
@@ -288,11 +290,11 @@ def test_a_voter_that_is_too_old_for_the_log_is_disconnected_at_once(monkeypatch
         async with ends(A, B) as (a, b):
             a.links.set_peers([b.peer()])
             b.links.set_peers([a.peer()])
-            await until(lambda: a.links.connected)
+            await until(lambda: a.links.connected_peers)
             a.links.require_schema(1)
             assert a.links.send(B, b"schema 1")
             a.links.require_schema(2)
             assert not a.links.send(B, b"schema 2")
-            assert not (await dial(b.links, a)).settled.done()
+            assert not (await dial(b.links, a)).handshake_done.done()
 
     asyncio.run(run())

@@ -186,17 +186,17 @@ async def grown(group: Group, caplog: pytest.LogCaptureFixture) -> None:
         with group.other_key("b"):
             async with group.consensus("b", "ab") as impostor:
                 await until(lambda: "b: its key does not match" in caplog.text)
-                assert (first.connected, impostor.version) == ((), 0)
+                assert (first.connected_peers, impostor.version) == ((), 0)
                 with pytest.raises(RulesError, match="is not connected"):
                     await first.add_voter("b")
         async with group.consensus("b", "ab") as joiner:
-            await until(lambda: "b" in first.connected)
+            await until(lambda: "b" in first.connected_peers)
             await changed(lambda: first.add_voter("b"))
             await until(lambda: joiner.version == 5)
             await write(joiner, b"by the new one")
             assert await same(group) == (b"from", b"before", b"x", b"y", b"z", b"by the new one")
             await until(lambda: standing_of(joiner).voters == ("a", "b"))
-            await first.transfer("b")
+            await first.transfer_leadership("b")
             await until(lambda: standing_of(joiner).role is RaftRole.LEADER)
             await changed(lambda: joiner.remove_voter("a"))
             await until(lambda: standing_of(joiner).voters == ("b",))
@@ -206,7 +206,7 @@ async def grown(group: Group, caplog: pytest.LogCaptureFixture) -> None:
 
 def test_a_cluster_of_one_grows_and_changes(tmp_path: Path, monkeypatch, caplog):
     monkeypatch.setenv("RINGRIFT_CLUSTER_AUTH_TOKEN", "a-token-of-a-cluster")
-    monkeypatch.setattr(raft_consensus, "BEGIN_S", 0.0)
+    monkeypatch.setattr(raft_consensus, "STARTUP_S", 0.0)
 
     async def live(group: Group) -> None:
         await alone(group)

@@ -25,7 +25,7 @@ from statistics import median
 from time import monotonic
 
 from p2p.consensus import raft_child
-from p2p.consensus.raft_consensus import RaftConsensus, Voter
+from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
 from ringrift_core.errors import StorageError
 from tests.accepting import DialledConsensus
 from tests.killer import Line, say
@@ -125,10 +125,10 @@ class Round:
         machines = {node: HistoryMachine() for node in NODES}
         for node, machine in machines.items():
             store, key = self.group.folder / node / "raft", self.group.key_path(node)
-            voter = Voter(CLUSTER, node, key, store, tuple(NODES))
+            voter = VoterConfig(CLUSTER, node, key, store, tuple(NODES))
             self._served[node] = served = DialledConsensus(machine, voter, base=(0, lambda: b"{}"))
             served.port = self.group.ports[node]
-            self._served[node].peers(self.group.peers())
+            self._served[node].set_peers(self.group.peers())
         await asyncio.gather(*(stack.enter_async_context(it) for it in self._served.values()))
         return list(machines.values())
 

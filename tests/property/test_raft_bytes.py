@@ -3,22 +3,22 @@
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from p2p.consensus.base import Base, decode_base
-from p2p.consensus.codec import INTEGER_MAX, MEMBERSHIP, NO_OP, bodies_command, pack
+from p2p.consensus.base import RaftSnapshot, decode_snapshot
+from p2p.consensus.codec import INTEGER_MAX, MEMBERSHIP, NO_OP, encode_payloads, pack_msgpack
 from p2p.consensus.wire import (
     AppendEntries,
+    AppendResponse,
     ForwardedCommand,
     ForwardResponse,
     InstallSnapshot,
-    LeadNow,
-    NextIndex,
     PreVote,
     PreVoteResponse,
     RequestVote,
-    Vote,
+    TimeoutNow,
+    VoteGranted,
     WireError,
-    decode,
-    encode,
+    decode_message,
+    encode_message,
 )
 from tests.property import SCALE
 
@@ -26,9 +26,9 @@ numbers = st.integers(0, INTEGER_MAX)
 bodies = st.lists(st.binary(max_size=40), min_size=1, max_size=4)
 names = st.from_regex(r"[A-Za-z0-9][A-Za-z0-9._-]{0,20}", fullmatch=True)
 commands = st.one_of(
-    bodies.map(bodies_command),
+    bodies.map(encode_payloads),
     st.just(NO_OP),
-    st.tuples(st.sampled_from(("add", "rem")), names).map(lambda it: MEMBERSHIP + pack(list(it))),
+    st.tuples(st.sampled_from(("add", "rem")), names).map(lambda it: MEMBERSHIP + pack_msgpack(list(it))),
 )
 
 
@@ -46,12 +46,12 @@ def appends(draw):
 messages = st.one_of(
     appends(),
     st.builds(InstallSnapshot, numbers, numbers, st.booleans(), st.binary(max_size=60)),
-    st.builds(NextIndex, numbers, numbers, st.booleans(), st.booleans()),
+    st.builds(AppendResponse, numbers, numbers, st.booleans(), st.booleans()),
     st.builds(RequestVote, numbers, numbers, numbers),
-    st.builds(Vote, numbers),
-    st.builds(ForwardedCommand, numbers, bodies.map(bodies_command)),
+    st.builds(VoteGranted, numbers),
+    st.builds(ForwardedCommand, numbers, bodies.map(encode_payloads)),
     st.builds(ForwardResponse, numbers, numbers, numbers, numbers),
-    st.builds(LeadNow, numbers),
+    st.builds(TimeoutNow, numbers),
     st.builds(PreVote, numbers, numbers, numbers),
     st.builds(PreVoteResponse, numbers, numbers, st.booleans()),
 )
@@ -59,16 +59,16 @@ messages = st.one_of(
 
 def judge(frame: bytes) -> None:
     try:
-        message = decode(frame)
+        message = decode_message(frame)
     except WireError:
         return
-    assert decode(encode(message)) == message
+    assert decode_message(encode_message(message)) == message
 
 
 @settings(max_examples=100 * SCALE)
 @given(messages)
 def test_a_message_comes_back_as_it_was_sent(message):
-    assert decode(encode(message)) == message
+    assert decode_message(encode_message(message)) == message
 
 
 @settings(max_examples=300 * SCALE)
@@ -83,7 +83,7 @@ def test_bytes_are_a_message_or_a_wire_error(frame):
 @settings(max_examples=300 * SCALE)
 @given(messages, st.data())
 def test_a_changed_message_is_a_message_or_a_wire_error(message, data):
-    frame = bytearray(encode(message))
+    frame = bytearray(encode_message(message))
     for _ in range(data.draw(st.integers(1, 3))):
         frame[data.draw(st.integers(0, len(frame) - 1))] = data.draw(st.integers(0, 255))
     judge(bytes(frame))
@@ -92,13 +92,13 @@ def test_a_changed_message_is_a_message_or_a_wire_error(message, data):
 @settings(max_examples=100 * SCALE)
 @given(st.binary(max_size=80), numbers, st.sets(names, max_size=5), st.data())
 def test_a_base_comes_back_or_is_refused(dump, version, voters, data):
-    base = Base(version, dump, (NO_OP, 7, 2), (bodies_command([b"x"]), 8, 3), tuple(sorted(voters)))
+    base = RaftSnapshot(version, dump, (NO_OP, 7, 2), (encode_payloads([b"x"]), 8, 3), tuple(sorted(voters)))
     content = base.encode()
-    assert decode_base(content) == base
+    assert decode_snapshot(content) == base
     broken = bytearray(content)
     broken[data.draw(st.integers(0, len(broken) - 1))] ^= data.draw(st.integers(1, 255))
     try:
-        decode_base(bytes(broken))
+        decode_snapshot(bytes(broken))
     except ValueError:
         return
     raise AssertionError("a damaged base was taken")

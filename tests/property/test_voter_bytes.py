@@ -7,23 +7,23 @@ import msgpack
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from p2p.consensus.channel import LENGTH, Channel, ChannelError, Hello, decode_hello, encode_hello
-from p2p.consensus.effects import Applied, ProposalFailed, RaftRole, VoterStatus
+from p2p.consensus.channel import LENGTH, ChannelError, HandshakeHello, SecureChannel, decode_hello, encode_hello
+from p2p.consensus.effects import PayloadsCommitted, ProposalFailed, RaftRole, VoterStatus
 from p2p.consensus.pipe import (
     TO_CONTROL,
     TO_RAFT,
-    BasePart,
-    Begin,
-    Frames,
-    GroupAction,
-    GroupChangeRequest,
+    InitialSnapshotChunk,
     Message,
+    PipeDecoder,
     PipeError,
-    Propose,
-    RaftAlive,
+    ProposePayload,
     RaftPeer,
-    RaftPeers,
-    encode,
+    RaftProcessHeartbeat,
+    SetRaftPeers,
+    StartRaft,
+    VoterChangeAction,
+    VoterChangeRequest,
+    encode_message,
 )
 from tests.channels import A, B, acceptor, dialler, met
 from tests.property import SCALE
@@ -32,17 +32,17 @@ INTS = st.integers(0, (1 << 63) - 1)
 NAMES = st.text(max_size=30)
 NODES = st.lists(NAMES, max_size=4).map(tuple)
 ORDERS: st.SearchStrategy[Message] = st.one_of(
-    st.builds(Propose, INTS, st.binary(max_size=200)),
-    st.builds(BasePart, INTS, st.binary(max_size=200), st.booleans()),
-    st.builds(GroupChangeRequest, INTS, st.sampled_from(GroupAction), st.none() | NAMES),
-    st.builds(RaftPeers, st.lists(st.builds(RaftPeer, NAMES, NODES, st.binary(max_size=32)), max_size=3).map(tuple)),
-    st.builds(Begin, NAMES, NAMES, NAMES, NAMES, NODES, NAMES, st.booleans()),
+    st.builds(ProposePayload, INTS, st.binary(max_size=200)),
+    st.builds(InitialSnapshotChunk, INTS, st.binary(max_size=200), st.booleans()),
+    st.builds(VoterChangeRequest, INTS, st.sampled_from(VoterChangeAction), st.none() | NAMES),
+    st.builds(SetRaftPeers, st.lists(st.builds(RaftPeer, NAMES, NODES, st.binary(max_size=32)), max_size=3).map(tuple)),
+    st.builds(StartRaft, NAMES, NAMES, NAMES, NAMES, NODES, NAMES, st.booleans()),
 )
 NEWS: st.SearchStrategy[Message] = st.one_of(
-    st.builds(Applied, INTS, st.lists(st.binary(max_size=50), max_size=4).map(tuple)),
+    st.builds(PayloadsCommitted, INTS, st.lists(st.binary(max_size=50), max_size=4).map(tuple)),
     st.builds(ProposalFailed, INTS, NAMES, st.booleans()),
     st.builds(VoterStatus, st.sampled_from(RaftRole), st.none() | NAMES, INTS, st.booleans(), NODES, INTS),
-    st.builds(RaftAlive, NODES),
+    st.builds(RaftProcessHeartbeat, NODES),
 )
 VALUES = st.recursive(
     st.none() | st.booleans() | st.integers(-(1 << 63), (1 << 64) - 1) | st.floats() | NAMES | st.binary(max_size=20),
@@ -55,8 +55,8 @@ VALUES = st.recursive(
 @settings(max_examples=25 * SCALE, deadline=None)
 def test_records_come_out_as_they_went_in_however_they_are_cut(orders, news, data):
     for table, messages in ((TO_RAFT, orders), (TO_CONTROL, news)):
-        content = b"".join(map(encode, messages))
-        frames = Frames(table)
+        content = b"".join(map(encode_message, messages))
+        frames = PipeDecoder(table)
         found: list[object] = []
         while content:
             size = data.draw(st.integers(1, len(content)))
@@ -70,11 +70,11 @@ def test_records_come_out_as_they_went_in_however_they_are_cut(orders, news, dat
 def test_any_content_of_a_frame_is_a_record_or_refused(content):
     for table in (TO_RAFT, TO_CONTROL):
         try:
-            found = list(Frames(table).feed(LENGTH.pack(len(content)) + content))
+            found = list(PipeDecoder(table).feed(LENGTH.pack(len(content)) + content))
         except PipeError:
             continue
         assert all(isinstance(it, table) for it in found)
-        assert all(encode(it) for it in found)  # what was taken can be said
+        assert all(encode_message(it) for it in found)  # what was taken can be said
 
 
 @given(st.binary(max_size=400), st.integers(1, 50))
@@ -104,11 +104,11 @@ def test_any_content_of_a_hello_is_one_or_refused(content):
 def test_a_forged_hello_brings_nobody_in(oldest, newest, cluster, node, ephemeral, nonce):
     for channel, side in ((acceptor(), "dialler"), (dialler(), "acceptor")):
         for named in (node, A, B):
-            content = encode_hello(Hello(side, oldest, newest, cluster, named, ephemeral, nonce))
+            content = encode_hello(HandshakeHello(side, oldest, newest, cluster, named, ephemeral, nonce))
             refused(channel, LENGTH.pack(len(content)) + content + bytes(200))
 
 
-def refused(channel: Channel, content: bytes) -> None:
+def refused(channel: SecureChannel, content: bytes) -> None:
     """Bytes that make nobody a peer, whether they are an error or not."""
     with suppress(ChannelError):
         assert channel.receive(content).frames == ()
@@ -119,7 +119,7 @@ def refused(channel: Channel, content: bytes) -> None:
 @settings(max_examples=60 * SCALE, deadline=None)
 def test_whatever_is_done_to_a_stream_of_frames_only_a_beginning_of_it_is_taken(frames, data):
     one, other = met(seed=data.draw(st.integers(0, 3)) * 2)
-    sealed = [one.seal(frame) for frame in frames]
+    sealed = [one.encrypt_frame(frame) for frame in frames]
     chance = random.Random(data.draw(st.integers(0, 1 << 32)))
     stream = bytearray(b"".join(chance.choices(sealed, k=len(sealed)) if data.draw(st.booleans()) else sealed))
     for _ in range(data.draw(st.integers(0, 3))):

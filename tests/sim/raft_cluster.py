@@ -1,4 +1,4 @@
-"""Voters in virtual time: the shipped `Raft` on faulty disks, a network that delays, stalls and breaks, one seed.
+"""Voters in virtual time: the shipped `RaftNode` on faulty disks, a network that delays, stalls and breaks, one seed.
 
 A connection delivers in order and never again after it broke. The ledger stands outside and compares at every step.
 """
@@ -15,25 +15,25 @@ from pysyncobj.node import Node
 
 from p2p.consensus import substitutes
 from p2p.consensus.effects import (
-    Applied,
-    Effect,
-    Outdated,
+    DivergenceKind,
+    PayloadsCommitted,
     ProposalFailed,
+    RaftEffect,
     RaftRole,
-    Send,
+    SendToPeer,
     SnapshotInstalled,
     SnapshotRequested,
-    VoterOutdated,
+    VoterDiverged,
     VoterStatus,
 )
-from p2p.consensus.raft import Raft, RaftLimits
+from p2p.consensus.raft import CompactionLimits, RaftNode
 from p2p.consensus.store import RaftStore
 from ringrift_core.errors import RulesError, StorageError
 from tests.sim.faulty_files import Disk, Faults, FaultyFiles, PowerCutError
 from tests.sim.log_runs import dump, load
 
 TICK_S = 0.05  # at least, besides the tick at every arrival
-LIMITS = RaftLimits(compact_entries=12)
+LIMITS = CompactionLimits(compact_entries=12)
 Node.__hash__ = lambda node: crc32(node.id.encode())  # the order of its sets must depend on the seed alone
 
 
@@ -66,7 +66,7 @@ class Voter:
     def __init__(self, name: str, world: "World") -> None:
         self.name, self.world = name, world
         self.disk = Disk()
-        self.raft: Raft | None = None
+        self.raft: RaftNode | None = None
         self.store: RaftStore | None = None
         self.state: list[bytes] = []
         self.standing: VoterStatus | None = None
@@ -107,8 +107,8 @@ class Voter:
         self.store.open()
         if base is not None:
             self.world.ledger.history[:] = base
-            self.store.found(len(base), dump(base), [self.name])
-        self.raft = Raft(self.name, self.world.group, self.store, limits=LIMITS)
+            self.store.bootstrap_group(len(base), dump(base), [self.name])
+        self.raft = RaftNode(self.name, self.world.group, self.store, limits=LIMITS)
 
     def propose(self) -> None:
         """Ask for a body that nobody has asked for before."""
@@ -131,21 +131,21 @@ class Voter:
             self.world.died(self)
             return
         self.ticks += 1
-        self.world.tick_later(self, max(TICK_S, self.raft.rest_s))
+        self.world.tick_later(self, max(TICK_S, self.raft.next_tick_in_s))
         for effect in effects:
             self._do(effect)
 
-    def _do(self, effect: Effect) -> None:
+    def _do(self, effect: RaftEffect) -> None:
         ledger = self.world.ledger
         match effect:
-            case Send(peer, frame):
+            case SendToPeer(peer, frame):
                 self.world.send(self, self.world.voters[peer], frame)
             case SnapshotInstalled(version, content):
                 assert effect.takes_back or version >= len(self.state)
                 self.state = load(content)
                 assert len(self.state) == version
                 ledger.installed(version, self.state)
-            case Applied(version, bodies):
+            case PayloadsCommitted(version, bodies):
                 assert version == len(self.state) + 1, "bodies were applied twice or left out"
                 for place, body in enumerate(bodies):
                     ledger.applied(version + place, body)
@@ -163,7 +163,7 @@ class Voter:
                     ledger.refused.add(body)
             case VoterStatus():
                 self.standing = effect
-            case VoterOutdated(_, Outdated.OVERRULED):
+            case VoterDiverged(_, DivergenceKind.OVERRULED):
                 ledger.overruled()
 
     def _dump_later(self, version: int, content: bytes, life: int) -> None:
@@ -176,7 +176,7 @@ class Voter:
     @property
     def is_sure(self) -> bool:
         """Whether it runs and has everything that it ever confirmed."""
-        return self.raft is not None and not (self.raft._vote_hold.lasts or self.raft._store.must_not_vote)
+        return self.raft is not None and not (self.raft._vote_hold.is_active or self.raft._store.must_not_vote)
 
     @property
     def leads(self) -> bool:
@@ -212,7 +212,7 @@ class World:
         self.skipped: Callable[[str, str], bool] = lambda call, name: False  # a planted bug of the file layer
         self.new_faults: Callable[[], Faults] = Faults  # of each life
         self.group = set(self.voters)  # who should vote at the end
-        substitutes.install(lambda: self.now, self.rng)
+        substitutes.patch_pysyncobj(lambda: self.now, self.rng)
 
     def after(self, delay_s: float, action: Callable[[], None]) -> None:
         """Do something later."""
@@ -254,7 +254,7 @@ class World:
             self.connections[pair] = Connection(pair)
             for end, peer in ((one, other), (other, one)):
                 if end.raft is not None:
-                    end.raft.connected(peer.name)
+                    end.raft.on_connected(peer.name)
                     end.tick()
 
         self.after(self.rng.uniform(0.05, 0.3), connect)
@@ -268,7 +268,7 @@ class World:
         one, other = (self.voters[name] for name in sorted(pair))
         for end, peer in ((one, other), (other, one)):
             if end.raft is not None:
-                end.raft.disconnected(peer.name)
+                end.raft.on_disconnected(peer.name)
                 end.tick()
         if one.raft is not None and other.raft is not None:
             self.dial(one, other)

@@ -61,7 +61,7 @@ def transfer(world: World, _: Voter) -> None:
     leader = world.leader()
     if leader is not None and leader.raft is not None:
         with suppress(RulesError):
-            leader.raft.transfer(None)
+            leader.raft.transfer_leadership(None)
             leader.tick()
 
 

@@ -59,7 +59,7 @@ def test_an_old_copy_elects_nobody_without_what_it_has_forgotten():
 
 
 def test_an_old_copy_that_votes_at_once_is_found(monkeypatch):
-    monkeypatch.setattr(StartupVoteHold, "allows", lambda *_: True)
+    monkeypatch.setattr(StartupVoteHold, "allows_vote", lambda *_: True)
     with pytest.raises(AssertionError):
         test_an_old_copy_elects_nobody_without_what_it_has_forgotten()
 
@@ -74,9 +74,9 @@ def test_a_leaders_dump_of_fewer_commands_replaces_the_state_too():
         world.run(1)
     store = world.voters["n2"].store
     assert store is not None
-    assert store.base is not None
-    assert store.base.last[1] > 12
-    assert store.base.version < len(world.voters["n1"].state)
+    assert store.snapshot is not None
+    assert store.snapshot.last[1] > 12
+    assert store.snapshot.version < len(world.voters["n1"].state)
     start(world, "n1")
     assert world.run(5, lambda: same(world)), world.view()
 
@@ -89,7 +89,7 @@ def test_a_voter_that_renews_its_state_gets_the_whole_log_again_and_votes(monkey
         voter = world.voters[name]
         assert voter.raft is not None
         voter.state = [b"wrong"] * 20
-        voter.raft.renew()
+        voter.raft.resync_from_leader()
         assert world.run(5, lambda: same(world)), world.view()
     write(world, "n1", 3)
     world.finish()

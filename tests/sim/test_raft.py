@@ -8,11 +8,11 @@ from collections import Counter
 import pytest
 
 from managers.log.durable_log import DurableLog
-from p2p.consensus.core import Core
+from p2p.consensus.core import SyncObjAdapter
 from p2p.consensus.doubt import VOTE_HOLD_S
-from p2p.consensus.effects import Effect, RaftRole
-from p2p.consensus.pre_vote import PreElection
-from p2p.consensus.raft import LAST_RESORT_S, Raft
+from p2p.consensus.effects import RaftEffect, RaftRole
+from p2p.consensus.pre_vote import PreVoteTracker
+from p2p.consensus.raft import LAST_RESORT_S, RaftNode
 from p2p.consensus.store import RaftStore
 from tests.property import SCALE
 from tests.sim.faulty_files import Disk
@@ -93,8 +93,8 @@ def test_who_was_away_for_long_gets_a_dump():
     away.start()
     world.finish()
     assert away.store is not None
-    assert away.store.base is not None
-    assert away.store.base.version > 12
+    assert away.store.snapshot is not None
+    assert away.store.snapshot.version > 12
 
 
 def test_a_group_that_grew_to_five_survives_the_loss_of_two():
@@ -141,7 +141,7 @@ def test_leadership_goes_where_it_is_asked_to_go():
     world = grown(7, 3)
     one = world.voters["n1"]
     assert one.raft is not None
-    one.raft.transfer("n3")
+    one.raft.transfer_leadership("n3")
     one.tick()
     assert world.run(0.5, lambda: world.voters["n3"].leads)
     world.finish()
@@ -173,7 +173,7 @@ def test_a_voter_without_its_disk_votes_only_when_it_has_everything_again():
 
 BUGS: dict[str, tuple[type, str, object]] = {
     "nothing is synced": (DurableLog, "_sync", lambda log, sync: None),
-    "the voters are what pysyncobj takes them for": (Core, "follow_configuration", lambda core: None),
+    "the voters are what pysyncobj takes them for": (SyncObjAdapter, "sync_voter_config", lambda core: None),
 }
 
 
@@ -185,24 +185,24 @@ def test_a_planted_bug_is_found(bug, monkeypatch):
 
 
 def test_handing_out_before_the_sync_is_found(monkeypatch):
-    tick, sync = Raft.tick, RaftStore.sync
+    tick, sync = RaftNode.tick, RaftStore.sync
 
-    def early(raft: Raft) -> list[Effect]:
+    def early(raft: RaftNode) -> list[RaftEffect]:
         sync(raft._store)  # of the tick before
         return tick(raft)
 
-    monkeypatch.setattr(Raft, "tick", early)
-    monkeypatch.setattr(RaftStore, "sync", lambda store: None if not store.blank else sync(store))
+    monkeypatch.setattr(RaftNode, "tick", early)
+    monkeypatch.setattr(RaftStore, "sync", lambda store: None if not store.is_empty else sync(store))
     with pytest.raises(AssertionError):
         search()
 
 
 def test_an_election_without_asking_before_is_found(monkeypatch):
-    def at_once(rounds: PreElection, _voters: object) -> int | None:
+    def at_once(rounds: PreVoteTracker, _voters: object) -> int | None:
         asked, rounds._round = rounds._round, None
         return None if asked is None else 0
 
-    monkeypatch.setattr(PreElection, "won", at_once)
+    monkeypatch.setattr(PreVoteTracker, "pop_winning_term", at_once)
     assert any(flap(seed)[1] for seed in range(4))
 
 

@@ -38,7 +38,7 @@ from managers.state.learners import DataCount
 from managers.state.machine import StateMachine
 from managers.state.members import NodeOrigin
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.consensus.following import FollowTiming, NonVoterConsensus
+from p2p.consensus.following import NonVoterConsensus, NonVoterTiming
 from p2p.membership.heartbeat import BEATS_PER_LEASE, Clocks, Heartbeat
 from p2p.membership.invitation import Invitation
 from p2p.net.envelope import HEADER, Address, Call, seal
@@ -86,7 +86,7 @@ class Fleet:
     on_snapshot = on_applied
 
     async def replicate(self, guest: "Guest") -> None:
-        timing = FollowTiming(most_s=1.0)
+        timing = NonVoterTiming(interval_max_s=1.0)
         async with NonVoterConsensus(StateMachine(), guest, ["owner"], guest.name, random.random, timing) as replica:
             while True:
                 self.state, self.jobs = replica.state, replica.state.jobs.by_node()
@@ -155,7 +155,9 @@ class Guest:
     async def work(self) -> None:
         pause_s = partial(report_interval_s, node=self.name)
         games, count_at = 0, monotonic() + min(pause_s(self.fleet.state), pause_s(self.fleet.state, node=self.key.text))
-        async with NonVoterConsensus(self.fleet, self, ["owner"], self.name, random.random, FollowTiming(begin_s=300)):
+        async with NonVoterConsensus(
+            self.fleet, self, ["owner"], self.name, random.random, NonVoterTiming(startup_s=300)
+        ):
             while True:
                 await asyncio.sleep(5)
                 for job in self.fleet.jobs.get(self.name, ()):

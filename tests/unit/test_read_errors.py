@@ -13,7 +13,7 @@ from managers.files.shard_table import ShardTable
 from managers.runtime.folder_formats import check_format_versions
 from managers.runtime.node_folder import NodeFolder
 from managers.state.ports import LaunchError
-from p2p.consensus.state_copy import read_copy
+from p2p.consensus.state_copy import read_state_copy
 from p2p.exchange.shard_reader import ShardReader
 from p2p.exchange.withdrawn_guests import WithdrawnGuests
 from p2p.net.node_client import NotRunning, fetch
@@ -187,7 +187,7 @@ def test_ratings_that_cannot_be_read_are_logged(tmp_path, caplog):
     [
         ("raft", has_local_log),
         ("raft/group", has_group),
-        ("raft/copy/state", lambda folder: read_copy(folder.state_copy)),
+        ("raft/copy/state", lambda folder: read_state_copy(folder.state_copy)),
         ("data/formats.json", check_format_versions),
         ("data/guests.txt", lambda folder: ShardTable(folder).guests.counts_by_guest(GAME)),
         ("data/shards.sqlite", lambda folder: ShardIndex(folder.shard_index).totals(KEY)),

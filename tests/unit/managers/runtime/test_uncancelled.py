@@ -11,7 +11,7 @@ import pytest
 
 from managers.jobs.connected_process import open_socket_process
 from p2p.consensus import raft_child
-from p2p.consensus.raft_child import RaftChild
+from p2p.consensus.raft_child import RaftChildProcess
 
 READER = (sys.executable, "-S", "-c", "import os, sys; os.read(int(sys.argv[1]), 1)")
 
@@ -22,7 +22,7 @@ async def use_connected_process() -> None:
 
 
 async def use_raft_child() -> None:
-    await (await RaftChild.start()).end()
+    await (await RaftChildProcess.start()).stop()
 
 
 class CancellingThreads(ThreadPoolExecutor):

@@ -18,7 +18,7 @@ from managers.state.schema_marks import SCHEMA_NEWEST, SchemaTooNewError, read_f
 from p2p.backup.backup import write_backup
 from p2p.backup.restore import restore
 from p2p.consensus.channel import VERSION_BY_SCHEMA, VERSIONS
-from p2p.consensus.codec import TAG_BYTES, bodies_command
+from p2p.consensus.codec import TAG_BYTES, encode_payloads
 from p2p.consensus.store import RaftStore
 from ringrift_core.errors import StorageError
 
@@ -71,15 +71,15 @@ def test_a_single_node_locks_its_log_before_it_acknowledges_a_finalization(tmp_p
 def test_a_voter_locks_its_log_for_a_snapshot_or_an_uncommitted_finalization(tmp_path, base, command, schema):
     store = RaftStore(DiskFolder(tmp_path))
     store.open()
-    store.found(1, encode_state(ClusterState(form=snapshot_format(base))), ["a"])
-    store.add(bodies_command([bytes(TAG_BYTES) + command]), 4, 1)
+    store.bootstrap_group(1, encode_state(ClusterState(form=snapshot_format(base))), ["a"])
+    store.add(encode_payloads([bytes(TAG_BYTES) + command]), 4, 1)
     store.sync()
-    assert (store.schema, old_release_opens(tmp_path)) == (schema, schema == 1)
+    assert (store.required_schema, old_release_opens(tmp_path)) == (schema, schema == 1)
     store.close()
     restarted = RaftStore(DiskFolder(tmp_path))
     restarted.open()
     restarted.close()
-    assert restarted.schema == schema
+    assert restarted.required_schema == schema
 
 
 @pytest.mark.parametrize("schema", [1, 2])

@@ -15,14 +15,14 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, CommandPayload, HaltAll, Join, Leave, encode
 from managers.state.machine import StateMachine
 from p2p.api.cluster_watch_api import non_voter_handlers
-from p2p.consensus.following import FollowTiming, NonVoterConsensus
+from p2p.consensus.following import NonVoterConsensus, NonVoterTiming
 from p2p.consensus.watch import WatchFeed
-from p2p.consensus.watch_form import COMPRESSED, SNAPSHOT, decode
+from p2p.consensus.watch_form import COMPRESSED, SNAPSHOT, decode_response
 from p2p.net.node_calls import CallRefused, NodeCalls
 from tests.mesh_nodes import WALL, Mesh
 
 SOON_S = 10.0
-TIMING = FollowTiming(wait_s=2.0, least_s=0.0, begin_s=SOON_S)
+TIMING = NonVoterTiming(wait_s=2.0, interval_min_s=0.0, startup_s=SOON_S)
 
 
 @asynccontextmanager
@@ -132,13 +132,13 @@ def test_only_followers_that_ask_for_it_get_compressed_responses():
 
     plain, compressed = asyncio.run(body())
     assert (msgpack.unpackb(plain)[0], msgpack.unpackb(compressed)[0]) == (SNAPSHOT, COMPRESSED)
-    assert decode(compressed) == decode(plain)
+    assert decode_response(compressed) == decode_response(plain)
 
 
 def test_a_compressed_response_that_is_damaged_nested_or_too_large_is_refused():
     sound = zlib.compress(msgpack.packb([1, 1, []]))
     nested, large = msgpack.packb([COMPRESSED, sound]), msgpack.packb([1, 1, [bytes(1000)] * 9000])
-    assert decode(nested).first == 1
+    assert decode_response(nested).first == 1
     for content in (b"junk", sound[:-2], zlib.compress(nested), zlib.compress(large)):
         with pytest.raises(ValueError, match="invalid response"):
-            decode(msgpack.packb([COMPRESSED, content]))
+            decode_response(msgpack.packb([COMPRESSED, content]))

@@ -3,38 +3,55 @@
 import random
 
 from p2p.consensus import substitutes
-from p2p.consensus.codec import BODIES, LogEntry, pack
-from p2p.consensus.effects import Applied, Effect, ProposalFailed, RaftRole, Send, SnapshotInstalled, VoterStatus
-from p2p.consensus.raft import Raft, RaftLimits
+from p2p.consensus.codec import PAYLOADS, LogEntry, pack_msgpack
+from p2p.consensus.effects import (
+    PayloadsCommitted,
+    ProposalFailed,
+    RaftEffect,
+    RaftRole,
+    SendToPeer,
+    SnapshotInstalled,
+    VoterStatus,
+)
+from p2p.consensus.raft import CompactionLimits, RaftNode
 from p2p.consensus.store import RaftStore
-from p2p.consensus.wire import AppendEntries, Message, PreVote, PreVoteResponse, RequestVote, Vote, decode, encode
+from p2p.consensus.wire import (
+    AppendEntries,
+    PreVote,
+    PreVoteResponse,
+    RaftMessage,
+    RequestVote,
+    VoteGranted,
+    decode_message,
+    encode_message,
+)
 from tests.sim.faulty_files import Disk, Faults, FaultyFiles
 
 
 def entry(index: int, term: int, *bodies: bytes) -> LogEntry:
-    return BODIES + pack(list(bodies or (b"%d" % index,))), index, term
+    return PAYLOADS + pack_msgpack(list(bodies or (b"%d" % index,))), index, term
 
 
 class Hand:
     """The voter `a` of a group of `voters`, founded with version 2."""
 
-    def __init__(self, *voters: str, blank: bool = False, limits: RaftLimits | None = None) -> None:
+    def __init__(self, *voters: str, blank: bool = False, limits: CompactionLimits | None = None) -> None:
         self.now = 100.0
         self.limits = limits
         self.voters = voters or ("a", "b", "c")
         self.disk = Disk()
-        substitutes.install(lambda: self.now, random.Random(1))
-        self.effects: list[Effect] = []
+        substitutes.patch_pysyncobj(lambda: self.now, random.Random(1))
+        self.effects: list[RaftEffect] = []
         self.open(found=not blank)
 
     def open(self, *, found: bool = False) -> None:
         self.store = RaftStore(FaultyFiles(self.disk), random.Random(2).randbytes)
         self.store.open()
         if found:
-            self.store.found(2, b"dump", self.voters)
-        self.raft = Raft("a", self.voters, self.store, limits=self.limits)
+            self.store.bootstrap_group(2, b"dump", self.voters)
+        self.raft = RaftNode("a", self.voters, self.store, limits=self.limits)
         for peer in ("b", "c", "d"):
-            self.raft.connected(peer)
+            self.raft.on_connected(peer)
         self.tick()
 
     def power_cut(self) -> None:
@@ -44,19 +61,19 @@ class Hand:
         self.effects.clear()
         self.open()
 
-    def tick(self, seconds: float = 0.0) -> list[Effect]:
+    def tick(self, seconds: float = 0.0) -> list[RaftEffect]:
         self.now += seconds
         found = self.raft.tick()
         self.effects += found
         return found
 
-    def hear(self, peer: str, *messages: Message) -> list[Message]:
+    def hear(self, peer: str, *messages: RaftMessage) -> list[RaftMessage]:
         """What it sends that peer on hearing these."""
         for message in messages:
-            self.raft.receive(peer, encode(message))
-        return [decode(it.frame) for it in self.tick() if isinstance(it, Send) and it.peer == peer]
+            self.raft.receive(peer, encode_message(message))
+        return [decode_message(it.frame) for it in self.tick() if isinstance(it, SendToPeer) and it.peer == peer]
 
-    def append(self, term: int, previous: tuple[int, int], *entries: LogEntry, commit: int = 3) -> list[Message]:
+    def append(self, term: int, previous: tuple[int, int], *entries: LogEntry, commit: int = 3) -> list[RaftMessage]:
         """What it answers the leader `b`."""
         return self.hear("b", AppendEntries(term, commit, *previous, entries))
 
@@ -68,13 +85,13 @@ class Hand:
             self.hear(friend, PreVoteResponse(asked.round, 0, granted=True))
         term = max(it.term for it in self.sent() if isinstance(it, RequestVote))
         for friend in friends:
-            self.hear(friend, Vote(term))
+            self.hear(friend, VoteGranted(term))
         assert self.standing().role is RaftRole.LEADER
         return term
 
-    def sent(self) -> list[Message]:
+    def sent(self) -> list[RaftMessage]:
         """Everything so far."""
-        return [decode(it.frame) for it in self.effects if isinstance(it, Send)]
+        return [decode_message(it.frame) for it in self.effects if isinstance(it, SendToPeer)]
 
     def standing(self) -> VoterStatus:
         return [it for it in self.effects if isinstance(it, VoterStatus)][-1]
@@ -86,7 +103,7 @@ class Hand:
         for it in self.effects:
             if isinstance(it, SnapshotInstalled):
                 bodies = []
-            if isinstance(it, Applied):
+            if isinstance(it, PayloadsCommitted):
                 bodies += it.bodies
         return bodies
 

@@ -12,9 +12,9 @@ from p2p.consensus.channel import (
     LENGTH,
     LENGTH_SEALED_BYTES,
     TAG_BYTES,
-    Channel,
     ChannelError,
-    Hello,
+    HandshakeHello,
+    SecureChannel,
     decode_hello,
     encode_hello,
 )
@@ -28,34 +28,34 @@ def test_both_sides_know_each_other_and_frames_go_both_ways():
     one, other = met()
     assert (one.version, other.version) == (3, 3)
     for source, target in ((one, other), (other, one)):
-        assert target.receive(b"".join(map(source.seal, FRAMES))).frames == FRAMES
+        assert target.receive(b"".join(map(source.encrypt_frame, FRAMES))).frames == FRAMES
 
 
 def test_bytes_may_come_in_any_pieces():
     one, other = dialler(), acceptor()
 
-    def given(channel: Channel, content: bytes) -> bytes:
+    def given(channel: SecureChannel, content: bytes) -> bytes:
         return b"".join(channel.receive(bytes([byte])).reply for byte in content)
 
-    stream = given(one, given(other, one.begin())) + b"".join(map(one.seal, FRAMES))
+    stream = given(one, given(other, one.start_handshake())) + b"".join(map(one.encrypt_frame, FRAMES))
     assert [frame for byte in stream for frame in other.receive(bytes([byte])).frames] == list(FRAMES)
 
 
 def test_the_dialler_may_send_frames_right_behind_its_proof():
     one, other = dialler(), acceptor()
-    proof = one.receive(other.receive(one.begin()).reply).reply
-    assert other.receive(proof + one.seal(b"early")).frames == (b"early",)
+    proof = one.receive(other.receive(one.start_handshake()).reply).reply
+    assert other.receive(proof + one.encrypt_frame(b"early")).frames == (b"early",)
 
 
 def test_nothing_is_said_before_a_known_voter_has_said_hello():
-    assert acceptor().begin() == b""
-    assert acceptor().receive(dialler().begin()[:-1]).reply == b""
+    assert acceptor().start_handshake() == b""
+    assert acceptor().receive(dialler().start_handshake()[:-1]).reply == b""
 
 
 def test_what_is_said_is_not_in_the_bytes():
     one, _ = met()
-    assert b"secret" not in one.seal(b"a secret command")
-    assert met(seed=1)[0].seal(b"same") != met(seed=5)[0].seal(b"same")
+    assert b"secret" not in one.encrypt_frame(b"a secret command")
+    assert met(seed=1)[0].encrypt_frame(b"same") != met(seed=5)[0].encrypt_frame(b"same")
 
 
 @pytest.mark.parametrize("bit", [1, 0x80])
@@ -86,7 +86,7 @@ def test_any_bit_changed_in_the_handshake_ends_it(bit: int):
 
 @pytest.mark.parametrize("bit", [1, 0x80])
 def test_any_bit_changed_in_frames_ends_the_connection(bit: int):
-    content = b"".join(map(met()[0].seal, (b"first", b"second")))
+    content = b"".join(map(met()[0].encrypt_frame, (b"first", b"second")))
     first = LENGTH_SEALED_BYTES + TAG_BYTES + len(b"first")
     for place in range(len(content)):
         _, other = met()
@@ -101,7 +101,7 @@ def test_any_bit_changed_in_frames_ends_the_connection(bit: int):
 
 def test_a_frame_that_comes_again_ends_the_connection():
     one, other = met()
-    frame = one.seal(b"once")
+    frame = one.encrypt_frame(b"once")
     assert other.receive(frame).frames == (b"once",)
     with pytest.raises(ChannelError):
         other.receive(frame)
@@ -109,29 +109,29 @@ def test_a_frame_that_comes_again_ends_the_connection():
 
 def test_frames_in_another_order_end_the_connection():
     one, other = met()
-    first, second = one.seal(b"1"), one.seal(b"2")
+    first, second = one.encrypt_frame(b"1"), one.encrypt_frame(b"2")
     with pytest.raises(ChannelError):
         other.receive(second + first)
 
 
 def test_a_frame_left_out_ends_the_connection():
     one, other = met()
-    one.seal(b"lost")
+    one.encrypt_frame(b"lost")
     with pytest.raises(ChannelError):
-        other.receive(one.seal(b"next"))
+        other.receive(one.encrypt_frame(b"next"))
 
 
 def test_a_frame_sent_back_ends_the_connection():
     one, _ = met()
     with pytest.raises(ChannelError):
-        one.receive(one.seal(b"mine"))
+        one.receive(one.encrypt_frame(b"mine"))
 
 
 def test_a_frame_of_another_connection_ends_this_one():
     old, _ = met(seed=1)
     _, new = met(seed=11)
     with pytest.raises(ChannelError):
-        new.receive(old.seal(b"then"))
+        new.receive(old.encrypt_frame(b"then"))
 
 
 def test_a_whole_connection_played_again_is_refused_with_no_frame_taken():
@@ -140,14 +140,14 @@ def test_a_whole_connection_played_again_is_refused_with_no_frame_taken():
     again = acceptor(seed=99)
     assert again.receive(first).reply
     with pytest.raises(ChannelError):
-        again.receive(proof + one.seal(b"take this twice"))
+        again.receive(proof + one.encrypt_frame(b"take this twice"))
     assert again.peer is None
 
 
 @pytest.mark.parametrize("cut", [1, LENGTH_SEALED_BYTES, LENGTH_SEALED_BYTES + 1, LENGTH_SEALED_BYTES + TAG_BYTES + 3])
 def test_a_frame_that_is_cut_off_never_comes(cut: int):
     one, other = met()
-    assert other.receive(one.seal(b"half")[:cut]).frames == ()
+    assert other.receive(one.encrypt_frame(b"half")[:cut]).frames == ()
 
 
 def test_somebody_with_another_key_is_refused_on_either_side():
@@ -165,7 +165,7 @@ def test_somebody_unknown_is_refused_before_anything_is_answered():
 def test_a_voter_that_is_forgotten_during_the_handshake_is_refused():
     keys = dict(KEYS)
     one, other = dialler(), acceptor(keys=keys)
-    proof = one.receive(other.receive(one.begin()).reply).reply
+    proof = one.receive(other.receive(one.start_handshake()).reply).reply
     keys.clear()
     with pytest.raises(ChannelError, match="its key does not match"):
         other.receive(proof)
@@ -197,7 +197,7 @@ def test_the_newest_version_that_both_speak_is_taken_and_cannot_be_talked_down(m
     meet(one, other)
     assert (one.version, other.version) == (3, 3)
     one, other = dialler(), acceptor()
-    lower = encode_hello(replace(decode_hello(one.begin()[LENGTH.size :]), newest=1))
+    lower = encode_hello(replace(decode_hello(one.start_handshake()[LENGTH.size :]), newest=1))
     reply = other.receive(LENGTH.pack(len(lower)) + lower).reply
     with pytest.raises(ChannelError):
         one.receive(reply)
@@ -206,8 +206,8 @@ def test_the_newest_version_that_both_speak_is_taken_and_cannot_be_talked_down(m
 def test_a_hello_sent_back_is_refused():
     one = dialler()
     with pytest.raises(ChannelError, match="echoed this node's handshake"):
-        one.receive(one.begin())
-    mirrored = replace(decode_hello(one.begin()[LENGTH.size :]), side="acceptor")
+        one.receive(one.start_handshake())
+    mirrored = replace(decode_hello(one.start_handshake()[LENGTH.size :]), side="acceptor")
     for node in (A, B):
         content = encode_hello(replace(mirrored, node=node))
         with pytest.raises(ChannelError, match="echoed this node's handshake"):
@@ -216,24 +216,24 @@ def test_a_hello_sent_back_is_refused():
 
 def test_two_diallers_do_not_meet():
     with pytest.raises(ChannelError, match="echoed"):
-        dialler().receive(dialler(party(B), to=A, seed=7).begin())
+        dialler().receive(dialler(party(B), to=A, seed=7).start_handshake())
 
 
 def test_a_proof_of_one_side_is_none_of_the_other():
     """Who holds no key cannot answer a dialler with what the dialler itself has signed elsewhere."""
     one, other = dialler(), acceptor()
-    one.receive(other.receive(one.begin()).reply)
+    one.receive(other.receive(one.start_handshake()).reply)
     transcript = one._transcript
-    signed = {side: party(B).key.sign(module._signed(side, transcript)) for side in module.Side}
-    assert signed[module.Side.DIALLER] != signed[module.Side.ACCEPTOR]
+    signed = {side: party(B).key.sign(module._build_signed_bytes(side, transcript)) for side in module.HandshakeSide}
+    assert signed[module.HandshakeSide.DIALLER] != signed[module.HandshakeSide.ACCEPTOR]
     victim = dialler()
     victim._transcript, victim._claimed = transcript, B
     with pytest.raises(ChannelError, match="its key does not match"):
-        victim._accept_proof(signed[module.Side.DIALLER])
+        victim._verify_identity_proof(signed[module.HandshakeSide.DIALLER])
 
 
 def test_an_ephemeral_key_of_low_order_is_refused():
-    content = encode_hello(Hello("dialler", 1, 1, CLUSTER, A, bytes(32), bytes(16)))
+    content = encode_hello(HandshakeHello("dialler", 1, 1, CLUSTER, A, bytes(32), bytes(16)))
     with pytest.raises(ChannelError, match="its key is unusable"):
         acceptor().receive(LENGTH.pack(len(content)) + content)
 
@@ -249,9 +249,9 @@ def test_a_frame_that_is_too_large_is_neither_sealed_nor_waited_for(monkeypatch)
     one, other = met()
     monkeypatch.setattr(module, "FRAME_BYTES_MAX", 10)
     with pytest.raises(ChannelError, match="11 bytes is too large; the maximum is 10"):
-        one.seal(bytes(11))
+        one.encrypt_frame(bytes(11))
     monkeypatch.setattr(module, "FRAME_BYTES_MAX", FRAME_BYTES_MAX)
-    large = one.seal(bytes(11))
+    large = one.encrypt_frame(bytes(11))
     monkeypatch.setattr(module, "FRAME_BYTES_MAX", 10)
     with pytest.raises(ChannelError, match="a part of 11 bytes is too large"):
         other.receive(large[:LENGTH_SEALED_BYTES])
@@ -279,4 +279,4 @@ def test_a_hello_has_one_form(fields: tuple[object, ...]):
 
 
 def test_a_channel_never_shows_its_keys():
-    assert "key" not in repr(Channel(party(A), KEYS.get, lambda count: b"k" * count)).lower()
+    assert "key" not in repr(SecureChannel(party(A), KEYS.get, lambda count: b"k" * count)).lower()

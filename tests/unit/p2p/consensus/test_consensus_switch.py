@@ -95,7 +95,7 @@ def test_a_seat_shows_what_its_engine_shows():
 def test_the_next_engine_begins_where_the_one_before_has_ended():
     async def story(seat: ConsensusSwitch[tuple[bytes, ...], int], first: Fake, told: Told) -> None:
         await seat.propose(b"a", WAIT_S)
-        await seat.change(Fake, nothing)
+        await seat.switch_engine(Fake, nothing)
         assert not first.open
         assert (seat.state, seat.version) == ((b"a",), 1)
         assert await seat.propose(b"b", WAIT_S) == 1
@@ -111,7 +111,7 @@ def test_nobody_writes_before_the_next_one_is_ready():
             with pytest.raises(StorageError, match="is switching"):
                 await seat.propose(b"early", WAIT_S)
 
-        await seat.change(Fake, ready)
+        await seat.switch_engine(Fake, ready)
         assert seat.leader_term == 0
 
     run(story)
@@ -119,13 +119,13 @@ def test_nobody_writes_before_the_next_one_is_ready():
 
 @pytest.mark.parametrize(("passing_s", "trouble"), [(60.0, ""), (0.0, switch_module.CHANGING)])
 def test_a_change_is_a_trouble_when_it_takes_long(passing_s: float, trouble: str, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(switch_module, "PASSING_S", passing_s)
+    monkeypatch.setattr(switch_module, "SWITCH_GRACE_S", passing_s)
 
     async def story(seat: ConsensusSwitch[tuple[bytes, ...], int], _first: Fake, _told: Told) -> None:
         async def ready() -> None:
             assert seat.write_problem == trouble
 
-        await seat.change(Fake, ready)
+        await seat.switch_engine(Fake, ready)
         assert not seat.write_problem
 
     run(story)
@@ -136,7 +136,7 @@ def test_an_engine_that_has_caught_up_may_take_back_what_the_others_do_not_have(
         for body in (b"a", b"b"):
             await seat.propose(body, WAIT_S)
         later = Fake()
-        await seat.change(lambda _version, _state: later, nothing)
+        await seat.switch_engine(lambda _version, _state: later, nothing)
         jumps: list[tuple[int, tuple[bytes, ...]]] = []
         seat.on_snapshot(lambda version, _before, after: jumps.append((version, after)))
         later._replace_state((b"a",), 1)
@@ -155,7 +155,7 @@ def test_what_is_shown_never_goes_back_and_nothing_is_heard_twice():
         for body in (b"a", b"b"):
             await seat.propose(body, WAIT_S)
         behind = Fake()
-        await seat.change(lambda _version, _state: behind, nothing)
+        await seat.switch_engine(lambda _version, _state: behind, nothing)
         assert (seat.state, seat.version) == ((b"a", b"b"), 2)
         del told[:]
         behind.take(b"a")
@@ -173,7 +173,7 @@ def test_records_are_told_with_their_versions_once():
         seat.on_record(lambda version, body: records.append((version, body)))
         await seat.propose(b"a", WAIT_S)
         behind = Fake()
-        await seat.change(lambda _version, _state: behind, nothing)
+        await seat.switch_engine(lambda _version, _state: behind, nothing)
         for body in (b"a", b"b"):
             behind.take(body)
         assert records == [(1, b"a"), (2, b"b")]
@@ -186,7 +186,7 @@ def test_who_waits_for_a_version_is_told_by_the_next_engine():
         async with asyncio.TaskGroup() as group:
             waiting = group.create_task(seat.changed(0, WAIT_S))
             await asyncio.sleep(0)
-            await seat.change(Fake, nothing)
+            await seat.switch_engine(Fake, nothing)
             await seat.propose(b"a", WAIT_S)
         assert waiting.result() == 1
 
@@ -206,7 +206,7 @@ def test_a_next_engine_that_cannot_begin_ends_the_node():
     async def main() -> None:
         async with asyncio.timeout(WAIT_S), ConsensusSwitch(Fake()) as seat:
             with pytest.raises(StorageError, match="no room"):
-                await seat.change(lambda _version, _state: Fake(refusal=StorageError("no room")), nothing)
+                await seat.switch_engine(lambda _version, _state: Fake(refusal=StorageError("no room")), nothing)
             await asyncio.sleep(WAIT_S)
 
     with pytest.raises(ExceptionGroup) as raised:
@@ -236,10 +236,10 @@ def test_a_state_that_takes_the_place_of_another_is_told_with_what_was_shown_bef
         first._replace_state((b"a", b"b", b"c"), 3)
         assert jumps == [(1, (b"a",), (b"a", b"b", b"c"))]
         later = Fake(5, (b"a", b"b", b"c", b"d", b"e"))
-        await seat.change(lambda _version, _state: later, nothing)
+        await seat.switch_engine(lambda _version, _state: later, nothing)
         assert jumps[1:] == [(3, (b"a", b"b", b"c"), later.state)], "what it was told while it began"
         empty = Fake()
-        await seat.change(lambda _version, _state: empty, nothing)
+        await seat.switch_engine(lambda _version, _state: empty, nothing)
         empty._replace_state((b"x",), 4)
         assert len(jumps) == 2, "the seat shows a newer one"
         empty._replace_state((b"x",), 9)

@@ -29,19 +29,21 @@ from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from managers.state.ports import BusyError
 from p2p.consensus import following as following_module
-from p2p.consensus.following import FollowTiming, NonVoterConsensus, NoVoterError, Proposed
-from p2p.consensus.state_copy import read_copy
-from p2p.consensus.watch import FeedSettings, WatchFeed, WatchRequest
-from p2p.consensus.watch_form import Records, WatchSnapshotChunk, decode
-from p2p.consensus.watch_form import encode as form_of
+from p2p.consensus.following import NonVoterConsensus, NonVoterTiming, NoVoterError, ProposeResponse
+from p2p.consensus.state_copy import read_state_copy
+from p2p.consensus.watch import WatchFeed, WatchFeedLimits, WatchRequest
+from p2p.consensus.watch_form import RecordBatch, WatchSnapshotChunk, decode_response
+from p2p.consensus.watch_form import encode_response as form_of
 from p2p.membership.voter_view import VoterView
 from p2p.net.node_calls import CallRefused, Unreachable
 from ringrift_core.errors import StorageError
 
 SOON_S = 10.0
-TIMING = FollowTiming(wait_s=2.0, least_s=0.0, pause_min_s=0.001, pause_max_s=0.01, begin_s=SOON_S, behind_s=0.05)
+TIMING = NonVoterTiming(
+    wait_s=2.0, interval_min_s=0.0, pause_min_s=0.001, pause_max_s=0.01, startup_s=SOON_S, behind_s=0.05
+)
 SLOW_BYTES_S = 125_000  # 1 Mbit/s
-SMALL = FeedSettings(records_max=5, response_bytes_max=300)
+SMALL = WatchFeedLimits(records_max=5, response_bytes_max=300)
 
 
 @dataclass
@@ -73,7 +75,7 @@ class Voters:
             if self.lost:
                 self.lost -= 1
                 raise Unreachable(node, "the connection broke off")
-            return Proposed(result=result, version=self.consensus.version).model_dump_json().encode()
+            return ProposeResponse(result=result, version=self.consensus.version).model_dump_json().encode()
         said = {name: int(values[0]) for name, values in parse_qs(urlsplit(path).query).items()}
         dump = (said["dump"], said["offset"]) if "dump" in said else None
         self.at_once += 1
@@ -94,7 +96,7 @@ class Voters:
 
 
 @asynccontextmanager
-async def voters(*names: str, settings: FeedSettings | None = None) -> AsyncIterator[Voters]:
+async def voters(*names: str, settings: WatchFeedLimits | None = None) -> AsyncIterator[Voters]:
     machine = StateMachine()
     async with LocalConsensus(machine, None) as consensus:
         feeds = {name: WatchFeed(consensus, machine.dump, settings) for name in names}
@@ -104,7 +106,7 @@ async def voters(*names: str, settings: FeedSettings | None = None) -> AsyncIter
 
 
 def following(
-    found: Voters, timing: FollowTiming = TIMING, *, node: str = "w", chance: float = 0.0, copy: Path | None = None
+    found: Voters, timing: NonVoterTiming = TIMING, *, node: str = "w", chance: float = 0.0, copy: Path | None = None
 ):
     return NonVoterConsensus(StateMachine(), found, tuple(found.feeds), node, lambda: chance, timing, copy)
 
@@ -216,11 +218,11 @@ def test_a_follower_keeps_a_copy_on_its_disk_and_tells_the_voters(tmp_path: Path
             await found.do(joining(1))
             await caught_up(follower, found)
             await until(lambda: f"copied={follower.version}" in found.paths[-1])
-            copy = read_copy(path)
+            copy = read_state_copy(path)
             assert copy is not None
             assert StateMachine().load(copy.content) == follower.state
             assert copy.version == follower.version
-            monkeypatch.setattr(following_module, "write_copy", full)
+            monkeypatch.setattr(following_module, "write_state_copy", full)
             await found.do(joining(2))
             await caught_up(follower, found)
             await asyncio.sleep(0.05)
@@ -249,8 +251,8 @@ def test_a_dump_comes_in_parts_and_records_in_answers_that_fit():
 
 
 def test_at_1_mbit_per_second_a_part_of_a_dump_comes_before_the_follower_gives_up():
-    timing = FollowTiming()
-    assert FeedSettings().response_bytes_max / SLOW_BYTES_S < min(timing.begin_s, timing.wait_s + timing.slack_s)
+    timing = NonVoterTiming()
+    assert WatchFeedLimits().response_bytes_max / SLOW_BYTES_S < min(timing.startup_s, timing.wait_s + timing.slack_s)
 
 
 def test_who_has_fallen_behind_what_is_kept_gets_a_dump():
@@ -260,17 +262,19 @@ def test_who_has_fallen_behind_what_is_kept_gets_a_dump():
             for number in range(SMALL.records_max):
                 await found.do(joining(number))
             feed = found.feeds["v1"]
-            assert isinstance(decode(await feed.answer(WatchRequest(since))), Records)
-            assert isinstance(decode(await feed.answer(WatchRequest(since - 1))), WatchSnapshotChunk)
-            assert isinstance(decode(await feed.answer(WatchRequest(0))), WatchSnapshotChunk)
-            assert isinstance(decode(await feed.answer(WatchRequest(found.consensus.version + 9))), WatchSnapshotChunk)
+            assert isinstance(decode_response(await feed.answer(WatchRequest(since))), RecordBatch)
+            assert isinstance(decode_response(await feed.answer(WatchRequest(since - 1))), WatchSnapshotChunk)
+            assert isinstance(decode_response(await feed.answer(WatchRequest(0))), WatchSnapshotChunk)
+            assert isinstance(
+                decode_response(await feed.answer(WatchRequest(found.consensus.version + 9))), WatchSnapshotChunk
+            )
 
     asyncio.run(run())
 
 
 def test_the_same_bytes_serve_all_who_wait_for_a_version_and_too_many_are_refused():
     async def run() -> None:
-        async with voters("v1", settings=FeedSettings(waiters_max=3)) as found:
+        async with voters("v1", settings=WatchFeedLimits(waiters_max=3)) as found:
             feed, version = found.feeds["v1"], found.consensus.version
             tasks = [asyncio.ensure_future(feed.answer(WatchRequest(version, SOON_S))) for _ in range(3)]
             await until(lambda: feed.waiters == 3)
@@ -286,13 +290,13 @@ def test_the_same_bytes_serve_all_who_wait_for_a_version_and_too_many_are_refuse
 
 def test_an_answer_is_made_anew_for_a_new_version_and_holds_what_fits():
     async def run() -> None:
-        async with voters("v1", settings=FeedSettings(response_bytes_max=700)) as found:
+        async with voters("v1", settings=WatchFeedLimits(response_bytes_max=700)) as found:
             feed, version, counts = found.feeds["v1"], found.consensus.version, []
             for number in range(5):
                 await found.do(joining(number))
-                news = decode(await feed.answer(WatchRequest(version)))
-                assert isinstance(news, Records)
-                counts.append(len(news.bodies))
+                news = decode_response(await feed.answer(WatchRequest(version)))
+                assert isinstance(news, RecordBatch)
+                counts.append(len(news.payloads))
             assert counts[:2] == [1, 2]
             assert counts[-1] < 5
 
@@ -304,13 +308,13 @@ def test_a_state_that_was_installed_ends_what_was_kept():
         async with voters("v1") as found:
             feed, version = found.feeds["v1"], found.consensus.version
             found.consensus._set_initial_state(found.consensus.state, version + 100)
-            assert isinstance(decode(await feed.answer(WatchRequest(version))), WatchSnapshotChunk)
-            assert isinstance(decode(await feed.answer(WatchRequest(version + 50))), WatchSnapshotChunk)
+            assert isinstance(decode_response(await feed.answer(WatchRequest(version))), WatchSnapshotChunk)
+            assert isinstance(decode_response(await feed.answer(WatchRequest(version + 50))), WatchSnapshotChunk)
             await found.do(joining(1))
-            assert isinstance(decode(await feed.answer(WatchRequest(version + 99))), WatchSnapshotChunk)
-            news = decode(await feed.answer(WatchRequest(version + 100)))
-            assert isinstance(news, Records)
-            assert (news.first, len(news.bodies)) == (version + 101, 1)
+            assert isinstance(decode_response(await feed.answer(WatchRequest(version + 99))), WatchSnapshotChunk)
+            news = decode_response(await feed.answer(WatchRequest(version + 100)))
+            assert isinstance(news, RecordBatch)
+            assert (news.first, len(news.payloads)) == (version + 101, 1)
 
     asyncio.run(run())
 
@@ -437,7 +441,7 @@ def test_trouble_names_the_voters_that_were_not_reached_and_for_how_long(monkeyp
         async with voters("v1", "v2") as found, following(found) as follower:
             found.down = {"v1", "v2"}
             await found.do(joining(1))  # ends the poll that is on its way
-            await until(lambda: len(follower._reach.missed) == 2)
+            await until(lambda: len(follower._contact.failures) == 2)
             assert follower.write_problem.startswith("no voter has responded for 0 s: v")
             assert "v1 (v1: it is down)" in follower.write_problem
 
@@ -461,7 +465,7 @@ def test_without_a_voter_a_node_does_not_begin():
         async with voters("v1") as found:
             found.down = {"v1"}
             with pytest.raises(NoVoterError, match="v1: v1: it is down"):
-                async with following(found, FollowTiming(begin_s=0.05, pause_min_s=0.001)):
+                async with following(found, NonVoterTiming(startup_s=0.05, pause_min_s=0.001)):
                     pass
 
     asyncio.run(run())
@@ -473,12 +477,12 @@ def test_a_voter_that_is_behind_takes_nothing_back_unless_all_are_for_long():
             await ahead.do(joining(1))
             await ahead.do(joining(2))
             calls = Voters(ahead.consensus, {**ahead.feeds, **behind.feeds})
-            timing = FollowTiming(wait_s=0.0, least_s=0.0, pause_min_s=0.001, pause_max_s=0.002, behind_s=1e9)
+            timing = NonVoterTiming(wait_s=0.0, interval_min_s=0.0, pause_min_s=0.001, pause_max_s=0.002, behind_s=1e9)
             async with following(calls, timing) as follower:
                 version = follower.version
                 calls.down = {"v1"}
-                await until(lambda: "v2" in follower._reach.missed)
-                assert "older than" in follower._reach.missed["v2"]
+                await until(lambda: "v2" in follower._contact.failures)
+                assert "older than" in follower._contact.failures["v2"]
                 assert follower.version == version
                 follower._timing = replace(timing, behind_s=0.01)
                 await until(lambda: follower.version != version)
@@ -503,7 +507,7 @@ def test_a_state_that_is_not_the_voters_is_loaded_anew_also_if_theirs_is_older()
 @pytest.mark.parametrize(
     "wrong",
     [
-        lambda version: form_of(Records(version + 2, (b"x",))),
+        lambda version: form_of(RecordBatch(version + 2, (b"x",))),
         lambda version: form_of(WatchSnapshotChunk(version + 5, 10, 3, b"abc")),
         lambda version: form_of(WatchSnapshotChunk(version + 5, 3, 0, b"{}}")),
         lambda _: b"\xc1",
@@ -522,7 +526,7 @@ def test_an_answer_that_does_not_fit_changes_nothing_and_the_next_voter_is_asked
         async with voters("v1") as found, following(found) as follower:
             found.feeds["v2"] = Liar(follower.version)  # type: ignore[assignment]
             follower._contacts = ("v2", "v1")
-            follower._reach.turn = 0
+            follower._contact.turn = 0
             await found.do(joining(1))
             await caught_up(follower, found)
 
@@ -549,7 +553,7 @@ def test_a_follower_in_a_large_cluster_asks_seldom_but_does_not_wait_for_its_own
     async def run() -> None:
         async with voters("v1") as found:
             await found.do(joining(0))
-            async with following(found, replace(TIMING, polls_per_s=1e-4, most_s=3600.0)) as follower:
+            async with following(found, replace(TIMING, polls_per_s=1e-4, interval_max_s=3600.0)) as follower:
                 for number in range(1, 20):
                     await found.do(joining(number))
                 assert found.asked == ["v1 /cluster/watch"]

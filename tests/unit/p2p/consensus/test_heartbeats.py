@@ -1,7 +1,7 @@
 """Which heartbeats an idle leader sends, and what a follower does with them."""
 
-from p2p.consensus.heartbeats import Heartbeats
-from p2p.consensus.wire import AppendEntries, IdleHeartbeat, LeaderAlive, NextIndex, PreVote, PreVoteResponse
+from p2p.consensus.heartbeats import HeartbeatPacer
+from p2p.consensus.wire import AppendEntries, AppendResponse, IdleHeartbeat, LeaderAlive, PreVote, PreVoteResponse
 from tests.unit.p2p.consensus.hand import Hand, entry
 
 BASE = (3, 0)
@@ -9,21 +9,21 @@ BEAT = AppendEntries(1, 3, 3, 0, ())
 GROUP = ("a", "b", "c", "d")
 
 
-def cycle(beats: Heartbeats, now: float, message: AppendEntries = BEAT, silent: str = "") -> list[str]:
+def cycle(beats: HeartbeatPacer, now: float, message: AppendEntries = BEAT, silent: str = "") -> list[str]:
     """Who gets something in one round of the leader; all answer but `silent`."""
     got = []
     for peer in "bcd":
-        if (found := beats.to_send(peer, message, GROUP, now)) is not None:
+        if (found := beats.choose_message(peer, message, GROUP, now)) is not None:
             got.append(peer + ("." if isinstance(found, IdleHeartbeat) else ""))
             if peer != silent:
                 beats.record_response(peer)
     return got
 
 
-def connected(old: str = "") -> Heartbeats:
-    beats = Heartbeats(0.35)
+def connected(old: str = "") -> HeartbeatPacer:
+    beats = HeartbeatPacer(0.35)
     for peer in "bcd":
-        beats.connected(peer, is_old=peer == old)
+        beats.add_follower(peer, is_old=peer == old)
     assert cycle(beats, 0.0) == ["b", "c", "d"]
     return beats
 
@@ -47,8 +47,8 @@ def test_a_follower_that_does_not_answer_ends_the_rest():
     assert cycle(beats, 0.6) == []
     assert cycle(beats, 0.8, silent="b") == ["b", "c", "d"]
     assert cycle(beats, 0.9, silent="b") == ["b", "c", "d"]
-    beats.disconnected("b")
-    assert beats.to_send("c", BEAT, GROUP, 1.0) is None
+    beats.remove_follower("b")
+    assert beats.choose_message("c", BEAT, GROUP, 1.0) is None
 
 
 def test_an_older_release_gets_every_heartbeat():
@@ -60,7 +60,7 @@ def test_a_follower_tells_the_others_and_answers():
     hand = Hand()
     hand.append(1, BASE)
     hand.effects.clear()
-    assert hand.hear("b", IdleHeartbeat(1, 3, *BASE)) == [NextIndex(1, 4, reset=False, success=True)]
+    assert hand.hear("b", IdleHeartbeat(1, 3, *BASE)) == [AppendResponse(1, 4, reset=False, success=True)]
     assert [it for it in hand.sent() if isinstance(it, LeaderAlive)] == [LeaderAlive(1)]  # to c; d has no vote
 
 
@@ -72,7 +72,7 @@ def test_what_others_tell_puts_off_an_election_while_the_leader_is_known():
         hand.hear("c", LeaderAlive(1))
     assert not [it for it in hand.sent() if isinstance(it, PreVote)]
     assert hand.hear("c", PreVote(7, 3, 0)) == [PreVoteResponse(7, 1, granted=False)]
-    hand.raft.disconnected("b")
+    hand.raft.on_disconnected("b")
     for _ in range(4):
         hand.tick(0.5)
         hand.hear("c", LeaderAlive(1))

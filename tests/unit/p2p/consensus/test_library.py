@@ -14,8 +14,8 @@ from pysyncobj.version import VERSION
 from config.node_section import NODE_NAME
 from p2p.consensus import core, substitutes
 from p2p.consensus.codec import NODE
-from p2p.consensus.core import Core
-from p2p.consensus.snapshots import Snapshots
+from p2p.consensus.core import SyncObjAdapter
+from p2p.consensus.snapshots import SnapshotSerializer
 from p2p.consensus.store import RaftStore
 from p2p.consensus.timing import LAN
 from ringrift_core.errors import InvariantError
@@ -43,7 +43,7 @@ def test_every_name_that_is_replaced_is_looked_up_in_the_module(name):
 
 
 def test_journal_and_dumps_have_all_that_the_library_calls():
-    for kind, ours in ((journal.Journal, RaftStore), (serializer.Serializer, Snapshots)):
+    for kind, ours in ((journal.Journal, RaftStore), (serializer.Serializer, SnapshotSerializer)):
         names = {
             name for name in vars(kind) if not name.startswith(f"_{kind.__name__}__") and callable(getattr(kind, name))
         }
@@ -60,9 +60,9 @@ def test_constants_are_as_they_are_written_here():
 
 def test_the_settings_exist():
     known = vars(SyncObjConf())
-    conf = core._conf(None, None, LAN)  # type: ignore[arg-type]
+    conf = core._build_syncobj_conf(None, None, LAN)  # type: ignore[arg-type]
     assert vars(conf).keys() == known.keys()
-    text = inspect.getsource(core._conf)
+    text = inspect.getsource(core._build_syncobj_conf)
     assert all(name.split("=")[0].strip() in known for name in text.splitlines() if "=" in name and "#" not in name)
 
 
@@ -73,16 +73,16 @@ def test_names_of_nodes_are_those_of_the_settings():
 def test_a_voter_without_the_substitutes_is_refused(monkeypatch):
     monkeypatch.setattr(syncobj, "createJournal", journal.createJournal)
     with pytest.raises(InvariantError, match="install"):
-        substitutes.check_installed()
+        substitutes.check_patched()
 
 
 def test_the_library_has_no_pickle_left():
-    substitutes.install(lambda: 0.0, random.Random(0))
+    substitutes.patch_pysyncobj(lambda: 0.0, random.Random(0))
     assert syncobj.pickle is not pysyncobj.pickle
     with pytest.raises(InvariantError):
         syncobj.pickle.dumps({"any": "thing"})
     assert not hasattr(syncobj.pickle, "load")
-    assert Core.__mro__[1] is syncobj.SyncObj
+    assert SyncObjAdapter.__mro__[1] is syncobj.SyncObj
 
 
 def test_the_library_leaves_the_sockets_of_its_process_alone():

@@ -8,33 +8,33 @@ import pytest
 
 from p2p.consensus import process
 from p2p.consensus.effects import (
-    Applied,
-    Effect,
+    PayloadsCommitted,
     ProposalFailed,
+    RaftEffect,
     RaftRole,
-    Send,
+    SendToPeer,
     SnapshotInstalled,
     SnapshotRequested,
     VoterStatus,
 )
 from p2p.consensus.pipe import (
-    Begin,
-    ControlAlive,
-    GroupAction,
-    GroupChangeRequest,
-    InstalledPart,
-    NoSnapshot,
+    ControlHeartbeat,
+    InstallSnapshotChunk,
     PipeError,
-    Propose,
-    RaftAlive,
+    ProposePayload,
     RaftPeer,
-    RaftPeers,
-    SnapshotPart,
+    RaftProcessHeartbeat,
+    RequestedSnapshotChunk,
+    SetRaftPeers,
+    SnapshotUnavailable,
+    StartRaft,
     StopRaft,
     ToControl,
+    VoterChangeAction,
+    VoterChangeRequest,
     VoterChangeResponse,
 )
-from p2p.consensus.process import VoterRunner, first_of
+from p2p.consensus.process import VoterRunner, first_leaf_exception
 from p2p.consensus.timing import LAN, WAN
 from p2p.consensus.wire import WireError
 from ringrift_core.errors import RulesError
@@ -50,8 +50,8 @@ class FakeRaft:
 
     def __init__(self) -> None:
         self.done: list[tuple[Any, ...]] = []
-        self.effects: list[Effect] = []
-        self.story: list[Effect] = []
+        self.effects: list[RaftEffect] = []
+        self.story: list[RaftEffect] = []
         self.error: Exception | None = None
 
     def __getattr__(self, name: str) -> Any:
@@ -62,11 +62,11 @@ class FakeRaft:
 
         return called
 
-    def tick(self) -> list[Effect]:
+    def tick(self) -> list[RaftEffect]:
         found, self.effects = self.effects, []
         return found
 
-    def replay(self) -> list[Effect]:
+    def replay(self) -> list[RaftEffect]:
         return self.story
 
 
@@ -101,13 +101,13 @@ class Parts:
         self.shell = VoterRunner(cast("Any", self.raft), cast("Any", self.pipe))
         self.shell.links = cast("Any", self.links)
 
-    def tick(self, *effects: Effect) -> Sequence[ToControl]:
+    def tick(self, *effects: RaftEffect) -> Sequence[ToControl]:
         """One tick with these effects; what the control process is told."""
         self.raft.effects = list(effects)
         self.pipe.said.clear()
 
         async def once() -> None:
-            ticking = asyncio.create_task(self.shell.tick())
+            ticking = asyncio.create_task(self.shell.tick_loop())
             self.shell._due.set()
             for _ in range(3):
                 await asyncio.sleep(0)
@@ -119,12 +119,12 @@ class Parts:
 
 def test_effects_go_where_they_belong_in_their_order():
     it = Parts()
-    installed, applied = SnapshotInstalled(1, b"dump"), Applied(2, (b"x",))
+    installed, applied = SnapshotInstalled(1, b"dump"), PayloadsCommitted(2, (b"x",))
     said = it.tick(
-        installed, applied, SnapshotRequested(2), LEADS, ProposalFailed(1, "no", maybe=False), Send("b", b"frame")
+        installed, applied, SnapshotRequested(2), LEADS, ProposalFailed(1, "no", maybe=False), SendToPeer("b", b"frame")
     )
     assert said == [
-        InstalledPart(1, b"dump", last=True),
+        InstallSnapshotChunk(1, b"dump", last=True),
         applied,
         SnapshotRequested(2),
         LEADS,
@@ -137,16 +137,16 @@ def test_what_the_control_process_says_is_done():
     it = Parts()
     peers = (RaftPeer("b", ("h:1",), bytes(32)),)
     for message in (
-        Propose(1, b"x"),
-        RaftPeers(peers),
-        SnapshotPart(5, b"du", last=False),
-        SnapshotPart(5, b"mp", last=True),
-        NoSnapshot(6),
-        GroupChangeRequest(7, GroupAction.ADD, "c"),
-        GroupChangeRequest(8, GroupAction.REMOVE, "c"),
-        GroupChangeRequest(9, GroupAction.TRANSFER, None),
+        ProposePayload(1, b"x"),
+        SetRaftPeers(peers),
+        RequestedSnapshotChunk(5, b"du", last=False),
+        RequestedSnapshotChunk(5, b"mp", last=True),
+        SnapshotUnavailable(6),
+        VoterChangeRequest(7, VoterChangeAction.ADD, "c"),
+        VoterChangeRequest(8, VoterChangeAction.REMOVE, "c"),
+        VoterChangeRequest(9, VoterChangeAction.TRANSFER, None),
     ):
-        it.shell.take(message)
+        it.shell.handle_control_message(message)
     assert it.raft.done == [
         ("propose", 1, b"x"),
         ("provide_snapshot", 5, b"dump"),
@@ -163,71 +163,71 @@ def test_what_the_control_process_says_is_done():
 def test_what_cannot_be_is_answered_with_a_reason():
     it = Parts()
     it.raft.error = RulesError("not the leader")
-    it.shell.take(GroupChangeRequest(7, GroupAction.ADD, "c"))
-    it.shell.take(Propose(8, b"x"))
+    it.shell.handle_control_message(VoterChangeRequest(7, VoterChangeAction.ADD, "c"))
+    it.shell.handle_control_message(ProposePayload(8, b"x"))
     assert it.pipe.said == [VoterChangeResponse(7, "not the leader"), ProposalFailed(8, "not the leader", maybe=False)]
-    it.shell.take(GroupChangeRequest(9, GroupAction.ADD, None))
+    it.shell.handle_control_message(VoterChangeRequest(9, VoterChangeAction.ADD, None))
     assert it.pipe.said[-1] == VoterChangeResponse(9, "no node was named")
 
 
-@pytest.mark.parametrize("message", [StopRaft(), Begin("c", "a", "k", "s", (), "lan", founded=False)])
+@pytest.mark.parametrize("message", [StopRaft(), StartRaft("c", "a", "k", "s", (), "lan", founded=False)])
 def test_what_comes_at_the_wrong_time_is_refused(message):
     with pytest.raises(PipeError, match="received an unexpected"):
-        Parts().shell.take(message)
+        Parts().shell.handle_control_message(message)
 
 
 def test_a_frame_that_is_no_message_ends_its_connection_and_nothing_else():
     it = Parts()
     it.raft.error = WireError("no message")
-    it.shell.received("b", b"garbage")
+    it.shell.on_frame("b", b"garbage")
     assert it.links.told == [("drop", "b", "no message")]
 
 
 def test_connections_are_told_to_the_voter_and_to_the_control_process():
     it = Parts()
-    it.shell.connected("b", 2)
-    it.shell.disconnected("c")
-    assert it.raft.done == [("connected", "b", False), ("disconnected", "c")]
-    assert it.pipe.said == [RaftAlive(("b",)), RaftAlive(("b",))]
+    it.shell.on_connected("b", 2)
+    it.shell.on_disconnected("c")
+    assert it.raft.done == [("connected", "b", False), ("on_disconnected", "c")]
+    assert it.pipe.said == [RaftProcessHeartbeat(("b",)), RaftProcessHeartbeat(("b",))]
 
 
 def test_a_control_process_that_does_not_read_is_told_nothing_more_and_then_everything_anew():
     it = Parts()
     it.pipe.unread_bytes = process.UNREAD_BYTES_MAX + 1
-    assert it.tick(Applied(1, (b"1",)), LEADS, Send("b", b"frame")) == []
+    assert it.tick(PayloadsCommitted(1, (b"1",)), LEADS, SendToPeer("b", b"frame")) == []
     assert it.links.told == [("require_schema", 2), ("send", "b", b"frame")]
-    it.shell.connected("c", 2)
+    it.shell.on_connected("c", 2)
     assert it.pipe.said == []  # no signs of life pile up either
     it.pipe.unread_bytes = 1
-    assert it.tick(Applied(2, (b"2",))) == []
+    assert it.tick(PayloadsCommitted(2, (b"2",))) == []
     it.pipe.unread_bytes = 0
-    again = Applied(1, (b"1", b"2"))
-    it.raft.story = [SnapshotInstalled(0, b""), again, Send("b", b"later")]
-    assert it.tick() == [InstalledPart(0, b"", last=True), again, LEADS]
+    again = PayloadsCommitted(1, (b"1", b"2"))
+    it.raft.story = [SnapshotInstalled(0, b""), again, SendToPeer("b", b"later")]
+    assert it.tick() == [InstallSnapshotChunk(0, b"", last=True), again, LEADS]
     assert it.links.told[-1] == ("send", "b", b"later")
-    assert it.tick(Applied(3, (b"3",))) == [Applied(3, (b"3",))]
+    assert it.tick(PayloadsCommitted(3, (b"3",))) == [PayloadsCommitted(3, (b"3",))]
 
 
 def test_a_voter_whose_control_process_does_not_answer_should_not_lead():
     it = Parts()
     it.raft.may_lead = True
     for _ in range(2):
-        for _ in range(process.UNANSWERED_MAX):
+        for _ in range(process.MISSED_BEATS_MAX):
             it.shell.check_control_alive()
         assert it.raft.may_lead
-        it.shell.take(ControlAlive(may_lead=True))
-    for _ in range(process.UNANSWERED_MAX + 1):
+        it.shell.handle_control_message(ControlHeartbeat(may_lead=True))
+    for _ in range(process.MISSED_BEATS_MAX + 1):
         it.shell.check_control_alive()
     assert not it.raft.may_lead
-    it.shell.take(ControlAlive(may_lead=True))
+    it.shell.handle_control_message(ControlHeartbeat(may_lead=True))
     assert it.raft.may_lead
-    it.shell.take(ControlAlive(may_lead=False))
+    it.shell.handle_control_message(ControlHeartbeat(may_lead=False))
     assert not it.raft.may_lead
 
 
 def test_of_groups_of_errors_the_first_is_told():
     inner = ValueError("x")
-    assert first_of(ExceptionGroup("", [ExceptionGroup("", [inner]), OSError()])) is inner
+    assert first_leaf_exception(ExceptionGroup("", [ExceptionGroup("", [inner]), OSError()])) is inner
 
 
 def test_timeouts_follow_the_round_trips_without_flapping(monkeypatch: pytest.MonkeyPatch):

@@ -5,23 +5,23 @@ from types import SimpleNamespace
 import pytest
 
 from p2p.consensus import core, library_messages
-from p2p.consensus.base import Base
+from p2p.consensus.base import RaftSnapshot
 from p2p.consensus.codec import NO_OP, PAYLOAD_BYTES_MAX
-from p2p.consensus.effects import Applied, RaftRole, SnapshotInstalled, SnapshotRequested
-from p2p.consensus.raft import JOURNAL_BYTES_MAX, Raft, RaftLimits
+from p2p.consensus.effects import PayloadsCommitted, RaftRole, SnapshotInstalled, SnapshotRequested
+from p2p.consensus.raft import JOURNAL_BYTES_MAX, CompactionLimits, RaftNode
 from p2p.consensus.store import RaftStore
 from p2p.consensus.wire import (
     AppendEntries,
+    AppendResponse,
     ForwardedCommand,
     ForwardResponse,
     InstallSnapshot,
-    LeadNow,
-    Message,
-    NextIndex,
     PreVote,
     PreVoteResponse,
+    RaftMessage,
     RequestVote,
-    Vote,
+    TimeoutNow,
+    VoteGranted,
     WireError,
 )
 from ringrift_core.errors import RulesError
@@ -38,7 +38,7 @@ def test_alone_it_leads_and_agrees_at_once():
     hand = Hand("a")
     hand.raft.propose(1, b"one")
     hand.raft.propose(2, b"two")
-    assert Applied(3, (b"one", b"two")) in hand.tick()
+    assert PayloadsCommitted(3, (b"one", b"two")) in hand.tick()
     assert (hand.standing().role, hand.standing().leader, hand.standing().voters) == (RaftRole.LEADER, "a", ("a",))
 
 
@@ -48,15 +48,15 @@ def test_a_start_tells_the_base_and_then_what_was_agreed_on():
     hand.tick(1.1)
     hand.effects.clear()
     hand.open()
-    assert [it for it in hand.effects if isinstance(it, SnapshotInstalled | Applied)] == [
+    assert [it for it in hand.effects if isinstance(it, SnapshotInstalled | PayloadsCommitted)] == [
         SnapshotInstalled(2, b"dump"),
-        Applied(3, (b"4",)),
+        PayloadsCommitted(3, (b"4",)),
     ]
 
 
 def test_an_answer_leaves_when_the_entries_are_on_the_disk():
     hand = Hand()
-    assert hand.append(1, BASE, entry(4, 1)) == [NextIndex(1, 5, reset=False, success=True)]
+    assert hand.append(1, BASE, entry(4, 1)) == [AppendResponse(1, 5, reset=False, success=True)]
     hand.power_cut()
     assert hand.store[2:] == [entry(4, 1)]
 
@@ -118,10 +118,10 @@ def test_a_vote_counts_once_and_from_a_voter_only():
     asked = next(it for it in hand.sent() if isinstance(it, PreVote))
     for friend in ("b", "c"):
         hand.hear(friend, PreVoteResponse(asked.round, 0, granted=True))
-    hand.hear("b", Vote(1), Vote(1))
-    hand.hear("d", Vote(1))
+    hand.hear("b", VoteGranted(1), VoteGranted(1))
+    hand.hear("d", VoteGranted(1))
     assert hand.standing().role is RaftRole.CANDIDATE
-    hand.hear("c", Vote(0), Vote(1))
+    hand.hear("c", VoteGranted(0), VoteGranted(1))
     assert hand.standing().role is RaftRole.LEADER
 
 
@@ -130,16 +130,18 @@ def test_an_answer_to_another_term_commits_nothing():
     term = hand.elect("b")
     hand.raft.propose(1, b"one")
     hand.tick()
-    hand.hear("c", NextIndex(term - 1, 6, reset=False, success=True))
-    hand.hear("d", NextIndex(term, 6, reset=False, success=True))  # no voter
-    hand.hear("c", NextIndex(term, 60, reset=False, success=True))  # more than there is
+    hand.hear("c", AppendResponse(term - 1, 6, reset=False, success=True))
+    hand.hear("d", AppendResponse(term, 6, reset=False, success=True))  # no voter
+    hand.hear("c", AppendResponse(term, 60, reset=False, success=True))  # more than there is
     assert hand.applied == []
-    hand.hear("c", NextIndex(term, 6, reset=False, success=True))
+    hand.hear("c", AppendResponse(term, 6, reset=False, success=True))
     assert hand.applied == [b"one"]
 
 
 def test_counting_answers_to_another_term_is_found(monkeypatch):
-    monkeypatch.setattr(Raft, "_handle_append_response", lambda raft, peer, message: raft._deliver(peer, message))
+    monkeypatch.setattr(
+        RaftNode, "_handle_append_response", lambda raft, peer, message: raft._deliver_to_syncobj(peer, message)
+    )
     with pytest.raises((AssertionError, KeyError)):
         test_an_answer_to_another_term_commits_nothing()
 
@@ -147,14 +149,14 @@ def test_counting_answers_to_another_term_is_found(monkeypatch):
 def test_a_leader_that_hears_of_a_later_term_stands_down():
     hand = Hand()
     term = hand.elect("b")
-    hand.hear("c", NextIndex(term + 3, 4, reset=False, success=False))
+    hand.hear("c", AppendResponse(term + 3, 4, reset=False, success=False))
     assert (hand.standing().role, hand.standing().term, hand.standing().leader) == (RaftRole.FOLLOWER, term + 3, None)
 
 
 def test_a_leader_of_an_earlier_term_is_told():
     hand = Hand()
     hand.append(5, BASE)
-    assert hand.hear("c", AppendEntries(4, 3, 3, 0, ())) == [NextIndex(5, 4, reset=False, success=False)]
+    assert hand.hear("c", AppendEntries(4, 3, 3, 0, ())) == [AppendResponse(5, 4, reset=False, success=False)]
     assert hand.standing().leader == "b"
 
 
@@ -162,25 +164,25 @@ def test_entries_that_are_there_are_not_touched_again():
     hand = Hand()
     hand.append(1, BASE, entry(4, 1), entry(5, 1), commit=5)
     calls = len(hand.disk.calls)
-    assert hand.append(1, BASE, entry(4, 1), entry(5, 1), commit=5) == [NextIndex(1, 6, reset=False, success=True)]
+    assert hand.append(1, BASE, entry(4, 1), entry(5, 1), commit=5) == [AppendResponse(1, 6, reset=False, success=True)]
     assert len(hand.disk.calls) == calls
 
 
 def test_where_logs_differ_the_first_open_entry_is_asked_for():
     hand = Hand()
     hand.append(1, BASE, *(entry(index, 1) for index in range(4, 10)), commit=5)
-    assert hand.append(3, (9, 2), commit=5) == [NextIndex(3, 6, reset=True, success=False)]
+    assert hand.append(3, (9, 2), commit=5) == [AppendResponse(3, 6, reset=True, success=False)]
     hand.append(3, (5, 1), entry(6, 3, b"other"), commit=6)
     assert hand.applied == [b"4", b"5", b"other"]
 
 
-def dump_parts(base: Base, term: int = 1, size: int = 40) -> list[InstallSnapshot]:
+def dump_parts(base: RaftSnapshot, term: int = 1, size: int = 40) -> list[InstallSnapshot]:
     content = base.encode()
     starts = range(0, len(content), size)
     return [InstallSnapshot(term, at, at == starts[-1], content[at : at + size]) for at in starts]
 
 
-NEWER = Base(9, b"newer dump", (NO_OP, 8, 1), entry(9, 1), ("a", "b", "d"))
+NEWER = RaftSnapshot(9, b"newer dump", (NO_OP, 8, 1), entry(9, 1), ("a", "b", "d"))
 
 
 def test_a_blank_node_takes_a_dump_and_votes_when_it_has_the_rest():
@@ -189,11 +191,11 @@ def test_a_blank_node_takes_a_dump_and_votes_when_it_has_the_rest():
     assert hand.sent() == []  # it does not ask for votes
     assert not ask(hand, 1)
     assert hand.hear("c", PreVote(1, 9, 9)) == []
-    assert hand.append(1, (12, 1), commit=9) == [NextIndex(1, 2, reset=True, success=False)]
+    assert hand.append(1, (12, 1), commit=9) == [AppendResponse(1, 2, reset=True, success=False)]
     parts = dump_parts(NEWER)
     answers = hand.hear("b", *parts)
-    assert answers[0] == NextIndex(1, 2, reset=False, success=False)  # it is there
-    assert answers[-1] == NextIndex(1, 10, reset=False, success=True)
+    assert answers[0] == AppendResponse(1, 2, reset=False, success=False)  # it is there
+    assert answers[-1] == AppendResponse(1, 10, reset=False, success=True)
     assert SnapshotInstalled(9, b"newer dump", takes_back=True) in hand.effects
     assert hand.standing().voters == ("a", "b", "d")
     hand.tick(5)
@@ -212,22 +214,22 @@ def test_a_damaged_dump_is_refused(at):
     content[at % len(content)] ^= 1
     with pytest.raises(WireError):
         hand.hear("b", InstallSnapshot(1, 0, last=True, content=bytes(content)))
-    assert hand.store.blank
+    assert hand.store.is_empty
 
 
 def test_a_dump_with_a_gap_is_dropped():
     hand = Hand(blank=True)
     parts = dump_parts(NEWER)
     hand.hear("b", parts[0], *parts[2:])
-    assert hand.store.blank
+    assert hand.store.is_empty
     hand.hear("b", *parts)
-    assert not hand.store.blank
+    assert not hand.store.is_empty
 
 
 def test_no_part_of_a_dump_says_that_entries_here_are_agreed_on():
     hand = Hand()
     hand.append(1, BASE, entry(4, 1), entry(5, 1, b"never agreed on"))
-    known = Base(3, b"", (NO_OP, 3, 0), entry(4, 1), ("a", "b", "c"))
+    known = RaftSnapshot(3, b"", (NO_OP, 3, 0), entry(4, 1), ("a", "b", "c"))
     newer = dump_parts(NEWER, term=2)
     hand.hear("b", *dump_parts(known, term=2), *newer[:-1])
     assert hand.applied == []
@@ -239,12 +241,12 @@ def test_no_part_of_a_dump_says_that_entries_here_are_agreed_on():
 
 
 def test_believing_the_commit_index_of_a_dump_is_found(monkeypatch):
-    def believing(message: Message) -> dict[str, object]:
-        said = library_messages.to_library(message)
+    def believing(message: RaftMessage) -> dict[str, object]:
+        said = library_messages.to_syncobj_message(message)
         return {**said, "commit_index": 9} if isinstance(message, InstallSnapshot) else said
 
     monkeypatch.setattr(core, "library_messages", SimpleNamespace(
-        to_library=believing, from_library=library_messages.from_library))  # fmt: skip
+        to_library=believing, from_library=library_messages.from_syncobj_message))  # fmt: skip
     with pytest.raises(AssertionError, match="never agreed on"):
         test_no_part_of_a_dump_says_that_entries_here_are_agreed_on()
 
@@ -256,7 +258,9 @@ def test_a_dump_of_what_is_there_already_is_dropped():
     hand.hear("b", *dump_parts(NEWER))
     assert not any(isinstance(it, SnapshotInstalled) for it in hand.effects)
     assert len(hand.store) == 10
-    ahead = Base(10, b"x", entry(10, 1), entry(11, 1), ("a", "b"))  # not known to be agreed on, but the same entries
+    ahead = RaftSnapshot(
+        10, b"x", entry(10, 1), entry(11, 1), ("a", "b")
+    )  # not known to be agreed on, but the same entries
     hand.hear("b", *dump_parts(ahead))
     assert len(hand.store) == 10
 
@@ -265,21 +269,26 @@ def test_a_leader_sends_its_dump_to_who_is_too_far_behind():
     hand = Hand()
     term = hand.elect("b")
     hand.effects.clear()
-    hand.hear("c", NextIndex(term, 2, reset=True, success=False))
+    hand.hear("c", AppendResponse(term, 2, reset=True, success=False))
     hand.tick(0.2)
     parts = [it for it in hand.sent() if isinstance(it, InstallSnapshot)]
-    assert hand.store.base is not None
-    assert b"".join(it.content for it in parts) == hand.store.base.encode()
+    assert hand.store.snapshot is not None
+    assert b"".join(it.content for it in parts) == hand.store.snapshot.encode()
     assert [it for it in hand.sent() if isinstance(it, AppendEntries) and it.previous_index == 3]
 
 
 def test_a_dump_is_asked_for_behind_what_leads_to_it_and_trims_the_log():
-    hand = Hand("a", limits=RaftLimits(compact_entries=3))
+    hand = Hand("a", limits=CompactionLimits(compact_entries=3))
     for number in range(3):
         hand.raft.propose(number, b"%d" % number)
         hand.tick()
-    news = [it for it in hand.effects if isinstance(it, Applied | SnapshotRequested)]
-    assert news == [Applied(3, (b"0",)), Applied(4, (b"1",)), SnapshotRequested(4), Applied(5, (b"2",))]
+    news = [it for it in hand.effects if isinstance(it, PayloadsCommitted | SnapshotRequested)]
+    assert news == [
+        PayloadsCommitted(3, (b"0",)),
+        PayloadsCommitted(4, (b"1",)),
+        SnapshotRequested(4),
+        PayloadsCommitted(5, (b"2",)),
+    ]
     hand.raft.propose(3, b"3")
     hand.tick()
     length = len(hand.store)
@@ -294,15 +303,19 @@ def test_a_dump_is_asked_for_behind_what_leads_to_it_and_trims_the_log():
 
 
 def test_retelling_begins_with_the_base_and_asks_again_for_the_dump():
-    hand = Hand("a", limits=RaftLimits(compact_entries=2))
+    hand = Hand("a", limits=CompactionLimits(compact_entries=2))
     for number in range(4):
         hand.raft.propose(number, b"%d" % number)
         hand.tick()
-    told = [it for it in hand.raft.replay() if isinstance(it, SnapshotInstalled | Applied | SnapshotRequested)]
+    told = [
+        it
+        for it in hand.raft.replay_state()
+        if isinstance(it, SnapshotInstalled | PayloadsCommitted | SnapshotRequested)
+    ]
     wanted = next(it for it in told if isinstance(it, SnapshotRequested)).version
     before, behind = tuple(b"%d" % i for i in range(wanted - 2)), tuple(b"%d" % i for i in range(wanted - 2, 4))
-    expected = [SnapshotInstalled(2, b"dump"), Applied(3, before), SnapshotRequested(wanted)]
-    assert told == expected + ([Applied(wanted + 1, behind)] if behind else [])
+    expected = [SnapshotInstalled(2, b"dump"), PayloadsCommitted(3, before), SnapshotRequested(wanted)]
+    assert told == expected + ([PayloadsCommitted(wanted + 1, behind)] if behind else [])
 
 
 def test_a_follower_sends_the_leader_what_it_is_asked_for():
@@ -328,7 +341,7 @@ def test_a_leader_that_goes_leaves_it_open_what_became_of_a_command(end):
     if end == "silence":
         hand.tick(1.6)
     else:
-        hand.raft.disconnected("b")
+        hand.raft.on_disconnected("b")
         hand.tick()
     assert [(it.number, it.maybe) for it in hand.refused] == [(1, True)]
     assert hand.refused[0].reason == "the leader stopped responding"
@@ -338,8 +351,8 @@ def test_without_a_leader_a_proposal_is_refused_with_the_reason():
     hand = Hand()
     hand.raft.propose(1, b"one")
     hand.tick()
-    hand.raft.disconnected("b")
-    hand.raft.disconnected("c")
+    hand.raft.on_disconnected("b")
+    hand.raft.on_disconnected("c")
     hand.raft.propose(2, b"two")
     hand.tick()
     blank = Hand(blank=True)
@@ -387,7 +400,7 @@ def test_voters_change_one_at_a_time_and_only_when_they_are_there():
     term = hand.elect("b")
     with pytest.raises(RulesError, match="not been committed"):
         hand.raft.add_voter("d")  # nothing of this term is committed
-    hand.hear("b", NextIndex(term, 5, reset=False, success=True))
+    hand.hear("b", AppendResponse(term, 5, reset=False, success=True))
     for wrong in ("e", "b"):
         with pytest.raises(RulesError, match=r"not connected|already"):
             hand.raft.add_voter(wrong)
@@ -402,7 +415,7 @@ def test_voters_change_one_at_a_time_and_only_when_they_are_there():
     with pytest.raises(RulesError, match="not been committed"):
         hand.raft.remove_voter("c")
     for peer in ("b", "d"):
-        hand.hear(peer, NextIndex(term, 6, reset=False, success=True))
+        hand.hear(peer, AppendResponse(term, 6, reset=False, success=True))
     hand.raft.remove_voter("c")
     hand.tick()
     assert hand.standing().voters == ("a", "b", "d")
@@ -411,7 +424,7 @@ def test_voters_change_one_at_a_time_and_only_when_they_are_there():
 def test_who_votes_is_known_after_a_restart_though_it_was_not_committed():
     hand = Hand()
     term = hand.elect("b")
-    hand.hear("b", NextIndex(term, 5, reset=False, success=True))
+    hand.hear("b", AppendResponse(term, 5, reset=False, success=True))
     hand.raft.add_voter("d")
     hand.tick()
     hand.power_cut()
@@ -421,9 +434,9 @@ def test_who_votes_is_known_after_a_restart_though_it_was_not_committed():
 def test_it_leads_when_its_leader_asks_it_to():
     hand = Hand()
     hand.append(1, BASE)
-    hand.hear("c", LeadNow(1))
+    hand.hear("c", TimeoutNow(1))
     assert hand.standing().role is RaftRole.FOLLOWER
-    hand.hear("b", LeadNow(1))
+    hand.hear("b", TimeoutNow(1))
     assert hand.standing().role is RaftRole.CANDIDATE
     assert hand.standing().term == 2
 

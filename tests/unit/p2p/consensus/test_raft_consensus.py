@@ -12,33 +12,33 @@ from managers.log.log_format import RECORD_BYTES_MAX
 from managers.state.ports import BusyError
 from p2p.consensus import raft_consensus, requests
 from p2p.consensus.effects import (
-    Applied,
-    Outdated,
+    DivergenceKind,
+    PayloadsCommitted,
     ProposalFailed,
     RaftRole,
     SnapshotRequested,
-    VoterOutdated,
+    VoterDiverged,
     VoterStatus,
 )
 from p2p.consensus.pipe import (
-    BasePart,
-    Begin,
-    ControlAlive,
-    Failed,
-    GroupAction,
-    GroupChangeRequest,
-    InstalledPart,
-    NoSnapshot,
-    Propose,
-    RaftAlive,
+    ControlHeartbeat,
+    InitialSnapshotChunk,
+    InstallSnapshotChunk,
+    ProposePayload,
     RaftPeer,
-    RaftPeers,
-    SnapshotPart,
+    RaftProcessFailed,
+    RaftProcessHeartbeat,
+    RequestedSnapshotChunk,
+    SetRaftPeers,
+    SnapshotUnavailable,
+    StartRaft,
     ToControl,
     ToRaft,
+    VoterChangeAction,
+    VoterChangeRequest,
     VoterChangeResponse,
 )
-from p2p.consensus.raft_consensus import RaftConsensus, Voter
+from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
 from p2p.consensus.requests import TAG_BYTES
 from ringrift_core.errors import RulesError, StorageError
 
@@ -131,13 +131,13 @@ class Children:
 @pytest.fixture
 def children(monkeypatch) -> Children:
     found = Children()
-    monkeypatch.setattr(raft_consensus, "RaftChild", found)
+    monkeypatch.setattr(raft_consensus, "RaftChildProcess", found)
     monkeypatch.setattr(raft_consensus, "RESTART_MIN_S", 0.0)
     return found
 
 
 def consensus(**given: Any) -> RaftConsensus[State, int]:
-    voter = Voter("c-1", "a", Path("/k/node.key"), Path("/s/raft"), VOTERS)
+    voter = VoterConfig("c-1", "a", Path("/k/node.key"), Path("/s/raft"), VOTERS)
     return RaftConsensus(History(), voter, **given)
 
 
@@ -168,12 +168,15 @@ def test_a_raft_process_is_told_who_it_is_and_nothing_secret(children):
             return b"x" * (1 << 20) + b"y"
 
         served = consensus(base=(7, dump))
-        served.peers(peers)
+        served.set_peers(peers)
         async with served:
             begin, *base, told = children.all[0].told
-            assert begin == Begin("c-1", "a", "/k/node.key", "/s/raft", VOTERS, "lan", founded=True)
-            assert base == [BasePart(7, b"x" * (1 << 20), last=False), BasePart(7, b"y", last=True)]
-            assert told == RaftPeers(peers)
+            assert begin == StartRaft("c-1", "a", "/k/node.key", "/s/raft", VOTERS, "lan", founded=True)
+            assert base == [
+                InitialSnapshotChunk(7, b"x" * (1 << 20), last=False),
+                InitialSnapshotChunk(7, b"y", last=True),
+            ]
+            assert told == SetRaftPeers(peers)
             assert made_in != [threading.main_thread()], "the loop does not wait for it"
 
     asyncio.run(live())
@@ -182,11 +185,11 @@ def test_a_raft_process_is_told_who_it_is_and_nothing_secret(children):
 def test_a_proposal_has_the_result_of_its_own_body(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
         waiting = [asyncio.create_task(served.propose(b"same", WAIT_S)) for _ in range(2)]
-        second = await child.asked(Propose, 2)
-        first = next(it for it in child.told if isinstance(it, Propose))
+        second = await child.asked(ProposePayload, 2)
+        first = next(it for it in child.told if isinstance(it, ProposePayload))
         assert first.body != second.body
         assert first.body[TAG_BYTES:] == second.body[TAG_BYTES:] == b"same"
-        child.tell(Applied(1, (second.body, TAG + b"of another node", first.body)))
+        child.tell(PayloadsCommitted(1, (second.body, TAG + b"of another node", first.body)))
         assert await asyncio.gather(*waiting) == [2, 0]
         assert (served.state, served.version) == ((b"same", b"of another node", b"same"), 3)
 
@@ -196,12 +199,12 @@ def test_a_proposal_has_the_result_of_its_own_body(children):
 def test_a_proposal_that_is_in_no_log_is_tried_again_under_the_same_tag(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
         waiting = asyncio.create_task(served.propose(b"x", WAIT_S))
-        first = await child.asked(Propose)
+        first = await child.asked(ProposePayload)
         child.tell(ProposalFailed(first.number, "no leader", maybe=False))
-        second = await child.asked(Propose, 2)
+        second = await child.asked(ProposePayload, 2)
         assert second.body == first.body
         assert second.number != first.number
-        child.tell(ProposalFailed(first.number, "said late", maybe=True), Applied(1, (second.body,)))
+        child.tell(ProposalFailed(first.number, "said late", maybe=True), PayloadsCommitted(1, (second.body,)))
         assert await waiting == 0
 
     run(what, children)
@@ -210,13 +213,13 @@ def test_a_proposal_that_is_in_no_log_is_tried_again_under_the_same_tag(children
 def test_a_proposal_of_which_nobody_knows_is_told_so_and_not_tried_again(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
         waiting = asyncio.create_task(served.propose(b"x", WAIT_S))
-        first = await child.asked(Propose)
+        first = await child.asked(ProposePayload)
         child.tell(ProposalFailed(first.number, "the leader has changed", maybe=True))
         with pytest.raises(StorageError, match="the leader has changed; the change may or may not have been saved"):
             await waiting
-        child.tell(Applied(1, (first.body,)))
+        child.tell(PayloadsCommitted(1, (first.body,)))
         assert await served.changed(0, WAIT_S) == 1
-        assert len([it for it in child.told if isinstance(it, Propose)]) == 1
+        assert len([it for it in child.told if isinstance(it, ProposePayload)]) == 1
 
     run(what, children)
 
@@ -225,7 +228,7 @@ def test_a_timeout_says_what_was_in_the_way(children, monkeypatch):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
         with pytest.raises(TimeoutError, match=r"no answer in 0\.01 s; the change may or may not have been saved"):
             await served.propose(b"x", 0.01)
-        child.tell(RaftAlive(("b",)), ALONE)
+        child.tell(RaftProcessHeartbeat(("b",)), ALONE)
         await settled()
         with pytest.raises(TimeoutError, match="no majority of the 3 voters is connected; missing: c"):
             await served.propose(b"x", 0.01)
@@ -244,11 +247,11 @@ def test_proposals_have_bounds(children, monkeypatch):
         monkeypatch.setattr(requests, "WAITING_BYTES_MAX", 10)
         monkeypatch.setattr(requests, "WAITING_MAX", 2)
         waiting = [asyncio.create_task(served.propose(b"12345", WAIT_S)) for _ in range(2)]
-        last = await child.asked(Propose, 2)
+        last = await child.asked(ProposePayload, 2)
         for body in (b"", b"1"):
             with pytest.raises(BusyError, match="2 commands are waiting for the voters"):
                 await served.propose(body, WAIT_S)
-        child.tell(Applied(1, (last.body,)))
+        child.tell(PayloadsCommitted(1, (last.body,)))
         await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
         with pytest.raises(BusyError):
             await served.propose(b"123456", WAIT_S)
@@ -257,7 +260,7 @@ def test_proposals_have_bounds(children, monkeypatch):
         await asyncio.wait(waiting)
         assert served._requests._waiting == {}
         assert served._requests._waiting_bytes == 0
-        assert served._requests._placed == {}
+        assert served._requests._in_flight == {}
 
     run(what, children)
 
@@ -267,10 +270,10 @@ def test_what_a_raft_process_tells_again_after_a_restart_is_applied_once(childre
 
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
         served.on_applied(lambda _before, after, _result: heard.append(after[-1]))
-        child.tell(InstalledPart(0, b"", last=True), Applied(1, (TAG + b"1", TAG + b"2")), None)
+        child.tell(InstallSnapshotChunk(0, b"", last=True), PayloadsCommitted(1, (TAG + b"1", TAG + b"2")), None)
         again = await children.next(2)
         assert child.ended
-        again.tell(InstalledPart(1, b"1", last=True), Applied(2, (TAG + b"2", TAG + b"3")))
+        again.tell(InstallSnapshotChunk(1, b"1", last=True), PayloadsCommitted(2, (TAG + b"2", TAG + b"3")))
         assert await served.changed(2, WAIT_S) == 3
         assert served.state == (b"1", b"2", b"3")
         assert heard == [b"1", b"2", b"3"]
@@ -281,9 +284,9 @@ def test_what_a_raft_process_tells_again_after_a_restart_is_applied_once(childre
 def test_what_was_under_way_when_the_raft_process_ended_may_have_been_written(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
         waiting = asyncio.create_task(served.propose(b"x", WAIT_S))
-        lost = await child.asked(Propose)
+        lost = await child.asked(ProposePayload)
         wish = asyncio.create_task(served.add_voter("d"))
-        await child.asked(GroupChangeRequest)
+        await child.asked(VoterChangeRequest)
         child.tell(None)
         with pytest.raises(StorageError, match="the raft process has ended; the change may or may not have been saved"):
             await waiting
@@ -291,8 +294,8 @@ def test_what_was_under_way_when_the_raft_process_ended_may_have_been_written(ch
             await wish
         again = await children.next(2)
         next_one = asyncio.create_task(served.propose(b"y", WAIT_S))
-        placed = await again.asked(Propose)
-        again.tell(Applied(1, (lost.body, placed.body)))
+        placed = await again.asked(ProposePayload)
+        again.tell(PayloadsCommitted(1, (lost.body, placed.body)))
         assert await next_one == 1
 
     run(what, children)
@@ -300,9 +303,9 @@ def test_what_was_under_way_when_the_raft_process_ended_may_have_been_written(ch
 
 def test_a_gap_in_what_is_told_ends_the_raft_process_and_nothing_of_it_is_applied(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
-        child.tell(Applied(2, (TAG + b"2",)))
+        child.tell(PayloadsCommitted(2, (TAG + b"2",)))
         again = await children.next(2)
-        again.tell(Applied(1, (TAG + b"1",)))
+        again.tell(PayloadsCommitted(1, (TAG + b"1",)))
         assert await served.changed(0, WAIT_S) == 1
         assert served.state == (b"1",)
 
@@ -314,9 +317,9 @@ def test_a_dump_takes_the_place_of_the_state_and_is_told_as_a_jump_alone(childre
         served.on_snapshot(lambda version, before, after: jumps.append((version, len(before), len(after))))
         served.on_applied(lambda _before, after, _result: told.append(after[-1]))
         waiting = asyncio.create_task(served.propose(b"x", WAIT_S))
-        await child.asked(Propose)
-        child.tell(InstalledPart(5, b"1\n2\n3", last=False), InstalledPart(5, b"\n4\n5", last=True))
-        child.tell(Applied(6, (TAG + b"6",)))
+        await child.asked(ProposePayload)
+        child.tell(InstallSnapshotChunk(5, b"1\n2\n3", last=False), InstallSnapshotChunk(5, b"\n4\n5", last=True))
+        child.tell(PayloadsCommitted(6, (TAG + b"6",)))
         assert await served.changed(5, WAIT_S) == 6
         assert served.state == (b"1", b"2", b"3", b"4", b"5", b"6")
         assert (told, jumps) == ([b"6"], [(0, 0, 5)])
@@ -332,9 +335,11 @@ def test_a_leaders_dump_takes_back_what_does_not_count_any_more(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
         jumps: list[tuple[int, State]] = []
         served.on_snapshot(lambda version, _before, after: jumps.append((version, after)))
-        child.tell(Applied(1, (TAG + b"1", TAG + b"2", TAG + b"3")))
-        child.tell(VoterOutdated("a", Outdated.OVERRULED), InstalledPart(1, b"1", last=True, takes_back=True))
-        child.tell(Applied(2, (TAG + b"other",)))
+        child.tell(PayloadsCommitted(1, (TAG + b"1", TAG + b"2", TAG + b"3")))
+        child.tell(
+            VoterDiverged("a", DivergenceKind.OVERRULED), InstallSnapshotChunk(1, b"1", last=True, takes_back=True)
+        )
+        child.tell(PayloadsCommitted(2, (TAG + b"other",)))
         await served.changed(3, 0.1)
         assert (served.version, served.state, jumps) == (2, (b"1", b"other"), [(3, (b"1",))])
         assert "restored from an old backup" in served.outdated.reasons["a"]
@@ -343,7 +348,7 @@ def test_a_leaders_dump_takes_back_what_does_not_count_any_more(children):
 
 
 def test_what_comes_before_the_first_standing_is_told_to_read_back_alone(children):
-    children.greeting = [Applied(1, (TAG + b"old",)), LEADS, Applied(2, (TAG + b"new",))]
+    children.greeting = [PayloadsCommitted(1, (TAG + b"old",)), LEADS, PayloadsCommitted(2, (TAG + b"new",))]
     told: list[tuple[str, bytes]] = []
 
     async def live() -> None:
@@ -359,10 +364,10 @@ def test_what_comes_before_the_first_standing_is_told_to_read_back_alone(childre
 
 def test_a_dump_is_given_of_the_version_that_is_wanted_and_of_no_other(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
-        child.tell(Applied(1, (TAG + b"1",)), SnapshotRequested(1))
-        assert await child.asked(SnapshotPart) == SnapshotPart(1, b"1", last=True)
-        child.tell(Applied(2, (TAG + b"2", TAG + b"3")), SnapshotRequested(2))
-        assert await child.asked(NoSnapshot) == NoSnapshot(2)
+        child.tell(PayloadsCommitted(1, (TAG + b"1",)), SnapshotRequested(1))
+        assert await child.asked(RequestedSnapshotChunk) == RequestedSnapshotChunk(1, b"1", last=True)
+        child.tell(PayloadsCommitted(2, (TAG + b"2", TAG + b"3")), SnapshotRequested(2))
+        assert await child.asked(SnapshotUnavailable) == SnapshotUnavailable(2)
 
     run(what, children)
 
@@ -371,14 +376,14 @@ def test_wishes_have_an_answer_or_a_reason(children, monkeypatch):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
         for count, (call, wish, node, reason) in enumerate(
             (
-                (lambda: served.add_voter("d"), GroupAction.ADD, "d", ""),
-                (lambda: served.remove_voter("b"), GroupAction.REMOVE, "b", "not the leader"),
-                (served.transfer, GroupAction.TRANSFER, None, ""),
+                (lambda: served.add_voter("d"), VoterChangeAction.ADD, "d", ""),
+                (lambda: served.remove_voter("b"), VoterChangeAction.REMOVE, "b", "not the leader"),
+                (served.transfer_leadership, VoterChangeAction.TRANSFER, None, ""),
             ),
             1,
         ):
             task = asyncio.create_task(call())
-            asked = await child.asked(GroupChangeRequest, count)
+            asked = await child.asked(VoterChangeRequest, count)
             assert (asked.action, asked.node) == (wish, node)
             child.tell(VoterChangeResponse(asked.number, reason))
             if reason:
@@ -388,7 +393,7 @@ def test_wishes_have_an_answer_or_a_reason(children, monkeypatch):
                 await task
         monkeypatch.setattr(requests, "CHANGE_S", 0.0)
         with pytest.raises(StorageError, match="no answer in 0 s"):
-            await served.transfer("b")
+            await served.transfer_leadership("b")
 
     run(what, children)
 
@@ -405,14 +410,14 @@ def test_trouble_says_why_nothing_can_be_written(children, monkeypatch):
         await settled()
         assert served.write_problem == ""
         children.greeting = []
-        child.tell(Failed("the disk is full", passing=False), None)
+        child.tell(RaftProcessFailed("the disk is full", passing=False), None)
         await children.next(2)
         await settled()
         assert served.write_problem == "the raft process cannot work: the disk is full"  # until the next one has begun
         monkeypatch.setattr(raft_consensus, "RESTART_MIN_S", WAIT_S)
         served_again = await children.next(2)
-        monkeypatch.setattr(raft_consensus, "SOUND_S", -1.0)
-        served_again.tell(Failed("the disk is full", passing=False), None)
+        monkeypatch.setattr(raft_consensus, "STABLE_RUN_S", -1.0)
+        served_again.tell(RaftProcessFailed("the disk is full", passing=False), None)
         await settled()
         assert served.write_problem == "the raft process cannot work: the disk is full"
 
@@ -421,11 +426,11 @@ def test_trouble_says_why_nothing_can_be_written(children, monkeypatch):
 
 def test_signs_of_life_are_answered_with_whether_this_node_may_lead(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
-        child.tell(RaftAlive(("b",)))
-        assert await child.asked(ControlAlive) == ControlAlive(may_lead=True)
+        child.tell(RaftProcessHeartbeat(("b",)))
+        assert await child.asked(ControlHeartbeat) == ControlHeartbeat(may_lead=True)
         served.may_lead = False
-        child.tell(RaftAlive(("b",)))
-        assert await child.asked(ControlAlive, 2) == ControlAlive(may_lead=False)
+        child.tell(RaftProcessHeartbeat(("b",)))
+        assert await child.asked(ControlHeartbeat, 2) == ControlHeartbeat(may_lead=False)
 
     run(what, children)
 
@@ -445,7 +450,7 @@ def test_standings_are_told_and_the_end_of_a_raft_process_too(children):
 
 
 def test_a_raft_process_that_cannot_work_here_lets_nobody_enter(children):
-    children.greeting = [Failed("the log is damaged", passing=False), None]
+    children.greeting = [RaftProcessFailed("the log is damaged", passing=False), None]
 
     async def live() -> None:
         with pytest.raises(StorageError, match="the raft process cannot work: the log is damaged"):
@@ -458,7 +463,7 @@ def test_a_raft_process_that_cannot_work_here_lets_nobody_enter(children):
 
 def test_one_whose_folder_is_about_to_be_given_up_is_tried_again(children):
     async def live() -> None:
-        children.greeting = [Failed("process 1 is using the log in this folder", passing=True), None]
+        children.greeting = [RaftProcessFailed("process 1 is using the log in this folder", passing=True), None]
         entering = asyncio.create_task(consensus().__aenter__())
         await children.next(2)
         children.greeting = [LEADS]
@@ -470,7 +475,7 @@ def test_one_whose_folder_is_about_to_be_given_up_is_tried_again(children):
 
 def test_a_dump_that_cannot_be_read_is_no_state(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
-        child.tell(Applied(1, (TAG + b"1",)), InstalledPart(5, b"broken", last=True))
+        child.tell(PayloadsCommitted(1, (TAG + b"1",)), InstallSnapshotChunk(5, b"broken", last=True))
         await children.next(2)
         assert served.state == (b"1",)
 
@@ -484,7 +489,7 @@ def test_a_listener_that_raises_ends_the_service(children):
     async def live() -> None:
         async with consensus() as served:
             served.on_applied(raising)
-            children.all[0].tell(Applied(1, (TAG + b"1",)))
+            children.all[0].tell(PayloadsCommitted(1, (TAG + b"1",)))
             await served.changed(5, WAIT_S)
 
     with pytest.raises(BaseExceptionGroup) as caught:
@@ -496,7 +501,7 @@ def test_once_closed_it_takes_nothing(children):
     async def live() -> None:
         async with consensus() as served:
             waiting = asyncio.create_task(served.propose(b"x", WAIT_S))
-            await children.all[0].asked(Propose)
+            await children.all[0].asked(ProposePayload)
         with pytest.raises(StorageError, match="the log was closed; the change may or may not have been saved"):
             await waiting
         with pytest.raises(StorageError, match="the log is closed"):
@@ -507,7 +512,7 @@ def test_once_closed_it_takes_nothing(children):
 
 def test_a_body_that_is_shorter_than_a_tag_is_applied_like_any_other(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
-        child.tell(Applied(1, (b"", b"abc")))
+        child.tell(PayloadsCommitted(1, (b"", b"abc")))
         assert await served.changed(1, WAIT_S) == 2
         assert served.state == (b"", b"")
 

@@ -5,8 +5,8 @@ import random
 import pytest
 
 from managers.log.durable_log import DurableLog
-from p2p.consensus.base import Base
-from p2p.consensus.codec import MEMBERSHIP, NO_OP, pack
+from p2p.consensus.base import RaftSnapshot
+from p2p.consensus.codec import MEMBERSHIP, NO_OP, pack_msgpack
 from p2p.consensus.store import LAST, RaftStore
 from ringrift_core.errors import RulesError, StorageError
 from tests.sim.faulty_files import Disk, FaultyFiles
@@ -21,7 +21,7 @@ def opened(disk: Disk) -> RaftStore:
 
 def founded(disk: Disk) -> RaftStore:
     store = opened(disk)
-    store.found(5, b"dump", ["b", "a"])
+    store.bootstrap_group(5, b"dump", ["b", "a"])
     return store
 
 
@@ -31,7 +31,7 @@ def writes(disk: Disk) -> int:
 
 def test_a_blank_store_has_no_base():
     store = opened(Disk())
-    assert store.blank
+    assert store.is_empty
     assert store.must_not_vote
     assert (store.voters, len(store), store.getCurrentTerm(), store.getVotedForNodeId()) == (None, 0, 0, None)
 
@@ -41,12 +41,12 @@ def test_a_group_begins_behind_what_a_blank_node_has():
     founded(disk).close()
     store = opened(disk)
     assert store[:] == [(NO_OP, 2, 0), (NO_OP, 3, 0)]
-    assert store.base is not None
-    assert (store.base.version, store.base.content, store.voters) == (5, b"dump", ("a", "b"))
+    assert store.snapshot is not None
+    assert (store.snapshot.version, store.snapshot.content, store.voters) == (5, b"dump", ("a", "b"))
     assert store.getRaftCommitIndex() == 3
     assert not store.must_not_vote
     with pytest.raises(RulesError, match="already holds the state of a Raft group"):
-        store.found(1, b"", ["a"])
+        store.bootstrap_group(1, b"", ["a"])
 
 
 def test_everything_since_the_last_sync_is_one_write_and_comes_back():
@@ -147,12 +147,12 @@ def test_entries_are_trimmed_together_with_the_new_base():
     for index in (4, 5, 6):
         store.add(*entry(index, 1))
     store.sync()
-    assert store.base is not None
-    store.replace_base(type(store.base)(7, b"newer", entry(4, 1), entry(5, 1), ("a",)))
+    assert store.snapshot is not None
+    store.replace_snapshot(type(store.snapshot)(7, b"newer", entry(4, 1), entry(5, 1), ("a",)))
     store.deleteEntriesTo(2)
     store.sync()
     again = opened(disk)
-    assert again.base == store.base
+    assert again.snapshot == store.snapshot
     assert again[:] == [entry(4, 1), entry(5, 1), entry(6, 1)]
 
 
@@ -173,13 +173,13 @@ def test_a_lost_base_is_not_taken_for_a_blank_store(entries):
         opened(disk)
 
 
-def compacted(disk: Disk, base: Base, *, keep: int) -> None:
+def compacted(disk: Disk, base: RaftSnapshot, *, keep: int) -> None:
     """A store of entries to 6 that takes another base, which leaves so many of them; the snapshot is lost then."""
     store = founded(disk)
     for index in (4, 5, 6):
         store.add(*entry(index, 1))
     store.sync()
-    store.replace_base(base)
+    store.replace_snapshot(base)
     if keep:
         store.deleteEntriesTo(5 - keep)
     else:
@@ -193,16 +193,16 @@ def compacted(disk: Disk, base: Base, *, keep: int) -> None:
 
 def test_a_lost_snapshot_of_what_was_there_is_made_up_for_by_the_one_before():
     disk = Disk()
-    compacted(disk, Base(7, b"newer", entry(4, 1), entry(5, 1), ("a",)), keep=3)
+    compacted(disk, RaftSnapshot(7, b"newer", entry(4, 1), entry(5, 1), ("a",)), keep=3)
     store = opened(disk)
-    assert store.base is not None
-    assert store.base.version == 5
+    assert store.snapshot is not None
+    assert store.snapshot.version == 5
     assert store[-1] == entry(6, 1)
 
 
 def test_a_lost_snapshot_that_came_from_a_leader_is_not_gone_back_behind():
     disk = Disk()
-    compacted(disk, Base(70, b"newer", entry(40, 1), entry(41, 1), ("a",)), keep=0)
+    compacted(disk, RaftSnapshot(70, b"newer", entry(40, 1), entry(41, 1), ("a",)), keep=0)
     with pytest.raises(StorageError, match="entry 40 cannot be read"):
         opened(disk)
 
@@ -210,14 +210,14 @@ def test_a_lost_snapshot_that_came_from_a_leader_is_not_gone_back_behind():
 def test_who_votes_is_read_from_the_latest_entry():
     disk = Disk()
     store = founded(disk)
-    store.add(MEMBERSHIP + pack(["add", "c"]), 4, 1)
-    store.add(MEMBERSHIP + pack(["rem", "a"]), 5, 1)
+    store.add(MEMBERSHIP + pack_msgpack(["add", "c"]), 4, 1)
+    store.add(MEMBERSHIP + pack_msgpack(["rem", "a"]), 5, 1)
     store.sync()
     for it in (store, opened(disk)):
         assert it.voters == ("b", "c")
         assert it.voters_at(4) == ("a", "b", "c")
-        assert it.change_after(4)
-        assert not it.change_after(5)
+        assert it.has_voter_change_after(4)
+        assert not it.has_voter_change_after(5)
     store.deleteEntriesFrom(3)
     assert store.voters == ("a", "b", "c")
 

@@ -23,7 +23,7 @@ from managers.runtime.known_gpus import GpuInventory
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.resource_watch import ResourceSnapshot
 from managers.state.commands import Command, Join, encode
-from p2p.consensus.state_copy import write_copy
+from p2p.consensus.state_copy import write_state_copy
 from p2p.consensus.store import RaftStore
 from p2p.doctor.__main__ import folder, learner
 from p2p.doctor.examination import run_checks
@@ -179,11 +179,11 @@ def test_a_member_that_has_written_what_is_not_true_is_named(tmp_path: Path, kin
     dump = cluster.machine.dump(cluster.state)
     paths.log.mkdir()
     if kind == "copy":
-        write_copy(paths.state_copy, 7, dump, ("v",))
+        write_state_copy(paths.state_copy, 7, dump, ("v",))
     elif kind == "voter":
         store = RaftStore(DiskFolder(paths.group))
         store.open()
-        store.found(7, dump, ("v",))
+        store.bootstrap_group(7, dump, ("v",))
         store.close()
     else:
         log = DurableLog(DiskFolder(paths.log))

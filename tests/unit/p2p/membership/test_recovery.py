@@ -25,9 +25,9 @@ from managers.state.commands import (
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from p2p.cli.node import app
-from p2p.consensus.codec import NO_OP, bodies_command
+from p2p.consensus.codec import NO_OP, encode_payloads
 from p2p.consensus.requests import TAG_BYTES
-from p2p.consensus.state_copy import write_copy
+from p2p.consensus.state_copy import write_state_copy
 from p2p.consensus.store import RaftStore
 from p2p.membership import recovery
 from p2p.membership.adoption import FACT
@@ -67,10 +67,10 @@ def voter(root: Path, *wishes: CommandPayload, agreed: int = 0) -> NodeFolder:
     folder.lock_folder.mkdir(exist_ok=True)
     store = RaftStore(DiskFolder(folder.group))
     store.open()
-    store.found(40, cluster.machine.dump(cluster.state), "abc")
+    store.bootstrap_group(40, cluster.machine.dump(cluster.state), "abc")
     store.add(NO_OP, 4, 9)
     for number, wish in enumerate(wishes, 1):
-        store.add(bodies_command([body(cluster, number, wish)]), 4 + number, 9)
+        store.add(encode_payloads([body(cluster, number, wish)]), 4 + number, 9)
     store.setCurrentTerm(9, "a")
     store.setRaftCommitIndex(4 + agreed)
     store.sync()
@@ -86,7 +86,7 @@ def names(folder: NodeFolder) -> Sequence[str]:
 def check_alone(folder: NodeFolder, cluster_id: str) -> None:
     """The folder is that of a new cluster of b alone, with everything that there was."""
     store = RaftStore(DiskFolder(folder.group))
-    store.read()
+    store.load_read_only()
     assert store.voters == ("b",)
     state, version, uncertain = state_of(store)
     assert (state.cluster_id, state.voters, dict(state.roles)) == (cluster_id, ("b",), {})
@@ -180,7 +180,7 @@ def test_a_node_that_did_not_vote_goes_on_from_its_copy(tmp_path: Path, joining:
     folder, cluster = NodeFolder(tmp_path), led()
     folder.node_state.parent.mkdir()
     write_node_facts(folder, {NAME_FACT: "b", FACT: OLD, FOLLOWS_FACT: True})
-    write_copy(folder.state_copy, 42, cluster.machine.dump(cluster.state), ("a",))
+    write_state_copy(folder.state_copy, 42, cluster.machine.dump(cluster.state), ("a",))
     assert kind_of(folder, facts_of(folder)) is ConsensusMode.FOLLOWER, "the copy is no log of its own"
     if joining:  # it was to vote, and had not got the state
         store = RaftStore(DiskFolder(folder.group))
@@ -193,7 +193,7 @@ def test_a_node_that_did_not_vote_goes_on_from_its_copy(tmp_path: Path, joining:
     assert done.archived.name == "copy.lost-20260131T120005Z"
     assert kind_of(folder, facts_of(folder)) is ConsensusMode.VOTER
     store = RaftStore(DiskFolder(folder.group))
-    store.read()
+    store.load_read_only()
     state, version, _ = state_of(store)
     assert (version, store.voters, state.voters, state.cluster_id) == (42, ("b",), ("b",), done.cluster_id)
     assert state.learner(GAME).champion == NET
@@ -203,7 +203,7 @@ def test_a_damaged_copy_is_not_used(tmp_path: Path):
     folder, cluster = NodeFolder(tmp_path), led()
     folder.node_state.parent.mkdir()
     write_node_facts(folder, {NAME_FACT: "b"})
-    write_copy(folder.state_copy, 42, cluster.machine.dump(cluster.state), ("a",))
+    write_state_copy(folder.state_copy, 42, cluster.machine.dump(cluster.state), ("a",))
     content = bytearray(folder.state_copy.read_bytes())
     content[len(content) // 2] ^= 1
     folder.state_copy.write_bytes(content)
@@ -254,7 +254,7 @@ def test_the_last_command_decides_of_a_client_as_it_did_before(tmp_path: Path):
     with recoverable(tmp_path) as found:
         recover(found, AT)
     store = RaftStore(DiskFolder(folder.group))
-    store.read()
+    store.load_read_only()
     state, _, _ = state_of(store)
     again, result = StateMachine().apply(
         state, encode(Command(client="late", sequence=1, at=2e3, body=ResumeAll(by="admin")))

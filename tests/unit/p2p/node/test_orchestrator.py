@@ -13,7 +13,7 @@ from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from managers.runtime.supervisor import ServiceFailedError
-from p2p.consensus.following import FollowTiming, NonVoterConsensus
+from p2p.consensus.following import NonVoterConsensus, NonVoterTiming
 from p2p.membership.bootstrap import Contact, Entry, EntryKind
 from p2p.net.node_key import NodeKey
 from p2p.node import cluster_link
@@ -63,7 +63,7 @@ def test_a_follower_that_finds_no_voter_goes_back_to_where_nodes_wait_and_says_w
                 raise AssertionError("there is no voter")
 
     NodeFolder(tmp_path).node_state.parent.mkdir()
-    impatient = partial(NonVoterConsensus, timing=FollowTiming(begin_s=0.05))
+    impatient = partial(NonVoterConsensus, timing=NonVoterTiming(startup_s=0.05))
     monkeypatch.setattr(cluster_link, "NonVoterConsensus", impatient)
     with pytest.raises(StorageError, match="enough"):
         asyncio.run(begin())

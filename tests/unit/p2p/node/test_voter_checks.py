@@ -9,8 +9,8 @@ import pytest
 
 from managers.cluster.sightings import HeartbeatTable, NodeReport
 from managers.cluster.versions import OWN_VERSIONS
-from p2p.consensus.effects import Outdated
-from p2p.consensus.outdated import REASONS, OutdatedNodes
+from p2p.consensus.effects import DivergenceKind
+from p2p.consensus.outdated import REASONS, DivergedNodes
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.net.node_calls import CallRefused, CallTimedOut
 from p2p.node.voter_checks import SET_CLOCK, VoterChecks, is_outvoted
@@ -69,10 +69,10 @@ class FakeRaft(RaftConsensus[Any, Any]):
     def __init__(self, connected: str) -> None:
         self.reached = tuple(connected)
         self.may_lead = True
-        self.outdated = OutdatedNodes()
+        self.outdated = DivergedNodes()
 
     @property
-    def connected(self) -> tuple[str, ...]:
+    def connected_peers(self) -> tuple[str, ...]:
         return self.reached
 
 
@@ -151,7 +151,7 @@ def test_the_leader_tells_a_hung_voter_from_one_with_a_wrong_clock_and_from_one_
 def test_a_voter_that_came_back_with_an_old_copy_is_named_by_the_leader_and_by_itself():
     async def live() -> None:
         for name in "ab":
-            node.engine.outdated.note(name, Outdated.FORGOT)
+            node.engine.outdated.record(name, DivergenceKind.FORGOT)
         for leads, named in ((True, {"a", "b"}), (False, {"a"})):
             node.leads = leads
             node.checks.update_may_lead()
@@ -160,7 +160,7 @@ def test_a_voter_that_came_back_with_an_old_copy_is_named_by_the_leader_and_by_i
 
     node = Node("")
     asyncio.run(live())
-    assert sorted(node.published) == [("a", REASONS[Outdated.FORGOT]), ("b", REASONS[Outdated.FORGOT])]
+    assert sorted(node.published) == [("a", REASONS[DivergenceKind.FORGOT]), ("b", REASONS[DivergenceKind.FORGOT])]
 
 
 def test_another_node_says_why_the_leader_does_not_hear_it():

@@ -41,10 +41,10 @@ class Raft(RaftConsensus[ClusterState, CommandResult]):
         return self.stands
 
     @property
-    def connected(self) -> tuple[str, ...]:
+    def connected_peers(self) -> tuple[str, ...]:
         return self.reached
 
-    def peers(self, peers: tuple[RaftPeer, ...]) -> None:
+    def set_peers(self, peers: tuple[RaftPeer, ...]) -> None:
         self.told.append(peers)
 
     async def add_voter(self, node: str) -> None:
@@ -55,7 +55,7 @@ class Raft(RaftConsensus[ClusterState, CommandResult]):
     async def remove_voter(self, node: str) -> None:
         self.asked.append(f"-{node}")
 
-    async def transfer(self, node: str | None = None) -> None:
+    async def transfer_leadership(self, node: str | None = None) -> None:
         self.asked.append(f"transfer {node}")
 
 
