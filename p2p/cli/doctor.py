@@ -51,7 +51,7 @@ def doctor(
     from managers.runtime.condition import Severity
     from p2p.cli.loop import load_cli_settings
     from p2p.doctor.examination import collect_facts, run_checks
-    from p2p.doctor.finding import render_result
+    from p2p.doctor.finding import result_to_dict
 
     settings, sources = load_settings_or_defaults(
         lambda overrides: load_cli_settings(config, profile, assignments or [], overrides, None, node_conf), data_dir
@@ -62,7 +62,7 @@ def doctor(
     findings = run_checks(collect_facts(settings, sources, peer_addresses, process_environment(), now_s))
     failed = any(it.severity is Severity.CRITICAL for it in findings)
     if as_json:
-        rows = [render_result(finding) for finding in findings]
+        rows = [result_to_dict(finding) for finding in findings]
         typer.echo(json.dumps({"form": JSON_FORMAT, "ok": not failed, "findings": rows}))
     else:
         typer.echo("\n".join(format_findings(findings)))
@@ -80,9 +80,9 @@ def run_gpu_benchmark(settings: "Settings", sources: "SettingsFacts", game: str,
     from config.net_sizes import normalize_size
     from managers.runtime.condition import Severity
     from managers.runtime.gpu_probe import GpuProbe
-    from p2p.doctor.finding import render_result
+    from p2p.doctor.finding import result_to_dict
     from p2p.doctor.gpu.checks import check_all_gpus, has_usable_gpu
-    from p2p.doctor.gpu.trial import Plan, Trial, running_jobs
+    from p2p.doctor.gpu.trial import GpuBenchmark, GpuBenchmarkPlan, count_running_jobs
     from ringrift_core.errors import PreconditionError
     from ringrift_core.game.config_key import ConfigKey
 
@@ -92,20 +92,20 @@ def run_gpu_benchmark(settings: "Settings", sources: "SettingsFacts", game: str,
         size = normalize_size(size)
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
-    if count := running_jobs():
+    if count := count_running_jobs():
         raise PreconditionError(
             f"RingRift is running {count} job{'' if count == 1 else 's'} on this machine, which would distort the "
             "measurement; pause the node: ringrift-p2p nodes pause NODE --for 15m"
         )
-    plan = Plan(game=str(ConfigKey.parse_typed(game)), size=size)
+    plan = GpuBenchmarkPlan(game=str(ConfigKey.parse_typed(game)), size=size)
     probe = GpuProbe(time.monotonic, visible=visible_gpus(), programs=True)
     with tempfile.TemporaryDirectory(prefix="ringrift-doctor-") as folder:
-        trial = Trial(settings, plan, Path(folder), probe, lambda line: typer.echo(line, err=True))
+        trial = GpuBenchmark(settings, plan, Path(folder), probe, lambda line: typer.echo(line, err=True))
         found = asyncio.run(trial.run())
     findings = check_all_gpus(found)
     passed = all(finding.severity is not Severity.CRITICAL for finding in findings)
     if as_json:
-        rows = [render_result(finding) for finding in findings]
+        rows = [result_to_dict(finding) for finding in findings]
         typer.echo(
             json.dumps({"form": GPU_JSON_FORMAT, "ok": passed, "findings": rows, "measured": found.model_dump()})
         )

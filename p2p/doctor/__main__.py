@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from config.version import full_version
 from managers.runtime.condition import Condition
-from p2p.doctor.facts import FolderFacts, LearnerFacts
+from p2p.doctor.facts import DataFolderFacts, LibraryFacts
 from p2p.doctor.finding import fail, warn
 
 if TYPE_CHECKING:
@@ -24,18 +24,18 @@ TORCH_FAILURES = (ImportError, OSError, RuntimeError, AttributeError, ValueError
 def main() -> int:
     """Print the facts as one JSON object."""
     what, *rest = sys.argv[1:]
-    facts = learner() if what == "learner" else folder(Path(rest[0]), held=rest[1] == "held")
+    facts = probe_libraries() if what == "learner" else probe_data_folder(Path(rest[0]), held=rest[1] == "held")
     print(facts.model_dump_json())  # noqa: T201 - what the parent reads
     return 0
 
 
-def learner() -> LearnerFacts:
+def probe_libraries() -> LibraryFacts:
     """The versions of Python and the libraries, as jobs would load them."""
-    facts = LearnerFacts(python=sys.version_info[:3], ringrift=full_version())
-    return facts.model_copy(update={**torch_found(), **kernels_found()})
+    facts = LibraryFacts(python=sys.version_info[:3], ringrift=full_version())
+    return facts.model_copy(update={**probe_torch(), **probe_numba_kernels()})
 
 
-def torch_found() -> dict[str, object]:
+def probe_torch() -> dict[str, object]:
     """The version of torch and whether it can use a GPU, or why it cannot be imported."""
     try:
         import torch  # noqa: PLC0415 - what is tried here
@@ -47,7 +47,7 @@ def torch_found() -> dict[str, object]:
         return {"torch_trouble": f"{type(error).__name__}: {error}"}
 
 
-def kernels_found() -> dict[str, object]:
+def probe_numba_kernels() -> dict[str, object]:
     """The version of numba and whether the kernels are compiled, or why it cannot be imported."""
     try:
         import numba  # noqa: PLC0415 - what is tried here
@@ -65,18 +65,18 @@ def kernels_found() -> dict[str, object]:
     }
 
 
-def folder(root: Path, *, held: bool) -> FolderFacts:
+def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
     """Examine a data folder without changing it; `held`: a process uses it, so its log is not read."""
     from managers.runtime.node_folder import NodeFolder  # noqa: PLC0415 - takes seconds to load
     from managers.state.untrue import find_implausible_outcomes, find_implausible_records  # noqa: PLC0415
     from ringrift_core.errors import StorageError  # noqa: PLC0415
 
     paths = NodeFolder(root)
-    facts = FolderFacts(used=paths.log.exists(), held=held)
+    facts = DataFolderFacts(used=paths.log.exists(), held=held)
     champions: dict[str, str] = {}
     if facts.used and not held:
         try:
-            state, records, damaged = state_found(paths)
+            state, records, damaged = read_stored_state(paths)
             champions = {game: it.champion for game, it in state.learners.items() if it.champion is not None}
             out_of_bounds = {**find_implausible_outcomes(state), **find_implausible_records(state)}
             facts = facts.model_copy(update={"records": records, "damaged": damaged, "untrue": out_of_bounds})
@@ -86,7 +86,7 @@ def folder(root: Path, *, held: bool) -> FolderFacts:
     if not paths.models.exists():
         return facts
     try:
-        faults, installed = models_found(paths.models, held=held)
+        faults, installed = verify_model_registry(paths.models, held=held)
     except (StorageError, OSError) as error:
         advice = "repair the file or move it aside; the node will rebuild its index from the nets"
         return facts.model_copy(update={"faults": (fail("models", str(error), advice),)})
@@ -98,7 +98,7 @@ def folder(root: Path, *, held: bool) -> FolderFacts:
     return facts.model_copy(update={"faults": faults, "not_installed": tuple(not_installed)})
 
 
-def state_found(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[str, ...]]":
+def read_stored_state(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[str, ...]]":
     """The state of a stopped node, the number of commands that led to it, and damaged snapshots of its log.
 
     It comes from the log of a cluster of one, from that of a voter, or from the copy of a node that does not vote.
@@ -126,7 +126,7 @@ def state_found(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[str, ...
     return state, found.number + len(found.records), found.damaged
 
 
-def models_found(path: Path, *, held: bool) -> tuple[tuple[Condition, ...], dict[str, str]]:
+def verify_model_registry(path: Path, *, held: bool) -> tuple[tuple[Condition, ...], dict[str, str]]:
     """Check every net of a registry; returns the faults, and the digests of the installed nets by game.
 
     `held`: a node uses the registry, so faults that it may be about to repair are left out.

@@ -8,7 +8,7 @@ ARCHITECTURE = re.compile(r"(sm|compute)_(\d+)(\d)[a-z]?")
 
 
 def probe_cuda() -> dict[str, object]:
-    """The fields of LearnerFacts about CUDA. Runs no kernel, so it also works while a GPU is full."""
+    """The fields of LibraryFacts about CUDA. Runs no kernel, so it also works while a GPU is full."""
     facts: dict[str, object] = {"cuda": torch.cuda.is_available(), "cuda_version": torch.version.cuda}
     if not facts["cuda"]:
         return facts
@@ -23,12 +23,12 @@ def probe_cuda() -> dict[str, object]:
     unsupported = (
         f"{name} (compute capability {major}.{minor})"
         for name, (major, minor) in gpus
-        if not any(_runs_on(architecture, major, minor) for architecture in architectures)
+        if not any(_supports_capability(architecture, major, minor) for architecture in architectures)
     )
     return facts | {"unsupported_gpus": tuple(dict.fromkeys(unsupported))}
 
 
-def _runs_on(architecture: str, major: int, minor: int) -> bool:
+def _supports_capability(architecture: str, major: int, minor: int) -> bool:
     """Machine code (sm) runs on later GPUs of its major version, and PTX (compute) on all later GPUs."""
     match = ARCHITECTURE.fullmatch(architecture)
     if match is None:  # not NVIDIA's

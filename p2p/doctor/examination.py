@@ -16,7 +16,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.runtime.resource_watch import check_min_memory
 from p2p.doctor import machine_checks, machine_probe, node_checks, node_probe
 from p2p.doctor.facts import ClockFacts, CoreFacts, DoctorFacts, ListeningFacts, SettingsFacts
-from p2p.doctor.peer_probe import peers_found
+from p2p.doctor.peer_probe import probe_peers
 from p2p.net.credentials import load_cluster_tokens
 from p2p.net.tls import client_context
 from ringrift_core.capacity import usable_cores
@@ -38,9 +38,9 @@ def collect_facts(
     folder = settings.node.data_dir.absolute()
     paths = NodeFolder(folder)
     held = any(
-        node_probe.is_held(it) for it in (paths.lock_folder, paths.log)
+        node_probe.is_folder_locked(it) for it in (paths.lock_folder, paths.log)
     )  # only a single-node cluster locks the log
-    running, apart_s = node_probe.running_found(folder) if held else (None, None)
+    running, apart_s = node_probe.probe_running_node(folder) if held else (None, None)
     works = running is not None and running.pid is not None and not running.trouble
     if running is not None and running.pid is not None and works:
         try:
@@ -48,39 +48,39 @@ def collect_facts(
         except RingriftError as error:
             if not running.waits:  # a node that is still joining does not serve its settings
                 sources = sources.model_copy(update={"running_error": str(error)})
-    listening = node_probe.listening_found(settings).model_copy(update={"now": works})
-    folder_facts = machine_probe.folder_found(folder, held=held)
+    listening = node_probe.probe_host_and_tls(settings).model_copy(update={"now": works})
+    folder_facts = machine_probe.probe_folder(folder, held=held)
     return DoctorFacts(
         settings=sources,
-        clock=ClockFacts(synchronised=machine_probe.synchronised(), ahead_of_node_s=apart_s),
-        disk=machine_probe.disk_found(folder, settings.node.disk_floor_gb),
+        clock=ClockFacts(synchronised=machine_probe.is_clock_synchronised(), ahead_of_node_s=apart_s),
+        disk=machine_probe.probe_disk(folder, settings.node.disk_floor_gb),
         cores=CoreFacts(usable=usable_cores(), chosen=settings.node.cores),
-        memory=machine_probe.memory_found(check_min_memory(settings)),
-        files=machine_probe.files_found(),
-        learner=machine_probe.learner_found(),
-        gpus=machine_probe.gpus_found(folder),
+        memory=machine_probe.probe_memory(check_min_memory(settings)),
+        files=machine_probe.probe_file_limit(),
+        learner=machine_probe.probe_libraries(),
+        gpus=machine_probe.probe_gpus(folder),
         slurm=slurm_unavailable_reason() if settings.uses_slurm else None,
         listening=listening,
-        ports=node_probe.ports_found(settings, None if running is None else running.pid),
-        tokens=node_probe.tokens_found(settings, environment),
+        ports=node_probe.probe_ports(settings, None if running is None else running.pid),
+        tokens=node_probe.probe_tokens(settings, environment),
         running=running,
         folder=folder_facts,
-        peers=peers_found(
+        peers=probe_peers(
             settings.node.peers if peers is None else peers,
             now_s,
-            tls=_trust(settings, listening),
-            token=_cluster_token(settings, environment),
+            tls=_client_tls_context(settings, listening),
+            token=_load_cluster_token(settings, environment),
             explicit=None if held or folder_facts.used else explicit_values(settings),
         ),
     )
 
 
-def _trust(settings: Settings, listening: ListeningFacts) -> ssl.SSLContext | None:
+def _client_tls_context(settings: Settings, listening: ListeningFacts) -> ssl.SSLContext | None:
     """The context that verifies the peers' certificates; check_tls reports a certificate file that cannot be used."""
     return client_context(None if listening.tls_trouble else settings.node.tls_cert) if listening.tls else None
 
 
-def _cluster_token(settings: Settings, environment: Mapping[str, str]) -> str | None:
+def _load_cluster_token(settings: Settings, environment: Mapping[str, str]) -> str | None:
     try:
         tokens = load_cluster_tokens("node.cluster_token_file", settings.node.cluster_token_file, environment)
     except ConfigError:
@@ -102,14 +102,14 @@ def run_checks(facts: DoctorFacts) -> tuple[Condition, ...]:
         machine_checks.check_clock(facts.clock),
         machine_checks.check_cores(facts.cores),
         machine_checks.check_memory(facts.memory),
-        machine_checks.check_files(facts.files),
+        machine_checks.check_open_file_limit(facts.files),
         machine_checks.check_disk(facts.disk),
-        node_checks.check_log(facts.folder),
+        node_checks.check_state_log(facts.folder),
         node_checks.check_models(facts.folder),
         *(node_checks.check_port(port) for port in facts.ports),
         *(node_checks.check_token(token, facts.listening) for token in facts.tokens),
         node_checks.check_tls(facts.listening),
-        node_checks.check_running(facts.running),
+        node_checks.check_running_node(facts.running),
         *node_checks.check_upgrade(facts.running, facts.folder),
         *node_checks.check_peers(facts.peers, "" if facts.running is None else facts.running.cluster),
     )

@@ -10,13 +10,13 @@ from p2p.net.path_probe import PacketLoss
 PortState = Literal["free", "ours", "taken", "forbidden", "elsewhere"]
 
 
-class Fact(BaseModel):
+class FactModel(BaseModel):
     """The base of all facts."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
 
-class SettingsFacts(Fact):
+class SettingsFacts(FactModel):
     """Whether the settings can be read."""
 
     trouble: str = ""  # why they cannot be read
@@ -24,14 +24,14 @@ class SettingsFacts(Fact):
     running_error: str = ""  # why those of the running node are unknown
 
 
-class ClockFacts(Fact):
+class ClockFacts(FactModel):
     """The clock of this machine."""
 
     synchronised: bool | None = None  # with a time server, according to the kernel
     ahead_of_node_s: float | None = None  # how far it is ahead of the running node's clock
 
 
-class DiskFacts(Fact):
+class DiskFacts(FactModel):
     """The disk of the data folder."""
 
     folder: str
@@ -44,14 +44,14 @@ class DiskFacts(Fact):
     sync_ms: float | None = None  # time to write one small file durably
 
 
-class CoreFacts(Fact):
+class CoreFacts(FactModel):
     """The cores for jobs."""
 
     usable: int  # by this process
     chosen: int | None = None  # by `node.cores`
 
 
-class MemoryFacts(Fact):
+class MemoryFacts(FactModel):
     """The memory of this machine, or of the container around this process."""
 
     total_bytes: int
@@ -60,14 +60,14 @@ class MemoryFacts(Fact):
     refusal: str = ""  # why `safety.min_memory_gb` does not let a node compute here
 
 
-class FileLimitFacts(Fact):
+class FileLimitFacts(FactModel):
     """How many files and connections a process may have open."""
 
     soft: int
     hard: int
 
 
-class LearnerFacts(Fact):
+class LibraryFacts(FactModel):
     """The libraries of jobs, as a child process with this Python has loaded them."""
 
     python: tuple[int, int, int]
@@ -87,7 +87,7 @@ class LearnerFacts(Fact):
     timed_out: bool = False
 
 
-class GpuFacts(Fact):
+class GpuFacts(FactModel):
     """The GPUs that the NVIDIA driver reports."""
 
     driver: bool = False  # whether there is a driver
@@ -97,7 +97,7 @@ class GpuFacts(Fact):
     cause: str = ""  # why GPUs cannot be used, or are missing, and what to do; "" if that is not known
 
 
-class PortFacts(Fact):
+class PortFacts(FactModel):
     """A port that the settings name, and whether it is free."""
 
     setting: str
@@ -107,7 +107,7 @@ class PortFacts(Fact):
     by: str = ""  # the process that listens there
 
 
-class TokenFacts(Fact):
+class TokenFacts(FactModel):
     """Where a token comes from, how long it is and who can read its file; never its value."""
 
     name: Literal["admin", "cluster"]
@@ -117,7 +117,7 @@ class TokenFacts(Fact):
     trouble: str = ""  # why it cannot be read
 
 
-class ListeningFacts(Fact):
+class ListeningFacts(FactModel):
     """The address where a node with these settings listens, and whether its TLS files can be used."""
 
     host: str
@@ -128,7 +128,7 @@ class ListeningFacts(Fact):
     conditions: tuple[Condition, ...] = ()  # of certificates that are expiring or not valid
 
 
-class RunningFacts(Fact):
+class RunningNodeFacts(FactModel):
     """What the node that runs in the data folder reports about itself."""
 
     pid: int | None = None
@@ -144,7 +144,7 @@ class RunningFacts(Fact):
     trouble: str = ""  # why it is not responding
 
 
-class FolderFacts(Fact):
+class DataFolderFacts(FactModel):
     """The content of a data folder."""
 
     used: bool  # whether a node has run there
@@ -160,7 +160,7 @@ class FolderFacts(Fact):
     timed_out: bool = False
 
 
-class PeerFacts(Fact):
+class PeerFacts(FactModel):
     """Another node from `node.peers`: whether it answers, its health, clock and cluster."""
 
     address: str
@@ -174,7 +174,7 @@ class PeerFacts(Fact):
     timed_out: bool = False  # the requests for its cluster and settings
 
 
-class DoctorFacts(Fact):
+class DoctorFacts(FactModel):
     """All facts of one examination."""
 
     settings: SettingsFacts
@@ -183,12 +183,12 @@ class DoctorFacts(Fact):
     cores: CoreFacts
     memory: MemoryFacts
     files: FileLimitFacts
-    learner: LearnerFacts
+    learner: LibraryFacts
     gpus: GpuFacts
     listening: ListeningFacts
     ports: tuple[PortFacts, ...] = ()
     tokens: tuple[TokenFacts, ...] = ()
-    running: RunningFacts | None = None
-    folder: FolderFacts
+    running: RunningNodeFacts | None = None
+    folder: DataFolderFacts
     peers: tuple[PeerFacts, ...] = ()
     slurm: str | None = None  # why Slurm cannot be used, "" if it can; None: jobs do not run through it

@@ -8,23 +8,23 @@ LEVELS = {Severity.INFO: "ok", Severity.WARNING: "warn", Severity.CRITICAL: "fai
 
 def ok(check: str, text: str) -> Condition:
     """A result that needs no action."""
-    return _result(check, Severity.INFO, text, "")
+    return _build_result(check, Severity.INFO, text, "")
 
 
 def warn(check: str, text: str, advice: str = "") -> Condition:
     """A node works, but a person should look at it."""
-    return _result(check, Severity.WARNING, text, advice)
+    return _build_result(check, Severity.WARNING, text, advice)
 
 
 def fail(check: str, text: str, advice: str = "") -> Condition:
     """A node does not work like this, or not safely."""
-    return _result(check, Severity.CRITICAL, text, advice)
+    return _build_result(check, Severity.CRITICAL, text, advice)
 
 
-def render_result(result: Condition) -> dict[str, str]:
+def result_to_dict(result: Condition) -> dict[str, str]:
     """A result as `doctor --json` prints it."""
     return {"check": result.subject, "level": LEVELS[result.severity], "text": result.message, "advice": result.remedy}
 
 
-def _result(check: str, severity: Severity, message: str, remedy: str) -> Condition:
+def _build_result(check: str, severity: Severity, message: str, remedy: str) -> Condition:
     return Condition(type=ConditionType.DOCTOR_CHECK, severity=severity, message=message, remedy=remedy, subject=check)

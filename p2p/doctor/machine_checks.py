@@ -6,13 +6,13 @@ from managers.runtime.condition import Condition
 from p2p.doctor.facts import (
     ClockFacts,
     CoreFacts,
+    DataFolderFacts,
     DiskFacts,
     FileLimitFacts,
-    FolderFacts,
     GpuFacts,
-    LearnerFacts,
+    LibraryFacts,
     MemoryFacts,
-    RunningFacts,
+    RunningNodeFacts,
 )
 from p2p.doctor.finding import fail, ok, warn
 
@@ -35,7 +35,7 @@ GB = 1e9
 RETRY = "the machine or its disk may be busy: run the doctor again later"
 
 
-def report_unchecked(check: str, facts: LearnerFacts | FolderFacts) -> Condition:
+def report_probe_failure(check: str, facts: LibraryFacts | DataFolderFacts) -> Condition:
     """The result of a check whose child process returned no facts."""
     advice = RETRY if facts.timed_out else "fix the failure of the python check first"
     return warn(check, f"could not be checked: the test process {facts.trouble}", advice)
@@ -106,7 +106,7 @@ def check_memory(facts: MemoryFacts) -> Condition:
     return ok("memory", text)
 
 
-def check_files(facts: FileLimitFacts) -> Condition:
+def check_open_file_limit(facts: FileLimitFacts) -> Condition:
     """Whether a node may have enough files and connections open."""
     text = f"the limit on open files is only {facts.soft} per process"
     advice = "raise the limit: ulimit -n 4096, or LimitNOFILE=4096 in the systemd unit"
@@ -117,7 +117,7 @@ def check_files(facts: FileLimitFacts) -> Condition:
     return ok("open files", "no limit" if facts.soft == sys.maxsize else f"up to {facts.soft} per process")
 
 
-def check_python(facts: LearnerFacts) -> Condition:
+def check_python(facts: LibraryFacts) -> Condition:
     """Whether Python is supported and can load the libraries of jobs."""
     version = ".".join(map(str, facts.python))
     text = f"Python {version}, RingRift {facts.ringrift}"
@@ -125,7 +125,7 @@ def check_python(facts: LearnerFacts) -> Condition:
     if facts.python[:2] < PYTHON_MIN:
         return fail("python", text, advice)
     if facts.timed_out:
-        return report_unchecked("python", facts)
+        return report_probe_failure("python", facts)
     if facts.trouble:
         return fail("python", f"{text}; a test process {facts.trouble}", "reinstall RingRift in its own environment")
     if facts.python[:2] > PYTHON_MAX:
@@ -133,22 +133,22 @@ def check_python(facts: LearnerFacts) -> Condition:
     return ok("python", f"{text}, rules {facts.rules_digest[:16]}")
 
 
-def check_torch(facts: LearnerFacts) -> Condition:
+def check_torch(facts: LibraryFacts) -> Condition:
     """Whether torch, which trains the nets, is installed and new enough."""
     if facts.trouble:
-        return report_unchecked("torch", facts)
+        return report_probe_failure("torch", facts)
     if facts.torch is None:
         text = f"torch cannot be loaded: {facts.torch_trouble or 'it is not installed'}"
         return fail("torch", text, f"install it: {INSTALL_TORCH}; nets cannot be trained without it")
-    if version_of(facts.torch) < TORCH_MIN:
+    if parse_major_minor(facts.torch) < TORCH_MIN:
         return fail("torch", f"torch {facts.torch} is too old", f"upgrade it: {INSTALL_TORCH}")
     return ok("torch", f"torch {facts.torch}{', with CUDA' if facts.cuda else ''}")
 
 
-def check_kernels(facts: LearnerFacts) -> Condition:
+def check_kernels(facts: LibraryFacts) -> Condition:
     """Whether numba, which compiles the rules, works, and whether they are compiled already."""
     if facts.trouble:
-        return report_unchecked("kernels", facts)
+        return report_probe_failure("kernels", facts)
     if facts.numba is None:
         text = f"numba cannot be loaded: {facts.numba_trouble or 'it is not installed'}"
         return fail("kernels", text, "reinstall RingRift: games cannot be played without numba")
@@ -161,7 +161,7 @@ def check_kernels(facts: LearnerFacts) -> Condition:
     return ok("kernels", f"compiled, numba {facts.numba}")
 
 
-def check_gpus(gpus: GpuFacts, learner: LearnerFacts) -> Condition:
+def check_gpus(gpus: GpuFacts, learner: LibraryFacts) -> Condition:
     """Whether torch can use the GPUs of the machine."""
     if gpus.cause:
         return warn("gpu", gpus.cause)
@@ -175,23 +175,23 @@ def check_gpus(gpus: GpuFacts, learner: LearnerFacts) -> Condition:
     return _check_torch_build(", ".join(gpus.devices), learner)
 
 
-def _check_torch_build(devices: str, learner: LearnerFacts) -> Condition:
+def _check_torch_build(devices: str, learner: LibraryFacts) -> Condition:
     """Whether the installed build of torch fits the GPUs and their driver."""
     if learner.trouble:
-        return report_unchecked("gpu", learner)
+        return report_probe_failure("gpu", learner)
     if learner.unsupported_gpus:
         return warn("gpu", f"torch {learner.torch} has no code for {', '.join(learner.unsupported_gpus)}", REINSTALL)
     if learner.torch is None or learner.cuda:
         return ok("gpu", devices)
     if learner.cuda_version is None:
         return warn("gpu", f"{devices}; torch cannot use it: this build has no CUDA", REINSTALL)
-    driver = DRIVER_MIN.get(version_of(learner.cuda_version)[0])
+    driver = DRIVER_MIN.get(parse_major_minor(learner.cuda_version)[0])
     needs = f"driver {driver} or newer" if driver else "a driver that supports it"
     text = f"{devices}; torch cannot use it: CUDA {learner.cuda_version} does not start, and needs {needs}"
     return warn("gpu", text, f"check the driver and CUDA_VISIBLE_DEVICES, or {REINSTALL}")
 
 
-def check_gpu_use(facts: RunningFacts | None) -> list[Condition]:
+def check_gpu_use(facts: RunningNodeFacts | None) -> list[Condition]:
     """The use of the GPUs that the running node knows, a line per node, and problems with it."""
     if facts is None:
         return []
@@ -206,7 +206,7 @@ def check_slurm(problem: str | None) -> list[Condition]:
     return [fail("slurm", problem) if problem else ok("slurm", "its controller responds")]
 
 
-def version_of(text: str) -> tuple[int, int]:
+def parse_major_minor(text: str) -> tuple[int, int]:
     """The first two numbers of a version; (0, 0) if the text does not begin with two."""
     parts = text.split(".")
     if len(parts) < 2 or not (parts[0].isdecimal() and parts[1].isdecimal()):

@@ -18,7 +18,7 @@ from pydantic import ValidationError
 from managers.runtime.gpu_probe import GpuProbe, create_gpu_probe
 from managers.runtime.known_gpus import describe_missing_gpus, read_gpu_inventory, update_known_gpus
 from managers.runtime.node_folder import NodeFolder
-from p2p.doctor.facts import DiskFacts, Fact, FileLimitFacts, FolderFacts, GpuFacts, LearnerFacts, MemoryFacts
+from p2p.doctor.facts import DataFolderFacts, DiskFacts, FactModel, FileLimitFacts, GpuFacts, LibraryFacts, MemoryFacts
 from p2p.net.private_file import check_permission_support
 from ringrift_core.capacity import usable_memory
 from ringrift_core.cgroups import SLASH
@@ -31,37 +31,37 @@ SYNC_BYTES = 4096
 TIMEX_WORDS = 64  # of 8 bytes; the kernel's struct timex is smaller
 TIME_ERROR = 5  # result of adjtimex if the clock is not synchronised
 TAIL_CHARS = 300
-F = TypeVar("F", bound=Fact)
+F = TypeVar("F", bound=FactModel)
 
 
-def disk_found(folder: Path, floor_gb: float, clock: Callable[[], float] = perf_counter) -> DiskFacts:
+def probe_disk(folder: Path, floor_gb: float, clock: Callable[[], float] = perf_counter) -> DiskFacts:
     """Examine the disk of a folder, or of its nearest existing parent; tests a small write if the folder exists."""
-    standing = next(it for it in (folder, *folder.parents) if it.exists())
-    usage, counted = shutil.disk_usage(standing), os.statvfs(standing)
+    existing = next(it for it in (folder, *folder.parents) if it.exists())
+    usage, counted = shutil.disk_usage(existing), os.statvfs(existing)
     problem, sync_ms = "", None
-    if standing == folder:
+    if existing == folder:
         try:
-            sync_ms = sync_time_ms(folder, clock)
+            sync_ms = measure_fsync_ms(folder, clock)
         except OSError as error:
             advice = ADVICE.get(error.errno or 0, "check the disk")
             problem = f"{folder}: cannot be written ({error.strerror}); {advice}"
-    elif not standing.is_dir():
-        problem = f"{standing} is not a folder"
-    elif not os.access(standing, os.W_OK | os.X_OK):
-        problem = f"{folder}: cannot be created, because {standing} is not writable by this user"
+    elif not existing.is_dir():
+        problem = f"{existing} is not a folder"
+    elif not os.access(existing, os.W_OK | os.X_OK):
+        problem = f"{folder}: cannot be created, because {existing} is not writable by this user"
     return DiskFacts(
         folder=str(folder),
-        exists=standing == folder,
+        exists=existing == folder,
         free_bytes=usage.free,
         floor_bytes=int(floor_gb * GB),
         inodes=counted.f_files,
         inodes_free=counted.f_favail,
-        write_trouble=problem or check_permission_support(standing),
+        write_trouble=problem or check_permission_support(existing),
         sync_ms=sync_ms,
     )
 
 
-def sync_time_ms(folder: Path, clock: Callable[[], float]) -> float:
+def measure_fsync_ms(folder: Path, clock: Callable[[], float]) -> float:
     """Measure how long a durable write of a small file takes."""
     path = folder / f"{TEMPORARY}doctor-{secrets.token_hex(4)}"
     try:
@@ -78,7 +78,7 @@ def sync_time_ms(folder: Path, clock: Callable[[], float]) -> float:
             path.unlink(missing_ok=True)
 
 
-def memory_found(refusal: str | None, root: Path = SLASH) -> MemoryFacts:
+def probe_memory(refusal: str | None, root: Path = SLASH) -> MemoryFacts:
     """The memory of the machine, or of the container if that has less; `refusal`: why it is too little for a node."""
     memory = usable_memory(root)
     return MemoryFacts(
@@ -86,7 +86,7 @@ def memory_found(refusal: str | None, root: Path = SLASH) -> MemoryFacts:
     )
 
 
-def files_found() -> FileLimitFacts:
+def probe_file_limit() -> FileLimitFacts:
     """How many files may be open."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     unlimited = resource.RLIM_INFINITY
@@ -95,7 +95,7 @@ def files_found() -> FileLimitFacts:
     )
 
 
-def synchronised() -> bool | None:
+def is_clock_synchronised() -> bool | None:
     """Whether the clock is synchronised with a time source, according to the kernel; None if it does not say."""
     try:
         adjtimex = ctypes.CDLL(None, use_errno=True).adjtimex
@@ -105,7 +105,7 @@ def synchronised() -> bool | None:
     return None if status < 0 else status != TIME_ERROR
 
 
-def gpus_found(folder: Path, command: str = "nvidia-smi", probe: GpuProbe | None = None) -> GpuFacts:
+def probe_gpus(folder: Path, command: str = "nvidia-smi", probe: GpuProbe | None = None) -> GpuFacts:
     """Ask the NVIDIA driver, if there is one, for its GPUs; `folder` is that of the node, which knows earlier ones."""
     probe = probe or create_gpu_probe()
     seen, before = probe.look(), read_gpu_inventory(NodeFolder(folder).known_gpus)
@@ -132,19 +132,21 @@ def _query_nvidia_smi(command: str) -> GpuFacts:
     return GpuFacts(driver=True, devices=tuple(lines))
 
 
-def learner_found() -> LearnerFacts:
+def probe_libraries() -> LibraryFacts:
     """Examine the libraries of jobs, in a child process."""
     python = (sys.version_info.major, sys.version_info.minor, sys.version_info.micro)
-    return _child(LearnerFacts(python=python, ringrift="unknown"), ["learner"])
+    return _probe_in_subprocess(LibraryFacts(python=python, ringrift="unknown"), ["learner"])
 
 
-def folder_found(folder: Path, *, held: bool) -> FolderFacts:
+def probe_folder(folder: Path, *, held: bool) -> DataFolderFacts:
     """Examine a data folder, in a child process; `held`: a process uses the folder."""
-    blank = FolderFacts(used=False, held=held)
-    return _child(blank, ["folder", str(folder), "held" if held else "free"]) if folder.exists() else blank
+    blank = DataFolderFacts(used=False, held=held)
+    return (
+        _probe_in_subprocess(blank, ["folder", str(folder), "held" if held else "free"]) if folder.exists() else blank
+    )
 
 
-def _child(blank: F, arguments: list[str]) -> F:
+def _probe_in_subprocess(blank: F, arguments: list[str]) -> F:
     """Run `python -m p2p.doctor` and return the facts that it prints; if it fails, `blank` with the reason."""
     command = [sys.executable, "-P", "-m", "p2p.doctor", *arguments]
     try:

@@ -6,16 +6,16 @@ from managers.runtime.condition import Condition, Severity, sort_by_severity
 from managers.state.members import removal_advice
 from managers.state.schema import FINALIZE_COMMAND, SCHEMA_NEWEST
 from p2p.doctor.facts import (
-    FolderFacts,
+    DataFolderFacts,
     ListeningFacts,
     PeerFacts,
     PortFacts,
-    RunningFacts,
+    RunningNodeFacts,
     SettingsFacts,
     TokenFacts,
 )
 from p2p.doctor.finding import fail, ok, warn
-from p2p.doctor.machine_checks import CLOCK_FAIL_S, CLOCK_WARN_S, RETRY, report_unchecked
+from p2p.doctor.machine_checks import CLOCK_FAIL_S, CLOCK_WARN_S, RETRY, report_probe_failure
 from p2p.net.expiry import format_time
 from p2p.net.private_file import EXPOSED_ADVICE
 from p2p.node.settings_conflicts import IGNORED_ADVICE
@@ -37,7 +37,7 @@ def check_settings(facts: SettingsFacts) -> Condition:
     return ok("settings", "readable")
 
 
-def check_settings_conflicts(running: RunningFacts | None, peers: Sequence[PeerFacts]) -> list[Condition]:
+def check_settings_conflicts(running: RunningNodeFacts | None, peers: Sequence[PeerFacts]) -> list[Condition]:
     """Local settings that differ from the cluster's, on running nodes or on one that is about to join."""
     conflicts = {} if running is None else dict(running.settings_conflicts)
     if peer := next((peer for peer in peers if peer.settings_conflict), None):
@@ -74,7 +74,7 @@ def check_token(facts: TokenFacts, listening: ListeningFacts) -> Condition:
         return fail(name, f"{facts.source}: {facts.trouble}", f"create one with: {MAKE_TOKEN}")
     if not facts.source:
         return (
-            _no_token(facts.name, listening)
+            _report_missing_token(facts.name, listening)
             if open_wide
             else ok(name, "not set (not needed: only this machine can connect)")
         )
@@ -89,7 +89,7 @@ def check_token(facts: TokenFacts, listening: ListeningFacts) -> Condition:
     return ok(name, f"{facts.source}: set")
 
 
-def _no_token(kind: str, listening: ListeningFacts) -> Condition:
+def _report_missing_token(kind: str, listening: ListeningFacts) -> Condition:
     """The finding for a missing token on a node that other machines can reach."""
     name = f"{kind} token"
     if kind == "cluster":
@@ -111,7 +111,7 @@ def check_tls(facts: ListeningFacts) -> Condition:
     return ok("tls", f"certificate and key match{until}" if facts.tls else "none: plain HTTP")
 
 
-def check_running(facts: RunningFacts | None) -> Condition:
+def check_running_node(facts: RunningNodeFacts | None) -> Condition:
     """The health of the node that runs in the folder."""
     if facts is None:
         return ok("node", "no node is running in this folder")
@@ -137,7 +137,7 @@ def check_running(facts: RunningFacts | None) -> Condition:
     return ok("node", f"{name} is healthy")
 
 
-def check_upgrade(running: RunningFacts | None, folder: FolderFacts) -> list[Condition]:
+def check_upgrade(running: RunningNodeFacts | None, folder: DataFolderFacts) -> list[Condition]:
     """A reminder while an upgrade is not finalized, which is a valid state to stay in."""
     if running is not None and running.upgrade:
         return [ok("upgrade", running.upgrade)]
@@ -147,10 +147,10 @@ def check_upgrade(running: RunningFacts | None, folder: FolderFacts) -> list[Con
     return []
 
 
-def check_log(facts: FolderFacts) -> Condition:
+def check_state_log(facts: DataFolderFacts) -> Condition:
     """Whether the replicated state can be read back."""
     if facts.trouble:
-        return _report_unread("log", facts)
+        return _report_unreadable_folder("log", facts)
     if facts.log_trouble:
         return fail("log", facts.log_trouble, "restore raft/ from a backup; otherwise saved changes will be lost")
     if facts.damaged:
@@ -165,16 +165,16 @@ def check_log(facts: FolderFacts) -> Condition:
     return ok("log", "readable" if facts.records is None else f"readable, {facts.records} records")
 
 
-def _report_unread(check: str, facts: FolderFacts) -> Condition:
+def _report_unreadable_folder(check: str, facts: DataFolderFacts) -> Condition:
     if facts.timed_out:
-        return report_unchecked(check, facts)
+        return report_probe_failure(check, facts)
     return fail(check, f"the folder cannot be read: {facts.trouble}", "make the folder readable by this user")
 
 
-def check_models(facts: FolderFacts) -> Condition:
+def check_models(facts: DataFolderFacts) -> Condition:
     """Whether the files of the nets match their digests, and the champions are installed."""
     if facts.trouble:
-        return _report_unread("models", facts)
+        return _report_unreadable_folder("models", facts)
     if facts.faults:
         worst = next((it for it in facts.faults if it.severity is Severity.CRITICAL), facts.faults[0])
         more = f", and {len(facts.faults) - 1} more like it" if len(facts.faults) > 1 else ""

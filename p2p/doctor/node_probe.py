@@ -21,7 +21,7 @@ from managers.report.gpu_conditions import describe_gpu
 from managers.report.status_records import NodeStatus
 from managers.runtime.condition_type import ConditionType
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.doctor.facts import ListeningFacts, PortFacts, PortState, RunningFacts, TokenFacts
+from p2p.doctor.facts import ListeningFacts, PortFacts, PortState, RunningNodeFacts, TokenFacts
 from p2p.net.expiry import certificate_conditions
 from p2p.net.node_client import NotRunning, fetch
 from p2p.net.node_socket import read_record
@@ -38,7 +38,7 @@ VARIABLES = {"admin": "RINGRIFT_ADMIN_TOKEN", "cluster": "RINGRIFT_CLUSTER_AUTH_
 REFUSALS: Mapping[int, PortState] = {errno.EADDRINUSE: "taken", errno.EACCES: "forbidden", errno.EPERM: "forbidden"}
 
 
-def is_held(log: Path) -> bool:
+def is_folder_locked(log: Path) -> bool:
     """Whether a process has locked a folder; tests that with a shared lock, which is released at once."""
     try:
         handle = os.open(log / LOCK, os.O_RDWR | os.O_CLOEXEC)
@@ -55,21 +55,21 @@ def is_held(log: Path) -> bool:
     return False
 
 
-def running_found(folder: Path) -> tuple[RunningFacts, float | None]:
+def probe_running_node(folder: Path) -> tuple[RunningNodeFacts, float | None]:
     """Ask the node that runs in a folder for its health and status; also returns how far our clock is ahead of its."""
     record = read_record(folder)
     if record is None:
         problem = "it has not published its address; it is starting or stopping, or a command is using the folder"
-        return RunningFacts(trouble=problem), None
-    facts = RunningFacts(pid=record.pid)
+        return RunningNodeFacts(trouble=problem), None
+    facts = RunningNodeFacts(pid=record.pid)
     try:
-        health = _object(fetch(folder, "GET", "/health", timeout_s=RESPONSE_S))
-        status = _object(fetch(folder, "GET", "/status", timeout_s=RESPONSE_S))
+        health = _parse_json_object(fetch(folder, "GET", "/health", timeout_s=RESPONSE_S))
+        status = _parse_json_object(fetch(folder, "GET", "/status", timeout_s=RESPONSE_S))
     except NotRunning:
         return facts.model_copy(update={"trouble": "nothing is listening on its socket"}), None
     except RingriftError as error:
         return facts.model_copy(update={"trouble": str(error)}), None
-    reasons = [str(it) for name in ("reasons", "degraded") for it in _list(health.get(name))]
+    reasons = [str(it) for name in ("reasons", "degraded") for it in _list_or_empty(health.get(name))]
     found = facts.model_copy(
         update={
             "node_id": str(status.get("node_id") or status.get("node") or ""),
@@ -80,10 +80,10 @@ def running_found(folder: Path) -> tuple[RunningFacts, float | None]:
             "upgrade": _describe_upgrade(folder, status.get("schema_version")),
             "settings_conflicts": {
                 str(finding.get("text")): str(finding.get("advice"))
-                for finding in _list(status.get("findings"))
+                for finding in _list_or_empty(status.get("findings"))
                 if isinstance(finding, dict) and finding.get("what") == FINDING_KINDS[ConditionType.SETTINGS_CONFLICT]
             },
-            **gpu_use(status),
+            **extract_gpu_facts(status),
         }
     )
     apart = status.get("clock_apart_s")
@@ -94,12 +94,12 @@ def _describe_upgrade(folder: Path, schema_version: object) -> str:
     if not isinstance(schema_version, int) or schema_version >= SCHEMA_NEWEST:
         return ""
     try:
-        return str(_object(fetch(folder, "GET", "/upgrade")).get("text", ""))
+        return str(_parse_json_object(fetch(folder, "GET", "/upgrade")).get("text", ""))
     except RingriftError as error:
         return f"not finalized, and its status is not available: {error}"
 
 
-def gpu_use(status: Mapping[str, object]) -> Mapping[str, object]:
+def extract_gpu_facts(status: Mapping[str, object]) -> Mapping[str, object]:
     """The facts about GPUs in a status; none if another version wrote it."""
     try:
         known = NodeStatus.model_validate(status)
@@ -117,9 +117,9 @@ def with_running_settings(settings: Settings, folder: Path, pid: int) -> Setting
 
     Files that it names relative to its working directory are made absolute. RingriftError if it does not respond.
     """
-    content = _object(fetch(folder, "GET", "/config", timeout_s=RESPONSE_S))
+    content = _parse_json_object(fetch(folder, "GET", "/config", timeout_s=RESPONSE_S))
     try:
-        section = _part(_part(content, "settings"), "node")
+        section = _get_section(_get_section(content, "settings"), "node")
         if "node_id" not in section:
             return settings
         node = NodeSettings.model_validate(
@@ -132,19 +132,21 @@ def with_running_settings(settings: Settings, folder: Path, pid: int) -> Setting
     return settings.model_copy(update={"node": node.model_copy(update=named)})
 
 
-def ports_found(settings: Settings, pid: int | None) -> tuple[PortFacts, ...]:
+def probe_ports(settings: Settings, pid: int | None) -> tuple[PortFacts, ...]:
     """Test the ports that a node is set to use; `pid` is the running node, whose ports count as its own."""
     node = settings.node
     wanted = {"port": node.port, "metrics_port": node.metrics_port, "health_port": node.health_port}
     found = []
     for name, port in wanted.items():
         if port:
-            facts = PortFacts(setting=f"node.{name}", host=node.host, port=port, state=_state(node.host, port))
-            found.append(_named(facts, pid) if facts.state == "taken" else facts)
+            facts = PortFacts(
+                setting=f"node.{name}", host=node.host, port=port, state=_probe_port_state(node.host, port)
+            )
+            found.append(_add_port_owner(facts, pid) if facts.state == "taken" else facts)
     return tuple(found)
 
 
-def _state(host: str, port: int) -> PortState:
+def _probe_port_state(host: str, port: int) -> PortState:
     try:
         family, kind, protocol, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
         with socket.socket(family, kind, protocol) as probe:
@@ -156,7 +158,7 @@ def _state(host: str, port: int) -> PortState:
     return "free"
 
 
-def _named(facts: PortFacts, pid: int | None) -> PortFacts:
+def _add_port_owner(facts: PortFacts, pid: int | None) -> PortFacts:
     """Add which process listens on a port, if this user may see it."""
     try:
         listeners = {
@@ -175,13 +177,13 @@ def _named(facts: PortFacts, pid: int | None) -> PortFacts:
         return facts
 
 
-def tokens_found(settings: Settings, environment: Mapping[str, str]) -> tuple[TokenFacts, ...]:
+def probe_tokens(settings: Settings, environment: Mapping[str, str]) -> tuple[TokenFacts, ...]:
     """The tokens of a node; a variable takes precedence over a file."""
     files = (("admin", settings.node.admin_token_file), ("cluster", settings.node.cluster_token_file))
-    return tuple(_token(name, path, settings.node.data_dir, environment) for name, path in files)
+    return tuple(_probe_token(name, path, settings.node.data_dir, environment) for name, path in files)
 
 
-def _token(name: str, path: Path | None, data_dir: Path, environment: Mapping[str, str]) -> TokenFacts:
+def _probe_token(name: str, path: Path | None, data_dir: Path, environment: Mapping[str, str]) -> TokenFacts:
     secret = environment.get(VARIABLES[name])
     if secret:
         return TokenFacts.model_validate({"name": name, "source": VARIABLES[name], "chars": len(secret.strip())})
@@ -198,7 +200,7 @@ def _token(name: str, path: Path | None, data_dir: Path, environment: Mapping[st
     return facts.model_copy(update={"chars": chars, "readable_by_others": exposed})
 
 
-def listening_found(settings: Settings) -> ListeningFacts:
+def probe_host_and_tls(settings: Settings) -> ListeningFacts:
     """The address that the node would listen on, and whether its certificate can be used."""
     host, cert, key = settings.node.host, settings.node.tls_cert, settings.node.tls_key
     if cert is None or key is None:
@@ -215,7 +217,7 @@ def listening_found(settings: Settings) -> ListeningFacts:
     )
 
 
-def _object(content: bytes) -> dict[str, object]:
+def _parse_json_object(content: bytes) -> dict[str, object]:
     try:
         found = json.loads(content)
     except (ValueError, RecursionError):
@@ -225,10 +227,10 @@ def _object(content: bytes) -> dict[str, object]:
     return found
 
 
-def _part(content: Mapping[str, object], name: str) -> Mapping[str, object]:
+def _get_section(content: Mapping[str, object], name: str) -> Mapping[str, object]:
     found = content.get(name)
     return found if isinstance(found, dict) else {}
 
 
-def _list(value: object) -> list[object]:
+def _list_or_empty(value: object) -> list[object]:
     return value if isinstance(value, list) else []

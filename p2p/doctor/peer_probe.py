@@ -18,7 +18,7 @@ from p2p.net.node_errors import describe_connect_error, fault_in
 from p2p.net.path_probe import PathProbe
 from p2p.node.settings_conflicts import parse_config
 
-TOGETHER_MAX = 16  # peers that are asked at once
+CONCURRENT_MAX = 16  # peers that are asked at once
 PEERS_MAX = 256
 RESPONSE_S = 10.0
 SILENT = f"no answer in {RESPONSE_S:g} s"
@@ -27,7 +27,7 @@ RESPONSE_BYTES_MAX = 64 << 10
 HALF_SECOND = 0.5  # the Date header has whole seconds
 
 
-def peers_found(
+def probe_peers(
     addresses: Sequence[str],
     now_s: Callable[[], float],
     *,
@@ -41,38 +41,38 @@ def peers_found(
     except on loopback. `explicit`: cluster-wide values of a new node, to compare with the peers'.
     """
     several = tuple(dict.fromkeys(addresses))[:PEERS_MAX]
-    return asyncio.run(_all(several, now_s, tls, token, explicit))
+    return asyncio.run(_probe_concurrently(several, now_s, tls, token, explicit))
 
 
-async def _all(
+async def _probe_concurrently(
     addresses: Sequence[str],
     now_s: Callable[[], float],
     tls: ssl.SSLContext | None,
     token: str | None,
     explicit: Values | None,
 ) -> tuple[PeerFacts, ...]:
-    slots = asyncio.Semaphore(TOGETHER_MAX)
+    slots = asyncio.Semaphore(CONCURRENT_MAX)
 
-    async def one(http: HttpClient, address: str) -> PeerFacts:
+    async def probe_peer(http: HttpClient, address: str) -> PeerFacts:
         async with slots:
-            facts = await peer_found(http, address, now_s)
+            facts = await probe_peer_health(http, address, now_s)
             probe = await PathProbe.of(address, tls) if facts.health or facts.trouble == SILENT else None
             if probe is not None and await probe.drops_large_packets() and (loss := await probe.measure()):
                 return facts.model_copy(update={"loss": loss})
             if not facts.health:
                 return facts
             try:
-                facts = facts.model_copy(update={"cluster": await cluster_found(http, address, token)})
+                facts = facts.model_copy(update={"cluster": await fetch_cluster_id(http, address, token)})
                 conflict = await compare_settings(http, address, token, explicit) if explicit else ""
             except TimeoutError:
                 return facts.model_copy(update={"timed_out": True})
             return facts.model_copy(update={"settings_conflict": conflict})
 
     async with HttpClient(tls) as http:
-        return tuple(await asyncio.gather(*(one(http, address) for address in addresses)))
+        return tuple(await asyncio.gather(*(probe_peer(http, address) for address in addresses)))
 
 
-async def peer_found(http: HttpClient, address: str, now_s: Callable[[], float]) -> PeerFacts:
+async def probe_peer_health(http: HttpClient, address: str, now_s: Callable[[], float]) -> PeerFacts:
     """Ask one node for its health, and compare its clock with ours."""
     facts = PeerFacts(address=address)
     before = now_s()
@@ -95,17 +95,18 @@ async def peer_found(http: HttpClient, address: str, now_s: Callable[[], float])
         if isinstance(error, aiohttp.ServerDisconnectedError) and http.tls is None:
             message = "it closed the connection; it may expect https"
         return facts.model_copy(update={"connects": True, "trouble": message})
-    health = _health(content)
+    health = _parse_health_status(content)
     problem = (
         ""
         if health
-        else _message(content) or (f"/health returned status {response.status}, but not a valid RingRift response")
+        else _parse_error_message(content)
+        or (f"/health returned status {response.status}, but not a valid RingRift response")
     )
-    ahead = _ahead_s(date, middle)
+    ahead = _clock_offset_s(date, middle)
     return facts.model_copy(update={"connects": True, "health": health, "ahead_s": ahead, "trouble": problem})
 
 
-async def cluster_found(http: HttpClient, address: str, token: str | None) -> str:
+async def fetch_cluster_id(http: HttpClient, address: str, token: str | None) -> str:
     """Ask a node for the id of its cluster, or of the one that it has adopted; "" if it does not say."""
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
     try:
@@ -134,7 +135,7 @@ async def compare_settings(http: HttpClient, address: str, token: str | None, ex
     return one_line(describe_differences(find_ignored_values(explicit, in_force), in_force, "cluster"))
 
 
-def _health(content: bytes) -> str:
+def _parse_health_status(content: bytes) -> str:
     try:
         found = json.loads(content)
     except (ValueError, RecursionError):
@@ -143,13 +144,13 @@ def _health(content: bytes) -> str:
     return status if isinstance(status, str) else ""
 
 
-def _message(content: bytes) -> str:
+def _parse_error_message(content: bytes) -> str:
     """The message of a node that refuses a request, such as one over HTTP that needs https; "" if there is none."""
     fault = fault_in(content)
     return "" if fault is None else one_line(fault.message)
 
 
-def _ahead_s(date: str, at_s: float) -> float | None:
+def _clock_offset_s(date: str, at_s: float) -> float | None:
     """How far the clock that wrote a Date header is ahead of ours; None if the header is invalid."""
     try:
         return parsedate_to_datetime(date).timestamp() + HALF_SECOND - at_s

@@ -3,8 +3,8 @@
 import time
 
 from p2p.doctor.node_checks import check_settings_conflicts
-from p2p.doctor.node_probe import running_found
-from p2p.doctor.peer_probe import peers_found
+from p2p.doctor.node_probe import probe_running_node
+from p2p.doctor.peer_probe import probe_peers
 from tests.mesh_cluster import Cluster
 from tests.soak.settings_elections import await_leader, change_at_follower, found_cluster, read_effective, start
 from tests.waiting import wait_until
@@ -18,9 +18,9 @@ def test_settings_outlast_the_founder_and_a_changed_flag_reaches_all_nodes(tmp_p
         expected = found_cluster(cluster)
         change_at_follower(cluster, expected)
         wait_until(lambda: f"of c differ from the cluster's: {CONFLICT}" in str(cluster.request("b", path="/advice")))
-        (warning,) = wait_until(lambda: check_settings_conflicts(running_found(tmp_path / "c")[0], ()))
+        (warning,) = wait_until(lambda: check_settings_conflicts(probe_running_node(tmp_path / "c")[0], ()))
         assert CONFLICT in warning.message
-        peers = peers_found([f"127.0.0.1:{cluster.ports['b']}"], time.time, explicit={"games": ("hex8_3p",)})
+        peers = probe_peers([f"127.0.0.1:{cluster.ports['b']}"], time.time, explicit={"games": ("hex8_3p",)})
         assert CONFLICT in check_settings_conflicts(None, peers)[0].message
 
         cluster.kill("a")

@@ -18,7 +18,7 @@ from p2p.api.cluster_join_api import join_handlers
 from p2p.api.cluster_reach_api import reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, open_listeners
-from p2p.doctor.peer_probe import peers_found
+from p2p.doctor.peer_probe import probe_peers
 from p2p.membership.bootstrap import Entry, EntryKind
 from p2p.membership.kept import load_own_addresses
 from p2p.membership.peer_calls import ProofCalls
@@ -190,7 +190,7 @@ def test_the_lobby_answers_health_and_status_and_its_id_is_cleared_by_hand_alone
             assert (await answer.json())["adopted"] == adoption
             status = await (await session.get(f"http://127.0.0.1:{port}/status")).json()
             assert (status["cluster_id"], "for p to create the cluster" in status["waits_for"]) == ("d" * 32, True)
-        (found,) = await asyncio.to_thread(peers_found, [f"127.0.0.1:{port}"], wall, token=TOKEN)
+        (found,) = await asyncio.to_thread(probe_peers, [f"127.0.0.1:{port}"], wall, token=TOKEN)
         assert (found.health, found.cluster, found.trouble) == ("joining", "d" * 32, "")
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)

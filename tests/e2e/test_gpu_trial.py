@@ -18,7 +18,7 @@ from typer.testing import CliRunner
 from managers.runtime.gpu_probe import GpuProbe
 from p2p.cli.node import app
 from p2p.doctor.gpu.checks import SELFPLAY_BUSY
-from p2p.doctor.gpu.trial import Plan, TrialError, running_jobs
+from p2p.doctor.gpu.trial import BenchmarkError, GpuBenchmarkPlan, count_running_jobs
 from tests.cards.driver import FOLDER
 from tests.cards.nvml import SimulatedNvml
 from tests.cards.simulated_gpu import SimulatedGpu
@@ -26,7 +26,7 @@ from tests.cards.simulated_gpu import SimulatedGpu
 UUID = "GPU-aaaaaaaa-0000-0000-0000-000000000000"
 PROGRAM = (sys.executable, "-m", "tests.e2e.gpu_trial_job")
 SHORT = partial(
-    Plan,
+    GpuBenchmarkPlan,
     start_s=120.0,
     limit_s=60.0,
     total_s=900.0,
@@ -49,8 +49,8 @@ class Machine:
         monkeypatch.setenv("PYTHONPATH", os.getcwd(), prepend=os.pathsep)
         monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
         monkeypatch.setitem(GpuProbe.__init__.__kwdefaults__ or {}, "nvml", nvml)
-        monkeypatch.setattr("p2p.doctor.gpu.trial.Plan", SHORT)
-        monkeypatch.setattr("p2p.doctor.gpu.trial.running_jobs", lambda: 0)  # of other tests
+        monkeypatch.setattr("p2p.doctor.gpu.trial.GpuBenchmarkPlan", SHORT)
+        monkeypatch.setattr("p2p.doctor.gpu.trial.count_running_jobs", lambda: 0)  # of other tests
         monkeypatch.setattr("p2p.doctor.gpu.trial.GAMES", 32)  # these cards do not learn from them
 
     def examine(self, planted: str = "", *options: str) -> tuple[int, dict[str, Any]]:
@@ -87,7 +87,9 @@ def test_a_healthy_gpu_is_measured_with_a_job_on_every_core(machine: Machine):
 
 
 def test_each_planted_fault_is_named(machine: Machine, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("p2p.doctor.gpu.trial.Plan", partial(SHORT, settle_s=0.0))  # no cause depends on full batches
+    monkeypatch.setattr(
+        "p2p.doctor.gpu.trial.GpuBenchmarkPlan", partial(SHORT, settle_s=0.0)
+    )  # no cause depends on full batches
     machine.card.programs = {4242: ("blender", 5 << 30)}
     code, found = machine.examine("fp32 leak", "--set", "jobs.gpu_slots_per_device=1")
     lines = failed(found)
@@ -102,14 +104,16 @@ def test_each_planted_fault_is_named(machine: Machine, monkeypatch: pytest.Monke
 
 def test_preparations_that_fail_are_one_error(machine: Machine, monkeypatch: pytest.MonkeyPatch):
     failing = (sys.executable, "-c", "import sys; sys.exit('error: no space is left')")
-    monkeypatch.setattr("p2p.doctor.gpu.trial.Plan", partial(Plan, job_command=failing, net_command=failing))
+    monkeypatch.setattr(
+        "p2p.doctor.gpu.trial.GpuBenchmarkPlan", partial(GpuBenchmarkPlan, job_command=failing, net_command=failing)
+    )
     done = CliRunner().invoke(app, ["doctor", "--gpu"])
-    assert isinstance(done.exception, TrialError), done.exception
+    assert isinstance(done.exception, BenchmarkError), done.exception
     assert str(done.exception) == "cannot set up the test: no space is left"
 
 
 def test_jobs_of_a_node_are_paused_first(machine: Machine, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("p2p.doctor.gpu.trial.running_jobs", lambda: 3)
+    monkeypatch.setattr("p2p.doctor.gpu.trial.count_running_jobs", lambda: 3)
     done = CliRunner().invoke(app, ["doctor", "--gpu"])
     assert str(done.exception).startswith(
         "RingRift is running 3 jobs on this machine, which would distort the measurement;"
@@ -119,7 +123,7 @@ def test_jobs_of_a_node_are_paused_first(machine: Machine, monkeypatch: pytest.M
 def test_running_jobs_are_counted():
     command = [sys.executable, "-c", "import sys; sys.stdin.read()", "ringrift_core.jobs"]
     with subprocess.Popen(command, stdin=subprocess.PIPE) as job:
-        assert running_jobs() > 0
+        assert count_running_jobs() > 0
         assert job.stdin is not None
         job.stdin.close()
 

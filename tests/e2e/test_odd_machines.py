@@ -12,7 +12,7 @@ import pytest
 
 from config.environment import ensure_temporary_folder
 from config.hosts_file import SshHost
-from p2p.doctor.machine_probe import disk_found
+from p2p.doctor.machine_probe import probe_disk
 from p2p.net.node_key import node_key
 from p2p.net.node_socket import make_socket_path
 from p2p.rollout.remote import RemoteError, run_as_root
@@ -47,7 +47,7 @@ def test_a_disk_without_permissions_cannot_hold_a_node(tmp_path: Path, monkeypat
     try:
         with pytest.raises(StorageError, match=r"cannot store node data; choose another --data-dir"):
             node_key(tmp_path)
-        assert "cannot store node data" in disk_found(tmp_path, 0).write_trouble
+        assert "cannot store node data" in probe_disk(tmp_path, 0).write_trouble
     finally:
         os.umask(umask)
 

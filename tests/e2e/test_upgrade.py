@@ -7,7 +7,7 @@ import pytest
 from typer.testing import CliRunner
 
 from p2p.cli.node import app
-from p2p.doctor.node_probe import running_found
+from p2p.doctor.node_probe import probe_running_node
 from p2p.rollout import rollback_check
 from tests.mesh_cluster import SETTINGS, Cluster, agreed
 
@@ -44,7 +44,7 @@ def test_an_upgrade_is_finalized_once_all_members_are_ready_and_then_locks_out_o
     cluster.start("b", "a")
     cluster.until(lambda _: cluster.request("b", "GET", "/advice").get("hints"))
     assert cluster.request("a", "GET", "/health")["status"] == "ok"
-    assert "upgrade finalize" in running_found(cluster.folder / "b")[0].upgrade
+    assert "upgrade finalize" in probe_running_node(cluster.folder / "b")[0].upgrade
     assert [upgrade(cluster, "b", "finalize")["changed"] for _ in range(2)] == [True, False]
     cluster.until(lambda statuses: all(status["schema_version"] == 2 for status in statuses))
     assert len(cluster.request("b", "GET", "/events?types=UPGRADE_FINALIZED")["events"]) == 1

@@ -19,7 +19,7 @@ import torch
 from torch import nn
 
 from config.net_sizes import NET_VERSION
-from p2p.doctor.gpu.measured import BareNet, NetSpec
+from p2p.doctor.gpu.measured import NetBenchmark, NetBenchmarkSpec
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.parent import end_with_parent
@@ -50,13 +50,13 @@ WEIGHT = 0.02  # standard deviation of weights that are zero in a new net: zeros
 def main() -> int:
     """Write the report."""
     end_with_parent(lambda: sys.exit(1))
-    spec = NetSpec.model_validate_json(Path(sys.argv[1]).read_text(encoding="utf-8"))
-    found = {"sha256": make_net(spec)} if spec.only_make else {"net": measured(spec).model_dump()}
+    spec = NetBenchmarkSpec.model_validate_json(Path(sys.argv[1]).read_text(encoding="utf-8"))
+    found = {"sha256": write_random_net(spec)} if spec.only_make else {"net": benchmark_net(spec).model_dump()}
     print(json.dumps({"event": "done", **found}), flush=True)  # noqa: T201 - the protocol of a job
     return 0
 
 
-def make_net(spec: NetSpec) -> str:
+def write_random_net(spec: NetBenchmarkSpec) -> str:
     """Write a net with random weights; returns the digest of its file."""
     torch.manual_seed(1)
     net = Net(ConfigKey.parse(spec.game), spec.size, NET_VERSION)
@@ -66,25 +66,25 @@ def make_net(spec: NetSpec) -> str:
     return save_checkpoint(spec.net, net, CheckpointMetadata(1, datetime.now(UTC).isoformat(timespec="seconds")))
 
 
-def measured(spec: NetSpec) -> BareNet:
+def benchmark_net(spec: NetBenchmarkSpec) -> NetBenchmark:
     """Everything about the net on the GPU; what PyTorch refuses is in `trouble`."""
     if not cards.count():
-        return BareNet(trouble=explain_missing_gpu())
+        return NetBenchmark(trouble=explain_missing_gpu())
     key, device = ConfigKey.parse(spec.game), choose_device("cuda")
     try:
         net = load_checkpoint(spec.net, key).net
         evaluator = make_evaluator(net, device)
         positions = random_positions(net, evaluator.batch)
         evaluator.evaluate(positions)
-        return BareNet(
+        return NetBenchmark(
             computed_on=evaluator.computed_on,
-            differences=differences(key, net, device),
+            differences=compare_with_cpu(key, net, device),
             precision=evaluator.precision,
-            positions_per_s={name: positions_per_s(evaluator, positions, name) for name in GPU_PRECISIONS},
-            samples_per_s=training_speeds(spec, net, device),
+            positions_per_s={name: measure_inference_speed(evaluator, positions, name) for name in GPU_PRECISIONS},
+            samples_per_s=measure_training_speeds(spec, net, device),
         )
     except RuntimeError as error:
-        return BareNet(trouble=refusal(str(error)))
+        return NetBenchmark(trouble=explain_cuda_error(str(error)))
 
 
 def explain_missing_gpu() -> str:
@@ -94,26 +94,26 @@ def explain_missing_gpu() -> str:
     try:
         torch.cuda.init()  # type: ignore[no-untyped-call]
     except (RuntimeError, AssertionError) as error:
-        return refusal(str(error))
+        return explain_cuda_error(str(error))
     return f"PyTorch {torch.__version__} finds no GPU; check CUDA_VISIBLE_DEVICES"
 
 
-def refusal(error: str) -> str:
+def explain_cuda_error(error: str) -> str:
     """The text for an error of CUDA, with what to do."""
-    said = (
+    message = (
         f"PyTorch {torch.__version__} with CUDA {torch.version.cuda} cannot use the GPU: "
         f"{error.strip().splitlines()[0]}"
     )
     if "no kernel image" in error:
-        return f"{said}; install a PyTorch version that supports this GPU: newer for new GPUs, older for old ones"
+        return f"{message}; install a PyTorch version that supports this GPU: newer for new GPUs, older for old ones"
     if "driver" in error and "too old" in error:
-        return f"{said}; upgrade the NVIDIA driver, or install a PyTorch build for an older CUDA version"
+        return f"{message}; upgrade the NVIDIA driver, or install a PyTorch build for an older CUDA version"
     if "out of memory" in error:
-        return f"{said}; stop other programs that use GPU memory (nvidia-smi lists them)"
-    return f"{said}; check dmesg and restart the machine"
+        return f"{message}; stop other programs that use GPU memory (nvidia-smi lists them)"
+    return f"{message}; check dmesg and restart the machine"
 
 
-def differences(key: ConfigKey, net: Net, device: torch.device) -> dict[str, float]:
+def compare_with_cpu(key: ConfigKey, net: Net, device: torch.device) -> dict[str, float]:
     """The largest difference of a probability from that of the CPU; with a trained net, if one comes with RingRift."""
     with suppress(RulesError):  # none for this game
         net = load_checkpoint(expert_net(key), key).net
@@ -127,7 +127,7 @@ def differences(key: ConfigKey, net: Net, device: torch.device) -> dict[str, flo
     return found
 
 
-def positions_per_s(evaluator: NetEvaluator, positions: Positions, precision: str) -> float:
+def measure_inference_speed(evaluator: NetEvaluator, positions: Positions, precision: str) -> float:
     """The speed of the net on encoded positions, with the copies to the GPU and back.
 
     Several threads call it, so that the GPU computes for one while another prepares its batch.
@@ -135,11 +135,11 @@ def positions_per_s(evaluator: NetEvaluator, positions: Positions, precision: st
     arrays = evaluator.encode(positions)
     nets = [card_net.GpuNet(evaluator.net, evaluator.device, GPU_PRECISIONS[precision]) for _ in range(CALLERS)]
     with ThreadPoolExecutor(CALLERS) as callers:
-        speeds = callers.map(lambda net: per_s(lambda: net(arrays), len(positions), lambda: None), nets)
+        speeds = callers.map(lambda net: measure_throughput(lambda: net(arrays), len(positions), lambda: None), nets)
         return round(sum(speeds), 1)
 
 
-def training_speeds(spec: NetSpec, net: Net, device: torch.device) -> dict[str, float]:
+def measure_training_speeds(spec: NetBenchmarkSpec, net: Net, device: torch.device) -> dict[str, float]:
     """Samples per second of training steps on batches that lie on the GPU, by precision."""
     key, store = ConfigKey.parse(spec.game), ShardStore((spec.shards,))
     stream = SampleStream(store, commit_window(store, key, datetime.now(UTC), None), spec.batch, 1, 0.0)
@@ -151,22 +151,24 @@ def training_speeds(spec: NetSpec, net: Net, device: torch.device) -> dict[str, 
             net, TrainerSettings(steps=1 << 30), device, bf16=precision == "bf16", fp16=precision == "fp16"
         )
         batches = itertools.cycle(ready)
-        found[precision] = per_s(lambda: trainer.step(*next(batches)), spec.batch, lambda: cards.wait_for(device))  # noqa: B023 - called at once
+        found[precision] = measure_throughput(
+            lambda: trainer.step(*next(batches)), spec.batch, lambda: cards.wait_for(device)
+        )  # noqa: B023 - called at once
     return found
 
 
-def per_s(once: Callable[[], object], amount: int, finish: Callable[[], None]) -> float:
+def measure_throughput(once: Callable[[], object], amount: int, finish: Callable[[], None]) -> float:
     """How much is done per second when `once` does an `amount`; its first calls load kernels and do not count."""
     for _ in range(3):
         once()
     finish()
     started = perf_counter()
-    calls = sum(1 for _ in until(started + MEASURE_S, once))
+    calls = sum(1 for _ in repeat_until(started + MEASURE_S, once))
     finish()
     return round(calls * amount / (perf_counter() - started), 1)
 
 
-def until(end: float, once: Callable[[], object]) -> Iterator[object]:
+def repeat_until(end: float, once: Callable[[], object]) -> Iterator[object]:
     """The results of calls until a time, at least one."""
     yield once()
     while perf_counter() < end:

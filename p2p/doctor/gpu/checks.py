@@ -5,8 +5,8 @@ from math import ceil
 
 from managers.runtime.condition import Condition
 from p2p.doctor.finding import fail, ok
-from p2p.doctor.gpu.measured import Measured, MeasuredGpu, Work
-from p2p.doctor.gpu.sharing_checks import REPORT_BUG, check_sharing
+from p2p.doctor.gpu.measured import GpuBenchmarkReport, GpuMeasurement, JobThroughput
+from p2p.doctor.gpu.sharing_checks import REPORT_BUG, check_gpu_sharing
 
 SELFPLAY_BUSY = 0.9  # pass marks: share of the time in which the GPU computes
 TRAINING_BUSY = 0.7
@@ -23,46 +23,46 @@ MACHINE_BUSY = 0.9  # share of all cores: above it the jobs wait for cores
 GB = 1e9
 
 
-def check_all_gpus(found: Measured) -> tuple[Condition, ...]:
+def check_all_gpus(found: GpuBenchmarkReport) -> tuple[Condition, ...]:
     """A line for each check and for each cause."""
     if found.trouble or not found.gpus:
         return (fail("gpu", found.trouble or "this machine has no NVIDIA GPU; see nvidia-smi"),)
     return tuple(line for gpu in found.gpus for line in check_gpu(gpu, found))
 
 
-def has_usable_gpu(found: Measured) -> bool:
+def has_usable_gpu(found: GpuBenchmarkReport) -> bool:
     """Whether a net computes on any GPU."""
     return any(not gpu.net.trouble for gpu in found.gpus)
 
 
-def check_gpu(gpu: MeasuredGpu, found: Measured) -> Iterator[Condition]:
+def check_gpu(gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Iterator[Condition]:
     """The lines about one GPU."""
     name = f"GPU {gpu.index}"
-    yield check_net(f"{name} net", gpu)
-    yield from check_programs(f"{name} programs", gpu)
+    yield check_net_accuracy(f"{name} net", gpu)
+    yield from check_other_programs(f"{name} programs", gpu)
     if gpu.net.trouble:
         return
     yield from check_precision(f"{name} precision", gpu, found)
-    busy = busy_share(gpu.selfplay, gpu.net.best_positions_per_s)
-    yield check_selfplay(f"{name} selfplay", gpu, busy)
+    busy = estimate_utilization(gpu.selfplay, gpu.net.best_positions_per_s)
+    yield check_selfplay_load(f"{name} selfplay", gpu, busy)
     if busy < SELFPLAY_BUSY and not gpu.selfplay.trouble:
         yield explain_idle_selfplay(f"{name} cause", gpu, busy, found)
-    yield check_training(f"{name} training", gpu, found)
-    yield from check_sharing(name, gpu)
+    yield check_training_load(f"{name} training", gpu, found)
+    yield from check_gpu_sharing(name, gpu)
     if gpu.heat.slowed_share >= HOT_SHARE:
         degrees = "overheated" if gpu.heat.celsius is None else f"reached {gpu.heat.celsius} °C"
         text = f"it {degrees} and was thermally throttled {gpu.heat.slowed_share:.0%} of the time"
         yield fail(f"{name} heat", text, "clean its fans, or improve the airflow")
 
 
-def busy_share(work: Work, bare_per_s: float) -> float:
+def estimate_utilization(work: JobThroughput, bare_per_s: float) -> float:
     """The share of the time in which a GPU computed; by its speed if the driver does not report it."""
     if work.busy_share is not None:
         return work.busy_share
     return min(1.0, work.per_s / bare_per_s) if bare_per_s else 0.0
 
 
-def check_net(name: str, gpu: MeasuredGpu) -> Condition:
+def check_net_accuracy(name: str, gpu: GpuMeasurement) -> Condition:
     """Whether the net computes there, with the results of the CPU."""
     if gpu.net.trouble:
         return fail(name, f"{gpu.name}: {gpu.net.trouble}")
@@ -75,13 +75,13 @@ def check_net(name: str, gpu: MeasuredGpu) -> Condition:
     return ok(name, f"{gpu.name}: same results as the CPU (largest difference: {most})")
 
 
-def check_selfplay(name: str, gpu: MeasuredGpu, busy: float) -> Condition:
+def check_selfplay_load(name: str, gpu: GpuMeasurement, busy: float) -> Condition:
     """Whether selfplay keeps the GPU busy."""
     work = gpu.selfplay
     if work.trouble:
         return fail(name, work.trouble, "selfplay could not be measured; fix this error and rerun the test")
     text = (
-        f"{format_utilization(work, busy)} with {jobs(work.jobs)}: {work.per_s:,.0f} positions/s, {work.games_per_h or 0:,.0f} "
+        f"{format_utilization(work, busy)} with {format_jobs(work.jobs)}: {work.per_s:,.0f} positions/s, {work.games_per_h or 0:,.0f} "
         f"games/h (the net alone: {gpu.net.best_positions_per_s:,.0f} positions/s)"
     )
     if busy < SELFPLAY_BUSY:
@@ -89,38 +89,36 @@ def check_selfplay(name: str, gpu: MeasuredGpu, busy: float) -> Condition:
     return ok(name, text)
 
 
-def explain_idle_selfplay(name: str, gpu: MeasuredGpu, busy: float, found: Measured) -> Condition:
+def explain_idle_selfplay(name: str, gpu: GpuMeasurement, busy: float, found: GpuBenchmarkReport) -> Condition:
     """The cause for a GPU that waits for selfplay."""
     work, possible = gpu.selfplay, max(1, found.cores // sum(not it.net.trouble for it in found.gpus))
     wanted = possible if found.slots is None else min(found.slots, possible)
     if work.jobs < wanted and work.limit != "load":
         return explain_few_jobs(name, gpu, wanted)
     if wanted < possible:
-        limit = f"only {jobs(work.jobs)} may use the GPU (jobs.gpu_slots_per_device is {found.slots})"
+        limit = f"only {format_jobs(work.jobs)} may use the GPU (jobs.gpu_slots_per_device is {found.slots})"
         text = f"{limit}, but {possible} cores are free"
         return fail(name, text, "set jobs.gpu_slots_per_device to auto")
     if work.cores_busy < CORES_BUSY * work.jobs and work.machine_busy_share >= MACHINE_BUSY:
         text = (
-            f"other programs are using the cores: {jobs(work.jobs)} had only {work.cores_busy:.1f} of "
+            f"other programs are using the cores: {format_jobs(work.jobs)} had only {work.cores_busy:.1f} of "
             f"{found.cores} cores"
         )
         return fail(name, text, "stop the other programs and repeat the test")
     if work.cores_busy < CORES_BUSY * work.jobs:
-        text = (
-            f"cause unclear: {jobs(work.jobs)} used only {work.cores_busy:.1f} cores while the GPU was {busy:.0%} busy"
-        )
+        text = f"cause unclear: {format_jobs(work.jobs)} used only {work.cores_busy:.1f} cores while the GPU was {busy:.0%} busy"
         return fail(name, text, REPORT_BUG)
     if work.jobs < wanted:
-        text = f"only {jobs(work.jobs)} of {wanted} had started; a node keeps adding jobs until the GPU is full"
+        text = f"only {format_jobs(work.jobs)} of {wanted} had started; a node keeps adding jobs until the GPU is full"
         return fail(name, text, "run `ringrift-p2p doctor` beside a running node to see the GPU's load")
     needed = ceil(work.jobs * SELFPLAY_BUSY / max(busy, 0.01))
     text = f"{possible} cores are not enough for this GPU: a {found.size} net needs about {needed}"
     return fail(name, text, "use more cores per GPU, or a larger net: `ringrift net new` can grow your current one")
 
 
-def explain_few_jobs(name: str, gpu: MeasuredGpu, wanted: int) -> Condition:
+def explain_few_jobs(name: str, gpu: GpuMeasurement, wanted: int) -> Condition:
     """The cause for fewer selfplay jobs than the cores and the settings allow."""
-    enough = f"is enough for {jobs(gpu.selfplay.jobs)}, not for {wanted}"
+    enough = f"is enough for {format_jobs(gpu.selfplay.jobs)}, not for {wanted}"
     if gpu.selfplay.limit == "exclusive":
         text = "the GPU's compute mode allows only one process"
         return fail(name, text, f"run `sudo nvidia-smi -i {gpu.index} -c DEFAULT`")
@@ -130,12 +128,12 @@ def explain_few_jobs(name: str, gpu: MeasuredGpu, wanted: int) -> Condition:
     return fail(name, f"free GPU memory ({free}) {enough}", "stop other programs that use GPU memory")
 
 
-def check_training(name: str, gpu: MeasuredGpu, found: Measured) -> Condition:
+def check_training_load(name: str, gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Condition:
     """Whether training keeps the GPU busy."""
     work, bare = gpu.training, gpu.net.best_samples_per_s
     if work.trouble:
         return fail(name, work.trouble, "training could not be measured; fix this error and rerun the test")
-    busy = busy_share(work, bare)
+    busy = estimate_utilization(work, bare)
     text = f"{format_utilization(work, busy)}: {work.per_s:,.0f} samples/s (the net alone: {bare:,.0f} samples/s)"
     if busy < TRAINING_BUSY:
         advice = f"raise training.batch_size (it is {found.batch})"
@@ -145,7 +143,7 @@ def check_training(name: str, gpu: MeasuredGpu, found: Measured) -> Condition:
     return ok(name, text)
 
 
-def check_precision(name: str, gpu: MeasuredGpu, found: Measured) -> Iterator[Condition]:
+def check_precision(name: str, gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Iterator[Condition]:
     """Lines for jobs that compute in fp32 although bf16 or fp16 is faster there."""
     for what, used, speeds, advice in (
         (
@@ -168,7 +166,7 @@ def check_precision(name: str, gpu: MeasuredGpu, found: Measured) -> Iterator[Co
             yield fail(name, text, advice)
 
 
-def check_programs(name: str, gpu: MeasuredGpu) -> Iterator[Condition]:
+def check_other_programs(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:
     """A line if other programs use the GPU."""
     load = gpu.load_before or 0.0
     large = [it for it in gpu.programs if (it.memory_bytes or 0) >= FOREIGN_BYTES or load >= FOREIGN_LOAD]
@@ -184,11 +182,11 @@ def check_programs(name: str, gpu: MeasuredGpu) -> Iterator[Condition]:
     yield fail(name, text, "stop the program; to pause a RingRift node: ringrift-p2p nodes pause NODE --for 15m")
 
 
-def format_utilization(work: Work, busy: float) -> str:
+def format_utilization(work: JobThroughput, busy: float) -> str:
     """How busy the GPU was, and how that is known."""
     return f"{busy:.0%} busy" if work.busy_share is not None else f"about {busy:.0%} busy, judging by its speed,"
 
 
-def jobs(count: int) -> str:
+def format_jobs(count: int) -> str:
     """A number of jobs in words."""
     return f"{count} job{'' if count == 1 else 's'}"

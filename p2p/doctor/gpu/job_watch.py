@@ -1,4 +1,4 @@
-"""JobWatch: reads the reports of a running job, and measures how much it did in an interval."""
+"""JobMonitor: reads the reports of a running job, and measures how much it did in an interval."""
 
 import time
 from collections.abc import Mapping
@@ -11,8 +11,8 @@ COUNTS: Mapping[str, tuple[str, ...]] = {"selfplay": ("judged", "decisions"), "t
 
 
 @dataclass(slots=True, eq=False)
-class JobWatch:
-    """One job on one GPU; `read` runs until the job has ended."""
+class JobMonitor:
+    """One job on one GPU; `read_reports` runs until the job has ended."""
 
     kind: str
     child: JobProcess
@@ -25,7 +25,7 @@ class JobWatch:
     _nets_loaded: int = 0
     _last_uuid: str = ""  # outlasts the grant of a job that has failed
 
-    async def read(self) -> None:
+    async def read_reports(self) -> None:
         """Take the reports."""
         async for report in self.child.reports():
             self.last = report
@@ -44,37 +44,40 @@ class JobWatch:
         self.ending = await self.child.wait()
 
     @property
-    def uuid(self) -> str:
+    def gpu_uuid(self) -> str:
         """The GPU that it was granted; "" on standby."""
         if self.grants is not None and (granted := self.grants.granted_gpus(self.child.name)):
             self._last_uuid = granted[0].uuid
         return self._last_uuid
 
     @property
-    def works(self) -> bool:
+    def is_computing(self) -> bool:
         """Whether its net has computed and its speed can be measured."""
         return bool(self.device and self.reports)
 
-    def has_grown(self, since: float) -> bool:
+    def has_batch_grown(self, since: float) -> bool:
         """Whether its batches may have reached a new size since then; they do so after the report that announces it."""
-        slots = [number(report, "slots") for _, report in self.reports]
+        slots = [get_report_count(report, "slots") for _, report in self.reports]
         earlier = slots[: sum(at < since for at, _ in self.reports)][:-1]
         return not earlier or max(slots) > max(earlier)
 
-    def has_rates(self, since: float) -> bool:
+    def can_compute_rates(self, since: float) -> bool:
         """Whether it has reported twice since then."""
         return len(self.reports) >= 2 and self.reports[-2][0] >= since
 
-    def rates(self, since: float, until: float) -> dict[str, float]:
+    def progress_rates(self, since: float, until: float) -> dict[str, float]:
         """What it did per second in a time span, by name of the count; 0 without two reports in it."""
         within = [it for it in self.reports if since <= it[0] <= until]
         if len(within) < 2:
             return dict.fromkeys(COUNTS[self.kind], 0.0)
         (began, first), (ended, last) = within[0], within[-1]
-        return {name: (number(last, name) - number(first, name)) / (ended - began) for name in COUNTS[self.kind]}
+        return {
+            name: (get_report_count(last, name) - get_report_count(first, name)) / (ended - began)
+            for name in COUNTS[self.kind]
+        }
 
 
-def number(report: JobMessage, name: str) -> float:
+def get_report_count(report: JobMessage, name: str) -> float:
     """A count in a report."""
     value = report.get(name)
     return float(value) if isinstance(value, int | float) else 0.0

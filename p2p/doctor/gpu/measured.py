@@ -5,12 +5,12 @@ from typing import Literal
 
 from pydantic import Field
 
-from p2p.doctor.facts import Fact
+from p2p.doctor.facts import FactModel
 
 JobLimit = Literal["exclusive", "gpu_memory", "host_memory", "load"]
 
 
-class NetSpec(Fact):
+class NetBenchmarkSpec(FactModel):
     """What bare_net.py is to do, as JSON in the file that it gets."""
 
     game: str
@@ -21,7 +21,7 @@ class NetSpec(Fact):
     only_make: bool = False  # write the net, and measure nothing
 
 
-class BareNet(Fact):
+class NetBenchmark(FactModel):
     """A net that computes alone on a GPU, on positions and samples that are ready; speeds are by precision."""
 
     trouble: str = ""  # why it cannot, and what to do
@@ -44,7 +44,7 @@ class BareNet(Fact):
         return max(self.samples_per_s.values(), default=0.0)
 
 
-class Work(Fact):
+class JobThroughput(FactModel):
     """Jobs of one kind that shared a GPU for some seconds."""
 
     jobs: int = 0
@@ -57,24 +57,24 @@ class Work(Fact):
     trouble: str = ""  # why nothing was measured, or where the net computed instead
 
 
-class Sharing(Fact):
+class GpuSharingResult(FactModel):
     """Selfplay and training on one GPU at the same time, and the memory that changes of net take."""
 
-    selfplay: Work = Work()
-    training: Work = Work()
+    selfplay: JobThroughput = JobThroughput()
+    training: JobThroughput = JobThroughput()
     training_share: float | None = None  # of its speed alone; None: that was not measured
     net_changes: int = 0
     growth_per_net_bytes: int | None = None  # of all processes; None: not measured
 
 
-class Heat(Fact):
+class ThermalStats(FactModel):
     """The temperature of a GPU during the measurement."""
 
     celsius: int | None = None  # highest
     slowed_share: float = 0.0  # of the time in which heat slowed it down
 
 
-class Program(Fact):
+class ForeignGpuProcess(FactModel):
     """A process that is not part of the measurement and uses the GPU."""
 
     pid: int
@@ -82,7 +82,7 @@ class Program(Fact):
     memory_bytes: int | None = None
 
 
-class MeasuredGpu(Fact):
+class GpuMeasurement(FactModel):
     """One GPU."""
 
     index: int
@@ -91,15 +91,15 @@ class MeasuredGpu(Fact):
     memory_bytes: int | None = None
     memory_free_bytes: int | None = None  # before the measurement
     load_before: float | None = None  # share of the time in which it computed before the measurement
-    programs: tuple[Program, ...] = ()
-    net: BareNet = BareNet()
-    selfplay: Work = Work()
-    training: Work = Work()
-    sharing: Sharing | None = None
-    heat: Heat = Heat()
+    programs: tuple[ForeignGpuProcess, ...] = ()
+    net: NetBenchmark = NetBenchmark()
+    selfplay: JobThroughput = JobThroughput()
+    training: JobThroughput = JobThroughput()
+    sharing: GpuSharingResult | None = None
+    heat: ThermalStats = ThermalStats()
 
 
-class Measured(Fact):
+class GpuBenchmarkReport(FactModel):
     """The GPUs of a machine, and with what they were measured."""
 
     trouble: str = ""  # why no GPU can be used, and what to do
@@ -111,4 +111,4 @@ class Measured(Fact):
     threads: int = 1  # processes of a training run, which prepare its samples
     precision: str = "auto"  # of training, by the settings
     choices: str = ""  # folder with the settings that were fastest for each net, which jobs use
-    gpus: tuple[MeasuredGpu, ...] = ()
+    gpus: tuple[GpuMeasurement, ...] = ()

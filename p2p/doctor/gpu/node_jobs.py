@@ -1,4 +1,4 @@
-"""NodeJobs: runs selfplay and training with a node's GPU grants and selfplay pool, and gives selfplay new nets."""
+"""BenchmarkJobs: runs selfplay and training with a node's GPU grants and selfplay pool, and gives selfplay new nets."""
 
 import asyncio
 import time
@@ -17,13 +17,13 @@ from managers.runtime.gpu_probe import Gpu
 from managers.state.jobs import Job
 from managers.state.ports import JobProcess, Launcher
 from managers.state.tasks import SelfplayTask, Task, TrainingTask
-from p2p.doctor.gpu.job_watch import JobWatch
+from p2p.doctor.gpu.job_watch import JobMonitor
 from p2p.doctor.gpu.measured import JobLimit
 from ringrift_core.capacity import usable_memory
 from ringrift_core.jobs.spec import SelfplaySpec
 
 
-class NodeJobs:
+class BenchmarkJobs:
     """The jobs of a trial; call `close` at the end."""
 
     def __init__(self, host: JobHost, launcher: Launcher, gpus: Callable[[], tuple[Gpu, ...]]) -> None:
@@ -33,7 +33,7 @@ class NodeJobs:
         self._host_bytes = usable_memory().total_bytes
         self._grants = GpuAllocator.of(host.live_settings, gpus, lambda: self._host_bytes)
         self._pool = SelfplayPool(self._grants, launcher, lambda: 0.0)
-        self._watches: list[JobWatch] = []
+        self._watches: list[JobMonitor] = []
         self._readers: list[asyncio.Task[None]] = []
 
     async def start_selfplay(self, task: SelfplayTask, cores: int) -> None:
@@ -41,59 +41,61 @@ class NodeJobs:
         gpus = len(self.gpus())
         for number in range(min(cores, gpus * slots_per_device(cores, gpus, self._host.settings))):
             launch = await self._host.prepare_launch(
-                trial_job(f"selfplay-{number}", task), 1, cuda_device_id(self.gpus()[0])
+                build_benchmark_job(f"selfplay-{number}", task), 1, cuda_device_id(self.gpus()[0])
             )
             # compiling would stall the job and change its memory in the middle of a measurement
             spec = SelfplaySpec.model_validate_json(launch.spec).model_copy(update={"may_compile": False})
             child = await self._pool.start(replace(launch, spec=spec.model_dump_json().encode()), task.game)
-            self._watch(task.kind, child)
+            self._start_monitor(task.kind, child)
 
     async def start_training(self, task: TrainingTask, size: str, cores: int) -> None:
         """Start a run on each GPU on which selfplay can make room for one; its net has this `size`."""
 
         async def start(name: str) -> None:
             if granted := await self._grants.acquire(name, task, size, devices=1):
-                launch = await self._host.prepare_launch(trial_job(name, task), cores, cuda_device_id(granted[0]))
-                self._watch(task.kind, await self._launcher.start(launch))
+                launch = await self._host.prepare_launch(
+                    build_benchmark_job(name, task), cores, cuda_device_id(granted[0])
+                )
+                self._start_monitor(task.kind, await self._launcher.start(launch))
 
         await asyncio.gather(*(start(f"training-{gpu.index}") for gpu in self.gpus()))
 
-    def on_gpu(self, kind: str) -> list[JobWatch]:
+    def jobs_on_gpu(self, kind: str) -> list[JobMonitor]:
         """The jobs of a kind that have a GPU, or had one when they failed."""
-        return [watch for watch in self._watches if watch.kind == kind and watch.uuid]
+        return [watch for watch in self._watches if watch.kind == kind and watch.gpu_uuid]
 
-    async def wait_until(self, kind: str, condition: Callable[[JobWatch], bool], deadline: float) -> bool:
+    async def wait_until(self, kind: str, condition: Callable[[JobMonitor], bool], deadline: float) -> bool:
         """Wait until all running jobs of a kind meet a condition; False if the monotonic deadline comes first."""
-        while not all(watch.ending is not None or condition(watch) for watch in self.on_gpu(kind)):
+        while not all(watch.ending is not None or condition(watch) for watch in self.jobs_on_gpu(kind)):
             if time.monotonic() >= deadline:
                 return False
             await asyncio.sleep(POLL_S)
         return True
 
-    async def drop_unstarted(self) -> None:
+    async def stop_idle_selfplay(self) -> None:
         """End selfplay that is on standby or has not begun to compute, so that the number of processes stays fixed.
 
         On a GPU where nothing computes yet, the jobs stay: that is a fault to report.
         """
-        computing = {watch.uuid for watch in self.on_gpu("selfplay") if watch.works}
+        computing = {watch.gpu_uuid for watch in self.jobs_on_gpu("selfplay") if watch.is_computing}
         await self._stop(
             watch
             for watch in self._watches
-            if not watch.uuid or (watch.uuid in computing and not watch.works and watch.ending is None)
+            if not watch.gpu_uuid or (watch.gpu_uuid in computing and not watch.is_computing and watch.ending is None)
         )
 
-    def selfplay_limit(self, gpu: Gpu) -> JobLimit:
+    def selfplay_bottleneck(self, gpu: Gpu) -> JobLimit:
         """What keeps the pool from starting another process on a GPU, apart from the cores and the settings."""
         if gpu.exclusive:
             return "exclusive"
         if gpu.memory_free_bytes is not None and gpu.memory_free_bytes < PROCESS_BYTES + TRAINING_BYTES_MIN:
             return "gpu_memory"
-        is_host_full = len(self.on_gpu("selfplay")) >= selfplay_processes_max(self._host_bytes, len(self.gpus()))
+        is_host_full = len(self.jobs_on_gpu("selfplay")) >= selfplay_processes_max(self._host_bytes, len(self.gpus()))
         return "host_memory" if is_host_full else "load"
 
-    async def change_net(self, nets: Sequence[Path], deadline: float) -> bool:
+    async def switch_selfplay_nets(self, nets: Sequence[Path], deadline: float) -> bool:
         """Give each selfplay job the next of `nets`; False if one has not reported progress with it in time."""
-        changes = {watch.child.name: watch.net_changes + 1 for watch in self.on_gpu("selfplay")}
+        changes = {watch.child.name: watch.net_changes + 1 for watch in self.jobs_on_gpu("selfplay")}
         for name, number in changes.items():
             await asyncio.to_thread(repoint_symlink, self._host.folder.job(name) / LINK_FILE, nets[number % len(nets)])
         return await self.wait_until(
@@ -104,7 +106,7 @@ class NodeJobs:
         """End all selfplay, including that on standby."""
         await self._stop(watch for watch in self._watches if watch.kind == "selfplay")
 
-    async def _stop(self, watches: Iterable[JobWatch]) -> None:
+    async def _stop(self, watches: Iterable[JobMonitor]) -> None:
         """End jobs and forget them."""
         stopping = list(watches)
         self._watches = [watch for watch in self._watches if watch not in stopping]
@@ -115,11 +117,11 @@ class NodeJobs:
         await self._stop(self._watches)
         await asyncio.gather(*self._readers)
 
-    def _watch(self, kind: str, child: JobProcess) -> None:
-        self._watches.append(JobWatch(kind, child, self._grants))
-        self._readers.append(asyncio.create_task(self._watches[-1].read()))
+    def _start_monitor(self, kind: str, child: JobProcess) -> None:
+        self._watches.append(JobMonitor(kind, child, self._grants))
+        self._readers.append(asyncio.create_task(self._watches[-1].read_reports()))
 
 
-def trial_job(name: str, task: Task) -> Job:
+def build_benchmark_job(name: str, task: Task) -> Job:
     """A job as a node would be assigned it."""
     return Job(id=name, task=task, priority=0, cores=1, attempts_max=1, queued_at=0.0, fence=1)

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from managers.runtime.condition import Condition
 from p2p.doctor.finding import fail, ok, warn
-from p2p.doctor.gpu.measured import MeasuredGpu, Sharing
+from p2p.doctor.gpu.measured import GpuMeasurement, GpuSharingResult
 
 TRAINING_SHARE_MIN = 0.8  # of its speed alone
 BUSY_MIN = 0.9
@@ -14,14 +14,14 @@ GROWTH_BYTES_MAX = 5 * MB  # per net and process; a process plays with up to 40 
 REPORT_BUG = "rerun the test with --json, and include the output in a bug report"
 
 
-def check_sharing(name: str, gpu: MeasuredGpu) -> Iterator[Condition]:
+def check_gpu_sharing(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:
     """The lines about a GPU on which both kinds of job ran."""
     if gpu.sharing is not None and not gpu.selfplay.trouble and not gpu.training.trouble:
-        yield _check_speed(f"{name} sharing", gpu, gpu.sharing)
-        yield _check_memory(f"{name} memory", gpu, gpu.sharing)
+        yield _check_shared_speed(f"{name} sharing", gpu, gpu.sharing)
+        yield _check_memory_leak(f"{name} memory", gpu, gpu.sharing)
 
 
-def _check_speed(name: str, gpu: MeasuredGpu, sharing: Sharing) -> Condition:
+def _check_shared_speed(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
     share, busy = sharing.training_share, sharing.training.busy_share
     if sharing.selfplay.trouble:
         return fail(name, f"selfplay failed after a new net or beside training: {sharing.selfplay.trouble}", REPORT_BUG)
@@ -44,7 +44,7 @@ def _check_speed(name: str, gpu: MeasuredGpu, sharing: Sharing) -> Condition:
     return ok(name, text)
 
 
-def _check_memory(name: str, gpu: MeasuredGpu, sharing: Sharing) -> Condition:
+def _check_memory_leak(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
     growth = sharing.growth_per_net_bytes
     if gpu.memory_free_bytes is None:
         return ok(name, "not measured: the driver does not report this GPU's memory")

@@ -1,4 +1,4 @@
-"""Trial: runs selfplay and training on all GPUs of this machine alone and together, and measures them.
+"""GpuBenchmark: runs selfplay and training on all GPUs of this machine alone and together, and measures them.
 
 The jobs are those of a node: the same orders, launcher, environment and number of jobs on each GPU. They work in their
 own folder, with a net of random weights and with games that the heuristic plays at the beginning.
@@ -26,12 +26,19 @@ from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.ports import JobMessage, JobProcess, LaunchRequest
 from managers.state.tasks import SelfplayTask, TrainingTask
-from p2p.doctor.facts import Fact
-from p2p.doctor.gpu.job_watch import JobWatch
-from p2p.doctor.gpu.load_watch import LoadWatch, mean_load
-from p2p.doctor.gpu.measured import BareNet, Measured, MeasuredGpu, NetSpec, Program, Sharing
-from p2p.doctor.gpu.node_jobs import NodeJobs, trial_job
-from p2p.doctor.gpu.workload import Workload
+from p2p.doctor.facts import FactModel
+from p2p.doctor.gpu.job_watch import JobMonitor
+from p2p.doctor.gpu.load_watch import GpuLoadMonitor, mean_utilization
+from p2p.doctor.gpu.measured import (
+    ForeignGpuProcess,
+    GpuBenchmarkReport,
+    GpuMeasurement,
+    GpuSharingResult,
+    NetBenchmark,
+    NetBenchmarkSpec,
+)
+from p2p.doctor.gpu.node_jobs import BenchmarkJobs, build_benchmark_job
+from p2p.doctor.gpu.workload import WorkloadMeter
 from ringrift_core.capacity import usable_cores
 from ringrift_core.errors import RingriftError
 
@@ -42,11 +49,11 @@ AUTO_BATCH = 512  # what the loop chooses where one GPU plays and learns
 END_S = 1.0  # until the driver has forgotten processes that ended
 IDLE_PROBES, IDLE_PROBE_S = 8, 0.25  # at the GPUs before anything runs there
 
-Found = dict[str, dict[str, Fact | None]]  # by UUID of the GPU, then by field of MeasuredGpu
+ResultsByGpu = dict[str, dict[str, FactModel | None]]  # by UUID of the GPU, then by field of GpuMeasurement
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class GpuBenchmarkPlan:
     """What is measured, and for how long; all of it within ten minutes."""
 
     game: str = "hex8_2p"
@@ -62,24 +69,24 @@ class Plan:
     net_command: Sequence[str] = NET_COMMAND
 
     @property
-    def most_s(self) -> float:
+    def jobs_max_s(self) -> float:
         """The longest time for all jobs: two kinds start, and there are five measurements."""
         return 2 * self.start_s + self.settle_s + 5 * self.limit_s
 
 
-class TrialError(RingriftError):
+class BenchmarkError(RingriftError):
     """The preparations failed, so that no GPU can be measured."""
 
 
-class TrialTimeoutError(TrialError):
+class BenchmarkTimeoutError(BenchmarkError):
     """A step of the test took too long, which does not prove a fault."""
 
 
-class Trial:
+class GpuBenchmark:
     """Measures the GPUs that `probe` finds; `say` gets a line before each part."""
 
     def __init__(
-        self, settings: Settings, plan: Plan, folder: Path, probe: GpuProbe, say: Callable[[str], None]
+        self, settings: Settings, plan: GpuBenchmarkPlan, folder: Path, probe: GpuProbe, announce: Callable[[str], None]
     ) -> None:
         """`folder` is empty, and the caller removes it."""
         self._settings = settings
@@ -87,25 +94,28 @@ class Trial:
         self._folder = NodeFolder(folder)
         self._host = JobHost("doctor", 1, LiveSettings(settings), self._folder)
         self._probe = probe
-        self._say = say
+        self._announce = announce
         self._cores = settings.node.cores or usable_cores()
-        self._load = LoadWatch(probe.look)
+        self._load = GpuLoadMonitor(probe.look)
         self._decisions_per_game = 0.0
 
-    async def run(self) -> Measured:
+    async def run(self) -> GpuBenchmarkReport:
         """Measure everything; RingriftError when the preparations fail."""
         before = [await asyncio.to_thread(self._probe.look)]
         working = [gpu for gpu in before[0].devices if not gpu.trouble]
         if not working:
-            return self._measured((), explain_no_usable_gpu(before[0], self._probe.visible))
+            return self._build_report((), explain_no_usable_gpu(before[0], self._probe.visible))
         for _ in range(IDLE_PROBES):
             await asyncio.sleep(IDLE_PROBE_S)
             before.append(await asyncio.to_thread(self._probe.look))
-        found: Found | RingriftError
-        async with self._launcher(self._plan.job_command) as jobs, self._launcher(self._plan.net_command) as nets:
+        found: ResultsByGpu | RingriftError
+        async with (
+            self._open_launcher(self._plan.job_command) as jobs,
+            self._open_launcher(self._plan.net_command) as nets,
+        ):
             watching = asyncio.create_task(self._load.run())
             try:
-                found = await self._find(jobs, nets, working)
+                found = await self._run_all_stages(jobs, nets, working)
             except RingriftError as error:  # raised below, because the launchers would wrap it into a group
                 found = error
             finally:
@@ -115,106 +125,117 @@ class Trial:
         await asyncio.sleep(END_S)
         after = await asyncio.to_thread(self._probe.look)
         broken = [gpu for gpu in before[0].devices if gpu.trouble]
-        return self._measured(
+        return self._build_report(
             (
-                *(described(gpu, before, after, found.get(gpu.uuid, {}), self._load) for gpu in working),
-                *(MeasuredGpu(index=it.index, name=it.name, uuid=it.uuid, net=broken_net(it)) for it in broken),
+                *(build_gpu_measurement(gpu, before, after, found.get(gpu.uuid, {}), self._load) for gpu in working),
+                *(
+                    GpuMeasurement(index=it.index, name=it.name, uuid=it.uuid, net=broken_gpu_result(it))
+                    for it in broken
+                ),
             )
         )
 
-    async def _find(self, jobs: LocalLauncher, nets: LocalLauncher, gpus: Sequence[Gpu]) -> "Found":
+    async def _run_all_stages(self, jobs: LocalLauncher, nets: LocalLauncher, gpus: Sequence[Gpu]) -> "ResultsByGpu":
         plan, end = self._plan, time.monotonic() + self._plan.total_s
-        self._say(f"1 of 5: generating training games, at most {plan.begin_s:.0f} s")
+        self._announce(f"1 of 5: generating training games, at most {plan.begin_s:.0f} s")
         try:
-            sha256 = await self._prepare(jobs, nets)
-        except TrialError as error:
-            raise TrialError(f"cannot set up the test: {error}") from None
-        net_s = end - time.monotonic() - plan.most_s
-        self._say(f"2 of 5: measuring the net alone, at most {net_s:.0f} s")
-        bare = await asyncio.gather(*(self._bare(nets, gpu, sha256, net_s) for gpu in gpus))
+            sha256 = await self._prepare_games_and_net(jobs, nets)
+        except BenchmarkError as error:
+            raise BenchmarkError(f"cannot set up the test: {error}") from None
+        net_s = end - time.monotonic() - plan.jobs_max_s
+        self._announce(f"2 of 5: measuring the net alone, at most {net_s:.0f} s")
+        bare = await asyncio.gather(*(self._benchmark_net_alone(nets, gpu, sha256, net_s) for gpu in gpus))
         able = [gpu for gpu, net in zip(gpus, bare, strict=True) if not net.trouble]
         work = await self._run_jobs(jobs, able, sha256) if able else {}
         return {gpu.uuid: {"net": net, **work.get(gpu.uuid, {})} for gpu, net in zip(gpus, bare, strict=True)}
 
-    def _measured(self, gpus: tuple[MeasuredGpu, ...], problem: str = "") -> Measured:
+    def _build_report(self, gpus: tuple[GpuMeasurement, ...], problem: str = "") -> GpuBenchmarkReport:
         slots = self._settings.jobs.gpu_slots_per_device
-        return Measured(
+        return GpuBenchmarkReport(
             trouble=problem,
             game=self._plan.game,
             size=self._plan.size,
             cores=self._cores,
             slots=None if slots == "auto" else slots,
-            batch=self._batch,
-            threads=self._host.thread_count(trial_job("training", self._training("0" * 64)), self._training_cores, 1),
+            batch=self._batch_size,
+            threads=self._host.thread_count(
+                build_benchmark_job("training", self._training_task("0" * 64)), self._training_cores, 1
+            ),
             precision=self._settings.training.precision,
             choices=str(cache_dir() / "tuning"),
             gpus=gpus,
         )
 
     @asynccontextmanager
-    async def _launcher(self, command: Sequence[str]) -> AsyncIterator[LocalLauncher]:
+    async def _open_launcher(self, command: Sequence[str]) -> AsyncIterator[LocalLauncher]:
         async with LocalLauncher(self._folder.jobs, self._folder.job_logs, command=command) as launcher:
             yield launcher
 
     # ---- preparations, and the bare net ----
 
-    async def _prepare(self, jobs: LocalLauncher, nets: LocalLauncher) -> str:
+    async def _prepare_games_and_net(self, jobs: LocalLauncher, nets: LocalLauncher) -> str:
         """Play games for training and make a net; returns its digest."""
         games = SelfplayTask(game=self._plan.game, model="heuristic", games=GAMES, sims=0)
-        playing = await jobs.start(await self._host.prepare_launch(trial_job("games", games), 1))
-        made = await self._done(await nets.start(self._build_net_launch("make", only_make=True)), self._plan.begin_s)
+        playing = await jobs.start(await self._host.prepare_launch(build_benchmark_job("games", games), 1))
+        made = await self._wait_for_final_report(
+            await nets.start(self._build_net_launch("make", only_make=True)), self._plan.begin_s
+        )
         sha256 = str(made["sha256"])
-        await asyncio.to_thread(shutil.copy, self._made, self._folder.net(sha256))  # selfplay alternates between both
-        done = await self._done(playing, self._plan.begin_s)
+        await asyncio.to_thread(
+            shutil.copy, self._random_net_path, self._folder.net(sha256)
+        )  # selfplay alternates between both
+        done = await self._wait_for_final_report(playing, self._plan.begin_s)
         self._decisions_per_game = float(str(done["decisions"])) / GAMES
         return sha256
 
     @property
-    def _made(self) -> Path:
+    def _random_net_path(self) -> Path:
         return self._folder.models / "versions" / "made.pth"
 
     def _build_net_launch(
         self, name: str, gpu: Gpu | None = None, sha256: str = "", *, only_make: bool = False
     ) -> LaunchRequest:
         plan = self._plan
-        spec = NetSpec(
+        spec = NetBenchmarkSpec(
             game=plan.game,
             size=plan.size,
-            net=self._made if only_make else self._folder.net(sha256),
+            net=self._random_net_path if only_make else self._folder.net(sha256),
             shards=self._folder.shards(plan.game),
-            batch=self._batch,
+            batch=self._batch_size,
             only_make=only_make,
         )
         content, folder = spec.model_dump_json().encode(), self._folder.job(name)
         return LaunchRequest(name, 1, "net", content, folder, gpu=None if gpu is None else cuda_device_id(gpu))
 
-    async def _bare(self, nets: LocalLauncher, gpu: Gpu, sha256: str, limit_s: float) -> BareNet:
+    async def _benchmark_net_alone(self, nets: LocalLauncher, gpu: Gpu, sha256: str, limit_s: float) -> NetBenchmark:
         try:
             child = await nets.start(self._build_net_launch(f"net-{gpu.index}", gpu, sha256))
-            report = await self._done(child, limit_s)
-        except TrialTimeoutError as error:
-            return BareNet(trouble=f"the test of the net {error}; try again when the GPU is idle, and check dmesg")
-        except TrialError as error:
-            return BareNet(trouble=f"the net does not run on this GPU: {error}; check dmesg and restart the machine")
-        return BareNet.model_validate(report["net"])
+            report = await self._wait_for_final_report(child, limit_s)
+        except BenchmarkTimeoutError as error:
+            return NetBenchmark(trouble=f"the test of the net {error}; try again when the GPU is idle, and check dmesg")
+        except BenchmarkError as error:
+            return NetBenchmark(
+                trouble=f"the net does not run on this GPU: {error}; check dmesg and restart the machine"
+            )
+        return NetBenchmark.model_validate(report["net"])
 
-    async def _done(self, child: JobProcess, limit_s: float) -> JobMessage:
-        """The last report of a job that ends on its own; TrialError when it fails or takes too long."""
-        watch = JobWatch("", child)
+    async def _wait_for_final_report(self, child: JobProcess, limit_s: float) -> JobMessage:
+        """The last report of a job that ends on its own; BenchmarkError when it fails or takes too long."""
+        watch = JobMonitor("", child)
         try:
             async with asyncio.timeout(limit_s):
-                await watch.read()
+                await watch.read_reports()
         except TimeoutError:
             await child.stop(0.0)
-            raise TrialTimeoutError(f"timed out: not finished after {limit_s:.0f} s") from None
+            raise BenchmarkTimeoutError(f"timed out: not finished after {limit_s:.0f} s") from None
         if watch.ending is None or watch.ending.code != 0:
-            raise TrialError("" if watch.ending is None else watch.ending.error)
+            raise BenchmarkError("" if watch.ending is None else watch.ending.error)
         return watch.last
 
     # ---- jobs as a node runs them ----
 
     @property
-    def _batch(self) -> int:
+    def _batch_size(self) -> int:
         chosen = self._settings.training.batch_size
         return AUTO_BATCH if chosen == "auto" else chosen
 
@@ -222,7 +243,7 @@ class Trial:
     def _training_cores(self) -> int:
         return self._settings.training.threads or 1
 
-    def _selfplay(self, sha256: str) -> SelfplayTask:
+    def _selfplay_task(self, sha256: str) -> SelfplayTask:
         chosen = self._settings.selfplay
         return SelfplayTask(
             game=self._plan.game,
@@ -235,7 +256,7 @@ class Trial:
             search_version=chosen.search_version,
         )
 
-    def _training(self, sha256: str) -> TrainingTask:
+    def _training_task(self, sha256: str) -> TrainingTask:
         chosen = self._settings.training
         return TrainingTask(
             game=self._plan.game,
@@ -244,49 +265,53 @@ class Trial:
             steps=1 << 30,
             rows_made=SAMPLES,
             games_made=GAMES,
-            batch=self._batch,
+            batch=self._batch_size,
             passes=PASSES,
             max_age_hours=0.0,
             save_every=1 << 30,
             precision=chosen.precision,
         )
 
-    async def _run_jobs(self, launcher: LocalLauncher, gpus: Sequence[Gpu], sha256: str) -> "Found":
+    async def _run_jobs(self, launcher: LocalLauncher, gpus: Sequence[Gpu], sha256: str) -> "ResultsByGpu":
         await asyncio.sleep(END_S)  # the grants must not count the bare net's load and memory
-        jobs = NodeJobs(self._host, launcher, lambda: tuple(map(self._load.latest, gpus)))
+        jobs = BenchmarkJobs(self._host, launcher, lambda: tuple(map(self._load.latest_reading, gpus)))
         try:
             return await self._measure_jobs(jobs, sha256)
         finally:
             await jobs.close()
 
-    async def _measure_jobs(self, jobs: NodeJobs, sha256: str) -> "Found":
+    async def _measure_jobs(self, jobs: BenchmarkJobs, sha256: str) -> "ResultsByGpu":
         """As on a node, training starts while selfplay fills the GPUs; it is measured alone at the end."""
-        plan, nets = self._plan, (self._folder.net(sha256), self._made)
-        workload = Workload(jobs, self._load, self._batch, self._decisions_per_game, plan.start_s, plan.limit_s)
-        self._say("3 of 5: measuring selfplay")
-        await jobs.start_selfplay(self._selfplay(sha256), self._cores)
-        await jobs.wait_until("selfplay", lambda watch: watch.works, time.monotonic() + plan.start_s)
+        plan, nets = self._plan, (self._folder.net(sha256), self._random_net_path)
+        workload = WorkloadMeter(
+            jobs, self._load, self._batch_size, self._decisions_per_game, plan.start_s, plan.limit_s
+        )
+        self._announce("3 of 5: measuring selfplay")
+        await jobs.start_selfplay(self._selfplay_task(sha256), self._cores)
+        await jobs.wait_until("selfplay", lambda watch: watch.is_computing, time.monotonic() + plan.start_s)
         await asyncio.sleep(plan.settle_s)
-        await jobs.drop_unstarted()
-        selfplay = await workload.speed("selfplay", plan.measure_s)
-        self._say("4 of 5: measuring selfplay and training together, with changes of net")
+        await jobs.stop_idle_selfplay()
+        selfplay = await workload.measure_speed("selfplay", plan.measure_s)
+        self._announce("4 of 5: measuring selfplay and training together, with changes of net")
         # also before training: a paused job does not evaluate with its new net, which hides some leaks
-        growth = [await workload.memory_growth(nets, plan.net_changes)]
+        growth = [await workload.measure_memory_growth(nets, plan.net_changes)]
         deadline = time.monotonic() + plan.start_s
-        await jobs.start_training(self._training(sha256), plan.size, self._training_cores)
-        await jobs.wait_until("training", lambda watch: watch.works, deadline)
-        growth.append(await workload.memory_growth(nets, plan.net_changes))
-        together = await asyncio.gather(*(workload.speed(kind, plan.measure_s) for kind in ("selfplay", "training")))
-        self._say("5 of 5: measuring training alone")
+        await jobs.start_training(self._training_task(sha256), plan.size, self._training_cores)
+        await jobs.wait_until("training", lambda watch: watch.is_computing, deadline)
+        growth.append(await workload.measure_memory_growth(nets, plan.net_changes))
+        together = await asyncio.gather(
+            *(workload.measure_speed(kind, plan.measure_s) for kind in ("selfplay", "training"))
+        )
+        self._announce("5 of 5: measuring training alone")
         await jobs.stop_selfplay()
-        training = await workload.speed("training", plan.measure_s)
+        training = await workload.measure_speed("training", plan.measure_s)
 
-        def sharing(uuid: str) -> Sharing | None:
+        def sharing(uuid: str) -> GpuSharingResult | None:
             if self._settings.uses_slurm:  # which gives each job its own GPUs
                 return None
             shared_selfplay, shared_training = (work[uuid] for work in together)
             alone_per_s = training[uuid].per_s
-            return Sharing(
+            return GpuSharingResult(
                 selfplay=shared_selfplay,
                 training=shared_training,
                 training_share=round(shared_training.per_s / alone_per_s, 3) if alone_per_s else None,
@@ -308,30 +333,36 @@ def explain_no_usable_gpu(found: GpuSnapshot, visible: str | None) -> str:
     return "" if visible is None else f"CUDA_VISIBLE_DEVICES is {visible!r} and hides all GPUs; unset it"
 
 
-def described(
-    gpu: Gpu, before: Sequence[GpuSnapshot], after: GpuSnapshot, found: Mapping[str, Fact | None], load: LoadWatch
-) -> MeasuredGpu:
+def build_gpu_measurement(
+    gpu: Gpu,
+    before: Sequence[GpuSnapshot],
+    after: GpuSnapshot,
+    found: Mapping[str, FactModel | None],
+    load: GpuLoadMonitor,
+) -> GpuMeasurement:
     """A GPU with what was `found` there, and with those who used it before and after, when no job of ours ran."""
     programs = {it.pid: it for probed in (after, *before) for it in probed.programs if it.uuid == gpu.uuid}
     readings = [it for probed in before[1:] for it in probed.devices if it.uuid == gpu.uuid]
-    return MeasuredGpu(
+    return GpuMeasurement(
         index=gpu.index,
         name=gpu.name,
         uuid=gpu.uuid,
         memory_bytes=gpu.memory_bytes,
         memory_free_bytes=gpu.memory_free_bytes,
-        load_before=mean_load(readings),
-        programs=tuple(Program(pid=it.pid, name=it.name, memory_bytes=it.memory_bytes) for it in programs.values()),
-        heat=load.heat(gpu.uuid),
+        load_before=mean_utilization(readings),
+        programs=tuple(
+            ForeignGpuProcess(pid=it.pid, name=it.name, memory_bytes=it.memory_bytes) for it in programs.values()
+        ),
+        heat=load.thermal_stats(gpu.uuid),
     ).model_copy(update=dict(found))
 
 
-def broken_net(gpu: Gpu) -> BareNet:
+def broken_gpu_result(gpu: Gpu) -> NetBenchmark:
     """What is known of a net on a GPU that the driver reports as broken."""
-    return BareNet(trouble=f"it cannot be used ({gpu.trouble}); check dmesg and restart the machine")
+    return NetBenchmark(trouble=f"it cannot be used ({gpu.trouble}); check dmesg and restart the machine")
 
 
-def running_jobs() -> int:
+def count_running_jobs() -> int:
     """How many jobs of RingRift run on this machine, for any user."""
     found = psutil.process_iter(["cmdline"])
     return sum(any(word.startswith("ringrift_core.jobs") for word in it.info["cmdline"] or ()) for it in found)

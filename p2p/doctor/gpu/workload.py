@@ -1,4 +1,4 @@
-"""Workload: measures the running jobs of a trial: their speed, the GPUs' load, and memory growth across new nets."""
+"""WorkloadMeter: measures the running jobs of a trial: their speed, the GPUs' load, and memory growth across new nets."""
 
 import asyncio
 import time
@@ -10,54 +10,54 @@ from statistics import median_low
 
 from managers.jobs.gpu_grants import cuda_device_id, describe_device_mismatch
 from managers.runtime.gpu_probe import Gpu
-from p2p.doctor.gpu.job_watch import JobWatch
-from p2p.doctor.gpu.load_watch import LoadWatch
-from p2p.doctor.gpu.measured import Work
-from p2p.doctor.gpu.node_jobs import NodeJobs
+from p2p.doctor.gpu.job_watch import JobMonitor
+from p2p.doctor.gpu.load_watch import GpuLoadMonitor
+from p2p.doctor.gpu.measured import JobThroughput
+from p2p.doctor.gpu.node_jobs import BenchmarkJobs
 from ringrift_core.capacity import CpuMeter
 
 NO_GPU_MEMORY = "no run could start: the GPU has too little free memory"
 
 
 @dataclass(slots=True)
-class Workload:
+class WorkloadMeter:
     """All results are by UUID of the GPU."""
 
-    jobs: NodeJobs
-    load: LoadWatch
+    jobs: BenchmarkJobs
+    load: GpuLoadMonitor
     batch: int  # samples in a training step
     decisions_per_game: float
     start_s: float  # that jobs had to begin computing
     limit_s: float  # for one measurement
     net_changes: int = field(init=False, default=0)
 
-    async def speed(self, kind: str, seconds: float) -> dict[str, Work]:
+    async def measure_speed(self, kind: str, seconds: float) -> dict[str, JobThroughput]:
         """Measure the jobs of a kind for `seconds`, or longer if they report too rarely."""
         meter = CpuMeter()
         meter.percent()
-        since, before_s = time.monotonic(), {watch: watch.child.usage().cpu_s for watch in self.jobs.on_gpu(kind)}
+        since, before_s = time.monotonic(), {watch: watch.child.usage().cpu_s for watch in self.jobs.jobs_on_gpu(kind)}
         await asyncio.sleep(seconds)
-        await self.jobs.wait_until(kind, lambda watch: watch.has_rates(since), since + self.limit_s)
+        await self.jobs.wait_until(kind, lambda watch: watch.can_compute_rates(since), since + self.limit_s)
         until, machine_busy = time.monotonic(), round(meter.percent() / 100, 3)
         is_selfplay, work = kind == "selfplay", {}
         for gpu in self.jobs.gpus():
-            watches = [watch for watch in before_s if watch.uuid == gpu.uuid]
-            rates = [watch.rates(since, until) for watch in watches]
+            watches = [watch for watch in before_s if watch.gpu_uuid == gpu.uuid]
+            rates = [watch.progress_rates(since, until) for watch in watches]
             used_s = sum(watch.child.usage().cpu_s - before_s[watch] for watch in watches)
             decisions = sum(rate.get("decisions", 0.0) for rate in rates)
-            work[gpu.uuid] = Work(
+            work[gpu.uuid] = JobThroughput(
                 jobs=len(watches),
                 per_s=round(sum(rate["judged"] if is_selfplay else self.batch * rate["step"] for rate in rates), 1),
                 games_per_h=round(3600 * decisions / self.decisions_per_game) if is_selfplay else None,
-                busy_share=self.load.busy_share(gpu.uuid, since, until),
+                busy_share=self.load.utilization(gpu.uuid, since, until),
                 cores_busy=round(used_s / (until - since), 2),
                 machine_busy_share=machine_busy,
-                limit=self.jobs.selfplay_limit(gpu) if is_selfplay else None,
+                limit=self.jobs.selfplay_bottleneck(gpu) if is_selfplay else None,
                 trouble=describe_job_failure(gpu, watches, self.start_s) if watches or is_selfplay else NO_GPU_MEMORY,
             )
         return work
 
-    async def memory_growth(self, nets: Sequence[Path], changes: int) -> dict[str, int | None]:
+    async def measure_memory_growth(self, nets: Sequence[Path], changes: int) -> dict[str, int | None]:
         """Change selfplay's net several times; returns the bytes that each change takes.
 
         Larger batches take memory too, so the count starts over while a job is still adding games.
@@ -65,17 +65,21 @@ class Workload:
         deadline = time.monotonic() + self.limit_s
         since, done, skipped = time.monotonic(), 0, 0
         free_bytes = {gpu.uuid: [gpu.memory_free_bytes] for gpu in self.jobs.gpus()}
-        while done < changes and self.jobs.on_gpu("selfplay") and await self.jobs.change_net(nets, deadline):
+        while (
+            done < changes
+            and self.jobs.jobs_on_gpu("selfplay")
+            and await self.jobs.switch_selfplay_nets(nets, deadline)
+        ):
             done += 1
-            if any(watch.has_grown(since) for watch in self.jobs.on_gpu("selfplay")):
+            if any(watch.has_batch_grown(since) for watch in self.jobs.jobs_on_gpu("selfplay")):
                 since, done, skipped = time.monotonic(), 0, skipped + done
             for gpu in self.jobs.gpus():
                 free_bytes[gpu.uuid].append(gpu.memory_free_bytes)
         self.net_changes += done
-        return {uuid: growth_per_net(readings, skipped) for uuid, readings in free_bytes.items()}
+        return {uuid: memory_growth_per_net(readings, skipped) for uuid, readings in free_bytes.items()}
 
 
-def growth_per_net(free_bytes: Sequence[int | None], skipped: int = 0) -> int | None:
+def memory_growth_per_net(free_bytes: Sequence[int | None], skipped: int = 0) -> int | None:
     """The median rise of the peak usage after the first `skipped` changes; None with too few readings.
 
     The median ignores single allocations. The peak ignores paused jobs, which return their cached memory with each net
@@ -86,12 +90,12 @@ def growth_per_net(free_bytes: Sequence[int | None], skipped: int = 0) -> int | 
     return median_low(drops) if len(drops) >= 2 else None
 
 
-def describe_job_failure(gpu: Gpu, watches: Iterable[JobWatch], start_s: float) -> str:
+def describe_job_failure(gpu: Gpu, watches: Iterable[JobMonitor], start_s: float) -> str:
     """Why jobs did not compute on the GPU that they were granted; "" if all did."""
     for watch in watches:
         if watch.ending is not None:
             return f"a job ended: {watch.ending.error or watch.ending.cause.value}"
-        if not watch.works:
+        if not watch.is_computing:
             return f"a job did not start computing within {start_s:.0f} s"
         if problem := describe_device_mismatch(cuda_device_id(gpu), watch.device):
             return f"a job ran on the wrong device: {problem}"

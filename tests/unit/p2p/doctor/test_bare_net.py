@@ -8,9 +8,16 @@ import pytest
 import torch
 
 from p2p.doctor.gpu import bare_net
-from p2p.doctor.gpu.bare_net import differences, make_net, measured, policy, refusal, training_speeds
+from p2p.doctor.gpu.bare_net import (
+    benchmark_net,
+    compare_with_cpu,
+    explain_cuda_error,
+    measure_training_speeds,
+    policy,
+    write_random_net,
+)
 from p2p.doctor.gpu.checks import TOLERANCES
-from p2p.doctor.gpu.measured import NetSpec
+from p2p.doctor.gpu.measured import NetBenchmarkSpec
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn import cards
 from ringrift_core.nn.checkpoint import load_checkpoint
@@ -23,37 +30,37 @@ GAME, CPU = "hex8_2p", torch.device("cpu")
 
 
 @pytest.fixture
-def spec(tmp_path: Path) -> NetSpec:
+def spec(tmp_path: Path) -> NetBenchmarkSpec:
     write_shard(tmp_path / "shards", played_games(GAME, 16, 1), shard_metadata(GAME, created_at=datetime.now(UTC)))
-    made = NetSpec(game=GAME, size="nano", net=tmp_path / "net.pth", shards=tmp_path / "shards", batch=16)
-    make_net(made)
+    made = NetBenchmarkSpec(game=GAME, size="nano", net=tmp_path / "net.pth", shards=tmp_path / "shards", batch=16)
+    write_random_net(made)
     return made
 
 
-def test_training_is_timed_in_each_precision(spec: NetSpec, monkeypatch: pytest.MonkeyPatch):
+def test_training_is_timed_in_each_precision(spec: NetBenchmarkSpec, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(bare_net, "MEASURE_S", 0.01)
     monkeypatch.setattr(cards, "wait_for", lambda _device: None)
-    speeds = training_speeds(spec.model_copy(update={"batch": 2}), load_checkpoint(spec.net).net, CPU)
+    speeds = measure_training_speeds(spec.model_copy(update={"batch": 2}), load_checkpoint(spec.net).net, CPU)
     assert speeds.keys() == {"fp32", "bf16", "fp16"}
     assert min(speeds.values()) > 0
 
 
-def test_a_correct_device_is_within_the_tolerance(spec: NetSpec):
+def test_a_correct_device_is_within_the_tolerance(spec: NetBenchmarkSpec):
     key = ConfigKey.parse(GAME)
-    found = differences(key, load_checkpoint(spec.net).net, CPU)
+    found = compare_with_cpu(key, load_checkpoint(spec.net).net, CPU)
     assert found["fp32"] < found["fp16"] < found["bf16"] < TOLERANCES["bf16"] / 2
 
 
-def test_chances_of_a_position_sum_to_one(spec: NetSpec):
+def test_chances_of_a_position_sum_to_one(spec: NetBenchmarkSpec):
     net = load_checkpoint(spec.net).net
     positions = random_positions(net, 8)
     chances = policy(NetEvaluator(net).evaluate(positions), positions)
     assert np.add.reduceat(chances, positions.legal.offsets[:-1]) == pytest.approx(1.0)
 
 
-def test_a_machine_without_a_gpu_is_told_why(spec: NetSpec, monkeypatch: pytest.MonkeyPatch):
+def test_a_machine_without_a_gpu_is_told_why(spec: NetBenchmarkSpec, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(torch.version, "cuda", None)
-    assert "is built without CUDA; reinstall it" in measured(spec).trouble
+    assert "is built without CUDA; reinstall it" in benchmark_net(spec).trouble
 
 
 @pytest.mark.parametrize(
@@ -69,6 +76,6 @@ def test_a_machine_without_a_gpu_is_told_why(spec: NetSpec, monkeypatch: pytest.
     ],
 )
 def test_what_cuda_refuses_comes_with_what_to_do(error: str, advice: str):
-    what, _, said = refusal(error).partition("; ")
+    what, _, said = explain_cuda_error(error).partition("; ")
     assert what.endswith(f"cannot use the GPU: {error.splitlines()[0]}")
     assert said.startswith(advice)

@@ -4,8 +4,8 @@ import pytest
 import torch
 
 from managers.runtime.condition import Severity
-from p2p.doctor.__main__ import torch_found
-from p2p.doctor.facts import GpuFacts, LearnerFacts
+from p2p.doctor.__main__ import probe_torch
+from p2p.doctor.facts import GpuFacts, LibraryFacts
 from p2p.doctor.machine_checks import check_gpus
 
 
@@ -17,7 +17,7 @@ def check(monkeypatch, version, architectures, capability):
     monkeypatch.setattr(torch.cuda, "device_count", lambda: 2)
     monkeypatch.setattr(torch.cuda, "get_device_name", ("RTX 4090", "Other").__getitem__)
     monkeypatch.setattr(torch.cuda, "get_device_capability", ((8, 9), capability).__getitem__)
-    learner = LearnerFacts(python=(3, 12, 0), ringrift="1", **torch_found())
+    learner = LibraryFacts(python=(3, 12, 0), ringrift="1", **probe_torch())
     return check_gpus(GpuFacts(driver=True, devices=("RTX 4090", "Other")), learner)
 
 

@@ -6,9 +6,9 @@ import pytest
 
 from managers.runtime.condition import Severity
 from p2p.doctor.gpu.checks import check_all_gpus, has_usable_gpu
-from p2p.doctor.gpu.job_watch import JobWatch
-from p2p.doctor.gpu.measured import Measured
-from p2p.doctor.gpu.workload import growth_per_net
+from p2p.doctor.gpu.job_watch import JobMonitor
+from p2p.doctor.gpu.measured import GpuBenchmarkReport
+from p2p.doctor.gpu.workload import memory_growth_per_net
 
 GB = 10**9
 HEALTHY: dict[str, Any] = {
@@ -23,11 +23,11 @@ HEALTHY: dict[str, Any] = {
 }  # fmt: skip
 
 
-def found(changes: dict[str, dict[str, Any]], **machine: Any) -> Measured:
+def found(changes: dict[str, dict[str, Any]], **machine: Any) -> GpuBenchmarkReport:
     """A machine with one GPU and 16 cores; `changes` are by part of the GPU, "" for the GPU itself."""
     gpu = {name: part | changes.get(name, {}) if isinstance(part, dict) else part for name, part in HEALTHY.items()}
     form = {"game": "hex8_2p", "size": "small", "cores": 16, "choices": "/cache/tuning", **machine}
-    return Measured.model_validate({**form, "gpus": [gpu | changes.get("", {})]})
+    return GpuBenchmarkReport.model_validate({**form, "gpus": [gpu | changes.get("", {})]})
 
 
 def test_a_healthy_gpu_passes():
@@ -144,10 +144,10 @@ def test_a_net_that_does_not_compute_is_the_only_fault():
 
 
 def test_a_machine_without_a_usable_gpu_says_why():
-    (line,) = check_all_gpus(Measured(trouble="the NVIDIA driver was upgraded; restart the machine"))
+    (line,) = check_all_gpus(GpuBenchmarkReport(trouble="the NVIDIA driver was upgraded; restart the machine"))
     assert line.message == "the NVIDIA driver was upgraded; restart the machine"
-    assert check_all_gpus(Measured())[0].message == "this machine has no NVIDIA GPU; see nvidia-smi"
-    assert not has_usable_gpu(Measured())
+    assert check_all_gpus(GpuBenchmarkReport())[0].message == "this machine has no NVIDIA GPU; see nvidia-smi"
+    assert not has_usable_gpu(GpuBenchmarkReport())
 
 
 SHARING = {
@@ -203,13 +203,13 @@ def test_the_limit_on_selfplay_jobs_is_named(limit, words):
     [([90, 80, 70, 60], 10), ([90, 20, 20, 20], 0), ([90, 80, 95, 70], 10), ([90, 80], None), ([None] * 4, None)],
 )
 def test_only_memory_that_most_nets_take_counts_as_growth(free_bytes, growth):
-    assert growth_per_net(free_bytes) == growth
+    assert memory_growth_per_net(free_bytes) == growth
 
 
 def test_memory_that_paused_jobs_return_and_take_again_is_not_growth():
-    assert growth_per_net([100, 340, 280, 220]) == 0
-    assert growth_per_net([200, 100, 340, 280, 220], skipped=2) == 0
-    assert growth_per_net([100, 90, 80, 70, 70, 70], skipped=3) == 0
+    assert memory_growth_per_net([100, 340, 280, 220]) == 0
+    assert memory_growth_per_net([200, 100, 340, 280, 220], skipped=2) == 0
+    assert memory_growth_per_net([100, 90, 80, 70, 70, 70], skipped=3) == 0
 
 
 @pytest.mark.parametrize(
@@ -217,5 +217,5 @@ def test_memory_that_paused_jobs_return_and_take_again_is_not_growth():
     [([64, 64, 64], False), ([128, 64, 128], False), ([64, 64, 128], True), ([64, 128, 128], True)],
 )
 def test_a_job_that_adds_games_is_told_from_one_that_leaks(slots, has_grown):
-    watch = JobWatch("selfplay", None, reports=[(at, {"slots": count}) for at, count in enumerate(slots)])
-    assert watch.has_grown(since=1.5) == has_grown
+    watch = JobMonitor("selfplay", None, reports=[(at, {"slots": count}) for at, count in enumerate(slots)])
+    assert watch.has_batch_grown(since=1.5) == has_grown

@@ -11,27 +11,27 @@ from p2p.doctor.facts import (
     DiskFacts,
     FileLimitFacts,
     GpuFacts,
-    LearnerFacts,
+    LibraryFacts,
     MemoryFacts,
-    RunningFacts,
+    RunningNodeFacts,
 )
 from p2p.doctor.machine_checks import (
     check_clock,
     check_cores,
     check_disk,
-    check_files,
     check_gpu_use,
     check_gpus,
     check_kernels,
     check_memory,
+    check_open_file_limit,
     check_python,
     check_torch,
-    version_of,
+    parse_major_minor,
 )
 
 OK, WARN, FAIL = Severity.INFO, Severity.WARNING, Severity.CRITICAL
 GB = 10**9
-LEARNER = LearnerFacts(
+LEARNER = LibraryFacts(
     python=(3, 12, 1), ringrift="0.1.0", torch="2.10.0", numba="0.62.0", kernels_kept=True, kernels_compiled=True
 )
 DISK = DiskFacts(folder="/node", exists=True, free_bytes=50 * GB, floor_bytes=2 * GB, inodes=1000, inodes_free=900)
@@ -102,7 +102,7 @@ def test_memory_of_a_container_is_said_to_be_one():
 
 @pytest.mark.parametrize(("soft", "level"), [(1024, OK), (1023, WARN), (255, FAIL)])
 def test_a_process_may_have_enough_files_open(soft: int, level: Severity):
-    assert check_files(FileLimitFacts(soft=soft, hard=4096)).severity is level
+    assert check_open_file_limit(FileLimitFacts(soft=soft, hard=4096)).severity is level
 
 
 @pytest.mark.parametrize(
@@ -141,8 +141,8 @@ def test_the_cause_goes_before_what_the_driver_says():
 
 
 def test_versions_are_compared_as_numbers():
-    assert version_of("2.13.0+cpu") > version_of("2.9.1")
-    assert version_of("x") == version_of("2") == (0, 0)
+    assert parse_major_minor("2.13.0+cpu") > parse_major_minor("2.9.1")
+    assert parse_major_minor("x") == parse_major_minor("2") == (0, 0)
 
 
 @pytest.mark.parametrize(
@@ -160,7 +160,7 @@ def test_kernels_are_compiled_and_kept(change: dict[str, object], level: Severit
 
 def test_a_running_node_tells_what_its_gpus_do_and_which_idle():
     assert check_gpu_use(None) == []
-    facts = RunningFacts(
+    facts = RunningNodeFacts(
         gpus={"g": ("GPU 0 H100: 37 % busy", "GPU 1 H100: load unknown")},
         gpu_conditions=("GPU 1 of g idles while x waits; do this",),
     )

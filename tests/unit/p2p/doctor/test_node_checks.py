@@ -4,22 +4,22 @@ import pytest
 
 from managers.runtime.condition import Condition, Severity
 from p2p.doctor.facts import (
-    FolderFacts,
+    DataFolderFacts,
     ListeningFacts,
     PeerFacts,
     PortFacts,
-    RunningFacts,
+    RunningNodeFacts,
     SettingsFacts,
     TokenFacts,
 )
 from p2p.doctor.finding import fail, warn
 from p2p.doctor.node_checks import (
-    check_log,
     check_models,
     check_peers,
     check_port,
-    check_running,
+    check_running_node,
     check_settings,
+    check_state_log,
     check_tls,
     check_token,
 )
@@ -105,7 +105,11 @@ def test_certificate_and_key_fit():
     ],
 )
 def test_the_node_that_runs_is_well(facts: dict[str, object] | None, level: Severity, words: str):
-    judged(check_running(None if facts is None else RunningFacts.model_validate({"pid": 7, **facts})), level, words)
+    judged(
+        check_running_node(None if facts is None else RunningNodeFacts.model_validate({"pid": 7, **facts})),
+        level,
+        words,
+    )
 
 
 @pytest.mark.parametrize(
@@ -120,7 +124,7 @@ def test_the_node_that_runs_is_well(facts: dict[str, object] | None, level: Seve
     ],
 )
 def test_the_log_can_be_read_back(facts: dict[str, object], level: Severity, words: str):
-    judged(check_log(FolderFacts.model_validate(facts)), level, words)
+    judged(check_state_log(DataFolderFacts.model_validate(facts)), level, words)
 
 
 GRAVE = fail("models", "a.pth: is not what its name says", "delete it")
@@ -139,7 +143,7 @@ SMALL = warn("models", ".tmp-1: an unfinished file", "repair() removes it")
     ],
 )
 def test_nets_are_what_they_are_called(facts: dict[str, object], level: Severity, words: str):
-    judged(check_models(FolderFacts.model_validate(facts)), level, words)
+    judged(check_models(DataFolderFacts.model_validate(facts)), level, words)
 
 
 @pytest.mark.parametrize(

@@ -25,16 +25,16 @@ from managers.runtime.resource_watch import ResourceSnapshot
 from managers.state.commands import Command, Join, encode
 from p2p.consensus.state_copy import write_state_copy
 from p2p.consensus.store import RaftStore
-from p2p.doctor.__main__ import folder, learner
+from p2p.doctor.__main__ import probe_data_folder, probe_libraries
 from p2p.doctor.examination import run_checks
 from p2p.doctor.facts import (
     ClockFacts,
     CoreFacts,
+    DataFolderFacts,
     DoctorFacts,
     FileLimitFacts,
-    FolderFacts,
     GpuFacts,
-    LearnerFacts,
+    LibraryFacts,
     ListeningFacts,
     MemoryFacts,
     PeerFacts,
@@ -42,25 +42,25 @@ from p2p.doctor.facts import (
     SettingsFacts,
 )
 from p2p.doctor.machine_probe import (
-    _child,
-    disk_found,
-    files_found,
-    folder_found,
-    gpus_found,
-    memory_found,
-    synchronised,
+    _probe_in_subprocess,
+    is_clock_synchronised,
+    probe_disk,
+    probe_file_limit,
+    probe_folder,
+    probe_gpus,
+    probe_memory,
 )
-from p2p.doctor.node_checks import check_log
+from p2p.doctor.node_checks import check_state_log
 from p2p.doctor.node_probe import (
-    gpu_use,
-    is_held,
-    listening_found,
-    ports_found,
-    running_found,
-    tokens_found,
+    extract_gpu_facts,
+    is_folder_locked,
+    probe_host_and_tls,
+    probe_ports,
+    probe_running_node,
+    probe_tokens,
     with_running_settings,
 )
-from p2p.doctor.peer_probe import peer_found, peers_found
+from p2p.doctor.peer_probe import probe_peer_health, probe_peers
 from p2p.net.http_client import HttpClient
 from p2p.net.tls import client_context
 from p2p.node.data_folder import opened_state
@@ -86,13 +86,13 @@ def script(folder: Path, text: str) -> str:
 
 def test_a_small_file_is_timed_and_leaves_nothing(tmp_path: Path):
     times = iter((1.0, 1.25))
-    found = disk_found(tmp_path, 2.0, lambda: next(times))
+    found = probe_disk(tmp_path, 2.0, lambda: next(times))
     assert (found.exists, found.sync_ms, found.write_trouble, found.floor_bytes) == (True, 250.0, "", 2 * 10**9)
     assert list(tmp_path.iterdir()) == []
 
 
 def test_a_folder_that_is_not_there_is_not_made(tmp_path: Path):
-    found = disk_found(tmp_path / "a" / "b", 0.0)
+    found = probe_disk(tmp_path / "a" / "b", 0.0)
     assert (found.exists, found.sync_ms, found.write_trouble) == (False, None, "")
     assert list(tmp_path.iterdir()) == []
 
@@ -102,13 +102,13 @@ def test_a_disk_that_refuses_is_said(tmp_path: Path, monkeypatch: pytest.MonkeyP
         raise OSError(30, os.strerror(30))
 
     monkeypatch.setattr(os, "fsync", refuse)
-    assert "Read-only file system" in disk_found(tmp_path, 0.0).write_trouble
+    assert "Read-only file system" in probe_disk(tmp_path, 0.0).write_trouble
     assert list(tmp_path.iterdir()) == []
 
 
 def test_a_file_in_place_of_the_folder_is_said(tmp_path: Path):
     (tmp_path / "file").touch()
-    assert "is not a folder" in disk_found(tmp_path / "file" / "node", 0.0).write_trouble
+    assert "is not a folder" in probe_disk(tmp_path / "file" / "node", 0.0).write_trouble
 
 
 def test_a_container_with_less_memory_counts(tmp_path: Path):
@@ -116,56 +116,56 @@ def test_a_container_with_less_memory_counts(tmp_path: Path):
     group.mkdir(parents=True)
     (group / "memory.max").write_text("1000000\n")
     (group / "memory.current").write_text("400000\n")
-    found = memory_found(None, tmp_path)
+    found = probe_memory(None, tmp_path)
     assert (found.total_bytes, found.free_bytes, found.limited) == (1_000_000, 600_000, True)
     (group / "memory.max").write_text("max\n")
-    assert not memory_found("too little", tmp_path).limited
-    assert memory_found("too little", tmp_path).refusal == "too little"
+    assert not probe_memory("too little", tmp_path).limited
+    assert probe_memory("too little", tmp_path).refusal == "too little"
 
 
 def test_limits_and_clock_can_be_asked():
-    assert 0 < files_found().soft <= files_found().hard
-    assert synchronised() in {True, False, None}
+    assert 0 < probe_file_limit().soft <= probe_file_limit().hard
+    assert is_clock_synchronised() in {True, False, None}
 
 
 def test_the_driver_is_asked_where_there_is_one(tmp_path: Path):
-    assert gpus_found(tmp_path, "no-such-command") == GpuFacts()
+    assert probe_gpus(tmp_path, "no-such-command") == GpuFacts()
     command = script(tmp_path, "echo 'NVIDIA H100, 81559 MiB, 550.1'")
-    assert gpus_found(tmp_path, command).devices == ("NVIDIA H100, 81559 MiB, 550.1",)
+    assert probe_gpus(tmp_path, command).devices == ("NVIDIA H100, 81559 MiB, 550.1",)
     command = script(tmp_path, "echo 'Failed to initialize NVML: Driver/library version mismatch'; exit 18")
-    assert "version mismatch" in gpus_found(tmp_path, command).trouble
+    assert "version mismatch" in probe_gpus(tmp_path, command).trouble
 
 
 def test_a_gpu_that_the_node_had_before_is_missed(tmp_path: Path):
     NodeFolder(tmp_path).known_gpus.parent.mkdir()
     GpuInventory(NodeFolder(tmp_path).known_gpus, None).find_missing([Gpu(0, "H100", "GPU-aaaaaaaa-1")], 1.0)
     before = NodeFolder(tmp_path).known_gpus.read_bytes()
-    found = gpus_found(tmp_path, "no-such-command", GpuProbe(lambda: 0.0, nvml=FakeNvml()))
+    found = probe_gpus(tmp_path, "no-such-command", GpuProbe(lambda: 0.0, nvml=FakeNvml()))
     assert found.cause.startswith("a GPU of this machine disappeared: H100 (GPU-aaaaaaaa); check dmesg")
     assert NodeFolder(tmp_path).known_gpus.read_bytes() == before, "the doctor changes nothing"
 
 
 def test_a_process_finds_what_jobs_would_find():
-    found = learner()
+    found = probe_libraries()
     assert (found.trouble, found.numba_trouble, found.torch_trouble) == ("", "", "")
     assert found.torch is not None
     assert len(found.rules_digest) == 64
 
 
 def test_a_process_that_dies_costs_its_facts_only():
-    found = _child(LearnerFacts(python=(3, 12, 0), ringrift="x"), ["folder"])
+    found = _probe_in_subprocess(LibraryFacts(python=(3, 12, 0), ringrift="x"), ["folder"])
     assert "IndexError" in found.trouble
 
 
 def test_a_folder_of_a_node_is_read_and_not_changed(tmp_path: Path):
     async def use() -> None:
         async with opened_state(settings(tmp_path)):
-            assert is_held(NodeFolder(tmp_path).log)
+            assert is_folder_locked(NodeFolder(tmp_path).log)
 
-    assert not is_held(NodeFolder(tmp_path).log)
+    assert not is_folder_locked(NodeFolder(tmp_path).log)
     asyncio.run(use())
     before = {path: path.stat().st_mtime_ns for path in tmp_path.rglob("*")}
-    found = folder_found(tmp_path, held=False)
+    found = probe_folder(tmp_path, held=False)
     assert (found.used, found.records, found.log_trouble, found.trouble) == (True, 0, "", "")
     assert {path: path.stat().st_mtime_ns for path in tmp_path.rglob("*")} == before
 
@@ -190,9 +190,9 @@ def test_a_member_that_has_written_what_is_not_true_is_named(tmp_path: Path, kin
         log.recover()
         log.append([encode(Command(client="w/1/X", sequence=1, at=1.0, body=join))])
         log.close()
-    found = folder(tmp_path, held=False)
+    found = probe_data_folder(tmp_path, held=False)
     assert found.untrue == {"w": "cores is beyond 4,096"}
-    result = check_log(found)
+    result = check_state_log(found)
     assert (result.severity, "ringrift-p2p nodes remove w" in result.remedy) == (Severity.WARNING, True)
 
 
@@ -202,7 +202,7 @@ def test_a_damaged_log_and_a_damaged_net_are_found(tmp_path: Path):
         made.mkdir(parents=True)
     (paths.log / "log-00000000000000000005").write_bytes(b"what is this")
     (paths.models / "canonical_hex8_2p.pth").write_bytes(b"no net")
-    found = folder(tmp_path, held=False)
+    found = probe_data_folder(tmp_path, held=False)
     assert "no log file contains record 1" in found.log_trouble
     assert any(fault.severity is Severity.CRITICAL and "canonical_hex8_2p" in fault.message for fault in found.faults)
 
@@ -211,22 +211,22 @@ def test_what_passes_while_a_node_works_is_no_fault(tmp_path: Path):
     models = NodeFolder(tmp_path).models
     models.mkdir(parents=True)
     (models / ".tmp-1").touch()
-    assert [fault.severity for fault in folder(tmp_path, held=False).faults] == [Severity.WARNING]
-    assert folder(tmp_path, held=True).faults == ()
+    assert [fault.severity for fault in probe_data_folder(tmp_path, held=False).faults] == [Severity.WARNING]
+    assert probe_data_folder(tmp_path, held=True).faults == ()
 
 
 def test_a_lock_that_another_has_is_seen(tmp_path: Path):
     lock = tmp_path / LOCK
     handle = os.open(lock, os.O_RDWR | os.O_CREAT, 0o644)
-    assert not is_held(tmp_path)
+    assert not is_folder_locked(tmp_path)
     fcntl.flock(handle, fcntl.LOCK_EX)
-    assert is_held(tmp_path)
+    assert is_folder_locked(tmp_path)
     os.close(handle)
-    assert not is_held(tmp_path)
+    assert not is_folder_locked(tmp_path)
 
 
 def test_a_node_that_does_not_say_where_it_listens_is_in_trouble(tmp_path: Path):
-    found, apart_s = running_found(tmp_path)
+    found, apart_s = probe_running_node(tmp_path)
     assert "has not published its address" in found.trouble
     assert apart_s is None
 
@@ -234,13 +234,13 @@ def test_a_node_that_does_not_say_where_it_listens_is_in_trouble(tmp_path: Path)
 def test_what_gpus_do_is_read_from_the_status_of_the_node():
     devices = GpuSnapshot((Gpu(0, "H100", "GPU-0", 80 * 10**9, 20 * 10**9, 37.0), Gpu(1, "MIG 1g")))
     found = build_node_status(sight(alone(), resources=ResourceSnapshot(1, 2, 3, 4, 0.0, 0, 0, gpus=devices)))
-    told = gpu_use(json.loads(found.model_dump_json()))
+    told = extract_gpu_facts(json.loads(found.model_dump_json()))
     words = (
         "GPU 0 H100: 37 % busy, 60.0 of 80.0 GB in use, no job",
         "GPU 1 MIG 1g: load unknown, memory unknown, no job",
     )
     assert told == {"gpus": {found.node_id: words}, "gpu_conditions": ()}
-    assert gpu_use({"form": "of another version"}) == {}
+    assert extract_gpu_facts({"form": "of another version"}) == {}
 
 
 def test_ports_are_free_taken_or_ours(tmp_path: Path):
@@ -251,7 +251,7 @@ def test_ports_are_free_taken_or_ours(tmp_path: Path):
         wanted = settings(tmp_path, metrics_port=port, health_port=0)
 
         def state(pid: int | None) -> tuple[str, str]:
-            found = {it.setting: it for it in ports_found(wanted, pid)}
+            found = {it.setting: it for it in probe_ports(wanted, pid)}
             return found["node.metrics_port"].state, found["node.metrics_port"].by
 
         assert state(None)[0] == "taken"
@@ -261,7 +261,7 @@ def test_ports_are_free_taken_or_ours(tmp_path: Path):
 
 
 def test_tokens_come_from_variables_and_never_show(tmp_path: Path):
-    found = tokens_found(settings(tmp_path), {"RINGRIFT_ADMIN_TOKEN": "sixteen letters."})
+    found = probe_tokens(settings(tmp_path), {"RINGRIFT_ADMIN_TOKEN": "sixteen letters."})
     assert [(it.name, it.source, it.chars) for it in found] == [
         ("admin", "RINGRIFT_ADMIN_TOKEN", 16), ("cluster", "", 0),
     ]  # fmt: skip
@@ -271,39 +271,39 @@ def test_tokens_come_from_variables_and_never_show(tmp_path: Path):
 def test_a_token_file_is_looked_at(tmp_path: Path):
     path = tmp_path / "admin.token"
     wanted = settings(tmp_path, admin_token_file=path)
-    assert "no such file" in tokens_found(wanted, {})[0].trouble.lower()
+    assert "no such file" in probe_tokens(wanted, {})[0].trouble.lower()
     path.write_text("sixteen letters.\n")
     path.chmod(0o644)
-    assert (tokens_found(wanted, {})[0].chars, tokens_found(wanted, {})[0].readable_by_others) == (16, True)
+    assert (probe_tokens(wanted, {})[0].chars, probe_tokens(wanted, {})[0].readable_by_others) == (16, True)
     path.chmod(stat.S_IRUSR)
-    assert not tokens_found(wanted, {})[0].readable_by_others
+    assert not probe_tokens(wanted, {})[0].readable_by_others
 
 
 def test_without_a_certificate_it_is_plain_http(tmp_path: Path):
-    assert listening_found(settings(tmp_path)) == ListeningFacts(host="127.0.0.1")
+    assert probe_host_and_tls(settings(tmp_path)) == ListeningFacts(host="127.0.0.1")
 
 
 def test_a_certificate_that_cannot_be_used_is_said(tmp_path: Path):
     wanted = settings(tmp_path, tls_cert=tmp_path / "cert.pem", tls_key=tmp_path / "key.pem")
-    assert "No such file" in listening_found(wanted).tls_trouble
+    assert "No such file" in probe_host_and_tls(wanted).tls_trouble
     for name in ("cert.pem", "key.pem"):
         (tmp_path / name).write_text("no PEM")
-    assert "cannot be used" in listening_found(wanted).tls_trouble
+    assert "cannot be used" in probe_host_and_tls(wanted).tls_trouble
 
 
 def test_a_peer_that_answers_is_found_with_its_time():
     with RecordedNode({"GET /health": {"status": "halted"}}) as node:
         address = node.url.removeprefix("http://")
-        (found,) = peers_found([address, address], lambda: datetime.now(UTC).timestamp())
+        (found,) = probe_peers([address, address], lambda: datetime.now(UTC).timestamp())
         assert (found.connects, found.health, found.trouble) == (True, "halted", "")
         assert found.ahead_s is not None
         assert abs(found.ahead_s) < 5
         node.responses = {"GET /health": b"<html>"}
-        (found,) = peers_found([address], lambda: NOW)
+        (found,) = probe_peers([address], lambda: NOW)
         assert "not a valid RingRift response" in found.trouble
-    (found,) = peers_found([address], lambda: NOW)
+    (found,) = probe_peers([address], lambda: NOW)
     assert (found.connects, found.trouble) == (False, "Connection refused")
-    assert [it.trouble for it in peers_found(["[::1", "x:99999"], lambda: NOW)] == [
+    assert [it.trouble for it in probe_peers(["[::1", "x:99999"], lambda: NOW)] == [
         "it is not in the form HOST:PORT"
     ] * 2
 
@@ -312,16 +312,16 @@ def test_a_peer_behind_tls_that_does_not_fit_is_told_so(tmp_path: Path):
     files = write_certificate(tmp_path, "127.0.0.1")
     with RecordedNode({"GET /health": {"status": "ok"}}, tls=files) as node:
         address = node.url.removeprefix("https://")
-        (found,) = peers_found([address], lambda: NOW, tls=client_context())
+        (found,) = probe_peers([address], lambda: NOW, tls=client_context())
         assert (found.connects, "certificate is not trusted" in found.trouble) == (True, True)
-        (found,) = peers_found([address], lambda: NOW, tls=client_context(files[0]))
+        (found,) = probe_peers([address], lambda: NOW, tls=client_context(files[0]))
         assert (found.health, found.trouble) == ("ok", "")
-        (found,) = peers_found([address], lambda: NOW)
+        (found,) = probe_peers([address], lambda: NOW)
         assert (found.connects, "it may expect https" in found.trouble) == (True, True)
     with RecordedNode({"GET /health": {"error": {"message": "this port expects https"}}}) as node:
-        (found,) = peers_found([node.url.removeprefix("http://")], lambda: NOW)
+        (found,) = probe_peers([node.url.removeprefix("http://")], lambda: NOW)
         assert found.trouble == "this port expects https"
-        (found,) = peers_found([node.url.removeprefix("http://")], lambda: NOW, tls=client_context())
+        (found,) = probe_peers([node.url.removeprefix("http://")], lambda: NOW, tls=client_context())
         assert (found.connects, "it does not use TLS" in found.trouble) == (True, True)
 
 
@@ -346,7 +346,7 @@ def test_a_clock_that_is_ahead_is_measured(monkeypatch: pytest.MonkeyPatch):
 
     async def ask() -> PeerFacts:
         async with HttpClient() as http:
-            return await peer_found(http, node.url.removeprefix("http://"), lambda: NOW)
+            return await probe_peer_health(http, node.url.removeprefix("http://"), lambda: NOW)
 
     with RecordedNode({"GET /health": {"status": "ok"}}) as node:
         monkeypatch.setattr("http.server.BaseHTTPRequestHandler.date_time_string", lambda *_words: ahead)
@@ -357,16 +357,16 @@ def test_every_check_is_in_the_report(tmp_path: Path):
     facts = DoctorFacts(
         settings=SettingsFacts(),
         clock=ClockFacts(),
-        disk=disk_found(tmp_path, 0.0),
+        disk=probe_disk(tmp_path, 0.0),
         cores=CoreFacts(usable=2),
         memory=MemoryFacts(total_bytes=2, free_bytes=2),
         files=FileLimitFacts(soft=4096, hard=4096),
-        learner=LearnerFacts(python=(3, 12, 0), ringrift="0.1.0"),
+        learner=LibraryFacts(python=(3, 12, 0), ringrift="0.1.0"),
         gpus=GpuFacts(),
         listening=ListeningFacts(host="127.0.0.1"),
-        folder=FolderFacts(used=False),
+        folder=DataFolderFacts(used=False),
         ports=(PortFacts(setting="node.port", host="127.0.0.1", port=8770, state="free"),),
-        tokens=tokens_found(settings(tmp_path), {}),
+        tokens=probe_tokens(settings(tmp_path), {}),
         peers=(PeerFacts(address="gpu-2:8770"),),
     )
     found = run_checks(facts)

@@ -4,7 +4,7 @@ from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.runtime.condition import Severity
 from p2p.doctor import examination, machine_checks, machine_probe, node_checks, node_probe, peer_probe
-from p2p.doctor.facts import FileLimitFacts, GpuFacts, RunningFacts, SettingsFacts
+from p2p.doctor.facts import FileLimitFacts, GpuFacts, RunningNodeFacts, SettingsFacts
 from p2p.net.http_client import HttpClient
 from ringrift_core.errors import RingriftError
 from tests.recorded_node import RecordedNode
@@ -14,13 +14,13 @@ def test_a_slow_import_is_not_a_missing_package(tmp_path, monkeypatch):
     (tmp_path / "sitecustomize.py").write_text("import time; time.sleep(60)")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     monkeypatch.setattr(machine_probe, "CHILD_S", 0.1)
-    learner, folder = machine_probe.learner_found(), machine_probe.folder_found(tmp_path, held=False)
+    learner, folder = machine_probe.probe_libraries(), machine_probe.probe_folder(tmp_path, held=False)
     results = [
         machine_checks.check_python(learner),
         machine_checks.check_torch(learner),
         machine_checks.check_kernels(learner),
         machine_checks.check_gpus(GpuFacts(driver=True, devices=("a GPU",)), learner),
-        node_checks.check_log(folder),
+        node_checks.check_state_log(folder),
         node_checks.check_models(folder),
     ]
     assert {(result.severity, result.message, result.remedy) for result in results} == {
@@ -38,13 +38,16 @@ def test_a_peer_whose_cluster_could_not_be_checked_is_not_ok(monkeypatch):
 
     monkeypatch.setattr(HttpClient, "send", send_only_health)
     with RecordedNode({"GET /health": {"status": Severity.INFO}}) as node:
-        (peer,) = peer_probe.peers_found([node.url.removeprefix("http://")], float)
+        (peer,) = peer_probe.probe_peers([node.url.removeprefix("http://")], float)
     result = node_checks.check_peer(peer.model_copy(update={"ahead_s": 0.0}))
     assert (result.severity, "timed out" in result.message) == (Severity.WARNING, True)
 
 
 def test_a_sufficient_file_limit_does_not_read_like_a_warning():
-    assert machine_checks.check_files(FileLimitFacts(soft=20000, hard=20000)).message == "up to 20000 per process"
+    assert (
+        machine_checks.check_open_file_limit(FileLimitFacts(soft=20000, hard=20000)).message
+        == "up to 20000 per process"
+    )
 
 
 def test_settings_that_a_running_node_did_not_send_in_time_are_not_ok(tmp_path, monkeypatch):
@@ -52,8 +55,8 @@ def test_settings_that_a_running_node_did_not_send_in_time_are_not_ok(tmp_path, 
         raise RingriftError("it has not responded within 5 s")
 
     monkeypatch.setattr(machine_probe, "CHILD_S", 0.01)
-    monkeypatch.setattr(node_probe, "is_held", lambda _folder: True)
-    monkeypatch.setattr(node_probe, "running_found", lambda _folder: (RunningFacts(pid=1), None))
+    monkeypatch.setattr(node_probe, "is_folder_locked", lambda _folder: True)
+    monkeypatch.setattr(node_probe, "probe_running_node", lambda _folder: (RunningNodeFacts(pid=1), None))
     monkeypatch.setattr(node_probe, "fetch", fetch)
     settings = Settings(node=NodeSettings(data_dir=tmp_path, port=0, metrics_port=0, health_port=0))
     facts = examination.collect_facts(settings, SettingsFacts(), [], {}, float)

@@ -10,7 +10,7 @@ import pytest
 from config.environment import ConfigError, fallback_cache_dir
 from config.node_section import NodeSettings
 from config.schema import Settings
-from p2p.doctor.node_probe import tokens_found
+from p2p.doctor.node_probe import probe_tokens
 from p2p.net.credentials import load_credentials
 from p2p.net.node_key import node_key
 from p2p.net.node_socket import make_private
@@ -34,7 +34,7 @@ def test_a_node_repairs_its_private_files_on_an_fs_group_volume(tmp_path, monkey
     node = NodeSettings(data_dir=tmp_path, admin_token_file=token)
     apply_fs_group(tmp_path)
 
-    assert not tokens_found(Settings(node=node), {})[0].readable_by_others
+    assert not probe_tokens(Settings(node=node), {})[0].readable_by_others
     assert load_credentials(node, {}).admin.matches(TOKEN)
     assert node_key(tmp_path).public == key.public
     assert fallback_cache_dir() == cache
@@ -47,7 +47,7 @@ def test_read_only_secrets_may_be_group_readable(tmp_path):
     node = NodeSettings(admin_token_file=tmp_path / "admin", cluster_token_file=tmp_path / "cluster")
     assert load_credentials(node, {}).secret_texts() == (TOKEN, TOKEN.upper())
     assert Tokens(tmp_path / "callers").name_of(TOKEN) == "game"
-    assert not any(token.readable_by_others for token in tokens_found(Settings(node=node), {}))
+    assert not any(token.readable_by_others for token in probe_tokens(Settings(node=node), {}))
 
 
 def test_a_world_readable_secret_is_refused_with_advice_for_mounts(tmp_path):

@@ -15,7 +15,7 @@ from managers.state.commands import FoundCluster
 from p2p.api.access import load_listener_security
 from p2p.api.guard import authenticate_token
 from p2p.doctor.node_checks import check_tls
-from p2p.doctor.node_probe import listening_found
+from p2p.doctor.node_probe import probe_host_and_tls
 from p2p.membership.invitation import invite
 from p2p.net.expiry import DAY_S, token_conditions
 from p2p.net.key_pins import SERVER_NAME, unverified_context
@@ -146,7 +146,7 @@ def test_expiry_anywhere_in_the_chain_is_announced_14_days_ahead(tmp_path, ca, l
     chain[1].mount(tmp_path / "ca", ca, Issued("unrelated", days=-1))
     node = node_settings(tmp_path, chain[3], chain[2])
     assert settle(load_listener_security(node, {})) == types
-    result = check_tls(listening_found(Settings(node=node)))
+    result = check_tls(probe_host_and_tls(Settings(node=node)))
     assert result.severity == level
     assert level == Severity.INFO or ("TLS certificate" if link == "node" else f"CN={link}") in result.message
 
