@@ -13,13 +13,13 @@ from aiohttp import web
 from managers.files.ref import FileRef
 from managers.files.shard_table import ShardTable
 from managers.runtime.node_folder import NodeFolder
-from p2p.exchange.arriving import ArrivingFiles
+from p2p.exchange.arriving import IncomingFiles
 from p2p.exchange.blob_api import blob_handlers
-from p2p.exchange.catalogue import Catalogue
-from p2p.exchange.download import HolderLimits
-from p2p.exchange.download_installer import Admit
-from p2p.exchange.fetcher import Fetcher
-from p2p.exchange.send_speed import SendSpeed
+from p2p.exchange.catalogue import FileCatalogue
+from p2p.exchange.download import DownloadTimeouts
+from p2p.exchange.download_installer import AdmitNet
+from p2p.exchange.fetcher import FileFetcher
+from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.net.errors import Handler
 from p2p.net.node_calls import NodeCalls
 from ringrift_core.blob import CHUNK_BYTES, BlobRef, chunk_digests
@@ -32,7 +32,7 @@ from ringrift_core.storage import make_folder
 
 GAME = "hex8_2p"
 NOON = datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC)
-SOON = HolderLimits(silence_s=0.5, start_s=0.5, least_bytes_s=1 << 20, run_chunks=2)
+SOON = DownloadTimeouts(silence_s=0.5, start_s=0.5, min_bytes_s=1 << 20, run_chunks=2)
 Mischief = Callable[[web.Request, int, bytes], Awaitable[web.StreamResponse]]  # of a range: its start, its bytes
 
 
@@ -68,7 +68,7 @@ class Holder:
     asked: list[tuple[str, str | None]] = field(default_factory=list)  # paths and ranges, in order
     mischief: Mischief | None = None
     drowsy_s: float = 0.0  # before it answers anything
-    arriving: ArrivingFiles = field(default_factory=ArrivingFiles)  # of its fetcher, if it has one
+    arriving: IncomingFiles = field(default_factory=IncomingFiles)  # of its fetcher, if it has one
     pretend: dict[str, str] = field(default_factory=dict)  # digests, and those of the files that stand for them
 
     def __post_init__(self) -> None:
@@ -77,7 +77,9 @@ class Holder:
 
     def handlers(self) -> dict[str, Handler]:
         """The real handlers; what a mischief does is done to blobs only."""
-        made = dict(blob_handlers(self.catalogue, lambda: self.champions, dict, dict, self.arriving, SendSpeed()))
+        made = dict(
+            blob_handlers(self.catalogue, lambda: self.champions, dict, dict, self.arriving, UploadSpeedMeter())
+        )
         if self.pretend:
             made |= self._pretending()
         blob = made["GET /blobs/{sha256}"]
@@ -88,7 +90,7 @@ class Holder:
             if self.mischief is None or requested is None:
                 return await blob(request)
             first, last = map(int, requested.removeprefix("bytes=").split("-"))
-            path = self.catalogue.path(request.match_info["sha256"])
+            path = self.catalogue.find_path(request.match_info["sha256"])
             assert path is not None
             return await self.mischief(request, first, path.read_bytes()[first : last + 1])
 
@@ -107,7 +109,7 @@ class Holder:
 
         def path_of(request: web.Request) -> Path:
             requested = request.match_info["sha256"]
-            return self.catalogue.path(self.pretend.get(requested, requested))
+            return self.catalogue.find_path(self.pretend.get(requested, requested))
 
         async def chunks(request: web.Request) -> web.StreamResponse:
             blob, digests = chunk_digests(path_of(request))
@@ -140,18 +142,18 @@ def fresh() -> Callable[[], float]:
     return tick
 
 
-def catalogue_of(folder: NodeFolder, monotonic: Callable[[], float]) -> Catalogue:
+def catalogue_of(folder: NodeFolder, monotonic: Callable[[], float]) -> FileCatalogue:
     """A catalogue with a table of shards of its own."""
-    return Catalogue(folder, ShardTable(folder, monotonic), monotonic)
+    return FileCatalogue(folder, ShardTable(folder, monotonic), monotonic)
 
 
-def fetcher_of(calls: NodeCalls, root: Path, patience: HolderLimits = SOON) -> Fetcher:
+def fetcher_of(calls: NodeCalls, root: Path, patience: DownloadTimeouts = SOON) -> FileFetcher:
     """A fetcher into a folder."""
     folder = NodeFolder(root)
-    return Fetcher(calls, catalogue_of(folder, fresh()), intake_of(folder), patience)
+    return FileFetcher(calls, catalogue_of(folder, fresh()), intake_of(folder), patience)
 
 
-def intake_of(folder: NodeFolder) -> Admit:
+def intake_of(folder: NodeFolder) -> AdmitNet:
     """Takes nets without reading them."""
 
     async def admit(path: str, _key: ConfigKey) -> AdmittedNet:

@@ -4,14 +4,14 @@ from aiohttp import web
 
 from managers.deciders.audit_schedule import AuditRequest
 from p2p.exchange.audits.guest_shards import LISTED_MAX, ShardListing
-from p2p.exchange.exchange import Exchange
+from p2p.exchange.exchange import PeerFileExchange
 from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_response, number_of
 
 TIME_MAX = 10**12
 
 
-def guest_audit_handlers(exchange: Exchange) -> Handlers:
+def guest_audit_handlers(exchange: PeerFileExchange) -> Handlers:
     """The handlers, by route."""
 
     async def policy(_request: web.Request) -> web.Response:
@@ -23,7 +23,7 @@ def guest_audit_handlers(exchange: Exchange) -> Handlers:
         return json_response(ShardListing(refs=tuple(refs[:LISTED_MAX])))
 
     async def hand_over(_request: web.Request) -> web.Response:
-        return json_response(ShardListing(refs=tuple((await exchange.replicator.hand_over())[:LISTED_MAX])))
+        return json_response(ShardListing(refs=tuple((await exchange.replicator.flush_before_leaving())[:LISTED_MAX])))
 
     async def audit(request: web.Request) -> web.Response:
         return json_response(await exchange.auditor.audit(await body_of(request, AuditRequest)))

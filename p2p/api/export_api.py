@@ -10,7 +10,7 @@ from managers.files.shard_table import remove_shard, shard_path
 from managers.runtime.node_folder import NodeFolder
 from p2p.api.node_facade import NodeFacade
 from p2p.api.scheduling_records import ExportRequest, ExportResponse
-from p2p.exchange.job_inputs import READY_S, ExchangeInputs
+from p2p.exchange.job_inputs import READY_S, JobInputFetcher
 from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.game.config_key import ConfigKey
@@ -21,7 +21,7 @@ PROBLEMS_MAX = 10  # in a response
 SHARD_PATTERN = "[0-9a-f]" * STEM_DIGITS + ARRAYS
 
 
-def shard_export_handlers(node: NodeFacade, inputs: ExchangeInputs) -> Handlers:
+def shard_export_handlers(node: NodeFacade, inputs: JobInputFetcher) -> Handlers:
     """The handler, by route."""
     lock = asyncio.Lock()
 
@@ -29,7 +29,7 @@ def shard_export_handlers(node: NodeFacade, inputs: ExchangeInputs) -> Handlers:
         body = await body_of(request, ExportRequest)
         game = str(ConfigKey(body.board_type, body.num_players))
         async with asyncio.timeout(READY_S), lock:
-            window, problems = await inputs.fetch_window(game)
+            window, problems = await inputs.fetch_replay_window(game)
             shards = await asyncio.to_thread(_replace_exported_shards, node.folder, game, window)
         if not window:
             problems.append(f"the cluster has counted no games of {game} yet")

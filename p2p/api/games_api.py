@@ -23,7 +23,7 @@ from p2p.api.cluster_api import parse_choice, parse_digest_prefix, parse_game_pa
 from p2p.api.guard import SENDER
 from p2p.api.node_facade import NodeFacade
 from p2p.api.shared_answers import SingleFlightCache
-from p2p.exchange.exchange import Exchange
+from p2p.exchange.exchange import PeerFileExchange
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, get_query, json_response, limit_of, number_of, raw_json_response
 from p2p.net.node_calls import CallError
@@ -53,7 +53,7 @@ GameListT = TypeVar("GameListT", GamesResponse, LiveGamesResponse)
 class GamesApi:
     """Finds games in the cluster."""
 
-    def __init__(self, play: PlayProcessClient, exchange: Exchange, node: NodeFacade) -> None:
+    def __init__(self, play: PlayProcessClient, exchange: PeerFileExchange, node: NodeFacade) -> None:
         self._play = play
         self._exchange = exchange
         self._node = node
@@ -94,7 +94,7 @@ class GamesApi:
     async def _list_cluster_live_games(self, request: web.Request) -> bytes:
         own = await self._list_local_live_games()
         busy = (job.node for job in self._node.state.jobs.active.values() if job.kind in KINDS)
-        nodes = [node for node in dict.fromkeys(busy) if node in self._exchange.others()]
+        nodes = [node for node in dict.fromkeys(busy) if node in self._exchange.live_peers()]
         pages = [
             LiveGamesResponse.model_validate_json(own),
             *await self._query_nodes(nodes, request, LiveGamesResponse),
@@ -133,7 +133,7 @@ class GamesApi:
             return unwrap_response(response)
         missing = json.loads(response.content)
         named = (missing["node"], *self._exchange.peers.holders_by_stem(missing["stem"])) if missing["stem"] else ()
-        others = self._exchange.others()
+        others = self._exchange.live_peers()
         for node in dict.fromkeys((missing["node"], *named, *holders)):
             if node in others:
                 try:
@@ -162,7 +162,7 @@ class GamesApi:
 
     def _rank_game_holders(self) -> list[str]:
         """The other nodes, those with the latest matches first."""
-        latest = dict.fromkeys(sorted(self._exchange.others()), 0)
+        latest = dict.fromkeys(sorted(self._exchange.live_peers()), 0)
         for holders in self._exchange.peers.holders_by_digest("match").values():
             for node, ref in holders:
                 if node in latest:

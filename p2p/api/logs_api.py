@@ -23,7 +23,7 @@ from p2p.api.guard import SENDER
 from p2p.api.jobs_api import require_job, require_job_node
 from p2p.api.node_facade import NodeFacade
 from p2p.api.nodes_api import require_member
-from p2p.exchange.log_shipper import rank_holders
+from p2p.exchange.log_shipper import rank_log_holders
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response, number_of
 from ringrift_core.errors import StorageError
@@ -166,7 +166,7 @@ class LogsApi:
             except RequestError:
                 unavailable.append(holder)
 
-        holders = rank_holders(self._source.state, self._source.local.silent_nodes)[:HOLDERS_QUERIED]
+        holders = rank_log_holders(self._source.state, self._source.local.silent_nodes)[:HOLDERS_QUERIED]
         await asyncio.gather(*(query(holder) for holder in holders if self._peers.should_query(request, holder)))
         tails.sort(key=lambda tail: (tail.fence, tail.failure is not None, tail.end))
         by_attempt = {tail.fence: tail for tail in tails}

@@ -14,7 +14,7 @@ def shard_copy_handlers(shards: ShardReplicator) -> Handlers:
 
     async def copy(request: web.Request) -> web.Response:
         ref = await body_of(request, FileRef)
-        if ref.kind != "shard" or not await shards.copy(ref, request[SENDER]):
+        if ref.kind != "shard" or not await shards.accept_shard_offer(ref, request[SENDER]):
             raise RequestError("this node cannot copy the shard", 409, code="not_copied")
         return web.Response(status=204)
 

@@ -26,7 +26,7 @@ from p2p.api.nets.records import AddNetRequest
 from p2p.api.node_facade import NodeFacade
 from p2p.api.promotion_api import require_net_exists
 from p2p.api.promotion_forms import PromoteRequest, RollbackRequest
-from p2p.exchange.catalogue import Catalogue
+from p2p.exchange.catalogue import FileCatalogue
 from p2p.net.errors import parse_json_body
 from ringrift_core.game.config_key import ConfigKey
 
@@ -43,7 +43,7 @@ ResponseT = TypeVar("ResponseT", bound=BaseModel)
 class NetPathTranslator:
     """Translates between one node and its leader."""
 
-    def __init__(self, node: NodeFacade, catalogue: Catalogue) -> None:
+    def __init__(self, node: NodeFacade, catalogue: FileCatalogue) -> None:
         self._node = node
         self._catalogue = catalogue
         self._installer = node.local.installer

@@ -38,7 +38,7 @@ from p2p.consensus.following import ProposeResponse
 from p2p.exchange.audits.guest_shards import ShardListing
 from p2p.exchange.audits.policy import AuditPolicy
 from p2p.exchange.group_invitation import GroupInvitation
-from p2p.exchange.refs import ChunkList, ManifestPage, RunRef
+from p2p.exchange.refs import ChunkList, ManifestPage, RunCopyRef
 from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
 from p2p.exchange.spread_plans import ChainParentRequest, ChainParentResponse
 from p2p.membership.admission import Admitted, JoinRequest
@@ -459,9 +459,9 @@ ROUTES = (
     without_guests(Route("POST", "/cluster/audits", NODES, "check a sample of a guest's games", AuditResult,
                          AuditRequest)),
     Route("POST", "/cluster/runs/{job}", NODES, "copy the saved state of the caller's current or latest training run",
-          None, RunRef),
+          None, RunCopyRef),
     get("/cluster/runs/{job}", "this node's newest copy of a training run, for another node to resume from",
-        RunRef, NODES),
+        RunCopyRef, NODES),
     get("/cluster/runs/{job}/group", "the torch.distributed endpoint and the window of a training run, for its helpers",
         GroupInvitation, NODES),
     Route("POST", "/cluster/runs/{job}/helpers", NODES, "sent by nodes of 0.3.0 to recruit a helper; always "

@@ -4,26 +4,26 @@ from aiohttp import web
 
 from p2p.api.guard import SENDER
 from p2p.exchange.download import FetchError
-from p2p.exchange.refs import RunRef
-from p2p.exchange.run_copies import RunCopies
+from p2p.exchange.refs import RunCopyRef
+from p2p.exchange.run_copies import RunReplicator
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, raw_json_response
 from ringrift_core.errors import StorageError
 
 
-def run_replica_handlers(runs: RunCopies) -> Handlers:
+def run_replica_handlers(runs: RunReplicator) -> Handlers:
     """The handlers, by route."""
 
     async def store_copy(request: web.Request) -> web.Response:
-        ref = await body_of(request, RunRef)
+        ref = await body_of(request, RunCopyRef)
         try:
-            await runs.take(request[SENDER], request.match_info["job"], ref)
+            await runs.accept_copy(request[SENDER], request.match_info["job"], ref)
         except (FetchError, StorageError) as error:
             raise RequestError(f"the training run was not copied: {error}", 409, code="not_copied") from error
         return web.Response(status=204)
 
     async def get_newest_copy(request: web.Request) -> web.Response:
-        ref = await runs.newest(request.match_info["job"])
+        ref = await runs.serve_newest_copy(request.match_info["job"])
         if ref is None:
             raise RequestError("this node has no copy of that training run", 404)
         return raw_json_response(ref.model_dump_json())

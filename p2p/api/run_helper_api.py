@@ -7,14 +7,14 @@ from aiohttp import web
 
 from p2p.api.guard import SENDER
 from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
-from p2p.exchange.run_helper import RunHelper
-from p2p.exchange.shared_runs import SharedRuns
+from p2p.exchange.run_helper import DilocoHelper
+from p2p.exchange.shared_runs import SharedRunCoordinator
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, raw_json_response
 from ringrift_core.errors import RingriftError
 
 
-def run_helper_handlers(helper: RunHelper) -> Handlers:
+def run_helper_handlers(helper: DilocoHelper) -> Handlers:
     """The handlers, by route."""
 
     async def join(request: web.Request) -> web.Response:
@@ -24,7 +24,7 @@ def run_helper_handlers(helper: RunHelper) -> Handlers:
     async def train(request: web.Request) -> web.Response:
         start = await body_of(request, WeightsRef)
         try:
-            change = await helper.round(request[SENDER], request.match_info["job"], start)
+            change = await helper.train_round(request[SENDER], request.match_info["job"], start)
         except RingriftError as error:
             raise _cannot_help_error(error) from error
         return raw_json_response(change.model_dump_json())
@@ -40,12 +40,12 @@ def run_helper_handlers(helper: RunHelper) -> Handlers:
     }
 
 
-def ddp_group_handlers(runs: SharedRuns) -> Handlers:
+def ddp_group_handlers(runs: SharedRunCoordinator) -> Handlers:
     """The handler through which DDP helpers find their run."""
 
     async def invite(request: web.Request) -> web.Response:
         try:
-            invitation = await runs.invite(request[SENDER], request.match_info["job"])
+            invitation = await runs.invite_ddp_helper(request[SENDER], request.match_info["job"])
         except RingriftError as error:
             raise RequestError(str(error), 409, code="not_helping") from error
         return raw_json_response(invitation.model_dump_json())

@@ -3,7 +3,7 @@
 from aiohttp import web
 
 from p2p.api.guard import SENDER
-from p2p.exchange.blob_api import digest_in
+from p2p.exchange.blob_api import parse_path_digest
 from p2p.exchange.spread_plans import ChainParentRequest, RelayChainPlanner
 from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_response
@@ -14,6 +14,6 @@ def download_parent_handlers(plans: RelayChainPlanner) -> Handlers:
 
     async def parent(request: web.Request) -> web.Response:
         body = await body_of(request, ChainParentRequest)
-        return json_response(plans.parent(digest_in(request), request[SENDER], body))
+        return json_response(plans.assign_parent(parse_path_digest(request), request[SENDER], body))
 
     return {"POST /blobs/{sha256}/parent": parent}

@@ -10,7 +10,7 @@ from aiohttp import web
 
 from p2p.api.answers import SyncPlanResponse, SyncResponse
 from p2p.api.forms import SyncRequest
-from p2p.exchange.exchange import Exchange
+from p2p.exchange.exchange import PeerFileExchange
 from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_response
 
@@ -18,16 +18,18 @@ SYNC_WAIT_S = 10.0
 PLANNED_MAX = 1000  # files in an answer
 
 
-def sync_handlers(exchange: Exchange) -> Handlers:
+def sync_handlers(exchange: PeerFileExchange) -> Handlers:
     """The handlers, by route."""
 
     async def plan(_request: web.Request) -> web.Response:
-        files = await asyncio.to_thread(lambda: tuple(file for it in exchange.keepers for file in it.planned()))
+        files = await asyncio.to_thread(
+            lambda: tuple(file for it in exchange.replicators for file in it.planned_fetches())
+        )
         return json_response(SyncPlanResponse(files=files[:PLANNED_MAX], total=len(files)))
 
     async def sync(request: web.Request) -> web.Response:
         what = (await body_of(request, SyncRequest)).what
-        passes = [it.passes for it in exchange.keepers if what in {"all", it.what}]
+        passes = [it.passes for it in exchange.replicators if what in {"all", it.what}]
         before, done = sum(it.fetched for it in passes), True
         for it in passes:
             done &= await it.request_pass(SYNC_WAIT_S / len(passes))
@@ -35,7 +37,7 @@ def sync_handlers(exchange: Exchange) -> Handlers:
             SyncResponse(
                 done=done,
                 files=sum(it.fetched for it in passes) - before,
-                nodes=tuple(sorted(exchange.others())),
+                nodes=tuple(sorted(exchange.live_peers())),
                 problems=tuple(problem for it in passes for problem in it.problems),
             )
         )

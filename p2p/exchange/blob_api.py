@@ -17,12 +17,12 @@ from aiohttp import web
 
 from managers.cluster.net_reports import PendingNetDownload, Receipts
 from managers.files.ref import KINDS, FileKind
-from p2p.exchange.arriving import ArrivingFile, ArrivingFiles
+from p2p.exchange.arriving import IncomingFile, IncomingFiles
 from p2p.exchange.byte_planes import ENCODING, encode_frame
-from p2p.exchange.byte_range import Unsatisfiable, range_of
-from p2p.exchange.catalogue import Catalogue
-from p2p.exchange.refs import CHUNK_LEAST, ChunkList, ManifestPage, Withdrawal, page_of
-from p2p.exchange.send_speed import SendSpeed
+from p2p.exchange.byte_range import UnsatisfiableRangeError, parse_range_header
+from p2p.exchange.catalogue import FileCatalogue
+from p2p.exchange.refs import CHUNK_BYTES_MIN, ChunkList, GuestWithdrawal, ManifestPage, paginate_refs
+from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, get_query, number_of, raw_json_response
 from ringrift_core.blob import CHUNK_BYTES
@@ -30,35 +30,37 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 
 PIECE_BYTES = 1 << 18  # per read
-WAITS = re.compile(r"\s*wait=(\d{1,3})\s*", re.ASCII)
+PREFER_WAIT = re.compile(r"\s*wait=(\d{1,3})\s*", re.ASCII)
 WAIT_MAX_S = 10
 NOT_HERE_YET = "not_here_yet"  # error code: the chunk is still being fetched
 
 
 def blob_handlers(
-    catalogue: Catalogue,
+    catalogue: FileCatalogue,
     champions: Callable[[], Mapping[str, str]],
     awaited: Callable[[], Mapping[str, PendingNetDownload]],
-    withdrawn: Callable[[], Mapping[str, Withdrawal]],
-    arriving: ArrivingFiles,
-    speed: SendSpeed,
+    withdrawn: Callable[[], Mapping[str, GuestWithdrawal]],
+    incoming: IncomingFiles,
+    speed: UploadSpeedMeter,
     get_receipts: Callable[[], Receipts] = dict,
 ) -> Handlers:
     """Return the handlers; `champions` returns the digests of the verified canonical files here, by configuration.
 
     `awaited` returns the champions that are not installed here yet, by digest.
     `withdrawn` returns the guests whose games are not used.
-    `arriving` has the files that this node is fetching; `speed` learns how fast it sends.
+    `incoming` has the files that this node is fetching; `speed` learns how fast it sends.
     """
 
     async def manifest(request: web.Request) -> web.Response:
-        kind, game = _kind(get_query(request, "kind")), _game(get_query(request, "game"))
+        kind, game = _parse_kind(get_query(request, "kind")), _parse_game(get_query(request, "game"))
         contents = await catalogue.contents()
-        refs, cursor = contents.of(kind, game), get_query(request, "cursor")
+        refs, cursor = contents.filter_refs(kind, game), get_query(request, "cursor")
         unchanged = request.query.get("unless") == contents.root
-        change = None if unchanged or kind or game else catalogue.changes.since(request.query.get("since", ""))
+        change = None if unchanged or kind or game else catalogue.changes.delta_since(request.query.get("since", ""))
         try:
-            page, more = ((), None) if unchanged else page_of(refs, cursor) if change is None else (change.new, None)
+            page, more = (
+                ((), None) if unchanged else paginate_refs(refs, cursor) if change is None else (change.new, None)
+            )
         except ValueError:
             raise RequestError(f"invalid cursor {str(cursor)[:20]!r}; use `next` from an earlier response") from None
         response = ManifestPage(
@@ -77,41 +79,47 @@ def blob_handlers(
 
     async def chunks(request: web.Request) -> web.Response:
         await catalogue.contents()
-        found = await asyncio.to_thread(catalogue.chunks, digest_in(request), chunk_bytes := _chunk_bytes(request))
+        found = await asyncio.to_thread(
+            catalogue.read_chunk_digests, parse_path_digest(request), chunk_bytes := _parse_chunk_bytes(request)
+        )
         if found is None:
-            raise _missing(request)
+            raise _blob_not_found_error(request)
         return raw_json_response(
             ChunkList(size_bytes=found[0], chunks=found[1], chunk_bytes=chunk_bytes).model_dump_json()
         )
 
     async def blob(request: web.Request) -> web.StreamResponse:
-        sha256, wait_s = digest_in(request), _wait_s(request)
-        if wait_s and (file := arriving.get(sha256)) is not None:
-            return await _passed_on(request, file, wait_s, speed)
+        sha256, wait_s = parse_path_digest(request), _parse_prefer_wait_s(request)
+        if wait_s and (file := incoming.get(sha256)) is not None:
+            return await _relay_incoming_file(request, file, wait_s, speed)
         await catalogue.contents()
-        path = await asyncio.to_thread(catalogue.path, sha256)
+        path = await asyncio.to_thread(catalogue.find_path, sha256)
         if path is None:
-            raise _missing(request)
+            raise _blob_not_found_error(request)
         return await send_file(request, path, sha256, speed)
 
     return {"GET /manifest": manifest, "GET /blobs/{sha256}": blob, "GET /blobs/{sha256}/chunks": chunks}
 
 
 async def send_file(
-    request: web.Request, path: Path, sha256: str, speed: SendSpeed, extra_headers: Mapping[str, str] | None = None
+    request: web.Request,
+    path: Path,
+    sha256: str,
+    speed: UploadSpeedMeter,
+    extra_headers: Mapping[str, str] | None = None,
 ) -> web.StreamResponse:
     """Send a file, or the requested range of it."""
     try:
         handle = await asyncio.to_thread(os.open, path, os.O_RDONLY | os.O_CLOEXEC)
     except OSError:
-        raise _missing(request) from None
+        raise _blob_not_found_error(request) from None
     try:
         size = os.fstat(handle).st_size
         headers = {"Accept-Ranges": "bytes", "ETag": f'"{sha256}"', "Content-Type": "application/octet-stream"}
         headers.update(extra_headers or {})
         try:
-            requested = range_of(request.headers.get("Range"), size)
-        except Unsatisfiable:
+            requested = parse_range_header(request.headers.get("Range"), size)
+        except UnsatisfiableRangeError:
             return web.Response(status=416, headers={**headers, "Content-Range": f"bytes */{size}"})
         part = range(size) if requested is None else requested
         if requested is not None:
@@ -122,27 +130,29 @@ async def send_file(
             response.content_length = len(part)
         await response.prepare(request)
         if request.method != "HEAD":
-            await _streamed(response, partial(read, handle), part, speed)
+            await _stream_range(response, partial(read, handle), part, speed)
         return response
     finally:
         await asyncio.to_thread(os.close, handle)
 
 
-async def _passed_on(request: web.Request, file: ArrivingFile, wait_s: float, speed: SendSpeed) -> web.StreamResponse:
+async def _relay_incoming_file(
+    request: web.Request, file: IncomingFile, wait_s: float, speed: UploadSpeedMeter
+) -> web.StreamResponse:
     """Send the requested chunks of a file that is being fetched, each as soon as it is here.
 
     The response ends early when a chunk does not come in `wait_s`.
     """
     size, chunk_bytes = file.content.size_bytes, file.content.chunk_bytes
     try:
-        part = range_of(request.headers.get("Range"), size)
-    except Unsatisfiable:
+        part = parse_range_header(request.headers.get("Range"), size)
+    except UnsatisfiableRangeError:
         part = None
     if part is None or part.start % chunk_bytes:
         raise RequestError("for a file that is still being fetched, request a range that starts at a chunk boundary")
-    handle = file.open()  # at once, because the file may be forgotten while this waits
+    handle = file.open_reader()  # at once, because the file may be forgotten while this waits
     try:
-        if not await file.wait_for(part.start // chunk_bytes, wait_s):
+        if not await file.wait_for_chunk(part.start // chunk_bytes, wait_s):
             raise RequestError("this node does not have that chunk yet", 503, code=NOT_HERE_YET)
         response = web.StreamResponse(status=206, headers={"Content-Type": "application/octet-stream"})
         response.headers["Content-Range"] = f"bytes {part.start}-{part.stop - 1}/{size}"
@@ -151,13 +161,13 @@ async def _passed_on(request: web.Request, file: ArrivingFile, wait_s: float, sp
         await response.prepare(request)
         sent, writing_s = 0, 0.0
         for start in range(part.start, part.stop, chunk_bytes):
-            if not await file.wait_for(start // chunk_bytes, wait_s):
+            if not await file.wait_for_chunk(start // chunk_bytes, wait_s):
                 break
             chunk = await asyncio.to_thread(read, handle, min(chunk_bytes, part.stop - start), start)
-            begun = monotonic()
+            started = monotonic()
             await response.write(chunk)
-            sent, writing_s = sent + len(chunk), writing_s + monotonic() - begun
-        speed.note(sent, writing_s)
+            sent, writing_s = sent + len(chunk), writing_s + monotonic() - started
+        speed.record_transfer(sent, writing_s)
         await response.write_eof()
         return response
     finally:
@@ -179,8 +189,8 @@ def _negotiate_encoding(request: web.Request, response: web.StreamResponse) -> C
     return read
 
 
-async def _streamed(
-    response: web.StreamResponse, read: Callable[[int, int], bytes], part: range, speed: SendSpeed
+async def _stream_range(
+    response: web.StreamResponse, read: Callable[[int, int], bytes], part: range, speed: UploadSpeedMeter
 ) -> None:
     sent, writing_s = 0, 0.0
     for at in part[::PIECE_BYTES]:
@@ -188,14 +198,14 @@ async def _streamed(
         if not piece:  # the file has become shorter
             response.force_close()
             return
-        begun = monotonic()
+        started = monotonic()
         await response.write(piece)
-        sent, writing_s = sent + len(piece), writing_s + monotonic() - begun
-    speed.note(sent, writing_s)
+        sent, writing_s = sent + len(piece), writing_s + monotonic() - started
+    speed.record_transfer(sent, writing_s)
     await response.write_eof()
 
 
-def digest_in(request: web.Request) -> str:
+def parse_path_digest(request: web.Request) -> str:
     """Return the digest in the path of a request; RequestError if it is none."""
     sha256 = request.match_info["sha256"]
     if len(sha256) != 64 or not set(sha256) <= set("0123456789abcdef"):
@@ -203,32 +213,32 @@ def digest_in(request: web.Request) -> str:
     return sha256
 
 
-def _chunk_bytes(request: web.Request) -> int:
+def _parse_chunk_bytes(request: web.Request) -> int:
     """Return the size of the chunks that a client asks for."""
-    chunk_bytes = number_of(request, "bytes", CHUNK_LEAST, CHUNK_BYTES, CHUNK_BYTES)
+    chunk_bytes = number_of(request, "bytes", CHUNK_BYTES_MIN, CHUNK_BYTES, CHUNK_BYTES)
     if chunk_bytes & (chunk_bytes - 1):
         raise RequestError(f"the chunk size (`bytes`) is {chunk_bytes}; use a power of two")
     return chunk_bytes
 
 
-def _wait_s(request: web.Request) -> int:
+def _parse_prefer_wait_s(request: web.Request) -> int:
     """Return how long the client waits for a chunk; 0 if it does not."""
-    found = WAITS.fullmatch(request.headers.get("Prefer", "")[:20])
+    found = PREFER_WAIT.fullmatch(request.headers.get("Prefer", "")[:20])
     return 0 if found is None else min(WAIT_MAX_S, int(found[1]))
 
 
-def _missing(request: web.Request) -> RequestError:
+def _blob_not_found_error(request: web.Request) -> RequestError:
     return RequestError(f"{request.match_info['sha256']} is missing or incomplete on this node", 404)
 
 
-def _kind(text: str | None) -> FileKind | None:
+def _parse_kind(text: str | None) -> FileKind | None:
     found = next((kind for kind in KINDS if kind == (text or "").lower()), None)
     if text is not None and found is None:
         raise RequestError(f"kind is {text[:20]!r}; use {', '.join(KINDS)}")
     return found
 
 
-def _game(text: str | None) -> str | None:
+def _parse_game(text: str | None) -> str | None:
     try:
         return None if text is None else str(ConfigKey.parse_typed(text))
     except RulesError as error:

@@ -25,7 +25,7 @@ PROBE_BYTES = 1024  # of a plane, to find out whether it is worth compressing
 PROBE_SHARE_MAX = 0.9
 
 
-class EncodingError(RingriftError):
+class InvalidFrameError(RingriftError):
     """A node has sent an invalid frame."""
 
 
@@ -37,21 +37,21 @@ def encode_frame(content: bytes) -> bytes:
 
 
 async def decode_frames(parts: AsyncIterator[bytes], bytes_max: int) -> AsyncIterator[bytes]:
-    """Yield the content of each frame; EncodingError if one is invalid or all together exceed `bytes_max`."""
+    """Yield the content of each frame; InvalidFrameError if one is invalid or all together exceed `bytes_max`."""
     buffer = bytearray()
     async for part in parts:
         buffer += part
         while len(buffer) >= HEADER.size:
             size, *lengths = HEADER.unpack_from(buffer)
             if not 0 < size <= min(bytes_max, FRAME_BYTES_MAX) or sum(lengths) > size:
-                raise EncodingError("it sent a frame with an invalid length")
+                raise InvalidFrameError("it sent a frame with an invalid length")
             if len(buffer) < (end := HEADER.size + sum(lengths)):
                 break
             yield await asyncio.to_thread(_decode_frame, bytes(buffer[HEADER.size : end]), size, lengths)
             del buffer[:end]
             bytes_max -= size
     if buffer:
-        raise EncodingError("its response ended in the middle of a frame")
+        raise InvalidFrameError("its response ended in the middle of a frame")
 
 
 def _encode_plane(plane: bytes) -> bytes:
@@ -81,7 +81,7 @@ def _inflate(stream: bytes, size: int) -> bytes:
     try:
         plane = zlib.decompressobj().decompress(stream, size + 1)
     except zlib.error as error:
-        raise EncodingError(f"it sent a damaged frame ({error})") from error
+        raise InvalidFrameError(f"it sent a damaged frame ({error})") from error
     if len(plane) != size:
-        raise EncodingError("it sent a frame with an invalid length")
+        raise InvalidFrameError("it sent a frame with an invalid length")
     return plane

@@ -6,11 +6,11 @@ HEADER_CHARS_MAX = 100
 RANGE = re.compile(r"bytes=[ \t]*(\d{0,18})-(\d{0,18})[ \t]*", re.ASCII)
 
 
-class Unsatisfiable(ValueError):  # noqa: N818 - the RFC's word
+class UnsatisfiableRangeError(ValueError):  # noqa: N818 - the RFC's word
     """The range lies outside the file."""
 
 
-def range_of(header: str | None, size: int) -> range | None:
+def parse_range_header(header: str | None, size: int) -> range | None:
     """Return the requested bytes, at least one, or None for the whole file; Unsatisfiable when it has none of them.
 
     An invalid header, and one with several ranges, are ignored, as the RFC allows.
@@ -21,10 +21,10 @@ def range_of(header: str | None, size: int) -> range | None:
     first, last = found[1], found[2]
     if not first:  # the last bytes, as many as `last` says
         if int(last) == 0 or size == 0:
-            raise Unsatisfiable
+            raise UnsatisfiableRangeError
         return range(max(0, size - int(last)), size)
     if last and int(last) < int(first):
         return None
     if int(first) >= size:
-        raise Unsatisfiable
+        raise UnsatisfiableRangeError
     return range(int(first), min(int(last) + 1, size) if last else size)

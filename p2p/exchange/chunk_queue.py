@@ -19,19 +19,19 @@ class ChunkQueue:
         self._requested: dict[str, list[int]] = {}  # by holder: requested chunks that are not here yet
 
     @property
-    def finished(self) -> bool:
+    def is_complete(self) -> bool:
         """Whether every chunk is here."""
         return not self._missing
 
     @property
-    def missing(self) -> int:
+    def missing_count(self) -> int:
         """The number of chunks that are not here."""
         return len(self._missing)
 
-    def take(self, holder: str, holders: int) -> range | None:
+    def assign_chunks(self, holder: str, holders: int) -> range | None:
         """Return the next run for one of `holders` holders; None while there is nothing for it."""
         share = max(1, min(self._run_max, -(-len(self._free) // max(1, holders))))
-        run = _front(self._free, share) or self._doubled(holder)
+        run = _first_consecutive(self._free, share) or self._pick_hedged_chunks(holder)
         if run is None:
             return None
         self._free = [index for index in self._free if index not in run]
@@ -45,35 +45,35 @@ class ChunkQueue:
             if index in requested:
                 requested.remove(index)
 
-    def release(self, holder: str) -> None:
+    def requeue_undelivered(self, holder: str) -> None:
         """Take back what a holder has not delivered, so that others can be asked for it."""
         left = self._requested.pop(holder, [])
         elsewhere = {index for requested in self._requested.values() for index in requested}
         self._free = sorted({*self._free, *(index for index in left if index not in elsewhere)} & self._missing)
 
-    def _doubled(self, holder: str) -> range | None:
+    def _pick_hedged_chunks(self, holder: str) -> range | None:
         """Return the last part of what the busiest other holder has not delivered, unless a third is asked for it."""
         often = [index for requested in self._requested.values() for index in requested]
         for other, requested in sorted(self._requested.items(), key=lambda it: -len(it[1])):
             once = [index for index in requested if often.count(index) == 1]
             if other != holder and once:
-                return _back(once, max(1, len(once) // 2))
+                return _last_consecutive(once, max(1, len(once) // 2))
         return None
 
 
-def _front(indices: list[int], most: int) -> range | None:
+def _first_consecutive(indices: list[int], limit: int) -> range | None:
     """Return the first consecutive indices, at most `limit`."""
     if not indices:
         return None
     stop = 1
-    while stop < min(most, len(indices)) and indices[stop] == indices[0] + stop:
+    while stop < min(limit, len(indices)) and indices[stop] == indices[0] + stop:
         stop += 1
     return range(indices[0], indices[0] + stop)
 
 
-def _back(indices: list[int], most: int) -> range:
+def _last_consecutive(indices: list[int], limit: int) -> range:
     """Return the last consecutive indices, at most `limit`."""
     start = 1
-    while start < min(most, len(indices)) and indices[-1 - start] == indices[-1] - start:
+    while start < min(limit, len(indices)) and indices[-1 - start] == indices[-1] - start:
         start += 1
     return range(indices[-1] - start + 1, indices[-1] + 1)

@@ -1,4 +1,4 @@
-"""DistributionDuty: monitors that this node gets every champion installed, whichever step fails or hangs."""
+"""ChampionInstallMonitor: monitors that this node gets every champion installed, whichever step fails or hangs."""
 
 from collections.abc import Callable, Mapping
 
@@ -16,7 +16,7 @@ DISTRIBUTION = DutySpec(
 )
 
 
-class DistributionDuty:
+class ChampionInstallMonitor:
     """Compares the installed champions with those in the state at every poll."""
 
     def __init__(self, node: LocalNode, get_awaited: Callable[[], Mapping[str, PendingNetDownload]]) -> None:
@@ -31,7 +31,7 @@ class DistributionDuty:
             is_blocked=node.is_cut_off,
         )
 
-    def observe(self) -> None:
+    def record_progress(self) -> None:
         """Record installations, downloaded chunks and failed downloads."""
         awaited, installed = self._get_awaited(), set(self._node.installer.installed.values())
         errors = [net.problem for net in awaited.values() if net.problem]

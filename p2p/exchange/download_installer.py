@@ -21,15 +21,15 @@ from ringrift_core.storage import make_folder, move_whole, sync_folder, write_wh
 from ringrift_core.training.run_copy import read_run_copy
 
 RUN_COPY = ".zip"  # suffix
-Admit = Callable[[str, ConfigKey], Awaitable[AdmittedNet]]  # NetImporter.admit
+AdmitNet = Callable[[str, ConfigKey], Awaitable[AdmittedNet]]  # NetImporter.admit
 # Reads a shard and its manifest before they are put in place; FetchError when it must not be kept.
-ReadFirst = Callable[[Path, bytes], Awaitable[None]]
+ShardValidator = Callable[[Path, bytes], Awaitable[None]]
 
 
 class DownloadInstaller:
     """Checks finished downloads by their kind and moves them into place; one that is invalid is removed."""
 
-    def __init__(self, folder: NodeFolder, admit: Admit) -> None:
+    def __init__(self, folder: NodeFolder, admit: AdmitNet) -> None:
         self._folder = folder
         self._admit = admit
 
@@ -40,76 +40,82 @@ class DownloadInstaller:
         kind: FileKind,
         game: str,
         manifest: bytes | None,
-        read: ReadFirst | None = None,
+        validate: ShardValidator | None = None,
     ) -> Path:
         """Check a file, move it into place and return its path; `manifest` is the manifest of a shard.
 
         FetchError when the file is invalid for its kind, StorageError when the disk fails.
         """
         if kind == "net":
-            return await self._net(file, sha256, game)
-        if manifest is not None and read is not None:
-            return await self._read_first(file, target_of(self._folder, sha256, kind, game), manifest, read)
-        return await asyncio.to_thread(self._put, file, sha256, kind, game, manifest)
+            return await self._install_net(file, sha256, game)
+        if manifest is not None and validate is not None:
+            return await self._validate_and_install(
+                file, destination_path(self._folder, sha256, kind, game), manifest, validate
+            )
+        return await asyncio.to_thread(self._move_into_place, file, sha256, kind, game, manifest)
 
-    async def _net(self, file: PartialFile, sha256: str, game: str) -> Path:
+    async def _install_net(self, file: PartialFile, sha256: str, game: str) -> Path:
         """Admit a net through the intake, which reads it in a separate process."""
-        aside = self._folder.incoming_nets / f"{sha256}.pth"
-        await asyncio.to_thread(file.move, aside)
+        staged = self._folder.incoming_nets / f"{sha256}.pth"
+        await asyncio.to_thread(file.move_to, staged)
         try:
             with _as_fetch_errors(sha256, "net"):
-                await self._admit(str(aside), ConfigKey.parse(game))
+                await self._admit(str(staged), ConfigKey.parse(game))
         except FetchError:
-            await asyncio.to_thread(aside.unlink, missing_ok=True)
+            await asyncio.to_thread(staged.unlink, missing_ok=True)
             raise
-        await asyncio.to_thread(aside.unlink, missing_ok=True)  # not when cancelled: a process still reads it then
+        await asyncio.to_thread(staged.unlink, missing_ok=True)  # not when cancelled: a process still reads it then
         return self._folder.net(sha256)
 
-    async def _read_first(self, file: PartialFile, target: Path, manifest: bytes, read: ReadFirst) -> Path:
-        aside = self._folder.incoming / target.name
+    async def _validate_and_install(
+        self, file: PartialFile, target: Path, manifest: bytes, validate: ShardValidator
+    ) -> Path:
+        staged = self._folder.incoming / target.name
 
         def put_aside() -> None:
-            file.move(aside)
-            write_whole(aside.with_suffix(MANIFEST), manifest)
+            file.move_to(staged)
+            write_whole(staged.with_suffix(MANIFEST), manifest)
 
         def put_in_place() -> None:
             make_folder(target.parent)
-            move_whole(aside, target)
-            move_whole(aside.with_suffix(MANIFEST), target.with_suffix(MANIFEST))  # last, as in `_put`
+            move_whole(staged, target)
+            move_whole(staged.with_suffix(MANIFEST), target.with_suffix(MANIFEST))  # last, as in `_move_into_place`
 
         try:
             await asyncio.to_thread(put_aside)
-            await read(aside, manifest)
+            await validate(staged, manifest)
             await asyncio.to_thread(put_in_place)
         finally:
-            await asyncio.to_thread(remove_shard, aside)
+            await asyncio.to_thread(remove_shard, staged)
         return target
 
-    def _put(self, file: PartialFile, sha256: str, kind: FileKind, game: str, manifest: bytes | None) -> Path:
-        target = target_of(self._folder, sha256, kind, game)
+    def _move_into_place(
+        self, file: PartialFile, sha256: str, kind: FileKind, game: str, manifest: bytes | None
+    ) -> Path:
+        target = destination_path(self._folder, sha256, kind, game)
         if kind == "weights":  # the training process checks them
-            file.move(target)
+            file.move_to(target)
             return target
         if manifest is not None:
-            file.move(target)
+            file.move_to(target)
             write_whole(target.with_suffix(MANIFEST), manifest)  # last: a shard is complete once it has a manifest
             sync_folder(target.parent)
             return target
-        aside = self._folder.incoming / target.name  # the file is checked under its final name
-        file.move(aside)
+        staged = self._folder.incoming / target.name  # the file is checked under its final name
+        file.move_to(staged)
         try:
             with _as_fetch_errors(sha256, kind):
-                found = _game_of(aside, kind)
+                found = _read_config_key(staged, kind)
                 if found != game:
                     raise StorageError(f"it belongs to {found}")
             make_folder(target.parent)
-            move_whole(aside, target)
+            move_whole(staged, target)
         finally:
-            aside.unlink(missing_ok=True)
+            staged.unlink(missing_ok=True)
         return target
 
 
-def target_of(folder: NodeFolder, sha256: str, kind: FileKind, game: str) -> Path:
+def destination_path(folder: NodeFolder, sha256: str, kind: FileKind, game: str) -> Path:
     """Return the path of a file, present or not; a shard that was made here keeps its own path."""
     stem = sha256[:STEM_DIGITS]
     match kind:
@@ -129,7 +135,7 @@ def target_of(folder: NodeFolder, sha256: str, kind: FileKind, game: str) -> Pat
             return folder.gauntlet(game, stem)
 
 
-def _game_of(path: Path, kind: FileKind) -> str:
+def _read_config_key(path: Path, kind: FileKind) -> str:
     """Return the configuration of a file that is neither a net nor a shard; StorageError when it is invalid."""
     match kind:
         case "run":
@@ -140,14 +146,14 @@ def _game_of(path: Path, kind: FileKind) -> str:
             return read_match(path).config_key
 
 
-def local_path(folder: NodeFolder, sha256: str, kind: FileKind, game: str) -> Path | None:
+def find_local_file(folder: NodeFolder, sha256: str, kind: FileKind, game: str) -> Path | None:
     """Return the path of a file; None when it is missing or incomplete."""
-    path = target_of(folder, sha256, kind, game)
+    path = destination_path(folder, sha256, kind, game)
     complete = path.exists() and (kind != "shard" or path.with_suffix(MANIFEST).exists())
     return path if complete else None
 
 
-def check_manifest(content: bytes, sha256: str, game: str) -> None:
+def validate_manifest(content: bytes, sha256: str, game: str) -> None:
     """Raise FetchError when a manifest describes another shard, or one that this node would not train on."""
     with _as_fetch_errors(sha256, "shard"):
         manifest = Manifest.parse(content)

@@ -1,4 +1,4 @@
-"""Exchange: the files of a node, and the services that move them between nodes."""
+"""PeerFileExchange: the files of a node, and the services that move them between nodes."""
 
 import time
 from collections.abc import Callable, Iterator, Mapping, Set
@@ -12,59 +12,67 @@ from p2p.exchange.audits.auditor import Auditor
 from p2p.exchange.audits.coordinator import AuditCoordinator
 from p2p.exchange.audits.guest_handover import GuestHandover
 from p2p.exchange.audits.guest_replicator import GuestReplicator
-from p2p.exchange.audits.guest_shards import GuestShards
+from p2p.exchange.audits.guest_shards import GuestShardSource
 from p2p.exchange.blob_api import blob_handlers
-from p2p.exchange.distribution_duty import DistributionDuty
-from p2p.exchange.download_installer import Admit
-from p2p.exchange.handover import Handover
-from p2p.exchange.job_inputs import ExchangeInputs
+from p2p.exchange.distribution_duty import ChampionInstallMonitor
+from p2p.exchange.download_installer import AdmitNet
+from p2p.exchange.handover import DrainHandover
+from p2p.exchange.job_inputs import JobInputFetcher
 from p2p.exchange.model_keeper import ModelReplicator
 from p2p.exchange.net_retention import NetRetention
-from p2p.exchange.network_reporter import NetworkReporter
-from p2p.exchange.new_shards import NewShards
-from p2p.exchange.node_files import NodeFiles, champions_of
+from p2p.exchange.network_reporter import TrustedAddressReporter
+from p2p.exchange.new_shards import NewShardPusher
+from p2p.exchange.node_files import NodeFiles, champion_digests
 from p2p.exchange.part_keeper import GauntletPartFetcher
-from p2p.exchange.retention import Retention
-from p2p.exchange.run_copies import RunCopies
-from p2p.exchange.run_helper import RunHelper
-from p2p.exchange.run_mover import RunMover
+from p2p.exchange.retention import ShardRetention
+from p2p.exchange.run_copies import RunReplicator
+from p2p.exchange.run_helper import DilocoHelper
+from p2p.exchange.run_mover import RunRestorer
 from p2p.exchange.shard_keeper import ShardReplicator
 from p2p.exchange.shard_merger import ShardMerger
-from p2p.exchange.shard_reader import ShardReader
-from p2p.exchange.shard_source import ShardSource
-from p2p.exchange.shared_runs import SharedRuns
-from p2p.exchange.unfinished_games import UnfinishedGames
+from p2p.exchange.shard_reader import ShardReaderProcess
+from p2p.exchange.shard_source import VerifyingShardFetcher
+from p2p.exchange.shared_runs import SharedRunCoordinator
+from p2p.exchange.unfinished_games import UnfinishedGameTransfer
 from p2p.net.json_answer import Handlers
 from p2p.net.node_calls import NodeCalls
 
 
-class Exchange(NodeFiles):
+class PeerFileExchange(NodeFiles):
     """Serves the files of this node to others and fetches those that it should have."""
 
     def __init__(
-        self, node: LocalNode, calls: NodeCalls, admit: Admit, monotonic: Callable[[], float] = time.monotonic
+        self, node: LocalNode, calls: NodeCalls, admit: AdmitNet, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
         super().__init__(node, calls, admit, monotonic)
-        self.counter = GameCounter(node.name, node.folder, self.table, self.policy.may_count)
-        self.reader = ShardReader()
-        self._source = source = ShardSource(self, self.reader)
-        self.guest_shards, self.replicator = GuestShards(self), GuestReplicator(self, self.counter)
+        self.counter = GameCounter(node.name, node.folder, self.table, self.policy.may_report_games)
+        self.reader = ShardReaderProcess()
+        self._source = source = VerifyingShardFetcher(self, self.reader)
+        self.guest_shards, self.replicator = GuestShardSource(self), GuestReplicator(self, self.counter)
         self.auditor = Auditor(self, self.guest_shards)
         self.audits = AuditCoordinator(self, self.auditor)
         self.shards = ShardReplicator(self, source, self.guest_shards)
-        self.new_shards = NewShards(self, self.replicator.wake)
+        self.new_shards = NewShardPusher(self, self.replicator.wake)
         self.merger = ShardMerger(self, source, self.reader)
         self.models = ModelReplicator(self)
-        node.duties.add_observer(DistributionDuty(node, self.awaited).observe)
+        node.duties.add_observer(ChampionInstallMonitor(node, self.awaited_champions).record_progress)
         self.parts = GauntletPartFetcher(self)
-        self.handover = Handover(self, GuestHandover(self, self.guest_shards, self.replicator))
-        self.runs = RunCopies(self)
-        self.inputs = ExchangeInputs(self, RunMover(self, self.runs.store), self.guest_shards)
-        self.shared_runs, self.helper = SharedRuns(self), RunHelper(self)
-        self.network = NetworkReporter(node)
-        self.unfinished = UnfinishedGames(self)
-        self.keepers = self.shards, self.models  # whose passes people can request
-        shards = self.shards, self.new_shards, self.merger, Retention(self), self.policy, self.replicator, self.audits
+        self.handover = DrainHandover(self, GuestHandover(self, self.guest_shards, self.replicator))
+        self.runs = RunReplicator(self)
+        self.inputs = JobInputFetcher(self, RunRestorer(self, self.runs.store), self.guest_shards)
+        self.shared_runs, self.helper = SharedRunCoordinator(self), DilocoHelper(self)
+        self.network = TrustedAddressReporter(node)
+        self.unfinished = UnfinishedGameTransfer(self)
+        self.replicators = self.shards, self.models  # whose passes people can request
+        shards = (
+            self.shards,
+            self.new_shards,
+            self.merger,
+            ShardRetention(self),
+            self.policy,
+            self.replicator,
+            self.audits,
+        )
         others = self.models, NetRetention(node), self.parts, self.handover, self.runs, self.reader
         self.services = tuple(part.service for part in (*shards, *others, self.shared_runs, self.network))
 
@@ -74,25 +82,27 @@ class Exchange(NodeFiles):
         return blob_handlers(
             self.catalogue,
             lambda: self.node.installer.installed,
-            self.awaited,
+            self.awaited_champions,
             lambda: self.withdrawn.known,
-            self.fetcher.arriving,
+            self.fetcher.incoming,
             self.speed,
             self._get_receipts,
         )
 
     @property
-    def root(self) -> str:
+    def manifest_root(self) -> str:
         """The digest over the list of files that this node holds, as of the last scan; for heartbeats."""
-        return self.catalogue.latest.root
+        return self.catalogue.last_scan.root
 
-    def awaited(self) -> dict[str, PendingNetDownload]:
+    def awaited_champions(self) -> dict[str, PendingNetDownload]:
         """The champions that are not installed here yet, by digest."""
         if not should_install_champions(self.node.state, self.node.name):
             return {}
-        installed, champions = self.node.installer.installed, champions_of(self.node.state)
+        installed, champions = self.node.installer.installed, champion_digests(self.node.state)
         return {
-            sha256: self.models.awaited(sha256) for game, sha256 in champions.items() if installed.get(game) != sha256
+            sha256: self.models.download_progress(sha256)
+            for game, sha256 in champions.items()
+            if installed.get(game) != sha256
         }
 
     def _get_receipts(self) -> Receipts:
@@ -114,7 +124,7 @@ class Exchange(NodeFiles):
     @property
     def awaited_nets(self) -> Mapping[str, Mapping[str, PendingNetDownload]]:
         """Champions that are not installed yet, by node and digest."""
-        return {**self.peers.awaited, self.node.name: self.awaited()}
+        return {**self.peers.awaited_champions, self.node.name: self.awaited_champions()}
 
     @property
     def all_receipts(self) -> Mapping[str, Receipts]:
@@ -130,8 +140,8 @@ class Exchange(NodeFiles):
     @property
     def lost(self) -> Set[str]:
         """Nets that no node can send."""
-        return self.models.lost
+        return self.models.lost_nets
 
     def withdrawn_since(self) -> Mapping[str, float]:
         """Guests whose results are no longer used, and since when."""
-        return self.withdrawn.since
+        return self.withdrawn.withdrawal_times

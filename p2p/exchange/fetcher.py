@@ -1,4 +1,4 @@
-"""Fetcher: brings one file to this node from any nodes that hold it, verifies it and moves it into place.
+"""FileFetcher: brings one file to this node from any nodes that hold it, verifies it and moves it into place.
 
     path = await fetcher.fetch(sha256, "net", "hex8_2p", ["node-2", "node-3"])
 
@@ -31,10 +31,16 @@ from managers.cluster.net_reports import SENDERS_MAX, NetDownloadReceipt
 from managers.files.ref import SIZE_MAX, FileKind, FileRef
 from managers.runtime.machine_conditions import wall_time
 from managers.state.record import append_bounded
-from p2p.exchange.arriving import ArrivingFile, ArrivingFiles
-from p2p.exchange.catalogue import Catalogue
-from p2p.exchange.download import Download, FetchError, HolderLimits, Throttle, unpaced
-from p2p.exchange.download_installer import Admit, DownloadInstaller, ReadFirst, check_manifest, local_path
+from p2p.exchange.arriving import IncomingFile, IncomingFiles
+from p2p.exchange.catalogue import FileCatalogue
+from p2p.exchange.download import DownloadTimeouts, FetchError, ParallelDownload, Throttle, no_throttle
+from p2p.exchange.download_installer import (
+    AdmitNet,
+    DownloadInstaller,
+    ShardValidator,
+    find_local_file,
+    validate_manifest,
+)
 from p2p.exchange.partial_file import PartialFile
 from p2p.exchange.refs import CHUNKS_MAX, NET_CHUNK_BYTES, ChunkList
 from p2p.exchange.spread_download import ChainDownload
@@ -53,35 +59,35 @@ LIST_S = 30.0  # for a list of chunks: the holder may have to read the file firs
 OTHERS_S = 2.0
 SMALL_S = 20.0  # for a file of one chunk
 RECEIPTS_MAX = 2048  # of the latest nets; most never become champion
-HOLDER_LIMITS = HolderLimits()
+HOLDER_LIMITS = DownloadTimeouts()
 
 logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class _Wanted:
+class _FetchRequest:
     """A file to fetch."""
 
     sha256: str
     kind: FileKind
     game: str
     ref: FileRef | None  # what another node has reported about it
-    read: ReadFirst | None  # of a shard that must be read first
+    validate: ShardValidator | None  # of a shard that must be read first
     strategy: SyncStrategyName  # of a net
 
     def __str__(self) -> str:
         return f"{self.kind} {self.sha256[:16]} of {self.game}"
 
 
-class Fetcher:
+class FileFetcher:
     """Fetches files; any number of callers at once."""
 
     def __init__(
         self,
         calls: NodeCalls,
-        catalogue: Catalogue,
-        admit: Admit,
-        limits: HolderLimits = HOLDER_LIMITS,
+        catalogue: FileCatalogue,
+        admit: AdmitNet,
+        limits: DownloadTimeouts = HOLDER_LIMITS,
         plans: RelayChainPlanner | None = None,
     ) -> None:
         """`admit` registers a net that has been downloaded. Without `plans`, every file comes from its holders."""
@@ -91,7 +97,7 @@ class Fetcher:
         self._installer = DownloadInstaller(catalogue.folder, admit)
         self._limits = limits
         self._plans = plans
-        self.arriving = ArrivingFiles()
+        self.incoming = IncomingFiles()
         self.receipts: dict[str, NetDownloadReceipt] = {}  # by digest
         self._slots = TransferSlots(FETCHES_MAX)
         self._shard_slots = TransferSlots(SHARD_FETCHES_MAX)
@@ -104,8 +110,8 @@ class Fetcher:
         game: str,
         holders: Sequence[str],
         ref: FileRef | None = None,
-        throttle: Throttle = unpaced,
-        read: ReadFirst | None = None,
+        throttle: Throttle = no_throttle,
+        read: ShardValidator | None = None,
         *,
         strategy: SyncStrategyName = "hybrid",
     ) -> Path:
@@ -115,57 +121,59 @@ class Fetcher:
         FetchError when no holder has it or what they send is invalid; StorageError when the disk fails.
         """
         async with self._locks.setdefault(sha256, asyncio.Lock()):
-            known = await asyncio.to_thread(local_path, self._folder, sha256, kind, game)
+            known = await asyncio.to_thread(find_local_file, self._folder, sha256, kind, game)
             if known is not None:
                 return known
-            return await self._fetch(_Wanted(sha256, kind, game, ref, read, strategy), holders, throttle)
+            return await self._download_and_install(
+                _FetchRequest(sha256, kind, game, ref, read, strategy), holders, throttle
+            )
 
-    async def _fetch(self, wanted: _Wanted, holders: Sequence[str], throttle: Throttle) -> Path:
+    async def _download_and_install(self, wanted: _FetchRequest, holders: Sequence[str], throttle: Throttle) -> Path:
         sha256, kind, game = wanted.sha256, wanted.kind, wanted.game
         if not holders:
             raise FetchError(f"{wanted}: no reachable node has it")
-        slots, beside = self._slots, None
+        slots, manifest = self._slots, None
         if kind == "shard":
             slots = self._shard_slots
-            async with slots.take(kind):
-                beside = await self._manifest(wanted, holders)
+            async with slots.acquire(kind):
+                manifest = await self._fetch_shard_manifest(wanted, holders)
         problems: dict[str, str] = {}  # what was wrong, by holder
-        async for content, group in self._groups(wanted, holders, problems):
+        async for content, group in self._group_by_chunk_list(wanted, holders, problems):
             folder = self._folder.incoming_nets if kind == "net" else self._folder.incoming
             file = PartialFile(folder, sha256, content)
-            async with self.arriving.receive(file, lingers=kind == "net") as arriving:
+            async with self.incoming.track_download(file, lingers=kind == "net") as incoming:
                 if kind == "net" and self._plans is not None and wanted.strategy != "broadcast":
                     is_ephemeral = wanted.strategy == "ephemeral"
                     get_parent = partial(
                         self._plans.request_parent, sha256, group, len(content.chunks), is_ephemeral=is_ephemeral
                     )
                     await ChainDownload(
-                        self._calls, arriving, self._limits, get_parent, slots, is_ephemeral=is_ephemeral
+                        self._calls, incoming, self._limits, get_parent, slots, is_ephemeral=is_ephemeral
                     ).run()
-                download = Download(self._calls, arriving, self._limits, self._pace(kind, throttle))
-                if not (complete := arriving.share == 1):
-                    async with slots.take(kind):
+                download = ParallelDownload(self._calls, incoming, self._limits, self._build_throttle(kind, throttle))
+                if not (complete := incoming.received_share == 1):
+                    async with slots.acquire(kind):
                         complete = await download.run(group)
                 problems |= download.failed
-                if complete and await asyncio.to_thread(file.whole):
+                if complete and await asyncio.to_thread(file.verify_or_delete):
                     if kind == "net":
-                        self._catalogue.note_download(sha256, content)
-                        self._record_receipt(wanted, arriving)
+                        self._catalogue.cache_verified_chunks(sha256, content)
+                        self._record_receipt(wanted, incoming)
                     if kind == "shard" and wanted.ref is not None:
                         await asyncio.to_thread(self._catalogue.shards.guests.record_copy, wanted.ref)
-                    return await self._installer.install(file, sha256, kind, game, beside, wanted.read)
+                    return await self._installer.install(file, sha256, kind, game, manifest, wanted.validate)
             for holder in group if complete else ():
                 problems[holder] = "it reports chunk digests that do not match the file"
                 logger.warning("blob %s: no longer asking %s: %s", sha256[:16], holder, problems[holder])
         reasons = "; ".join(dict.fromkeys(problems.values()))
         raise FetchError(f"{wanted} cannot be fetched: {reasons}")
 
-    def _record_receipt(self, wanted: _Wanted, arriving: ArrivingFile) -> None:
-        bytes_from = dict(arriving.bytes_from.most_common(SENDERS_MAX))
+    def _record_receipt(self, wanted: _FetchRequest, incoming: IncomingFile) -> None:
+        bytes_from = dict(incoming.bytes_from.most_common(SENDERS_MAX))
         receipt = NetDownloadReceipt(strategy=wanted.strategy, at=round(wall_time(), 2), bytes_from=bytes_from)
         self.receipts = append_bounded(self.receipts, wanted.sha256, receipt, RECEIPTS_MAX)
 
-    def _pace(self, kind: FileKind, throttle: Throttle) -> Throttle:
+    def _build_throttle(self, kind: FileKind, throttle: Throttle) -> Throttle:
         """Return a throttle that also gives way to more urgent files."""
 
         async def pace(size: int) -> None:
@@ -174,8 +182,8 @@ class Fetcher:
 
         return pace
 
-    async def _groups(
-        self, wanted: _Wanted, holders: Sequence[str], problems: dict[str, str]
+    async def _group_by_chunk_list(
+        self, wanted: _FetchRequest, holders: Sequence[str], problems: dict[str, str]
     ) -> AsyncIterator[tuple[ChunkList, Sequence[str]]]:
         """Yield the reported chunk lists with their holders: the one that fits `ref` first, then the largest group."""
         sha256, ref = wanted.sha256, wanted.ref
@@ -183,15 +191,17 @@ class Fetcher:
             yield ChunkList(size_bytes=ref.size_bytes, chunks=(sha256,)), holders  # if `ref` has the right size
         queried = holders[:HOLDERS_MAX]
         groups: dict[ChunkList, list[str]] = {}
-        for holder, content in (await self._lists(wanted, queried, problems)).items():
+        for holder, content in (await self._fetch_chunk_lists(wanted, queried, problems)).items():
             groups.setdefault(content, []).append(holder)
         fits = None if ref is None else ref.chunks
         for content in sorted(groups, key=lambda it: (it.digest != fits, -len(groups[it]))):
             yield content, groups[content]
 
-    async def _lists(self, wanted: _Wanted, holders: Sequence[str], problems: dict[str, str]) -> dict[str, ChunkList]:
+    async def _fetch_chunk_lists(
+        self, wanted: _FetchRequest, holders: Sequence[str], problems: dict[str, str]
+    ) -> dict[str, ChunkList]:
         """Return the chunk lists that holders report; after the first one, stop when no other comes within OTHERS_S."""
-        tasks = {asyncio.ensure_future(self._list(wanted, holder, problems)): holder for holder in holders}
+        tasks = {asyncio.ensure_future(self._fetch_chunk_list(wanted, holder, problems)): holder for holder in holders}
         late, found = set(tasks), dict[str, ChunkList]()
         try:
             while late:
@@ -208,7 +218,7 @@ class Fetcher:
             await asyncio.gather(*late, return_exceptions=True)
         return {holder: found[holder] for holder in holders if holder in found}
 
-    async def _list(self, wanted: _Wanted, holder: str, problems: dict[str, str]) -> ChunkList | None:
+    async def _fetch_chunk_list(self, wanted: _FetchRequest, holder: str, problems: dict[str, str]) -> ChunkList | None:
         """Return the chunk list that a holder reports.
 
         None, with the reason in `problems`, when it has no valid one.
@@ -226,13 +236,13 @@ class Fetcher:
         except ValidationError:
             problems[holder] = f"{holder}: sent no chunk list"
         else:
-            if content.sound and content.size_bytes <= SIZE_MAX:
+            if content.is_consistent and content.size_bytes <= SIZE_MAX:
                 return content
             problems[holder] = f"{holder}: its chunk list does not match the file size"
         logger.warning("blob %s: no longer asking %s: %s", wanted.sha256[:16], holder, problems[holder])
         return None
 
-    async def _manifest(self, wanted: _Wanted, holders: Sequence[str]) -> bytes:
+    async def _fetch_shard_manifest(self, wanted: _FetchRequest, holders: Sequence[str]) -> bytes:
         """Return the manifest of a shard; FetchError when no holder has it or it describes another shard."""
         sha256 = None if wanted.ref is None else wanted.ref.manifest
         if sha256 is None:
@@ -241,12 +251,12 @@ class Fetcher:
         try:
             while waiting or queried:
                 if waiting:
-                    queried.add(asyncio.ensure_future(self._small(waiting.pop(0), sha256)))
+                    queried.add(asyncio.ensure_future(self._fetch_small_blob(waiting.pop(0), sha256)))
                 timeout_s = OTHERS_S if waiting else None
                 done, queried = await asyncio.wait(queried, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
                 for content in (task.result() for task in done):
                     if hashlib.sha256(content).hexdigest() == sha256:
-                        check_manifest(content, wanted.sha256, wanted.game)
+                        validate_manifest(content, wanted.sha256, wanted.game)
                         return content
         finally:
             for task in queried:
@@ -254,7 +264,7 @@ class Fetcher:
             await asyncio.gather(*queried, return_exceptions=True)
         raise FetchError(f"{wanted}: none of {', '.join(holders)} has this shard's manifest")
 
-    async def _small(self, holder: str, sha256: str) -> bytes:
+    async def _fetch_small_blob(self, holder: str, sha256: str) -> bytes:
         """Return a small file; empty when the holder does not send it."""
         try:
             return await self._calls.request(

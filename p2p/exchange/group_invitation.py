@@ -13,7 +13,7 @@ from managers.state.jobs import Job
 from managers.state.ports import LaunchError
 from managers.state.tasks import HelperTask
 from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
-from p2p.exchange.round_transfer import WeightsRef, fetch_weights, offer_weights
+from p2p.exchange.round_transfer import WeightsRef, fetch_weights, serve_weights
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ddp.protocol import ENDPOINT, GroupEndpoint
@@ -35,7 +35,7 @@ async def build_invitation(files: NodeFiles, run: Job, endpoint: GroupEndpoint) 
     path = await asyncio.to_thread(lambda: next(files.node.folder.run(run.id).rglob(WINDOW), None))
     if path is None:
         raise StorageError(f"{run.id} has no training window")
-    return GroupInvitation(endpoint=endpoint, window=await offer_weights(files, path))
+    return GroupInvitation(endpoint=endpoint, window=await serve_weights(files, path))
 
 
 async def fetch_invitation(files: NodeFiles, job: Job, task: HelperTask) -> str:

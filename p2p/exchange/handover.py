@@ -19,7 +19,7 @@ from p2p.exchange.audits.guest_handover import GuestHandover
 from p2p.exchange.download import FetchError
 from p2p.exchange.net_eviction import unneeded_nets
 from p2p.exchange.node_files import NodeFiles
-from p2p.exchange.replicas import LivingNodes, nodes_of, wanted_here
+from p2p.exchange.replicas import LiveNodes, holder_names, shards_to_replicate
 from ringrift_core.errors import StorageError
 
 POLL_S = 5.0
@@ -30,27 +30,27 @@ FAILED_MAX = 10_000  # digests that are remembered
 logger = logging.getLogger(__name__)
 
 
-class Handover:
+class DrainHandover:
     """Fetches files that only such nodes hold, and finds what only one node has."""
 
     def __init__(self, files: NodeFiles, guests: GuestHandover) -> None:
         self._guests = guests
         self._files, self._node = files, files.node
         self._failed: dict[str, None] = {}  # files that could not be fetched; they are tried again after all others
-        self.service = periodic_service("HANDOVER", POLL_S, self.copy_endangered, timeout_s=STEP_S)
+        self.service = periodic_service("HANDOVER", POLL_S, self.copy_at_risk_files, timeout_s=STEP_S)
 
-    async def copy_endangered(self) -> int:
+    async def copy_at_risk_files(self) -> int:
         """Fetch what this node should copy, by the manifests that SHARD_SYNC has read; return how many files came."""
-        alive = self._files.alive()
-        wanted = await self._find_endangered(alive.without_audited)
+        alive = self._files.live_nodes()
+        wanted = await self._find_at_risk_files(alive.without_audited)
         if alive.audited:
-            wanted += await self._guests.find_results(alive)
+            wanted += await self._guests.find_uncopied_results(alive)
         wanted.sort(key=lambda it: it[0].sha256 in self._failed)
-        return sum([await self._bring(ref, holders) for ref, holders in wanted[:FETCHES_PER_PASS]])
+        return sum([await self._try_fetch(ref, holders) for ref, holders in wanted[:FETCHES_PER_PASS]])
 
-    async def _find_endangered(self, alive: LivingNodes) -> list[tuple[FileRef, list[str]]]:
+    async def _find_at_risk_files(self, alive: LiveNodes) -> list[tuple[FileRef, list[str]]]:
         leaving = (alive.draining | alive.spot) - {alive.me}
-        if not leaving or alive.me not in alive.keeping:
+        if not leaving or alive.me not in alive.non_draining:
             return []
         mine = {ref.sha256 for ref in (await self._files.catalogue.contents()).refs} | unneeded_nets(self._node.state)
         wanted = list[tuple[FileRef, list[str]]]()
@@ -59,28 +59,28 @@ class Handover:
             at_risk = {
                 sha256: found
                 for sha256, found in holders.items()
-                if leaving.issuperset(nodes_of(found)) and any(self._expected(*it) for it in found)
+                if leaving.issuperset(holder_names(found)) and any(self._is_plausible_holder(*it) for it in found)
             }
-            wanted += ((ref, nodes_of(holders[ref.sha256])) for ref in wanted_here(at_risk, mine, alive))
+            wanted += ((ref, holder_names(holders[ref.sha256])) for ref in shards_to_replicate(at_risk, mine, alive))
         return wanted
 
-    async def only_at(self, node: str) -> tuple[FileRef, ...] | None:
+    async def list_unreplicated(self, node: str) -> tuple[FileRef, ...] | None:
         """The files of a node of which no other node has a lasting copy; None if their list is not known."""
         if self._files.policy.is_audited(node):
-            return await self._guests.only_at(node)
+            return await self._guests.list_unreplicated(node)
         found: tuple[FileRef, ...] = ()
         for pause_s in (0.0, SCAN_S):  # a manifest may be that old: then the next one has a file that is new
             await asyncio.sleep(pause_s)
-            alive = self._files.alive().without_audited
+            alive = self._files.live_nodes().without_audited
             await self._files.peers.refresh(alive.nodes)
             if node != alive.me and node not in self._files.peers.champions:
                 return None
             mine = (await self._files.catalogue.contents()).refs
-            if found := tuple(self._only_at(node, mine, alive)):
+            if found := tuple(self._find_sole_copies(node, mine, alive)):
                 break
         return found
 
-    def _only_at(self, node: str, mine: Collection[FileRef], alive: LivingNodes) -> Iterator[FileRef]:
+    def _find_sole_copies(self, node: str, mine: Collection[FileRef], alive: LiveNodes) -> Iterator[FileRef]:
         unneeded = unneeded_nets(self._node.state).union(self._files.table.rejected)
         held = {
             sha256: dict(found) for kind in KINDS for sha256, found in self._files.peers.holders_by_digest(kind).items()
@@ -92,10 +92,13 @@ class Handover:
         return (
             refs[node]
             for sha256, refs in held.items()
-            if node in refs and sha256 not in unneeded and not others & refs.keys() and self._expected(node, refs[node])
+            if node in refs
+            and sha256 not in unneeded
+            and not others & refs.keys()
+            and self._is_plausible_holder(node, refs[node])
         )
 
-    async def _bring(self, ref: FileRef, holders: list[str]) -> bool:
+    async def _try_fetch(self, ref: FileRef, holders: list[str]) -> bool:
         self._failed.pop(ref.sha256, None)
         try:
             await self._files.fetcher.fetch(ref.sha256, ref.kind, ref.game, holders, ref)
@@ -106,7 +109,7 @@ class Handover:
             return False
         return True
 
-    def _expected(self, node: str, ref: FileRef) -> bool:
+    def _is_plausible_holder(self, node: str, ref: FileRef) -> bool:
         """Whether a node has a reason to hold a file: a guest only nets of the cluster, and results if it may judge."""
         if not self._node.state.is_guest(node) or ref.kind == "shard":
             return True

@@ -19,7 +19,7 @@ from managers.state.jobs import ASSIGNED, Job, JobEndCause, JobStatus, ReportedC
 from managers.state.line import one_line
 from managers.state.ports import JobMessage
 from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
-from p2p.exchange.round_transfer import READY_S, ROUND_S, WeightsRef, fetch_weights, offer_weights
+from p2p.exchange.round_transfer import READY_S, ROUND_S, WeightsRef, fetch_weights, serve_weights
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.ddp.protocol import GroupEndpoint
 from ringrift_core.storage import write_whole
@@ -44,18 +44,18 @@ class HelperTeam:
         self.folder = files.node.folder.rounds(job.id) / size
         self._helpers: dict[str, Job] = {}  # the DiLoCo helpers that are ready, by node
         self._dropped: dict[int, Fail] = {}  # by the fence of a helper job
-        self._joined, self._begun = asyncio.Event(), asyncio.Event()
+        self._joined, self._round_started = asyncio.Event(), asyncio.Event()
 
     def on_report(self, report: JobMessage) -> None:
         """Take a report of the run."""
         if report["event"] == "round":
-            self._begun.set()
+            self._round_started.set()
         elif report["event"] == "rejected" and (helper := self._helpers.get(str(report.get("helper")))):
-            self._drop(helper, report.get("reason"))
+            self._drop_helper(helper, report.get("reason"))
         elif report["event"] == "helper_dropped":
-            for job in self._list_assigned():
+            for job in self._list_helper_jobs():
                 if job.id == report.get("job"):
-                    self._drop(job, report.get("reason"))
+                    self._drop_helper(job, report.get("reason"))
         elif report["event"] == "group_failed":
             logger.warning("%s is resuming from its checkpoint: %s", self.job.id, one_line(str(report.get("reason"))))
         elif report["event"] == "group":
@@ -71,8 +71,8 @@ class HelperTeam:
         node = self._files.node
         text = f"the group of {self.job.id} is training at {relative_speed:.0%} of the speed of one machine"
         if node.settings.training.machines == "auto":
-            for job in self._list_assigned():
-                self._drop(job, text, JobEndCause.SLOW_GROUP)
+            for job in self._list_helper_jobs():
+                self._drop_helper(job, text, JobEndCause.SLOW_GROUP)
         elif not self.conditions:
             remedy = "use a faster network or equal machines, or set training.machines to auto"
             self.conditions = (
@@ -88,15 +88,15 @@ class HelperTeam:
                 await self._joined.wait()
                 self._joined.clear()
                 changes: dict[str, Path] = {}
-                while await self._close(changes):
-                    await self._begun.wait()
-                    changes = await self._round()
+                while await self._finish_round(changes):
+                    await self._round_started.wait()
+                    changes = await self._run_round()
 
     async def _track_helpers(self) -> None:
         """Follow the helper jobs in the state, and fail those that were dropped."""
         deadlines: dict[int, float] = {}  # for getting ready, by fence
         while True:
-            assigned = self._list_assigned()
+            assigned = self._list_helper_jobs()
             ready = (job for job in assigned if job.status is JobStatus.RUNNING and job.fence not in self._dropped)
             self._helpers = {job.node: job for job in ready if job.node is not None and _is_diloco(job)}
             if self._helpers:
@@ -106,10 +106,10 @@ class HelperTeam:
                 if job.fence in self._dropped:
                     await self._files.node.proposer(CLIENT).propose(self._dropped[job.fence])
                 elif job.status is JobStatus.LEASED and monotonic() > deadline:
-                    self._drop(job, f"the helper was not ready within {READY_S:g} s")
+                    self._drop_helper(job, f"the helper was not ready within {READY_S:g} s")
             await asyncio.sleep(POLL_S)
 
-    def _list_assigned(self) -> list[Job]:
+    def _list_helper_jobs(self) -> list[Job]:
         return [
             job
             for job in self._files.node.state.jobs.active.values()
@@ -118,26 +118,26 @@ class HelperTeam:
             and (job.task.run_fence, job.task.training.size) == (self.job.fence, self._size)
         ]
 
-    async def _close(self, changes: dict[str, Path]) -> bool:
+    async def _finish_round(self, changes: dict[str, Path]) -> bool:
         """Give the changes to the run; return whether it was asked for another round."""
         closed = ClosedRound(changes=changes, helpers=len(self._helpers))
-        self._begun.clear()
+        self._round_started.clear()
         await asyncio.to_thread(write_whole, self.folder / CLOSED, closed.model_dump_json().encode())
         return closed.helpers > 0
 
-    async def _round(self) -> dict[str, Path]:
+    async def _run_round(self) -> dict[str, Path]:
         """Return the files with the changes that arrive in time, by helper."""
-        start, time = await offer_weights(self._files, self.folder / START), asyncio.get_running_loop().time
+        start, time = await serve_weights(self._files, self.folder / START), asyncio.get_running_loop().time
         allowed_s = (await asyncio.to_thread(read_round_header, self.folder / START)).seconds
         began, helpers, changes = time(), dict(self._helpers), dict[str, Path]()
         limit = asyncio.timeout(ROUND_S + CALL_S)
 
         async def collect(node: str, path: Path) -> None:
             try:
-                ref = await self._request_change(node, start)
+                ref = await self._request_weight_delta(node, start)
                 await fetch_weights(self._files, ref, self.job.game, node, path)
             except (RingriftError, ValidationError) as error:
-                self._drop(helpers[node], error)
+                self._drop_helper(helpers[node], error)
                 return
             if not changes and not limit.expired():
                 limit.reschedule(time() + max(time() - began, allowed_s) + LATE_S)
@@ -149,10 +149,10 @@ class HelperTeam:
                     group.create_task(collect(node, self.folder / f"{index}-{CHANGE}"))
         except TimeoutError:
             for node in helpers.keys() - changes.keys():
-                self._drop(helpers[node], "its change did not arrive in time")
+                self._drop_helper(helpers[node], "its change did not arrive in time")
         return changes
 
-    async def _request_change(self, node: str, start: WeightsRef) -> WeightsRef:
+    async def _request_weight_delta(self, node: str, start: WeightsRef) -> WeightsRef:
         path, body = f"/cluster/runs/{self.job.id}/rounds", start.model_dump_json().encode()
         calls = self._files.calls
         response = await calls.request(
@@ -160,7 +160,7 @@ class HelperTeam:
         )
         return WeightsRef.model_validate_json(response)
 
-    def _drop(self, helper: Job, why: object, cause: ReportedCause | None = None) -> None:
+    def _drop_helper(self, helper: Job, why: object, cause: ReportedCause | None = None) -> None:
         if helper.fence not in self._dropped:
             logger.warning("%s is continuing without help from %s: %s", self.job.id, helper.node, why)
             reason = f"dropped from {self.job.id}: {why}"

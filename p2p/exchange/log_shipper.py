@@ -40,7 +40,7 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class PendingFailure:
+class PendingFailureLog:
     """A failed attempt whose tail some holder still lacks."""
 
     job: Job
@@ -53,7 +53,7 @@ class PendingFailure:
     backoff_s: float = TICK_S / 2
 
 
-def rank_holders(state: ClusterState, silent: Collection[str]) -> list[str]:
+def rank_log_holders(state: ClusterState, silent: Collection[str]) -> list[str]:
     """The online nodes that may store tails, the most permanent first; never guests."""
     leader = state.roles[LEADER].node if LEADER in state.roles else None
     members = [member for member in state.members.values() if not member.is_guest and member.node not in silent]
@@ -83,7 +83,7 @@ class LogShipper:
         self._secrets = secrets
         self._monotonic = monotonic
         self._wake = asyncio.Event()
-        self._failures: list[PendingFailure] = []
+        self._failures: list[PendingFailureLog] = []
         self._due_at: dict[int, float] = {}  # by fence, as is the next
         self._sent_bytes: dict[int, int] = {}
         self._outdated: dict[str, int] = {}  # the session in which a holder lacked the route
@@ -91,29 +91,29 @@ class LogShipper:
     @property
     def service(self) -> Service:
         """The service that does all sending."""
-        return periodic_service("LOG_SHIPPER", TICK_S, self.ship, timeout_s=ROUND_S, wake=self._wake)
+        return periodic_service("LOG_SHIPPER", TICK_S, self.ship_due_tails, timeout_s=ROUND_S, wake=self._wake)
 
-    async def save_failure(self, job: Job, process: str, reason: str) -> None:
+    async def queue_failure_log(self, job: Job, process: str, reason: str) -> None:
         """Queue the tail of the process that failed, and wait briefly: a failure may get this machine returned."""
-        failure = PendingFailure(job, process, reason)
+        failure = PendingFailureLog(job, process, reason)
         self._failures = [*self._failures, failure][-PENDING_MAX:]
         self._wake.set()
         with suppress(TimeoutError):  # the service keeps trying
             async with asyncio.timeout(FAILURE_WAIT_S):
                 await failure.tried.wait()
 
-    async def ship(self) -> None:
+    async def ship_due_tails(self) -> None:
         """Send the tails that are due."""
         now = self._monotonic()
         failures = [failure for failure in self._failures if failure.retry_at <= now]
         jobs = self._take_due_jobs(now)
         if not failures and not jobs:
             return
-        holders = rank_holders(self._local.state, self._local.silent_nodes)[:COPIES]
+        holders = rank_log_holders(self._local.state, self._local.silent_nodes)[:COPIES]
         others = [holder for holder in holders if holder != self._local.name]
         await asyncio.gather(
-            *(self._ship_failure(failure, holders) for failure in failures),
-            *(self._ship_running(job, others) for job in jobs if others),
+            *(self._ship_failure_log(failure, holders) for failure in failures),
+            *(self._ship_running_log(job, others) for job in jobs if others),
         )
 
     def _take_due_jobs(self, now: float) -> list[Job]:
@@ -129,19 +129,19 @@ class LogShipper:
                 due.append(job)
         return due
 
-    async def _ship_running(self, job: Job, holders: list[str]) -> None:
-        upload = await self._read_upload(job, job.id, None)
+    async def _ship_running_log(self, job: Job, holders: list[str]) -> None:
+        upload = await self._read_redacted_tail(job, job.id, None)
         if upload.end in {0, self._sent_bytes.get(job.fence)}:
             return
-        if all(await asyncio.gather(*(self._send(holder, job.id, upload) for holder in holders))):
+        if all(await asyncio.gather(*(self._send_tail(holder, job.id, upload) for holder in holders))):
             self._sent_bytes[job.fence] = upload.end
 
-    async def _ship_failure(self, failure: PendingFailure, holders: list[str]) -> None:
-        failure.upload = upload = failure.upload or await self._read_upload(
+    async def _ship_failure_log(self, failure: PendingFailureLog, holders: list[str]) -> None:
+        failure.upload = upload = failure.upload or await self._read_redacted_tail(
             failure.job, failure.process, failure.reason
         )
         lacking = [holder for holder in holders if holder not in failure.settled]
-        results = await asyncio.gather(*(self._send(holder, failure.job.id, upload) for holder in lacking))
+        results = await asyncio.gather(*(self._send_tail(holder, failure.job.id, upload) for holder in lacking))
         failure.settled.update(holder for holder, is_settled in zip(lacking, results, strict=True) if is_settled)
         failure.tried.set()
         if holders and all(results):
@@ -150,7 +150,7 @@ class LogShipper:
             failure.retry_at = self._monotonic() + failure.backoff_s
             failure.backoff_s = backoff_s(failure.backoff_s, 1, RETRY_MAX_S)
 
-    async def _send(self, holder: str, job: str, upload: LogTailUpload) -> bool:
+    async def _send_tail(self, holder: str, job: str, upload: LogTailUpload) -> bool:
         """Give a tail to a holder; False if another try may succeed."""
         local, member = self._local, self._local.state.members.get(holder)
         if member is None or self._outdated.get(holder) == member.session:
@@ -171,7 +171,7 @@ class LogShipper:
             return status in {HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT}
         return True
 
-    async def _read_upload(self, job: Job, process: str, failure: str | None) -> LogTailUpload:
+    async def _read_redacted_tail(self, job: Job, process: str, failure: str | None) -> LogTailUpload:
         folder, secrets = self._local.folder.job_logs, tuple(self._secrets())
 
         def read() -> LogTailUpload:

@@ -8,7 +8,7 @@ from managers.files.shard_table import MissingShards
 ROWS_MAX = 50
 
 
-def missing_of(
+def find_unavailable_shards(
     silent: Mapping[str, Collection[FileRef]], available: Collection[str], merged: Collection[str] = ()
 ) -> tuple[MissingShards, ...]:
     """Return what silent nodes held last and nobody else holds, by configuration and nodes.
@@ -30,10 +30,10 @@ def missing_of(
         MissingShards(
             game=game,
             nodes=nodes,
-            shards=len(of_them),
-            games=sum(it.games for it in of_them),
-            rows=sum(it.rows for it in of_them),
+            shards=len(shards),
+            games=sum(it.games for it in shards),
+            rows=sum(it.rows for it in shards),
         )
-        for (game, nodes), of_them in sorted(found.items())
+        for (game, nodes), shards in sorted(found.items())
     )
     return tuple(rows)[:ROWS_MAX]

@@ -30,10 +30,10 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.tasks import GauntletOutcome
 from p2p.exchange.download import FetchError
-from p2p.exchange.download_installer import local_path
+from p2p.exchange.download_installer import find_local_file
 from p2p.exchange.net_eviction import experiment_nets
-from p2p.exchange.node_files import NodeFiles, champions_of, leader_of
-from p2p.exchange.pass_tracker import PassTracker
+from p2p.exchange.node_files import NodeFiles, champion_digests, current_leader
+from p2p.exchange.pass_tracker import SyncPassTracker
 from p2p.exchange.planned_file import PlannedFile
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet
@@ -62,7 +62,7 @@ class MissingFile:
 
 
 @dataclass(frozen=True, slots=True)
-class FailedFetches:
+class FetchFailureStreak:
     """The failed attempts to fetch a net since the last one that made progress; times are monotonic seconds."""
 
     first_at: float
@@ -81,10 +81,10 @@ class ModelReplicator:
         self._problems: dict[MissingFile, str] = {}  # why the latest attempt to fetch a file failed
         self._here: frozenset[str] = frozenset()  # the champions' nets that are here, as of the latest pass
         self._complete: ClusterState | None = None  # the state of which every file is here
-        self._failures: dict[str, FailedFetches] = {}  # by net
+        self._failures: dict[str, FetchFailureStreak] = {}  # by net
         self._served_at: dict[str, float] = {}  # when a net of each configuration was last requested
         self.wake_installer: Callable[[], None] = lambda: None
-        self.passes = PassTracker()
+        self.passes = SyncPassTracker()
         self.service = periodic_service(
             "MODEL_SYNC", PASS_S, self.fetch_missing, timeout_s=STEP_S, wake=self.passes.wake, min_interval_s=0.2
         )
@@ -92,71 +92,73 @@ class ModelReplicator:
     def on_state_change(self, before: ClusterState, after: ClusterState) -> None:
         """Fetch a new champion without waiting for the next pass, if its strategy is ephemeral."""
         if before.learners is not after.learners:
-            promoted = champions_of(after).items() - champions_of(before).items()
+            promoted = champion_digests(after).items() - champion_digests(before).items()
             if any(self._is_ephemeral(game, sha256) for game, sha256 in promoted):
                 self.passes.wake.set()
 
     def _is_ephemeral(self, game: str, sha256: str) -> bool:
-        return self._files.choose_strategy(game, sha256) == "ephemeral"
+        return self._files.choose_sync_strategy(game, sha256) == "ephemeral"
 
     async def fetch_missing(self) -> int:
         """Fetch what is missing; return how many files came."""
-        self.passes.begin()
-        return self.passes.end(await self._fetch_missing())
+        self.passes.start_pass()
+        return self.passes.finish_pass(await self._run_pass())
 
-    async def _fetch_missing(self) -> int:
+    async def _run_pass(self) -> int:
         state = self._node.state
         if state is self._complete and self.passes.started % REST_PASSES:
             return 0
-        others = self._files.others()
-        missing = await asyncio.to_thread(self._missing, state)
+        others = self._files.live_peers()
+        missing = await asyncio.to_thread(self._list_missing_files, state)
         nets = {it.name for it in missing if it.kind == "net"}
         self._failures = {net: failures for net, failures in self._failures.items() if net in nets}
         for net in () if others else nets:
-            self._note_failure(net)
+            self._record_failure(net)
         self._complete = None if missing else state
         self._paused = {file: passes - 1 for file, passes in self._paused.items() if file in missing and passes > 1}
         self._problems = {file: problem for file, problem in self._problems.items() if file in missing}
-        self._here = frozenset(champions_of(state).values()) - {file.name for file in missing}
+        self._here = frozenset(champion_digests(state).values()) - {file.name for file in missing}
         fetched, deadline = 0, monotonic() + TURN_S
         for file in sorted(missing, key=self._fetch_priority):
             if others and file not in self._paused and monotonic() < deadline:
-                fetched += await self._fetch(file, others)
+                fetched += await self._try_fetch(file, others)
         return fetched
 
     def _fetch_priority(self, file: MissingFile) -> tuple[bool, bool, float]:
         return file.is_archival, file.kind == "net", self._served_at.get(file.game, 0.0)
 
     @property
-    def lost(self) -> frozenset[str]:
+    def lost_nets(self) -> frozenset[str]:
         """The nets that this node has tried to fetch for LOST_S in vain."""
         return frozenset(net for net, failed in self._failures.items() if failed.last_at - failed.first_at >= LOST_S)
 
-    def _note_failure(self, sha256: str) -> None:
-        now, before, file = monotonic(), self._failures.get(sha256), self._files.fetcher.arriving.get(sha256)
-        share = 0.0 if file is None else file.share
+    def _record_failure(self, sha256: str) -> None:
+        now, before, file = monotonic(), self._failures.get(sha256), self._files.fetcher.incoming.get(sha256)
+        share = 0.0 if file is None else file.received_share
         failed = (
-            FailedFetches(now, now, share) if before is None or share > before.share else replace(before, last_at=now)
+            FetchFailureStreak(now, now, share)
+            if before is None or share > before.share
+            else replace(before, last_at=now)
         )
         self._failures = {**self._failures, sha256: failed}  # a new dict, because deciders read it in a thread
 
-    def planned(self) -> Iterator[PlannedFile]:
+    def planned_fetches(self) -> Iterator[PlannedFile]:
         """Yield the files that the next passes will fetch; works on the disk."""
-        for file in self._missing(self._node.state):
+        for file in self._list_missing_files(self._node.state):
             nodes = self._files.peers.holders_by_stem(file.name) or ((file.maker,) if file.maker else ())
             yield PlannedFile(kind=file.kind, game=file.game, name=file.name, nodes=nodes)
 
-    def awaited(self, sha256: str) -> PendingNetDownload:
+    def download_progress(self, sha256: str) -> PendingNetDownload:
         """How much of a champion's net is here, and why the latest attempt to fetch it failed."""
-        file = self._files.fetcher.arriving.get(sha256)
-        share = 1.0 if sha256 in self._here else 0.0 if file is None else file.share
+        file = self._files.fetcher.incoming.get(sha256)
+        share = 1.0 if sha256 in self._here else 0.0 if file is None else file.received_share
         problem = next((problem for file, problem in self._problems.items() if file.name == sha256), "")
         return PendingNetDownload(share=share, problem=problem)
 
-    def _missing(self, state: ClusterState) -> list[MissingFile]:
-        wanted = missing_files(state)
-        if leader_of(state) == self._node.name:
-            wanted = chain(wanted, files_of_leader(state, self._node.folder))
+    def _list_missing_files(self, state: ClusterState) -> list[MissingFile]:
+        wanted = files_all_nodes_need(state)
+        if current_leader(state) == self._node.name:
+            wanted = chain(wanted, files_leader_needs(state, self._node.folder))
         elif not should_install_champions(state, self._node.name):
             return []
         elif is_large_cluster(state) and self._node.name not in state.voters:  # it cannot be the next leader
@@ -164,40 +166,40 @@ class ModelReplicator:
         files = {file.name: file for file in wanted}
         if self._node.name in state.acting_voters:
             tested = (MissingFile("net", game, net, None) for net, game in experiment_nets(state).items())
-            files |= {file.name: file for file in chain(named_nets(state), tested) if file.name not in files}
+            files |= {file.name: file for file in chain(user_named_nets(state), tested) if file.name not in files}
         folder = self._node.folder
-        return [file for file in files.values() if local_path(folder, file.name, file.kind, file.game) is None]
+        return [file for file in files.values() if find_local_file(folder, file.name, file.kind, file.game) is None]
 
-    async def _fetch(self, file: MissingFile, others: frozenset[str]) -> bool:
+    async def _try_fetch(self, file: MissingFile, others: frozenset[str]) -> bool:
         try:
             if file.kind == "net":
-                await self._net(file)
+                await self._fetch_net(file)
             else:
-                await self._result(file, others)
+                await self._fetch_result_file(file, others)
         except (FetchError, StorageError) as error:
             pause = EPHEMERAL_PAUSE_PASSES if self._is_ephemeral(file.game, file.name) else PAUSE_PASSES
             self._paused[file] = ARCHIVE_PAUSE_PASSES if file.is_archival and file in self._problems else pause
             self._problems[file] = str(error)
             if file.kind == "net" and isinstance(error, FetchError):  # else the fault is this node's
-                self._note_failure(file.name)
-            self.passes.note(str(error))
+                self._record_failure(file.name)
+            self.passes.record_problem(str(error))
             logger.warning("MODEL_SYNC: %s", error)
             return False
         logger.info("MODEL_SYNC: received %s %s of %s from another node", file.kind, file.name[:16], file.game)
         return True
 
-    async def _net(self, file: MissingFile) -> None:
+    async def _fetch_net(self, file: MissingFile) -> None:
         """Fetch a net; after a failure the leader asks all nodes who has it, so that others can get it from there."""
         self._served_at[file.game] = monotonic()
-        if file in self._problems and leader_of(self._node.state) == self._node.name:
-            alive = self._files.alive()
+        if file in self._problems and current_leader(self._node.state) == self._node.name:
+            alive = self._files.live_nodes()
             # A fleet's lists would fill the leader's link; `fetch_net` tries the players among them anyway.
             await self._files.peers.refresh(alive.without_audited.nodes - {alive.me})
         await self._files.fetch_net(file.game, file.name)
         if self._is_ephemeral(file.game, file.name):
             self.wake_installer()
 
-    async def _result(self, file: MissingFile, others: frozenset[str]) -> None:
+    async def _fetch_result_file(self, file: MissingFile, others: frozenset[str]) -> None:
         """Fetch a gauntlet or a match."""
         found = self._files.peers.find_by_stem(file.kind, file.game, file.name)
         for nodes in (others & {file.maker}, others):
@@ -211,7 +213,7 @@ class ModelReplicator:
         await self._files.fetcher.fetch(ref.sha256, file.kind, file.game, ordered, ref)
 
 
-def missing_files(state: ClusterState) -> Iterator[MissingFile]:
+def files_all_nodes_need(state: ClusterState) -> Iterator[MissingFile]:
     """Yield the files that every node should have. Pure."""
     for learner in state.learners.values():
         if learner.champion is not None:
@@ -223,7 +225,7 @@ def missing_files(state: ClusterState) -> Iterator[MissingFile]:
             yield MissingFile("gauntlet", learner.game, net.gauntlet, _find_gauntlet_node(state, net.gauntlet))
 
 
-def named_nets(state: ClusterState) -> Iterator[MissingFile]:
+def user_named_nets(state: ClusterState) -> Iterator[MissingFile]:
     """Yield the nets that users have named. Pure."""
     for game, learner in state.learners.items():
         for net in learner.nets.values():
@@ -231,7 +233,7 @@ def named_nets(state: ClusterState) -> Iterator[MissingFile]:
                 yield MissingFile("net", game, net.sha256, trainer_node(state, game, net.sha256), is_archival=True)
 
 
-def files_of_leader(state: ClusterState, folder: NodeFolder) -> Iterator[MissingFile]:
+def files_leader_needs(state: ClusterState, folder: NodeFolder) -> Iterator[MissingFile]:
     """Yield the files that the leader should have besides; reads the gauntlets that are here."""
     for learner in state.learners.values():
         if learner.current is not None:

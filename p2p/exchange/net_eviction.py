@@ -29,12 +29,16 @@ def choose_evicted_nets(
     if not state.is_rented(node):
         unneeded = unneeded_nets(state)
         spare = [net for net in held if net in unneeded]
-        return spare if shortage_bytes > 0 else _take(spare, held, sum(held[net] for net in spare) - quota_bytes)
-    pinned = set(_pinned_on_rented(state, node))
-    useful = {net for learner in state.learners.values() for net in _in_use(learner)}
+        return (
+            spare
+            if shortage_bytes > 0
+            else _take_until_bytes(spare, held, sum(held[net] for net in spare) - quota_bytes)
+        )
+    pinned = set(_pinned_nets_on_rented(state, node))
+    useful = {net for learner in state.learners.values() for net in _nets_in_use(learner)}
     spare = [net for net in held if net not in pinned and any(net in game.nets for game in state.learners.values())]
     excess_bytes = sum(held[net] for net in spare) - min(quota_bytes, RENTED_CACHE_BYTES)
-    return _take(sorted(spare, key=lambda net: net in useful), held, max(excess_bytes, shortage_bytes))
+    return _take_until_bytes(sorted(spare, key=lambda net: net in useful), held, max(excess_bytes, shortage_bytes))
 
 
 def unneeded_nets(state: ClusterState) -> frozenset[str]:
@@ -43,9 +47,9 @@ def unneeded_nets(state: ClusterState) -> frozenset[str]:
     for learner in state.learners.values():
         nets = list(learner.nets.values())
         fitting = NEWEST_BYTES // len(state.learners) // max([1, *(net.size_bytes for net in nets[-NEWEST:])])
-        needed = {*_pending(learner), *(reign.sha256 for reign in learner.reigns)}
+        needed = {*_current_and_pending_nets(learner), *(reign.sha256 for reign in learner.reigns)}
         old |= {net.sha256 for net in nets[: -min(NEWEST, max(NEWEST_MIN, fitting))]} - needed
-    return frozenset(old - _named_by_jobs(state) - experiment_nets(state).keys())
+    return frozenset(old - _nets_used_by_jobs(state) - experiment_nets(state).keys())
 
 
 def experiment_nets(state: ClusterState) -> dict[str, str]:
@@ -54,30 +58,30 @@ def experiment_nets(state: ClusterState) -> dict[str, str]:
     return {net: design.game for design in designs for net in design.nets}
 
 
-def _pinned_on_rented(state: ClusterState, node: str) -> Iterator[str | None]:
+def _pinned_nets_on_rented(state: ClusterState, node: str) -> Iterator[str | None]:
     """The nets of a node's jobs and of experiments, and those that it has trained and the leader may not have."""
     yield from experiment_nets(state)
     for job in state.jobs.on(node):
         yield from (*required_nets(job.task), state.learner(job.game).player)
     for game, learner in state.learners.items():
-        yield from (net for net in _pending(learner) if net and trainer_node(state, game, net) == node)
+        yield from (net for net in _current_and_pending_nets(learner) if net and trainer_node(state, game, net) == node)
 
 
-def _pending(learner: Learner) -> Iterator[str | None]:
+def _current_and_pending_nets(learner: Learner) -> Iterator[str | None]:
     yield learner.current
     yield from (net.sha256 for net in learner.nets.values() if net.name or net.status is NetStatus.CANDIDATE)
     yield from (net.sha256 for net in passed_nets(learner))
 
 
-def _in_use(learner: Learner) -> set[str | None]:
-    return {*_pending(learner), learner.champion, *learner.anchor_nets(ANCHORS)}
+def _nets_in_use(learner: Learner) -> set[str | None]:
+    return {*_current_and_pending_nets(learner), learner.champion, *learner.anchor_nets(ANCHORS)}
 
 
-def _named_by_jobs(state: ClusterState) -> set[str]:
+def _nets_used_by_jobs(state: ClusterState) -> set[str]:
     return {sha256 for job in state.jobs.active.values() for sha256 in required_nets(job.task)}
 
 
-def _take(nets: Iterable[str], sizes: Mapping[str, int], wanted_bytes: int) -> list[str]:
+def _take_until_bytes(nets: Iterable[str], sizes: Mapping[str, int], wanted_bytes: int) -> list[str]:
     """The first nets that add up to `wanted_bytes`."""
     taken = []
     for net in nets:

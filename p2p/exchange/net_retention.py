@@ -14,7 +14,7 @@ from managers.local_node import LocalNode
 from managers.runtime.every import periodic_service
 from p2p.exchange.net_eviction import choose_evicted_nets
 from p2p.exchange.partial_file import SUFFIX
-from p2p.exchange.retention import DEADLINE_S, GAME_RETENTION, GB, SPARE_GB, lacking_bytes
+from p2p.exchange.retention import DEADLINE_S, GAME_RETENTION, GB, SPARE_GB, disk_shortage_bytes
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, Stage
 from ringrift_core.training.run_folder import CANDIDATE, STATE
@@ -45,24 +45,24 @@ class NetRetention:
     def delete_unneeded(self) -> int:
         """Delete the oldest nets beyond the quota, and more if the disk is nearly full; return how many."""
         node = self._node
-        self._trim_ended_runs()
-        if lacking_bytes(node) > 0:
+        self._delete_old_run_weights()
+        if disk_shortage_bytes(node) > 0:
             self._delete_stalled_downloads()
-        held, quota = self._list_nets(), int(node.settings.exchange.nets_gb * GB)
-        chosen = choose_evicted_nets(node.state, node.name, held, quota, lacking_bytes(node))
+        held, quota = self._list_deletable_nets(), int(node.settings.exchange.nets_gb * GB)
+        chosen = choose_evicted_nets(node.state, node.name, held, quota, disk_shortage_bytes(node))
         if deleted := sum(map(self._registry.remove, chosen)):
             logger.info("NET_RETENTION: deleted %d old nets that are no longer needed", deleted)
-        if node.state.is_rented(node.name) and lacking_bytes(node) > (SPARE_GB - LAST_RESORT_GB) * GB:
-            deleted += self._delete_rivals()
+        if node.state.is_rented(node.name) and disk_shortage_bytes(node) > (SPARE_GB - LAST_RESORT_GB) * GB:
+            deleted += self._delete_rival_nets()
         return deleted
 
-    def _list_nets(self) -> dict[str, int]:
+    def _list_deletable_nets(self) -> dict[str, int]:
         """The sizes of the nets that the registry can delete, oldest first."""
         versions = (net for game in self._node.state.learners for net in self._registry.versions(ConfigKey.parse(game)))
         ordered = sorted(versions, key=lambda net: net.registered_at)
         return {net.sha256: net.size_bytes for net in ordered if net.stage is not Stage.PRODUCTION}
 
-    def _delete_rivals(self) -> int:
+    def _delete_rival_nets(self) -> int:
         """Delete the larger nets that lost a contest here; the next contest enlarges the current net again."""
         idle = self._node.state.learners.keys() - {job.game for job in self._node.jobs.training_jobs}
         paths = [path for path in map(self._node.folder.rival, idle) if path.exists()]
@@ -71,7 +71,7 @@ class NetRetention:
             path.unlink(missing_ok=True)
         return len(paths)
 
-    def _trim_ended_runs(self) -> None:
+    def _delete_old_run_weights(self) -> None:
         """Delete the weights of all but the latest ended trainings; their losses and settings stay."""
         folder, finished = self._node.folder, self._node.state.jobs.finished
         runs = (folder.run(path.name) for path in folder.jobs.glob("*") if path.name in finished)

@@ -7,7 +7,9 @@ from managers.state.cluster_state import ClusterState
 PLAYERS_MAX = 3
 
 
-def rented_sources(state: ClusterState, game: str, likely: Iterable[str | None], alive: Collection[str]) -> list[str]:
+def choose_rented_sources(
+    state: ClusterState, game: str, likely: Iterable[str | None], alive: Collection[str]
+) -> list[str]:
     """The living rented machines among the `likely` holders, then those with the oldest jobs of the configuration."""
 
     def usable(nodes: Iterable[str | None]) -> list[str]:

@@ -16,7 +16,7 @@ CHECK_S = 5.0
 TIMEOUT_S = 3600.0  # a proposal waits for a leader
 
 
-class NetworkReporter:
+class TrustedAddressReporter:
     """Follows the setting and the machine's interfaces."""
 
     def __init__(self, node: LocalNode) -> None:
@@ -24,7 +24,7 @@ class NetworkReporter:
         self.conditions: tuple[Condition, ...] = ()
         self.service = Service(name=NAME, run=self._run)
 
-    async def report(self) -> None:
+    async def publish_address(self) -> None:
         """Propose the address and the GPU model if the state has different ones."""
         node, address = self._node, await self._find_address()
         member = node.state.members.get(node.name)
@@ -37,7 +37,7 @@ class NetworkReporter:
             await node.proposer(NAME).propose(payload)
 
     async def _run(self, _beat: Beat) -> None:
-        await every(CHECK_S, self.report, timeout_s=TIMEOUT_S)
+        await every(CHECK_S, self.publish_address, timeout_s=TIMEOUT_S)
 
     async def _find_address(self) -> str:
         name, network = self._node.name, self._node.jobs.host.trusted_network

@@ -11,7 +11,7 @@ from managers.runtime.every import periodic_service
 from managers.state.jobs import Job
 from managers.state.ports import JobMessage
 from p2p.exchange.node_files import NodeFiles
-from p2p.exchange.replicas import takers
+from p2p.exchange.replicas import choose_copy_targets
 from ringrift_core.selfplay.manifest import ARRAYS
 
 IDLE_S = 60.0
@@ -20,7 +20,7 @@ OFFER_S = 20.0  # for one shard to be copied
 WAITING_MAX = 100  # shards; what is beyond is left to SHARD_SYNC
 
 
-class NewShards:
+class NewShardPusher:
     """The shards of this node that no other node knows yet."""
 
     def __init__(self, files: NodeFiles, guest_replication: asyncio.Event) -> None:
@@ -29,7 +29,7 @@ class NewShards:
         self._files = files
         self._waiting: list[str] = []  # names of shards
         self._wake = asyncio.Event()
-        self.service = periodic_service("NEW_SHARDS", IDLE_S, self.offer, timeout_s=STEP_S, wake=self._wake)
+        self.service = periodic_service("NEW_SHARDS", IDLE_S, self.push_pending, timeout_s=STEP_S, wake=self._wake)
 
     def on_report(self, _job: Job, report: JobMessage) -> None:
         """Offer the shard that a job reports, if it does."""
@@ -44,13 +44,15 @@ class NewShards:
             self._waiting = [*self._waiting, str(report.get("name")).removesuffix(ARRAYS)][-WAITING_MAX:]
             self._wake.set()
 
-    async def offer(self) -> None:
+    async def push_pending(self) -> None:
         """Have the nodes that should keep the waiting shards copy them now."""
         waiting, self._waiting = set(self._waiting), []
         refs = await self._files.table.list_shards(at_once=True) if waiting else ()
-        alive = self._files.alive().without_audited
+        alive = self._files.live_nodes().without_audited
         async with asyncio.TaskGroup() as group:
             for ref in (it for it in refs if it.stem in waiting):
-                for node in {*takers(ref, [(alive.me, ref)], alive)} - {alive.me}:
+                for node in {*choose_copy_targets(ref, [(alive.me, ref)], alive)} - {alive.me}:
                     body = ref.model_dump_json().encode()
-                    group.create_task(self._files.offer(f"shard {ref.stem}", [node], "/cluster/shards", body, OFFER_S))
+                    group.create_task(
+                        self._files.offer_file(f"shard {ref.stem}", [node], "/cluster/shards", body, OFFER_S)
+                    )

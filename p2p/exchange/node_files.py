@@ -15,15 +15,15 @@ from managers.local_node import LocalNode
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
 from p2p.exchange.audits.policy import AuditPolicySync
-from p2p.exchange.catalogue import Catalogue
+from p2p.exchange.catalogue import FileCatalogue
 from p2p.exchange.download import FetchError
-from p2p.exchange.download_installer import Admit, local_path
-from p2p.exchange.fetcher import Fetcher
-from p2p.exchange.net_sources import rented_sources
-from p2p.exchange.peer_manifests import PeerManifests
-from p2p.exchange.rate_limiter import MBIT_BYTES, RateLimiter
-from p2p.exchange.replicas import LivingNodes
-from p2p.exchange.send_speed import SendSpeed
+from p2p.exchange.download_installer import AdmitNet, find_local_file
+from p2p.exchange.fetcher import FileFetcher
+from p2p.exchange.net_sources import choose_rented_sources
+from p2p.exchange.peer_manifests import PeerManifestCache
+from p2p.exchange.rate_limiter import MBIT_BYTES, BandwidthLimiter
+from p2p.exchange.replicas import LiveNodes
+from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.exchange.spread_plans import RelayChainPlanner
 from p2p.exchange.withdrawn_guests import WithdrawnGuests
 from p2p.net.node_calls import CallError, NodeCalls
@@ -39,32 +39,36 @@ logger = logging.getLogger(__name__)
 class NodeFiles:
     """The files of a cluster, as one node sees them. It starts nothing."""
 
-    def __init__(self, node: LocalNode, calls: NodeCalls, admit: Admit, monotonic: Callable[[], float]) -> None:
+    def __init__(self, node: LocalNode, calls: NodeCalls, admit: AdmitNet, monotonic: Callable[[], float]) -> None:
         """`admit` registers a net that has been downloaded."""
         self.node = node
         self.calls = calls
         self.table = ShardTable(node.folder, monotonic)
         self.withdrawn = WithdrawnGuests(node)
         self.policy = AuditPolicySync(node, calls, self.withdrawn)
-        self.catalogue = Catalogue(node.folder, self.table, monotonic, lambda: not self.policy.is_audited(node.name))
+        self.catalogue = FileCatalogue(
+            node.folder, self.table, monotonic, lambda: not self.policy.is_audited(node.name)
+        )
         self._requested: RequestedSelfplay | None = None
-        self.peers = PeerManifests(
+        self.peers = PeerManifestCache(
             calls,
-            self.others,
+            self.live_peers,
             self._is_guest,
             node.membership.files_digest,
-            lambda: champions_of(node.state),
-            self.withdrawn.take,
+            lambda: champion_digests(node.state),
+            self.withdrawn.merge,
         )
-        self.speed = SendSpeed()
+        self.speed = UploadSpeedMeter()
         self.plans = RelayChainPlanner(node.name, calls, lambda: node.state, self.speed)
-        self.fetcher = Fetcher(calls, self.catalogue, admit, plans=self.plans)
-        self.pace = RateLimiter(node.settings.exchange.bandwidth_mbit * MBIT_BYTES)  # of copies in the background
+        self.fetcher = FileFetcher(calls, self.catalogue, admit, plans=self.plans)
+        self.throttle = BandwidthLimiter(
+            node.settings.exchange.bandwidth_mbit * MBIT_BYTES
+        )  # of copies in the background
 
     def _is_guest(self, node: str) -> bool:
         return self.node.state.is_guest(node)
 
-    def alive(self) -> LivingNodes:
+    def live_nodes(self) -> LiveNodes:
         """Return this node and all members that are alive."""
         node = self.node
         members, silent = node.state.members, node.silent_nodes
@@ -73,7 +77,7 @@ class NodeFiles:
         # Nodes that tell everybody of their files by gossip are of an older version, and copy as in a small cluster.
         on_ring = (it for it in nodes if not node.membership.files_digest(it)) if is_large_cluster(node.state) else ()
         known = [members[it] for it in nodes if it in members]
-        return LivingNodes(
+        return LiveNodes(
             node.name,
             nodes,
             spot=frozenset(it.node for it in known if it.spot or it.is_guest),
@@ -83,9 +87,9 @@ class NodeFiles:
             audited=frozenset(filter(self.policy.is_audited, nodes)),
         )
 
-    def others(self) -> frozenset[str]:
+    def live_peers(self) -> frozenset[str]:
         """Return the nodes that can be asked now: the same without this one."""
-        return self.alive().nodes - {self.node.name}
+        return self.live_nodes().nodes - {self.node.name}
 
     async def fetch_net(self, game: str, sha256: str, holder: str | None = None) -> None:
         """Fetch a net that is not here; FetchError when no node sends it.
@@ -95,14 +99,16 @@ class NodeFiles:
         others follow.
         A net that a rented machine has trained is requested from rented machines first, to spare the owner's uplink.
         """
-        if await asyncio.to_thread(local_path, self.node.folder, sha256, "net", game) is not None:
+        if await asyncio.to_thread(find_local_file, self.node.folder, sha256, "net", game) is not None:
             return
-        if await self._fetch_broadcast(game, sha256):
+        if await self._try_fetch_from_leader(game, sha256):
             return
-        strategy: SyncStrategyName = "ephemeral" if self.choose_strategy(game, sha256) == "ephemeral" else "hybrid"
-        state, others = self.node.state, self.others()
-        likely = [holder or trainer_node(state, game, sha256), leader_of(state), *self.peers.holders(sha256)]
-        if state.is_rented(likely[0] or self.node.name) and (rented := rented_sources(state, game, likely, others)):
+        strategy: SyncStrategyName = "ephemeral" if self.choose_sync_strategy(game, sha256) == "ephemeral" else "hybrid"
+        state, others = self.node.state, self.live_peers()
+        likely = [holder or trainer_node(state, game, sha256), current_leader(state), *self.peers.holders(sha256)]
+        if state.is_rented(likely[0] or self.node.name) and (
+            rented := choose_rented_sources(state, game, likely, others)
+        ):
             try:
                 await self.fetcher.fetch(sha256, "net", game, rented, strategy=strategy)
             except FetchError as error:
@@ -113,16 +119,16 @@ class NodeFiles:
         holders = [node for node in candidates if node is not None and node in others]
         await self.fetcher.fetch(sha256, "net", game, holders, strategy=strategy)
 
-    def choose_strategy(self, game: str, sha256: str) -> SyncStrategyName:
+    def choose_sync_strategy(self, game: str, sha256: str) -> SyncStrategyName:
         """The strategy by which this node fetches a net."""
         return choose_net_strategy(self.node.live_settings.current, self.node.state, self.node.name, game, sha256)
 
-    async def _fetch_broadcast(self, game: str, sha256: str) -> bool:
+    async def _try_fetch_from_leader(self, game: str, sha256: str) -> bool:
         """Fetch a net from the leader alone; False if it is not broadcast, or the leader does not send it."""
         clock = asyncio.get_running_loop().time
         deadline = clock() + BROADCAST_WAIT_S
-        while self.choose_strategy(game, sha256) == "broadcast":
-            holders = list(self.others() & {leader_of(self.node.state)})
+        while self.choose_sync_strategy(game, sha256) == "broadcast":
+            holders = list(self.live_peers() & {current_leader(self.node.state)})
             try:
                 await self.fetcher.fetch(sha256, "net", game, holders, strategy="broadcast")
             except FetchError as error:
@@ -134,7 +140,7 @@ class NodeFiles:
                 return True
         return False
 
-    async def delete_withdrawn(self) -> list[FileRef]:
+    async def purge_withdrawn_shards(self) -> list[FileRef]:
         """Delete the copies of shards that withdrawn guests have made; return all other shards that are here."""
         here = await self.table.list_shards()
         unused = [ref for ref in here if ref.guest in self.withdrawn]
@@ -149,7 +155,7 @@ class NodeFiles:
             self._requested = RequestedSelfplay(self.node.state)
         return self._requested
 
-    async def fetch_player(self, manifest: Manifest) -> str:
+    async def fetch_shard_player(self, manifest: Manifest) -> str:
         """Return the name or the net file of a shard's player, for the reader; FetchError if no node has the net."""
         sha256 = manifest.header.players[0].sha256
         if sha256 in BUILT_IN_PLAYERS:
@@ -157,7 +163,7 @@ class NodeFiles:
         await self.fetch_net(str(manifest.header.config_key), sha256)
         return str(self.node.folder.net(sha256))
 
-    async def offer(self, what: str, nodes: Iterable[str], path: str, body: bytes, timeout_s: float) -> bool:
+    async def offer_file(self, what: str, nodes: Iterable[str], path: str, body: bytes, timeout_s: float) -> bool:
         """Ask one node after the other to download a file from this one; return whether one has done so."""
         for node in nodes:
             try:
@@ -169,12 +175,12 @@ class NodeFiles:
         return False
 
 
-def champions_of(state: ClusterState) -> dict[str, str]:
+def champion_digests(state: ClusterState) -> dict[str, str]:
     """Return the digests of the present champions, by configuration. Pure."""
     return {it.game: it.champion for it in state.learners.values() if it.champion is not None}
 
 
-def leader_of(state: ClusterState) -> str | None:
+def current_leader(state: ClusterState) -> str | None:
     """Return the node that leads, as the state says. Pure."""
     leadership = state.roles.get(LEADER)
     return None if leadership is None else leadership.node

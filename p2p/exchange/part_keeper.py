@@ -15,7 +15,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import ASSIGNED, Job
 from managers.state.tasks import GauntletPartOutcome, GauntletPartTask
 from p2p.exchange.download import FetchError
-from p2p.exchange.download_installer import target_of
+from p2p.exchange.download_installer import destination_path
 from p2p.exchange.node_files import NodeFiles
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.part_offer import PARTS_MAX, OfferedPart, PartOffer, write_offer
@@ -42,39 +42,39 @@ class GauntletPartFetcher:
 
     async def fetch_missing(self) -> int:
         """Fetch the finished parts of this node's gauntlets; return how many files came."""
-        state, came = self._node.state, 0
+        state, fetched = self._node.state, 0
         mine = [job for job in state.jobs.on(self._node.name) if job.kind == "gauntlet"]
         self._offers = {job.id: self._offers[job.id] for job in mine if job.id in self._offers}
-        needed = {_digest(part) for job in mine for part in find_parts(state, job)}
+        needed = {_part_digest(part) for job in mine for part in find_parts(state, job)}
         self._tries = {digest: tries for digest, tries in self._tries.items() if digest in needed}
         for job in mine:
             parts = find_parts(state, job)
-            await self._offer(job, parts)
+            await self._write_part_list(job, parts)
             missing = [part for part in parts if await asyncio.to_thread(self._is_missing, part)]
-            arrived = await asyncio.gather(*map(self._fetch, missing))
+            arrived = await asyncio.gather(*map(self._try_fetch, missing))
             if missing:
-                await self._offer(job, parts)
-            came += sum(arrived)
+                await self._write_part_list(job, parts)
+            fetched += sum(arrived)
         self._passes += 1
         if self._passes % CLEAN_PASSES == 0:
-            await asyncio.to_thread(self.clean, self._node.state)
-        return came
+            await asyncio.to_thread(self.delete_stale_parts, self._node.state)
+        return fetched
 
-    def clean(self, state: ClusterState) -> int:
+    def delete_stale_parts(self, state: ClusterState) -> int:
         """Remove the parts of gauntlets that have ended; return how many. Works on the disk."""
         if any(job.kind == "part" for job in state.jobs.on(self._node.name)):
             return 0  # a part may have been written that is not in the state yet
         under_way = (job for job in state.jobs.active.values() if job.kind == "gauntlet")
-        needed = {self._path(part) for job in under_way for part in find_parts(state, job)}
+        needed = {self._part_path(part) for job in under_way for part in find_parts(state, job)}
         there = (path for game in CONFIG_KEYS for path in self._node.folder.parts(str(game)).glob("*"))
         useless = [path for path in there if path not in needed]
         for path in useless:
             path.unlink(missing_ok=True)
         return len(useless)
 
-    async def _offer(self, job: Job, parts: tuple[Job, ...]) -> None:
+    async def _write_part_list(self, job: Job, parts: tuple[Job, ...]) -> None:
         """Write the file that lists a gauntlet's parts at other nodes, if the list has changed."""
-        offer = await asyncio.to_thread(lambda: PartOffer(parts=tuple(self._offered(parts))[-PARTS_MAX:]))
+        offer = await asyncio.to_thread(lambda: PartOffer(parts=tuple(self._list_available_parts(parts))[-PARTS_MAX:]))
         path = self._node.folder.offered_parts(job.id)
         if offer == self._offers.get(job.id) or not await asyncio.to_thread(path.parent.exists):
             return
@@ -89,31 +89,31 @@ class GauntletPartFetcher:
             return
         self._offers[job.id] = offer
 
-    def _offered(self, parts: tuple[Job, ...]) -> Iterator[OfferedPart]:
+    def _list_available_parts(self, parts: tuple[Job, ...]) -> Iterator[OfferedPart]:
         for part in parts:
             assert isinstance(part.task, GauntletPartTask), "they are parts"
-            path = self._path(part)
+            path = self._part_path(part)
             is_here = path is not None and path.exists()
             if is_here or part.status in ASSIGNED or self._can_fetch(part):
                 task, file = part.task, str(path) if is_here else None
                 yield OfferedPart(row=task.row, first=task.first, last=task.last, file=file)
 
-    def _path(self, part: Job) -> Path | None:
+    def _part_path(self, part: Job) -> Path | None:
         """Return where the file of a finished part is or will be; None before it is finished."""
-        digest = _digest(part)
-        return None if digest is None else target_of(self._node.folder, digest, "part", part.game)
+        digest = _part_digest(part)
+        return None if digest is None else destination_path(self._node.folder, digest, "part", part.game)
 
     def _is_missing(self, part: Job) -> bool:
-        path = self._path(part)
+        path = self._part_path(part)
         return path is not None and not path.exists()
 
     def _can_fetch(self, part: Job) -> bool:
         """Whether a part's file may still be fetched: its node is alive, and fewer than TRIES_MAX tries failed."""
-        digest = _digest(part)
-        return digest is not None and part.node in self._files.others() and self._tries.get(digest, 0) < TRIES_MAX
+        digest = _part_digest(part)
+        return digest is not None and part.node in self._files.live_peers() and self._tries.get(digest, 0) < TRIES_MAX
 
-    async def _fetch(self, part: Job) -> bool:
-        digest, holder = _digest(part), part.node
+    async def _try_fetch(self, part: Job) -> bool:
+        digest, holder = _part_digest(part), part.node
         if digest is None or holder is None or not self._can_fetch(part):
             return False
         try:
@@ -126,6 +126,6 @@ class GauntletPartFetcher:
         return True
 
 
-def _digest(part: Job) -> str | None:
+def _part_digest(part: Job) -> str | None:
     """Return the digest of a finished part's file; None before it is finished."""
     return part.outcome.sha256 if isinstance(part.outcome, GauntletPartOutcome) else None

@@ -27,23 +27,23 @@ class PartialFile:
         self.content = content
         self._unflushed = 0  # bytes, about: several threads write
 
-    def open(self) -> frozenset[int]:
+    def create_or_resume(self) -> frozenset[int]:
         """Create the file if necessary and return the chunks that it has; StorageError when there is no room for it."""
         make_folder(self.path.parent)
-        with _disk(self.path):
+        with _as_storage_errors(self.path):
             known = self.path.stat().st_size if self.path.exists() else 0
             self._require_free_space(known)
             with self.path.open("ab") as file:
                 file.truncate(self.content.size_bytes)
             with self.path.open("rb") as file:
                 read = iter(lambda: file.read(self.content.chunk_bytes), b"") if known else iter(())
-                return frozenset(index for index, chunk in enumerate(read) if self._right(index, chunk))
+                return frozenset(index for index, chunk in enumerate(read) if self._is_valid_chunk(index, chunk))
 
-    def put(self, index: int, chunk: bytes) -> bool:
+    def write_chunk(self, index: int, chunk: bytes) -> bool:
         """Write a chunk; False, and nothing is written, when its digest is wrong."""
-        if not self._right(index, chunk):
+        if not self._is_valid_chunk(index, chunk):
             return False
-        with _disk(self.path), self.path.open("r+b") as file:
+        with _as_storage_errors(self.path), self.path.open("r+b") as file:
             file.seek(index * self.content.chunk_bytes)
             file.write(chunk)
             self._unflushed += len(chunk)
@@ -53,21 +53,21 @@ class PartialFile:
                 sync_file(file.fileno())
         return True
 
-    def whole(self) -> bool:
+    def verify_or_delete(self) -> bool:
         """Return whether the complete file has the digest in its name; if not, it is removed."""
-        with _disk(self.path):
+        with _as_storage_errors(self.path):
             with self.path.open("rb") as file:
-                right = hashlib.file_digest(file, "sha256").hexdigest() == self.sha256
-            if not right:
+                is_valid = hashlib.file_digest(file, "sha256").hexdigest() == self.sha256
+            if not is_valid:
                 self.path.unlink()
-        return right
+        return is_valid
 
-    def move(self, path: Path) -> None:
+    def move_to(self, path: Path) -> None:
         """Move the complete file to its final path: flush it to the disk, then rename it."""
         make_folder(path.parent)
         move_whole(self.path, path)
 
-    def _right(self, index: int, chunk: bytes) -> bool:
+    def _is_valid_chunk(self, index: int, chunk: bytes) -> bool:
         return index < len(self.content.chunks) and hashlib.sha256(chunk).hexdigest() == self.content.chunks[index]
 
     def _require_free_space(self, known: int) -> None:
@@ -80,7 +80,7 @@ class PartialFile:
 
 
 @contextmanager
-def _disk(path: Path) -> Iterator[None]:
+def _as_storage_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:

@@ -1,4 +1,4 @@
-"""PassTracker: counts the passes of a service that fetches files, and lets others request one and wait for it."""
+"""SyncPassTracker: counts the passes of a service that fetches files, and lets others request one and wait for it."""
 
 import asyncio
 from dataclasses import dataclass, field
@@ -7,7 +7,7 @@ PROBLEMS_MAX = 20
 
 
 @dataclass(slots=True)
-class PassTracker:
+class SyncPassTracker:
     """The passes of one service."""
 
     wake: asyncio.Event = field(default_factory=asyncio.Event)  # requests a pass
@@ -17,16 +17,16 @@ class PassTracker:
     problems: tuple[str, ...] = ()  # of the latest pass
     _over: asyncio.Event = field(default_factory=asyncio.Event)  # set at the end of the present or the next pass
 
-    def begin(self) -> None:
+    def start_pass(self) -> None:
         """Record the start of a pass."""
         self.started += 1
         self.problems = ()
 
-    def note(self, problem: str) -> None:
+    def record_problem(self, problem: str) -> None:
         """Record a problem in the present pass."""
         self.problems = (*self.problems, problem)[-PROBLEMS_MAX:]
 
-    def end(self, fetched: int) -> int:
+    def finish_pass(self, fetched: int) -> int:
         """Record the end of a pass and the number of files it fetched; return that number."""
         self.ended = self.started  # passes that were cancelled have ended too
         self.fetched += fetched

@@ -1,4 +1,4 @@
-"""PeerManifests: tracks the files that the other nodes report holding, with small requests.
+"""PeerManifestCache: tracks the files that the other nodes report holding, with small requests.
 
 A node whose files are unchanged answers with its root digest alone, else with what has changed. If that, added to what
 is known, gives the reported root, nothing more is requested; otherwise the whole list is, page by page. The reports
@@ -20,7 +20,7 @@ from pydantic import ValidationError
 
 from managers.cluster.net_reports import PendingNetDownload, Receipts
 from managers.files.ref import FileKind, FileRef
-from p2p.exchange.refs import PAGE_MAX, ManifestPage, Withdrawal, root_of
+from p2p.exchange.refs import PAGE_MAX, GuestWithdrawal, ManifestPage, compute_root_digest
 from p2p.net.node_calls import CallError, NodeCalls
 
 REQUEST_S = 10.0  # for a page
@@ -29,14 +29,14 @@ REQUESTS_MAX = 8  # nodes at once
 SILENT_MAX = 64  # silent nodes whose last manifest is kept
 TRUSTED_PASSES = 60  # requests that are left out in a row while gossip tells nothing new of a node's files
 UNUSED_PASSES = 240  # after which the lists of nodes that are not neighbours are forgotten
-RESTING_PASSES = 12  # in which a node is not asked that took too long for its list
-MISFITS_MAX = 3  # whole lists of a node in a row that do not fit; after that it is read only every TRUSTED_PASSES
+BACKOFF_PASSES = 12  # in which a node is not asked that took too long for its list
+MISMATCHES_MAX = 3  # whole lists of a node in a row that do not fit; after that it is read only every TRUSTED_PASSES
 
 logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class ListBounds:
+class ManifestLimits:
     """How much is remembered of what nodes list; a file takes 2 to 4 kB of memory."""
 
     files_max: int  # of one node
@@ -44,8 +44,8 @@ class ListBounds:
     list_s: float  # for the whole list of a node, so that a slow one does not delay the others
 
 
-OWN = ListBounds(files_max=200_000, all_max=1_000_000, list_s=300.0)
-OF_GUESTS = ListBounds(files_max=20_000, all_max=200_000, list_s=20.0)
+OWN_NODE_LIMITS = ManifestLimits(files_max=200_000, all_max=1_000_000, list_s=300.0)
+GUEST_LIMITS = ManifestLimits(files_max=20_000, all_max=200_000, list_s=20.0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,30 +58,32 @@ class PeerManifest:
     awaited: Mapping[str, PendingNetDownload] = field(
         default_factory=dict
     )  # champions that are not installed there yet
-    is_cut: bool = False  # it lists more files than are remembered
+    is_truncated: bool = False  # it lists more files than are remembered
 
-    def cut_to(self, most: int) -> "PeerManifest":
+    def truncate(self, limit: int) -> "PeerManifest":
         """Return the manifest with the newest files, `limit` of them."""
-        if len(self.refs) <= most:
+        if len(self.refs) <= limit:
             return self
-        newest = sorted(self.refs.values(), key=lambda ref: ref.sort_key)[:most]
-        return replace(self, refs={ref.sha256: ref for ref in newest}, is_cut=True)
+        newest = sorted(self.refs.values(), key=lambda ref: ref.sort_key)[:limit]
+        return replace(self, refs={ref.sha256: ref for ref in newest}, is_truncated=True)
 
-    def merged_with(self, page: ManifestPage) -> "PeerManifest | None":
+    def apply_page(self, page: ManifestPage) -> "PeerManifest | None":
         """Return the manifest with what has changed, or with a first page added; None when more pages are needed."""
         if (page.root, page.champions, page.awaited) == (self.root, self.champions, self.awaited):
             return self
         refs = {**self.refs, **{ref.sha256: ref for ref in page.refs}}
         for sha256 in page.gone:
             refs.pop(sha256, None)
-        fits = page.since is not None if self.is_cut else root_of(refs.values()) == page.root
+        fits = page.since is not None if self.is_truncated else compute_root_digest(refs.values()) == page.root
         if page.root != self.root and not fits:
             return None
         unchanged = not page.refs and not page.gone
-        return PeerManifest(page.root, self.refs if unchanged else refs, page.champions, page.awaited, self.is_cut)
+        return PeerManifest(
+            page.root, self.refs if unchanged else refs, page.champions, page.awaited, self.is_truncated
+        )
 
 
-class PeerManifests:
+class PeerManifestCache:
     """The manifests of the other nodes, as of the last `refresh`."""
 
     def __init__(
@@ -91,7 +93,7 @@ class PeerManifests:
         is_guest: Callable[[str], bool],
         digest_of: Callable[[str], str] = lambda _: "",
         champions: Callable[[], Mapping[str, str]] = dict,
-        on_withdrawn: Callable[[Mapping[str, Withdrawal]], None] = lambda _withdrawn: None,
+        on_withdrawn: Callable[[Mapping[str, GuestWithdrawal]], None] = lambda _withdrawn: None,
     ) -> None:
         """`others` gives the nodes that are alive, without this one.
 
@@ -109,16 +111,18 @@ class PeerManifests:
         self._champions = champions
         self._digests: dict[str, str] = {}  # as they were when each node was asked last
         self._skipped: dict[str, int] = {}
-        self._misfits: dict[str, tuple[int, int]] = {}  # whole lists in a row that did not fit, and passes since then
-        self._resting: dict[str, int] = {}  # passes in which a slow node is not asked
-        self._alike: dict[ListBounds, set[str]] = {}  # the other nodes by their bounds, as of the last refresh
+        self._mismatches: dict[
+            str, tuple[int, int]
+        ] = {}  # whole lists in a row that did not fit, and passes since then
+        self._backoff: dict[str, int] = {}  # passes in which a slow node is not asked
+        self._alike: dict[ManifestLimits, set[str]] = {}  # the other nodes by their bounds, as of the last refresh
         self._neighbours: Collection[str] = ()  # as of the last pass
         self._unused: dict[str, int] = {}  # passes since each list was last needed
         self._receipts: dict[str, ManifestPage] = {}  # the latest response with receipts, by neighbour
         self._slots = asyncio.Semaphore(REQUESTS_MAX)
         self.version = 0  # grows whenever the files or the set of nodes change
 
-    async def follow(self, neighbours: Collection[str]) -> None:
+    async def poll_neighbours(self, neighbours: Collection[str]) -> None:
         """Ask the neighbours for changes; call it in every pass."""
         self._unused = {node: passes + 1 for node, passes in self._unused.items() if passes < UNUSED_PASSES}
         await self.refresh(neighbours)
@@ -135,7 +139,9 @@ class PeerManifests:
         """Receipts are requested once per champion, so that the regular responses stay short."""
         try:
             async with self._slots:
-                page = await self._page(node, f"/manifest?unless={manifest.root}&since={manifest.root}&receipts=1")
+                page = await self._fetch_page(
+                    node, f"/manifest?unless={manifest.root}&since={manifest.root}&receipts=1"
+                )
         except (CallError, ValidationError) as error:
             logger.info("cannot fetch the receipts of %s: %s", node, error)
         else:
@@ -154,11 +160,14 @@ class PeerManifests:
             if silent in self._neighbours:  # only of these it is known where the copies are
                 self._silent[silent] = last
         self._silent = {node: it for node, it in self._silent.items() if node not in others}
-        while len(self._silent) > SILENT_MAX or _files_in(self._silent.values()) > OWN.all_max:
+        while len(self._silent) > SILENT_MAX or _count_files(self._silent.values()) > OWN_NODE_LIMITS.all_max:
             del self._silent[next(iter(self._silent))]
         self._digests = {node: it for node, it in self._digests.items() if node in others}
-        self._misfits = {node: it for node, it in self._misfits.items() if node in others}
-        self._alike = {bounds: {it for it in others if self._bounds(it) is bounds} for bounds in (OWN, OF_GUESTS)}
+        self._mismatches = {node: it for node, it in self._mismatches.items() if node in others}
+        self._alike = {
+            bounds: {it for it in others if self._limits_for_node(it) is bounds}
+            for bounds in (OWN_NODE_LIMITS, GUEST_LIMITS)
+        }
         polled = others if nodes is None else others.intersection(nodes)
         self._unused |= dict.fromkeys(polled, 0)
         async with asyncio.TaskGroup() as group:
@@ -175,15 +184,15 @@ class PeerManifests:
         return {node: known.champions for node, known in self._manifests.items()}
 
     @property
-    def awaited(self) -> Mapping[str, Mapping[str, PendingNetDownload]]:
+    def awaited_champions(self) -> Mapping[str, Mapping[str, PendingNetDownload]]:
         """The champions that each node has not installed yet, by node and digest."""
         return {node: known.awaited for node, known in self._manifests.items()}
 
-    def files_of_silent(self, members: Collection[str]) -> dict[str, Collection[FileRef]]:
+    def files_on_silent_nodes(self, members: Collection[str]) -> dict[str, Collection[FileRef]]:
         """Return the last known files of the silent nodes among `members`."""
         return {node: it.refs.values() for node, it in self._silent.items() if node in members}
 
-    def listed_by(self, node: str) -> Mapping[str, FileRef]:
+    def files_on_node(self, node: str) -> Mapping[str, FileRef]:
         """Return the files that a node reports holding, by digest."""
         return self._manifests.get(node, PeerManifest()).refs
 
@@ -193,34 +202,34 @@ class PeerManifests:
 
     def holders_by_stem(self, stem: str) -> tuple[str, ...]:
         """Return the nodes that report holding a file whose digest begins with `stem`."""
-        return tuple(dict.fromkeys(node for node, ref in self._refs() if ref.sha256.startswith(stem)))
+        return tuple(dict.fromkeys(node for node, ref in self._iter_peer_files() if ref.sha256.startswith(stem)))
 
     def holders_by_digest(
         self, kind: FileKind, game: str | None = None, among: Collection[str] | None = None
     ) -> dict[str, list[tuple[str, FileRef]]]:
         """Return the files of a kind with the nodes that hold them, guests last, by digest; `among` some nodes only."""
         found: dict[str, list[tuple[str, FileRef]]] = {}
-        for node, ref in self._refs(among):
+        for node, ref in self._iter_peer_files(among):
             if ref.kind == kind and game in {None, ref.game}:
                 found.setdefault(ref.sha256, []).append((node, ref))
         return found
 
     def find_by_stem(self, kind: FileKind, game: str, stem: str) -> tuple[FileRef, tuple[str, ...]] | None:
         """Find a file by the first digits of its digest; return it and the nodes that hold it."""
-        for node, ref in self._refs():
+        for node, ref in self._iter_peer_files():
             if (ref.kind, ref.game) == (kind, game) and ref.sha256.startswith(stem):
                 return ref, (node, *(other for other in self.holders(ref.sha256) if other != node))
         return None
 
-    def _refs(self, among: Collection[str] | None = None) -> Iterator[tuple[str, FileRef]]:
+    def _iter_peer_files(self, among: Collection[str] | None = None) -> Iterator[tuple[str, FileRef]]:
         manifests = tuple(self._manifests.items())  # a copy, since other threads may ask, too
         for node, known in sorted(manifests, key=lambda it: self._is_guest(it[0])):
             for ref in known.refs.values() if among is None or node in among else ():
                 yield node, ref
 
     async def _refresh_node(self, node: str) -> None:
-        if (left := self._resting.pop(node, 0)) > 0:
-            self._resting[node] = left - 1
+        if (left := self._backoff.pop(node, 0)) > 0:
+            self._backoff[node] = left - 1
             return
         known = self._manifests.get(node, PeerManifest())
         digest, skipped = self._digest_of(node), self._skipped.get(node, 0)
@@ -232,71 +241,71 @@ class PeerManifests:
         self._skipped[node], self._digests[node] = 0, digest
         async with self._slots:
             try:
-                async with asyncio.timeout(self._bounds(node).list_s):
-                    found = await self._changed(node, known) or await self._reread(node, known)
+                async with asyncio.timeout(self._limits_for_node(node).list_s):
+                    found = await self._fetch_changes(node, known) or await self._refetch_with_backoff(node, known)
             except CallError as error:
                 logger.info("cannot fetch the manifest of %s: %s", node, error)
             except TimeoutError:
-                self._resting[node] = RESTING_PASSES
+                self._backoff[node] = BACKOFF_PASSES
                 logger.warning("%s is too slow to list its files; skipping it temporarily", node)
             except ValidationError:
                 logger.warning("the manifest of %s is invalid", node)
             else:
-                self._manifests[node] = await asyncio.to_thread(found.cut_to, most := self._files_max(node))
-                if self._manifests[node].is_cut and not known.is_cut:
-                    logger.warning("%s lists more than %d files: the oldest are ignored", node, most)
+                self._manifests[node] = await asyncio.to_thread(found.truncate, limit := self._files_max(node))
+                if self._manifests[node].is_truncated and not known.is_truncated:
+                    logger.warning("%s lists more than %d files: the oldest are ignored", node, limit)
 
     def _files_max(self, node: str) -> int:
         """How many files of a node are remembered."""
-        bounds = self._bounds(node)
+        bounds = self._limits_for_node(node)
         alike = self._alike.get(bounds, set()) - {node}
-        known = _files_in(it for name, it in self._manifests.items() if name in alike)
+        known = _count_files(it for name, it in self._manifests.items() if name in alike)
         return min(bounds.files_max, max(bounds.all_max - known, bounds.all_max // (len(alike) + 1)))
 
-    async def _changed(self, node: str, known: PeerManifest) -> PeerManifest | None:
+    async def _fetch_changes(self, node: str, known: PeerManifest) -> PeerManifest | None:
         """The manifest of a node that was known before; None when its whole list is needed."""
         root = known.root
-        page = await self._page(node, f"/manifest?unless={root}&since={root}" if root else "/manifest")
-        return await asyncio.to_thread(known.merged_with, page)  # it computes a digest over the whole list
+        page = await self._fetch_page(node, f"/manifest?unless={root}&since={root}" if root else "/manifest")
+        return await asyncio.to_thread(known.apply_page, page)  # it computes a digest over the whole list
 
-    async def _reread(self, node: str, known: PeerManifest) -> PeerManifest:
+    async def _refetch_with_backoff(self, node: str, known: PeerManifest) -> PeerManifest:
         """The whole list, or what is known if the last ones did not fit their roots or had no end."""
-        misfits, waited = self._misfits.get(node, (0, 0))
-        if misfits >= MISFITS_MAX and waited < TRUSTED_PASSES:
-            self._misfits[node] = misfits, waited + 1
+        mismatches, waited = self._mismatches.get(node, (0, 0))
+        if mismatches >= MISMATCHES_MAX and waited < TRUSTED_PASSES:
+            self._mismatches[node] = mismatches, waited + 1
             return known
-        found = await self._all(node)
-        self._misfits[node] = (misfits + 1, 0) if found.is_cut or not found.root else (0, 0)
+        found = await self._fetch_full_manifest(node)
+        self._mismatches[node] = (mismatches + 1, 0) if found.is_truncated or not found.root else (0, 0)
         return found
 
-    async def _all(self, node: str) -> PeerManifest:
+    async def _fetch_full_manifest(self, node: str) -> PeerManifest:
         """The whole list, page by page, and then what has changed since its first page."""
         refs: dict[str, FileRef] = {}
-        cursor, page = "", await self._page(node, "/manifest")
-        root, most = page.root, self._files_max(node)
-        for _ in range(most // PAGE_MAX + 1):
+        cursor, page = "", await self._fetch_page(node, "/manifest")
+        root, limit = page.root, self._files_max(node)
+        for _ in range(limit // PAGE_MAX + 1):
             refs |= {ref.sha256: ref for ref in page.refs}
             if page.next is None or page.next == cursor:
                 break
             cursor = page.next
-            page = await self._page(node, f"/manifest?cursor={cursor}")
+            page = await self._fetch_page(node, f"/manifest?cursor={cursor}")
         else:
-            return PeerManifest(root, refs, page.champions, page.awaited, is_cut=True)
-        found = await self._changed(node, PeerManifest(root, refs, page.champions))
-        if found is not None and await asyncio.to_thread(root_of, found.refs.values()) == found.root:
+            return PeerManifest(root, refs, page.champions, page.awaited, is_truncated=True)
+        found = await self._fetch_changes(node, PeerManifest(root, refs, page.champions))
+        if found is not None and await asyncio.to_thread(compute_root_digest, found.refs.values()) == found.root:
             return found
         return PeerManifest("", refs, page.champions, page.awaited)
 
-    async def _page(self, node: str, path: str) -> ManifestPage:
+    async def _fetch_page(self, node: str, path: str) -> ManifestPage:
         content = await self._calls.request(node, "GET", path, timeout_s=REQUEST_S, bytes_max=PAGE_BYTES_MAX)
         page = await asyncio.to_thread(ManifestPage.model_validate_json, content)
         if page.withdrawn and not self._is_guest(node):
             await asyncio.to_thread(self._on_withdrawn, page.withdrawn)
         return page
 
-    def _bounds(self, node: str) -> ListBounds:
-        return OF_GUESTS if self._is_guest(node) else OWN
+    def _limits_for_node(self, node: str) -> ManifestLimits:
+        return GUEST_LIMITS if self._is_guest(node) else OWN_NODE_LIMITS
 
 
-def _files_in(manifests: Iterable[PeerManifest]) -> int:
+def _count_files(manifests: Iterable[PeerManifest]) -> int:
     return sum(len(it.refs) for it in manifests)

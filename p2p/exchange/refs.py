@@ -20,14 +20,14 @@ from managers.state.tokens import GUEST_NAME
 from ringrift_core.blob import CHUNK_BYTES
 
 NET_CHUNK_BYTES = 1 << 17  # chunks of nets: small, because each node passes them on to the next
-CHUNK_LEAST = 1 << 16  # bytes of the smallest chunks that a node can ask for
-CHUNKS_MAX = SIZE_MAX // CHUNK_LEAST
+CHUNK_BYTES_MIN = 1 << 16  # bytes of the smallest chunks that a node can ask for
+CHUNKS_MAX = SIZE_MAX // CHUNK_BYTES_MIN
 PAGE_MAX = 500  # references in a page
 WITHDRAWALS_MAX = 1000  # guests of which a node remembers it, the latest
 CURSOR = re.compile(r"(\d{1,12})-([0-9a-f]{64})")
 
 
-class RunRef(PeerMessage):
+class RunCopyRef(PeerMessage):
     """A copy of a training run that a node holds."""
 
     sha256: Digest
@@ -35,18 +35,20 @@ class RunRef(PeerMessage):
     step: Annotated[int, Field(ge=1, lt=1 << 31)]  # of the saved state in it
 
 
-class Withdrawal(PeerMessage):
+class GuestWithdrawal(PeerMessage):
     """The latest word on a guest: that its games are not used, or with an empty reason, that they are used again."""
 
     at: Time
     why: Line = ""
 
 
-def _drop_invalid_names(known: dict[str, Withdrawal]) -> dict[str, Withdrawal]:
+def _drop_invalid_names(known: dict[str, GuestWithdrawal]) -> dict[str, GuestWithdrawal]:
     return {guest: it for guest, it in known.items() if GUEST_NAME.fullmatch(guest)}
 
 
-Withdrawals = Annotated[dict[str, Withdrawal], Field(max_length=WITHDRAWALS_MAX), AfterValidator(_drop_invalid_names)]
+Withdrawals = Annotated[
+    dict[str, GuestWithdrawal], Field(max_length=WITHDRAWALS_MAX), AfterValidator(_drop_invalid_names)
+]
 
 
 class ManifestPage(PeerMessage):
@@ -74,10 +76,10 @@ class ChunkList(PeerMessage):
 
     size_bytes: Annotated[int, Field(ge=1, le=SIZE_MAX)]
     chunks: Annotated[tuple[Digest, ...], Field(min_length=1, max_length=CHUNKS_MAX)]
-    chunk_bytes: Annotated[int, Field(ge=CHUNK_LEAST, le=CHUNK_BYTES)] = CHUNK_BYTES
+    chunk_bytes: Annotated[int, Field(ge=CHUNK_BYTES_MIN, le=CHUNK_BYTES)] = CHUNK_BYTES
 
     @property
-    def sound(self) -> bool:
+    def is_consistent(self) -> bool:
         """Whether the number of chunks fits the size."""
         return len(self.chunks) == -(-self.size_bytes // self.chunk_bytes)
 
@@ -87,13 +89,13 @@ class ChunkList(PeerMessage):
         return hashlib.sha256(b"".join(map(bytes.fromhex, self.chunks))).hexdigest()
 
 
-def root_of(refs: Iterable[FileRef]) -> str:
+def compute_root_digest(refs: Iterable[FileRef]) -> str:
     """Return one digest for a set of references, independent of their order."""
     lines = sorted(f"{ref.kind} {ref.sha256}\n" for ref in refs)
     return hashlib.sha256("".join(lines).encode()).hexdigest()
 
 
-def page_of(
+def paginate_refs(
     refs: Sequence[FileRef], cursor: str | None, limit: int = PAGE_MAX
 ) -> tuple[tuple[FileRef, ...], str | None]:
     """Return a page of sorted references and the cursor of the next page; ValueError for an invalid cursor.

@@ -36,32 +36,32 @@ GAME_RETENTION = DutySpec(
 logger = logging.getLogger(__name__)
 
 
-class Retention:
+class ShardRetention:
     """Keeps some space on the disk of one node."""
 
     def __init__(self, files: NodeFiles) -> None:
         self._files, self._node = files, files.node
         self._duty = self._node.duties.register(GAME_RETENTION, DEADLINE_S)
-        self.service = periodic_service("SHARD_RETENTION", POLL_S, self.delete_old, timeout_s=POLL_TIMEOUT_S)
+        self.service = periodic_service("SHARD_RETENTION", POLL_S, self.run_pass, timeout_s=POLL_TIMEOUT_S)
 
-    async def delete_old(self) -> None:
+    async def run_pass(self) -> None:
         """Delete old games if the disk has too little space."""
         with self._duty.attempt():
-            await self._delete_old()
+            await self._delete_old_shards()
 
-    async def _delete_old(self) -> None:
-        lacking = await asyncio.to_thread(lacking_bytes, self._node)
+    async def _delete_old_shards(self) -> None:
+        shortage = await asyncio.to_thread(disk_shortage_bytes, self._node)
         if self._files.policy.is_audited(self._node.name):
-            await self._evict(lacking)
+            await self._evict_on_guest(shortage)
             return
-        if lacking <= 0:
+        if shortage <= 0:
             return
         mine = await self._files.table.list_shards()
         listed = self._files.peers.holders_by_digest("shard")
         elsewhere = {sha256 for sha256, found in listed.items() if not self._node.state.is_guest(found[0][0])}
-        chosen, missing = list[FileRef](), lacking + FREED_GB * GB
+        chosen, missing = list[FileRef](), shortage + FREED_GB * GB
         samples_made = {game: self._node.state.learner(game).total_data.rows for game in {it.game for it in mine}}
-        for ref in unneeded(mine, elsewhere, samples_made):
+        for ref in find_expired_shards(mine, elsewhere, samples_made):
             if missing <= 0:
                 break
             chosen.append(ref)
@@ -74,39 +74,41 @@ class Retention:
             if not freed:
                 self._duty.record_failure("the disk is nearly full, and no old shard could be deleted")
 
-    async def _evict(self, lacking: int) -> None:
+    async def _evict_on_guest(self, shortage: int) -> None:
         table, state = self._files.table, self._node.state
         # A training may have fetched shards that its window does not name yet.
         training = {job.game for job in self._node.jobs.training_jobs}
         mine = [ref for ref in await table.list_shards() if not ref.own or ref.stem in table.announced]
         starts = {game: replay_window_start(state, game, self._node.name) for game in {ref.game for ref in mine}}
-        chosen = choose_evicted(
-            [it for it in mine if it.game not in training or it.at < starts[it.game]], starts, lacking
+        chosen = choose_guest_evictions(
+            [it for it in mine if it.game not in training or it.at < starts[it.game]], starts, shortage
         )
         await asyncio.to_thread(table.delete, chosen)
         if recent := sum(ref.at >= starts[ref.game] for ref in chosen):
             logger.warning("SHARD_RETENTION: the disk is nearly full; deleting %d copies of recent shards", recent)
 
 
-def choose_evicted(mine: Iterable[FileRef], starts: Mapping[str, float], lacking: int) -> list[FileRef]:
-    """The shards that an audited guest deletes to free `lacking` bytes; `starts`: of the windows, by configuration.
+def choose_guest_evictions(mine: Iterable[FileRef], starts: Mapping[str, float], shortage: int) -> list[FileRef]:
+    """The shards that an audited guest deletes to free `shortage` bytes; `starts`: of the windows, by configuration.
 
     These are all from before the window, then the oldest copies. Its own shards in the window always stay.
     """
     chosen = list[FileRef]()
     for ref in sorted(mine, key=lambda it: (it.at >= starts[it.game], it.at)):
-        if ref.at < starts[ref.game] or (lacking > 0 and not ref.own):
+        if ref.at < starts[ref.game] or (shortage > 0 and not ref.own):
             chosen.append(ref)
-            lacking -= ref.size_bytes
+            shortage -= ref.size_bytes
     return chosen
 
 
-def lacking_bytes(node: LocalNode) -> int:
+def disk_shortage_bytes(node: LocalNode) -> int:
     """By how much the free space on a node's disk is too small; if that is positive, old files are deleted."""
     return int((node.settings.node.disk_floor_gb + SPARE_GB) * GB) - shutil.disk_usage(node.folder.root).free
 
 
-def unneeded(mine: Iterable[FileRef], elsewhere: Collection[str], samples_made: Mapping[str, int]) -> list[FileRef]:
+def find_expired_shards(
+    mine: Iterable[FileRef], elsewhere: Collection[str], samples_made: Mapping[str, int]
+) -> list[FileRef]:
     """The shards that are older than any window of a training, in the order in which to delete them.
 
     `elsewhere`: digests that other nodes hold; `samples_made`: by configuration, by the whole cluster.

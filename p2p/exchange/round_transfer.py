@@ -45,7 +45,7 @@ class WeightsRef(PeerMessage):
     sha256: Digest
 
 
-async def offer_weights(files: NodeFiles, path: Path) -> WeightsRef:
+async def serve_weights(files: NodeFiles, path: Path) -> WeightsRef:
     """Let other nodes download a file; StorageError when it cannot be read."""
     blob, _ = await asyncio.to_thread(chunk_digests, path)
     files.catalogue.serve_unlisted(blob.sha256, path)
@@ -55,10 +55,10 @@ async def offer_weights(files: NodeFiles, path: Path) -> WeightsRef:
 async def fetch_weights(files: NodeFiles, ref: WeightsRef, game: str, node: str, target: Path) -> None:
     """Download a file from a node; FetchError if it does not come, StorageError if it cannot be stored."""
     path = await files.fetcher.fetch(ref.sha256, "weights", game, [node])
-    await asyncio.to_thread(_move, path, target)
+    await asyncio.to_thread(_move_or_discard, path, target)
 
 
-def _move(path: Path, target: Path) -> None:
+def _move_or_discard(path: Path, target: Path) -> None:
     try:
         move_whole(path, target)
     finally:

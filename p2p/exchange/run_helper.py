@@ -1,4 +1,4 @@
-"""RunHelper: passes the weights of a DiLoCo round to this node's helper job, and returns its change."""
+"""DilocoHelper: passes the weights of a DiLoCo round to this node's helper job, and returns its change."""
 
 import asyncio
 
@@ -7,11 +7,11 @@ from managers.state.jobs import Job
 from managers.state.ports import JobMessage, LaunchError
 from managers.state.tasks import HelperTask
 from p2p.exchange.node_files import NodeFiles
-from p2p.exchange.round_transfer import ROUND_S, WeightsRef, fetch_weights, offer_weights
+from p2p.exchange.round_transfer import ROUND_S, WeightsRef, fetch_weights, serve_weights
 from ringrift_core.training.round_files import CHANGE, START
 
 
-class RunHelper:
+class DilocoHelper:
     """Serves one round at a time for each helper job."""
 
     def __init__(self, files: NodeFiles) -> None:
@@ -23,9 +23,9 @@ class RunHelper:
         if report.get("event") == "ready" and (trained := self._rounds.get(job.id)) and not trained.done():
             trained.set_result(None)
 
-    async def round(self, sender: str, run: str, start: WeightsRef) -> WeightsRef:
+    async def train_round(self, sender: str, run: str, start: WeightsRef) -> WeightsRef:
         """Train from some weights and return the change; RingriftError says why that has failed."""
-        helper = self._find_helper(sender, run)
+        helper = self._find_helper_job(sender, run)
         if helper is None or helper.job.id in self._rounds:
             raise LaunchError(f"this node is not waiting for a round of {run} from {sender}")
         job, folder = helper.job, self._node.folder.job(helper.job.id)
@@ -35,11 +35,11 @@ class RunHelper:
             await asyncio.wait({trained, helper.task}, timeout=ROUND_S, return_when=asyncio.FIRST_COMPLETED)
             if not trained.done():
                 raise LaunchError(f"{job.id} did not finish the round")
-            return await offer_weights(self._files, folder / CHANGE)
+            return await serve_weights(self._files, folder / CHANGE)
         finally:
             del self._rounds[job.id]
 
-    def _find_helper(self, sender: str, name: str) -> ActiveJob | None:
+    def _find_helper_job(self, sender: str, name: str) -> ActiveJob | None:
         run = self._node.state.jobs.active.get(name)
         if run is None or run.node != sender:
             return None

@@ -1,4 +1,4 @@
-"""RunMover: lets a training that this node is about to start continue from the newest state that any node has of it.
+"""RunRestorer: lets a training that this node is about to start continue from the newest state that any node has of it.
 
 A copy comes from another node, so a child process reads it. One from which the job cannot continue is left out with a
 line in the log.
@@ -16,8 +16,8 @@ from managers.jobs.job_spec import build_job_spec
 from managers.state.jobs import Job
 from p2p.exchange.download import FetchError
 from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
-from p2p.exchange.refs import RunRef
-from p2p.exchange.run_store import RunStore
+from p2p.exchange.refs import RunCopyRef
+from p2p.exchange.run_store import RunCopyStore
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.training.run_folder import saved_step
@@ -32,21 +32,21 @@ TEXT_CHARS_MAX = 500
 logger = logging.getLogger(__name__)
 
 
-class RunMover:
+class RunRestorer:
     """Finds the newest copy of a run and puts it into the folder of the job."""
 
-    def __init__(self, files: NodeFiles, store: RunStore) -> None:
+    def __init__(self, files: NodeFiles, store: RunCopyStore) -> None:
         self._files, self._node = files, files.node
         self._store = store
 
-    async def bring(self, job: Job) -> None:
+    async def restore_newest(self, job: Job) -> None:
         """Replace the run in the folder of a training by the newest copy, if that has come further."""
         here = await asyncio.to_thread(saved_step, self._node.folder.run(job.id))
-        for ref, holders in await self._found(job):
+        for ref, holders in await self._find_copies(job):
             if ref.step <= here:
                 return
             try:
-                await self._take_over(job, await self._files.fetcher.fetch(ref.sha256, "run", job.game, holders))
+                await self._install_copy(job, await self._files.fetcher.fetch(ref.sha256, "run", job.game, holders))
             except (FetchError, StorageError) as error:
                 logger.warning("%s cannot continue from step %d: %s", job.id, ref.step, error)
             else:
@@ -58,15 +58,15 @@ class RunMover:
                 )
                 return
 
-    async def begin_anew(self, job: Job) -> None:
+    async def discard_run(self, job: Job) -> None:
         """Remove the run of a training that cannot continue, and the copies of it."""
         await asyncio.to_thread(shutil.rmtree, self._node.folder.run(job.id), ignore_errors=True)
         await asyncio.to_thread(self._store.delete_other_copies, job.id, None)
 
-    async def _found(self, job: Job) -> list[tuple[RunRef, list[str]]]:
+    async def _find_copies(self, job: Job) -> list[tuple[RunCopyRef, list[str]]]:
         """Return the copies of a run, the newest first, each with the other nodes that have it."""
-        found: dict[RunRef, list[str]] = {}
-        if (own := await asyncio.to_thread(self._store.held, job.id)) is not None:
+        found: dict[RunCopyRef, list[str]] = {}
+        if (own := await asyncio.to_thread(self._store.find_copy, job.id)) is not None:
             found[own] = []
         gate = asyncio.Semaphore(REQUESTS_AT_ONCE)
 
@@ -76,17 +76,17 @@ class RunMover:
                     response = await self._files.calls.request(
                         node, "GET", f"/cluster/runs/{job.id}", timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX
                     )
-                    ref = RunRef.model_validate_json(response)
+                    ref = RunCopyRef.model_validate_json(response)
                 except (CallError, ValidationError):  # it has none, or an older version
                     return
             found.setdefault(ref, []).append(node)
 
         async with asyncio.TaskGroup() as group:
-            for node in self._files.others():
+            for node in self._files.live_peers():
                 group.create_task(query(node))
         return sorted(found.items(), key=lambda it: it[0].step, reverse=True)
 
-    async def _take_over(self, job: Job, copy: Path) -> None:
+    async def _install_copy(self, job: Job, copy: Path) -> None:
         """Have a child process check a copy and put it into the folder of the job.
 
         StorageError if that fails; a copy from which the job cannot continue is deleted.

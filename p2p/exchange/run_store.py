@@ -1,4 +1,4 @@
-"""RunStore: the copies of training runs on the disk of one node. Everything here blocks, so it runs in threads."""
+"""RunCopyStore: the copies of training runs on the disk of one node. Everything here blocks, so it runs in threads."""
 
 import hashlib
 import threading
@@ -9,8 +9,8 @@ from managers.files.ref import SIZE_MAX
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
-from p2p.exchange.download_installer import RUN_COPY, target_of
-from p2p.exchange.refs import RunRef
+from p2p.exchange.download_installer import RUN_COPY, destination_path
+from p2p.exchange.refs import RunCopyRef
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import TEMPORARY, make_folder, move_whole
 from ringrift_core.training.run_copy import RunCopy, copied_bytes, pack_run, read_run_copy
@@ -19,7 +19,7 @@ from ringrift_core.training.run_folder import saved_step
 UNKNOWN_S = 86_400.0  # how long a copy stays whose job the state does not know: it may be an old one, as after a start
 
 
-class RunStore:
+class RunCopyStore:
     """Copies of runs by job; one per job is kept. Any number of threads may use it."""
 
     def __init__(self, folder: NodeFolder) -> None:
@@ -28,35 +28,35 @@ class RunStore:
 
     def path(self, sha256: str) -> Path:
         """Return the path of a copy, present or not."""
-        return target_of(self._folder, sha256, "run", "")
+        return destination_path(self._folder, sha256, "run", "")
 
-    def held(self, job: str) -> RunRef | None:
+    def find_copy(self, job: str) -> RunCopyRef | None:
         """Return the copy of a run that is here."""
         with self._lock:
             found = (
-                RunRef(sha256=path.stem, size_bytes=path.stat().st_size, step=header.step)
-                for path, header in self._copies()
+                RunCopyRef(sha256=path.stem, size_bytes=path.stat().st_size, step=header.step)
+                for path, header in self._list_copies()
                 if header.job == job
             )
             return max(found, key=lambda it: it.step, default=None)
 
-    def newest(self, job: Job) -> RunRef | None:
+    def ensure_latest_copy(self, job: Job) -> RunCopyRef | None:
         """Return the copy of a run, made now if the run's folder has a newer state; None when neither exists.
 
         StorageError when the disk fails.
         """
         run = self._folder.run(job.id)
         with self._lock:
-            held, step = self.held(job.id), saved_step(run)
+            held, step = self.find_copy(job.id), saved_step(run)
             if step > (0 if held is None else held.step) and copied_bytes(run) <= SIZE_MAX:
-                self._pack(run, RunCopy(job=job.id, game=job.game, step=step))
-                return self.held(job.id)
+                self._pack_copy(run, RunCopy(job=job.id, game=job.game, step=step))
+                return self.find_copy(job.id)
             return held
 
     def delete_other_copies(self, job: str, sha256: str | None) -> None:
         """Delete the copies of a job but for one; None: all."""
         with self._lock:
-            for path, header in [*self._copies()]:
+            for path, header in [*self._list_copies()]:
                 if header.job == job and path.stem != sha256:
                     path.unlink(missing_ok=True)
 
@@ -68,27 +68,27 @@ class RunStore:
     def discard_ended(self, state: ClusterState) -> None:
         """Delete the copies of jobs that have ended."""
         with self._lock:
-            for path, header in [*self._copies()]:
+            for path, header in [*self._list_copies()]:
                 is_old = state.now - path.stat().st_mtime > UNKNOWN_S
                 if header.job in state.jobs.finished or (header.job not in state.jobs.active and is_old):
                     path.unlink(missing_ok=True)
 
-    def _pack(self, run: Path, header: RunCopy) -> None:
+    def _pack_copy(self, run: Path, header: RunCopy) -> None:
         """Make a copy of a run, in the place of older ones."""
         make_folder(self._folder.run_copies)
-        aside = self._folder.run_copies / f"{TEMPORARY}{header.job}"
+        staged = self._folder.run_copies / f"{TEMPORARY}{header.job}"
         try:
-            pack_run(run, aside, header)
-            with aside.open("rb") as file:
+            pack_run(run, staged, header)
+            with staged.open("rb") as file:
                 sha256 = hashlib.file_digest(file, "sha256").hexdigest()
-            move_whole(aside, self.path(sha256))
+            move_whole(staged, self.path(sha256))
         except OSError as error:
-            raise StorageError(f"{aside}: cannot be read ({error.strerror})") from error
+            raise StorageError(f"{staged}: cannot be read ({error.strerror})") from error
         finally:
-            aside.unlink(missing_ok=True)
+            staged.unlink(missing_ok=True)
         self.delete_other_copies(header.job, sha256)
 
-    def _copies(self) -> Iterator[tuple[Path, RunCopy]]:
+    def _list_copies(self) -> Iterator[tuple[Path, RunCopy]]:
         for path in self._folder.run_copies.glob(f"*{RUN_COPY}"):
             try:
                 yield path, read_run_copy(path)

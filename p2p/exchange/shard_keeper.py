@@ -15,14 +15,22 @@ from managers.files.ref import FileRef
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic_service
-from p2p.exchange.audits.guest_shards import GuestShards
+from p2p.exchange.audits.guest_shards import GuestShardSource
 from p2p.exchange.download import FetchError
-from p2p.exchange.missing import missing_of
+from p2p.exchange.missing import find_unavailable_shards
 from p2p.exchange.node_files import NodeFiles
-from p2p.exchange.pass_tracker import PassTracker
+from p2p.exchange.pass_tracker import SyncPassTracker
 from p2p.exchange.planned_file import PlannedFile
-from p2p.exchange.replicas import Holders, LivingNodes, affordable, nodes_of, replaced, takers, wanted_here
-from p2p.exchange.shard_source import ShardSource
+from p2p.exchange.replicas import (
+    Holders,
+    LiveNodes,
+    choose_copy_targets,
+    fit_shards_to_quota,
+    holder_names,
+    shards_to_replicate,
+    superseded_shards,
+)
+from p2p.exchange.shard_source import VerifyingShardFetcher
 from ringrift_core.errors import StorageError
 
 GB = 1_000_000_000
@@ -50,14 +58,14 @@ class ShardReplicator:
 
     what = "games"
 
-    def __init__(self, files: NodeFiles, source: ShardSource, guest_shards: GuestShards) -> None:
+    def __init__(self, files: NodeFiles, source: VerifyingShardFetcher, guest_shards: GuestShardSource) -> None:
         self._files, self._node = files, files.node
         self._table = files.table
         self._source, self._guest_shards = source, guest_shards
         self._replaced = frozenset[str]()  # shards whose games are in merged ones, as of the last pass
         self._paused: dict[str, int] = {}  # passes before a shard is tried again, by digest
         self._settled: tuple[object, ...] | None = None  # what a pass saw that found nothing to do
-        self.passes = PassTracker()
+        self.passes = SyncPassTracker()
         interval_s, wake = self._node.settings.exchange.interval_seconds, self.passes.wake
         self._uncopied = frozenset[str]()  # own shards that were waiting for a copy at the last pass
         self._outbound_inputs: object = None  # from which they were computed
@@ -72,15 +80,15 @@ class ShardReplicator:
 
     async def fetch_missing(self) -> int:
         """Compare manifests with the other nodes and fetch shards, once; return how many came."""
-        self.passes.begin()
+        self.passes.start_pass()
         with self._duty.attempt():
-            fetched = await self._fetch_missing()
-            await self._check_outbound()
+            fetched = await self._sync_shards()
+            await self._detect_outbound_stall()
             if self._fetch_errors and not fetched:
                 self._duty.record_failure(next(iter(self._fetch_errors.values())))
-        return self.passes.end(fetched)
+        return self.passes.finish_pass(fetched)
 
-    async def _check_outbound(self) -> None:
+    async def _detect_outbound_stall(self) -> None:
         """Record a failure if no waiting shard of this node was copied since the last pass."""
         if self._node.state.is_known_guest(self._node.name):  # its games wait for verification, which is rate-limited
             return
@@ -92,118 +100,123 @@ class ShardReplicator:
         if self._is_outbound_stalled:
             self._duty.record_failure(f"no other node has copied {len(self._uncopied)} of this node's shards")
 
-    async def _fetch_missing(self) -> int:
-        alive = self._files.alive().without_audited
-        followed = alive.neighbours if is_large_cluster(self._node.state) else self._files.others()
+    async def _sync_shards(self) -> int:
+        alive = self._files.live_nodes().without_audited
+        followed = alive.neighbours if is_large_cluster(self._node.state) else self._files.live_peers()
         if followed:
             await self._files.catalogue.contents()  # others ask for this list when gossip reports that it has changed
-        await self._files.peers.follow(followed)
-        await asyncio.to_thread(self._files.withdrawn.restore)
+        await self._files.peers.poll_neighbours(followed)
+        await asyncio.to_thread(self._files.withdrawn.reinstate_restored)
         here, withdrawn = await self._table.list_shards(), self._files.withdrawn
         seen = here, self._files.peers.version, alive, frozenset(self._node.state.members), withdrawn.known
         if seen == self._settled:
             return 0
-        mine = await self._files.delete_withdrawn()
+        mine = await self._files.purge_withdrawn_shards()
         unused = len(mine) != len(here)
-        holders = await asyncio.to_thread(self._holders, alive)
-        await asyncio.to_thread(self._announce, mine, holders, alive)
+        holders = await asyncio.to_thread(self._find_shard_holders, alive)
+        await asyncio.to_thread(self._announce_durable_shards, mine, holders, alive)
         there = {*(holders.keys() - self._paused.keys()), *(ref.sha256 for ref in mine)}
-        self._replaced = self._merged(mine, holders, alive)
-        silent = self._files.peers.files_of_silent(self._node.state.members)
+        self._replaced = self._superseded_shards(mine, holders, alive)
+        silent = self._files.peers.files_on_silent_nodes(self._node.state.members)
         is_audited = self._files.policy.is_audited  # their copies are not listed, so nothing is known of them
         silent = {
             node: it
             for node, it in silent.items()
             if not (node in withdrawn or is_audited(node) or is_audited(alive.me))
         }
-        self._table.missing = await asyncio.to_thread(missing_of, silent, there, self._replaced)
-        wanted, errors = self._wanted(mine, holders, alive), self._fetch_errors
+        self._table.missing = await asyncio.to_thread(find_unavailable_shards, silent, there, self._replaced)
+        wanted, errors = self._shards_to_fetch(mine, holders, alive), self._fetch_errors
         wanted_digests = {ref.sha256 for ref in wanted}
-        wanted = [ref for ref in wanted if not self._is_paused(ref.sha256)]
-        fetch, drop = self._affordable(mine, wanted, holders, alive)
+        wanted = [ref for ref in wanted if not self._tick_retry_backoff(ref.sha256)]
+        fetch, drop = self._fit_to_quota(mine, wanted, holders, alive)
         retried = wanted_digests & {*self._paused, *(ref.sha256 for ref in fetch)}
         self._fetch_errors = {sha256: error for sha256, error in errors.items() if sha256 in retried}
         if drop and not self._node.jobs.training_jobs:
             await asyncio.to_thread(self._table.delete, drop)
         elif drop:
             fetch = []  # there is room again once nobody reads them
-        self._settled = None if fetch or drop or unused or self._paused or self._source.left_alone else seen
-        return await self._fetch_all(fetch[:FETCHED_PER_PASS], self._believed(holders))
+        self._settled = None if fetch or drop or unused or self._paused or self._source.blocked_guests else seen
+        return await self._fetch_all(fetch[:FETCHED_PER_PASS], self._drop_blocked_guests(holders))
 
-    async def copy(self, ref: FileRef, holder: str) -> bool:
+    async def accept_shard_offer(self, ref: FileRef, holder: str) -> bool:
         """Fetch a shard that another node has just written; return whether it is here."""
         if self._files.policy.is_audited(holder):
-            return await self._guest_shards.accept_offer(ref, holder)
-        holdings, alive = [(holder, ref)], self._files.alive().without_audited
+            return await self._guest_shards.accept_shard_offer(ref, holder)
+        holdings, alive = [(holder, ref)], self._files.live_nodes().without_audited
         if holder in self._files.withdrawn:
             return False
         if holder in alive.guests:
             is_known = ref.stem in self._replaced or not alive.guests.issuperset(self._files.peers.holders(ref.sha256))
-            if is_known or alive.me not in takers(ref, holdings, alive):
+            if is_known or alive.me not in choose_copy_targets(ref, holdings, alive):
                 return False  # its games have counted, or another node takes it and counts them
         return await self._fetch_all([ref], {ref.sha256: holdings}) == 1
 
-    def planned(self) -> Iterator[PlannedFile]:
+    def planned_fetches(self) -> Iterator[PlannedFile]:
         """Yield the shards that the next passes will fetch, as of the last look at other nodes."""
-        alive = self._files.alive().without_audited
-        mine, holders = self._table.list_shards_blocking(), self._holders(alive)
-        fetch, _ = self._affordable(mine, self._wanted(mine, holders, alive), holders, alive)
+        alive = self._files.live_nodes().without_audited
+        mine, holders = self._table.list_shards_blocking(), self._find_shard_holders(alive)
+        fetch, _ = self._fit_to_quota(mine, self._shards_to_fetch(mine, holders, alive), holders, alive)
         for ref in fetch:
-            nodes = tuple(nodes_of(holders[ref.sha256]))
+            nodes = tuple(holder_names(holders[ref.sha256]))
             yield PlannedFile(kind="shard", game=ref.game, name=ref.sha256, size_bytes=ref.size_bytes, nodes=nodes)
 
-    def _holders(self, alive: LivingNodes) -> Holders:
-        holders = self._source.in_use(self._files.peers.holders_by_digest("shard", among=alive.neighbours))
-        counted_elsewhere = set(filter(self._files.policy.is_suspended, alive.guests))
+    def _find_shard_holders(self, alive: LiveNodes) -> Holders:
+        holders = self._source.without_withdrawn(self._files.peers.holders_by_digest("shard", among=alive.neighbours))
+        counted_elsewhere = set(filter(self._files.policy.is_audit_suspended, alive.guests))
         if alive.ring is not None:
             counted_elsewhere |= alive.guests & alive.ring.predecessors({alive.me})
-        return self._source.without_counted(holders, counted_elsewhere)
+        return self._source.without_already_counted(holders, counted_elsewhere)
 
-    def _believed(self, holders: Holders) -> Holders:
+    def _drop_blocked_guests(self, holders: Holders) -> Holders:
         """The same without what guests say that are left alone."""
-        alone = self._source.left_alone
-        if not alone:
+        blocked = self._source.blocked_guests
+        if not blocked:
             return holders
-        believed = ((sha256, [it for it in holdings if it[0] not in alone]) for sha256, holdings in holders.items())
-        return {sha256: holdings for sha256, holdings in believed if holdings}
+        usable = ((sha256, [it for it in holdings if it[0] not in blocked]) for sha256, holdings in holders.items())
+        return {sha256: holdings for sha256, holdings in usable if holdings}
 
-    def _merged(self, mine: Collection[FileRef], holders: Holders, alive: LivingNodes) -> frozenset[str]:
-        return replaced(mine, holders, alive, self._table.false_merges)
+    def _superseded_shards(self, mine: Collection[FileRef], holders: Holders, alive: LiveNodes) -> frozenset[str]:
+        return superseded_shards(mine, holders, alive, self._table.false_merges)
 
-    def _wanted(self, mine: Collection[FileRef], holders: Holders, alive: LivingNodes) -> list[FileRef]:
-        merged = self._merged(mine, holders, alive)
-        wanted, believed = wanted_here(holders, {ref.sha256 for ref in mine}, alive), self._believed(holders)
-        wanted = [ref for ref in wanted if ref.stem not in merged and ref.sha256 in believed]
+    def _shards_to_fetch(self, mine: Collection[FileRef], holders: Holders, alive: LiveNodes) -> list[FileRef]:
+        merged = self._superseded_shards(mine, holders, alive)
+        wanted, usable = (
+            shards_to_replicate(holders, {ref.sha256 for ref in mine}, alive),
+            self._drop_blocked_guests(holders),
+        )
+        wanted = [ref for ref in wanted if ref.stem not in merged and ref.sha256 in usable]
         wanted = [ref for ref in wanted if ref.sha256 not in self._table.rejected]
         return [ref for ref in wanted if ref.at > self._table.deleted_until.get(ref.game, -1)]
 
-    def _affordable(
-        self, mine: Iterable[FileRef], wanted: Iterable[FileRef], holders: Holders, alive: LivingNodes
+    def _fit_to_quota(
+        self, mine: Iterable[FileRef], wanted: Iterable[FileRef], holders: Holders, alive: LiveNodes
     ) -> tuple[list[FileRef], list[FileRef]]:
         """Return which shards to fetch and which ones to remove for that, but none for those that only guests have."""
         offered, others, held = list[FileRef](), list[FileRef](), [ref for ref in mine if not ref.own]
         for ref in wanted:
-            (offered if alive.guests.issuperset(nodes_of(holders[ref.sha256])) else others).append(ref)
+            (offered if alive.guests.issuperset(holder_names(holders[ref.sha256])) else others).append(ref)
         quota = int(self._node.settings.exchange.shards_gb * GB)
-        fetch, drop = affordable(held, others, quota)
-        return [*fetch, *affordable([*held, *others], offered, quota)[0]], drop
+        fetch, drop = fit_shards_to_quota(held, others, quota)
+        return [*fetch, *fit_shards_to_quota([*held, *others], offered, quota)[0]], drop
 
     async def _run_pass(self) -> None:
         await self.fetch_missing()
-        if self.passes.started < SOON_PASSES and not self._table.announced and self._files.alive().ring is None:
+        if self.passes.started < SOON_PASSES and not self._table.announced and self._files.live_nodes().ring is None:
             asyncio.get_running_loop().call_later(SOON_S, self.passes.wake.set)
 
-    def _announce(self, mine: Iterable[FileRef], holders: Holders, alive: LivingNodes) -> None:
+    def _announce_durable_shards(self, mine: Iterable[FileRef], holders: Holders, alive: LiveNodes) -> None:
         """Announce the own shards that enough nodes hold."""
         pending = (ref for ref in mine if ref.own and ref.stem not in self._table.announced)
-        self._table.announce(it.stem for it in pending if alive.safe([alive.me, *nodes_of(holders.get(it.sha256, ()))]))
+        self._table.announce(
+            it.stem for it in pending if alive.is_durable([alive.me, *holder_names(holders.get(it.sha256, ()))])
+        )
 
     async def _fetch_all(self, refs: Iterable[FileRef], holders: Holders) -> int:
         gate, fetched = asyncio.Semaphore(FETCHED_AT_ONCE), list[FileRef]()
 
         async def fetch(ref: FileRef) -> None:
             async with gate:
-                if await self._fetch(ref, holders):
+                if await self._try_fetch(ref, holders):
                     fetched.append(ref)
 
         async with asyncio.TaskGroup() as group:
@@ -213,14 +226,14 @@ class ShardReplicator:
             self._node.events.publish_games_copied(game, sum(ref.games for ref in fetched if ref.game == game))
         return len(fetched)
 
-    async def _fetch(self, ref: FileRef, holders: Holders) -> bool:
+    async def _try_fetch(self, ref: FileRef, holders: Holders) -> bool:
         try:
-            await self._source.fetch(ref, holders, self._files.alive().guests, self._files.pace)
+            await self._source.fetch(ref, holders, self._files.live_nodes().guests, self._files.throttle)
         except (FetchError, StorageError) as error:
             self._paused[ref.sha256] = REFUSED_PASSES
-            self.passes.note(str(error))
+            self.passes.record_problem(str(error))
             logger.warning("SHARD_SYNC: %s", error)
-            is_guests_fault = all(map(self._node.state.is_guest, nodes_of(holders.get(ref.sha256, ()))))
+            is_guests_fault = all(map(self._node.state.is_guest, holder_names(holders.get(ref.sha256, ()))))
             if not (isinstance(error, FetchError) and is_guests_fault):
                 self._fetch_errors[ref.sha256] = str(error)
             return False
@@ -229,7 +242,7 @@ class ShardReplicator:
             self._duty.record_progress()
         return True
 
-    def _is_paused(self, sha256: str) -> bool:
+    def _tick_retry_backoff(self, sha256: str) -> bool:
         left = self._paused.pop(sha256, 0)
         if left > 0:  # the entry stays until the retry, so that no pass counts as settled before it
             self._paused[sha256] = left - 1

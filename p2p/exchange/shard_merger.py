@@ -20,11 +20,11 @@ from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic_service
 from p2p.exchange.download import FetchError
-from p2p.exchange.download_installer import local_path
+from p2p.exchange.download_installer import find_local_file
 from p2p.exchange.node_files import NodeFiles
-from p2p.exchange.replicas import merged_shards
-from p2p.exchange.shard_reader import ShardReader
-from p2p.exchange.shard_source import ShardSource
+from p2p.exchange.replicas import durable_merged_shards
+from p2p.exchange.shard_reader import ShardReaderProcess
+from p2p.exchange.shard_source import VerifyingShardFetcher
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.merge_limits import is_due
@@ -36,7 +36,7 @@ AGE_S = 1800.0  # of shards that are merged; by then other nodes have copied the
 NEW_PART = 20  # with many shards a merge, which reads all their manifests, waits until a 20th of them can be merged
 MERGE_S = 3600.0  # for all shards of a configuration
 READ_MAX = 100  # merged shards that are compared with their parts in one pass
-FALSE_MAX = 10_000  # merged shards that are remembered because they lack games
+BAD_MERGES_MAX = 10_000  # merged shards that are remembered because they lack games
 MERGING = DutySpec(
     "merging",
     ConditionType.CLEANUP_STALLED,
@@ -50,28 +50,28 @@ logger = logging.getLogger(__name__)
 class ShardMerger:
     """Keeps the number of shards on one node small."""
 
-    def __init__(self, files: NodeFiles, source: ShardSource, reader: ShardReader) -> None:
+    def __init__(self, files: NodeFiles, source: VerifyingShardFetcher, reader: ShardReaderProcess) -> None:
         self._files, self._node = files, files.node
         self._source = source
         self._reader = reader
         self._replaced_at: dict[str, float] = {}  # when this node has first seen that a shard is in a merged one
         self._left: dict[str, int] = {}  # old shards that the last merge could not use, by configuration
         self._duty = self._node.duties.register(MERGING, MERGE_S + 2 * POLL_S)
-        self.service = periodic_service("SHARD_MERGER", POLL_S, self.merge_old, timeout_s=2 * MERGE_S)
+        self.service = periodic_service("SHARD_MERGER", POLL_S, self.run_pass, timeout_s=2 * MERGE_S)
 
-    async def merge_old(self) -> None:
+    async def run_pass(self) -> None:
         """Merge old shards where there are enough of them, and delete those that merged ones have replaced."""
         with self._duty.attempt():
-            await self._merge_old()
+            await self._merge_old_shards()
 
-    async def _merge_old(self) -> None:
+    async def _merge_old_shards(self) -> None:
         if self._files.policy.is_audited(self._node.name):  # its shards are packed when written, and soon deleted
             return
         mine = await self._files.table.list_shards()
         before = self._node.clock() - AGE_S
-        alive = self._files.alive().without_audited
+        alive = self._files.live_nodes().without_audited
         holders = self._files.peers.holders_by_digest("shard", among=alive.neighbours)
-        merged = merged_shards(mine, holders, alive, self._files.table.false_merges)
+        merged = durable_merged_shards(mine, holders, alive, self._files.table.false_merges)
         there = {stem for ref, _ in merged for stem in ref.parts}
         for game in sorted({ref.game for ref in mine}):
             own = [ref for ref in mine if ref.game == game and ref.own]
@@ -79,25 +79,31 @@ class ShardMerger:
             due = [ref for ref in own if not ref.parts and is_due(ref.rows, ref.at, newest, before)]
             count = sum(ref.stem not in there for ref in due)
             has_enough = count >= self._left.get(game, 0) + max(PARTS_MAX, len(own) // NEW_PART)
-            if has_enough and (written := await self._merge(game, before)) is not None:
+            if has_enough and (written := await self._run_merge_process(game, before)) is not None:
                 self._left[game] = count - PARTS_MAX * written
         now = self._node.clock()
         self._replaced_at = {stem: self._replaced_at.get(stem, now) for stem in there}
-        useless = {it.stem: it for it in mine if self._replaced_at.get(it.stem, inf) < self._oldest_training(it.game)}
+        useless = {
+            it.stem: it for it in mine if self._replaced_at.get(it.stem, inf) < self._oldest_training_time(it.game)
+        }
         found = list[FileRef]()
         for ref, nodes in [it for it in merged if not useless.keys().isdisjoint(it[0].parts)][:READ_MAX]:
-            found += await self._found_in(ref, nodes, [useless[stem] for stem in ref.parts if stem in useless])
+            found += await self._verify_merged_parts(
+                ref, nodes, [useless[stem] for stem in ref.parts if stem in useless]
+            )
         await asyncio.to_thread(self._files.table.delete, found)
 
-    def _oldest_training(self, game: str) -> float:
+    def _oldest_training_time(self, game: str) -> float:
         """When the oldest training that has not ended was queued; infinity if there is none."""
         jobs = (*self._node.state.jobs.for_game(game, "training"), *self._node.jobs.training_jobs)
         return min((job.queued_at for job in jobs if job.game == game), default=inf)
 
-    async def _found_in(self, merged: FileRef, nodes: list[str], parts: Sequence[FileRef]) -> Sequence[FileRef]:
+    async def _verify_merged_parts(
+        self, merged: FileRef, nodes: list[str], parts: Sequence[FileRef]
+    ) -> Sequence[FileRef]:
         """Return the parts whose games are all in a merged shard, which is fetched from `nodes` if it is not here."""
         is_here = (
-            await asyncio.to_thread(local_path, self._node.folder, merged.sha256, "shard", merged.game) is not None
+            await asyncio.to_thread(find_local_file, self._node.folder, merged.sha256, "shard", merged.game) is not None
         )
         paths = tuple(path for it in parts if (path := self._files.table.find_path(it.sha256)) is not None)
         try:
@@ -110,7 +116,7 @@ class ShardMerger:
             await asyncio.to_thread(self._files.table.delete, [merged])
         found = [part for part in parts if part.stem in response.found]
         if len(found) < len(parts):
-            if len(self._files.table.false_merges) < FALSE_MAX:
+            if len(self._files.table.false_merges) < BAD_MERGES_MAX:
                 self._files.table.false_merges.add(merged.sha256)
             logger.warning(
                 "SHARD_MERGER: merged shard %s of %s is missing games from %d shards that it lists; keeping "
@@ -119,7 +125,7 @@ class ShardMerger:
             )
         return found
 
-    async def _merge(self, game: str, before: float) -> int | None:
+    async def _run_merge_process(self, game: str, before: float) -> int | None:
         """Merge a game's shards from before a time; return the number of merged shards, or None after a failure."""
         process = await asyncio.create_subprocess_exec(
             *COMMAND, str(self._node.folder.shards(game)), datetime.fromtimestamp(before, UTC).isoformat(),

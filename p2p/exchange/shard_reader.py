@@ -1,4 +1,4 @@
-"""ShardReader: has a child process read shards, because a node loads no code that computes.
+"""ShardReaderProcess: has a child process read shards, because a node loads no code that computes.
 
 The process is started for the first question and ended when none has come for a while.
 """
@@ -27,37 +27,37 @@ LINE_BYTES_MAX = 1 << 20
 logger = logging.getLogger(__name__)
 
 
-class ShardReader:
+class ShardReaderProcess:
     """Asks one question at a time; `close` or the end of its service ends the process."""
 
     def __init__(self, gpu: str = "") -> None:
         """`gpu` is the one that it searches on, as CUDA_VISIBLE_DEVICES names it; by default it uses the CPU."""
         self._gpu = gpu
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._process: asyncio.subprocess.Process | None = None
         self._queried = asyncio.Event()
-        self.service = Service(name="SHARD_READER", run=self._end_when_idle)
+        self.service = Service(name="SHARD_READER", run=self._stop_when_idle)
 
     async def query(self, query: ShardReadRequest) -> ShardReadResponse:
         """Have files read; StorageError when the process or the disk fails, which says nothing about the files."""
-        async with self._turn:
+        async with self._lock:
             self._queried.set()
             try:
                 async with asyncio.timeout(RESPONSE_S):
                     return await self._send_query(query)
             except (OSError, TimeoutError, ValidationError, ValueError) as error:
-                await self._end()
+                await self._kill_process()
                 raise StorageError(f"cannot read games right now: {str(error)[:200] or 'no answer'}") from error
             except asyncio.CancelledError:  # its answer would be taken for that to the next question
-                await self._end()
+                await self._kill_process()
                 raise
 
     async def close(self) -> None:
         """End the process."""
-        async with self._turn:
-            await self._end()
+        async with self._lock:
+            await self._kill_process()
 
-    async def _end_when_idle(self, _beat: Beat) -> None:
+    async def _stop_when_idle(self, _beat: Beat) -> None:
         try:
             while True:
                 await self._queried.wait()
@@ -68,10 +68,10 @@ class ShardReader:
                         continue
                 await self.close()
         finally:
-            await self._end()
+            await self._kill_process()
 
     async def _send_query(self, query: ShardReadRequest) -> ShardReadResponse:
-        process = self._process = self._process or await self._started()
+        process = self._process = self._process or await self._start_process()
         assert process.stdin is not None, "it has pipes"
         assert process.stdout is not None, "it has pipes"
         process.stdin.write(query.model_dump_json().encode() + b"\n")
@@ -81,7 +81,7 @@ class ShardReader:
             raise UnreadableError(response.problem)
         return response
 
-    async def _started(self) -> asyncio.subprocess.Process:
+    async def _start_process(self) -> asyncio.subprocess.Process:
         inherited = {name: value for name, value in process_environment().items() if name not in SECRETS}
         process = await asyncio.create_subprocess_exec(
             *COMMAND,
@@ -96,10 +96,10 @@ class ShardReader:
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
         )
-        await asyncio.to_thread(_end_first, process.pid)
+        await asyncio.to_thread(_raise_oom_score, process.pid)
         return process
 
-    async def _end(self) -> None:
+    async def _kill_process(self) -> None:
         process, self._process = self._process, None
         if process is not None:
             with suppress(ProcessLookupError):
@@ -107,7 +107,7 @@ class ShardReader:
             await process.communicate()
 
 
-def _end_first(pid: int) -> None:
+def _raise_oom_score(pid: int) -> None:
     """Have the system end this process before the node when memory runs out."""
     with suppress(OSError):  # Linux only
         Path(f"/proc/{pid}/oom_score_adj").write_text(OOM_SCORE, encoding="ascii")

@@ -24,7 +24,7 @@ STATE_LAG_CHECKS = 10  # a helper may learn of its job before this node does
 logger = logging.getLogger(__name__)
 
 
-class SharedRuns:
+class SharedRunCoordinator:
     """Starts and ends the teams of this node's runs."""
 
     def __init__(self, files: NodeFiles) -> None:
@@ -44,7 +44,7 @@ class SharedRuns:
                 return
             team = HelperTeam(self._files, job, pace.size, endpoint)
             self._teams[job.id] = team  # a contest has one team after another
-            self._group.create_task(self._attend(team, pace))
+            self._group.create_task(self._supervise_team(team, pace))
         elif job.id in self._teams:
             self._teams[job.id].on_report(report)
 
@@ -53,7 +53,7 @@ class SharedRuns:
         """The groups that are slower than one machine."""
         return [condition for team in self._teams.values() for condition in team.conditions]
 
-    async def invite(self, sender: str, run: str) -> GroupInvitation:
+    async def invite_ddp_helper(self, sender: str, run: str) -> GroupInvitation:
         """Let a node join the DDP group of a run here; RingriftError unless the node has one of its helper jobs."""
         team = self._teams.get(run)
         if team is None or team.endpoint is None:
@@ -72,11 +72,11 @@ class SharedRuns:
             finally:
                 self._group = None
 
-    async def _attend(self, team: HelperTeam, pace: TrainingPace) -> None:
+    async def _supervise_team(self, team: HelperTeam, pace: TrainingPace) -> None:
         name = team.job.id
         try:
             async with asyncio.TaskGroup() as group:
-                work = group.create_task(self._share(team, pace))
+                work = group.create_task(self._request_helpers_and_run(team, pace))
                 while not work.done() and self._teams.get(name) is team and team.job in self._node.jobs.training_jobs:
                     await asyncio.wait({work}, timeout=CHECK_S)
                 work.cancel()
@@ -87,7 +87,7 @@ class SharedRuns:
                 del self._teams[name]
         await asyncio.to_thread(shutil.rmtree, team.folder, ignore_errors=True)
 
-    async def _share(self, team: HelperTeam, pace: TrainingPace) -> None:
+    async def _request_helpers_and_run(self, team: HelperTeam, pace: TrainingPace) -> None:
         job = team.job
         while self._node.state.schema_version < ReportTrainingPace.SINCE:  # noqa: ASYNC110 - /advice reports this wait
             await asyncio.sleep(CHECK_S)

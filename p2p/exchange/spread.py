@@ -9,7 +9,7 @@ to two others, and the chain is a tree.
 from collections.abc import Collection, Iterator, Sequence
 
 CHAIN_MAX = 200  # nodes; over the internet, the end of a longer chain would give up before its first chunk arrives
-ORDINARY_MBIT = 100  # speed assumed of nodes that do not know how fast they can send
+DEFAULT_MBIT = 100  # speed assumed of nodes that do not know how fast they can send
 
 
 class RelayChain:
@@ -23,8 +23,8 @@ class RelayChain:
         self._others: list[str] = []  # cannot send
         self._reported: set[tuple[str, str]] = set()  # nodes that failed, each with the node that said so
 
-    def parent(
-        self, node: str, sources: Sequence[str], lost: Collection[str] = (), mbit: int = ORDINARY_MBIT
+    def assign_parent(
+        self, node: str, sources: Sequence[str], lost: Collection[str] = (), mbit: int = DEFAULT_MBIT
     ) -> str | None:
         """Return the node from which `node` should fetch the file; None if all are lost.
 
@@ -35,29 +35,29 @@ class RelayChain:
         for other in lost:
             if (node, other) not in self._reported and (other in self._speeds or other in self._others):
                 self._reported.add((node, other))
-                self._remove(other)
+                self._remove_node(other)
         if node not in self._speeds and node not in self._others:
-            self._add(node, mbit)
-        return next((it for it in (*self._above(node), *sources) if it not in lost), None)
+            self._add_node(node, mbit)
+        return next((it for it in (*self._upstream_nodes(node), *sources) if it not in lost), None)
 
-    def _add(self, node: str, mbit: int) -> None:
+    def _add_node(self, node: str, mbit: int) -> None:
         if mbit == 0:
             self._others.append(node)
             return
         # Socket buffers inflate the speed of a node that forwards, so only low speeds are reliable. Each node that
         # overtakes others costs its parent a second copy, because their downloads have already begun.
-        speed = min(mbit, ORDINARY_MBIT).bit_length()
+        speed = min(mbit, DEFAULT_MBIT).bit_length()
         at = sum(self._speeds[it] >= speed for it in self._senders)
         self._senders.insert(at, node)
         self._speeds[node] = speed
 
-    def _remove(self, node: str) -> None:
+    def _remove_node(self, node: str) -> None:
         if node in self._others:
             self._others.remove(node)
         if self._speeds.pop(node, None) is not None:
             self._senders.remove(node)
 
-    def _above(self, node: str) -> Iterator[str]:
+    def _upstream_nodes(self, node: str) -> Iterator[str]:
         """Yield the node before this one, then the one before that, and so on."""
         if node in self._speeds:
             at = self._senders.index(node)

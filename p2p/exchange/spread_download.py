@@ -8,10 +8,10 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 
-from p2p.exchange.arriving import ArrivingFile
+from p2p.exchange.arriving import IncomingFile
 from p2p.exchange.blob_api import NOT_HERE_YET
-from p2p.exchange.byte_planes import EncodingError
-from p2p.exchange.download import BYTE_PLANES, HolderLimits, WrongChunk, stored_chunks, unpaced
+from p2p.exchange.byte_planes import InvalidFrameError
+from p2p.exchange.download import BYTE_PLANES, BadChunkError, DownloadTimeouts, no_throttle, verify_and_store_chunks
 from p2p.exchange.transfer_slots import TransferSlots
 from p2p.net.node_calls import CallError, CallRefused, NodeCalls
 
@@ -29,8 +29,8 @@ class ChainDownload:
     def __init__(
         self,
         calls: NodeCalls,
-        arriving: ArrivingFile,
-        limits: HolderLimits,
+        incoming: IncomingFile,
+        limits: DownloadTimeouts,
         request_parent: RequestParent,
         slots: TransferSlots,
         *,
@@ -39,42 +39,42 @@ class ChainDownload:
         """It takes none of the `slots`, but their transfers give way while the parent sends."""
         self._slots = slots
         self._calls = calls
-        self._sha256 = arriving.file.sha256
-        self._arriving = arriving
+        self._sha256 = incoming.file.sha256
+        self._incoming = incoming
         self._limits = limits
         self._request_parent = request_parent
         self._wait_s = EPHEMERAL_WAIT_S if is_ephemeral else WAIT_S
         self._silence_s = EPHEMERAL_SILENCE_S if is_ephemeral else WAIT_S + limits.silence_s
         self._response_s = EPHEMERAL_SILENCE_S if is_ephemeral else None  # for all addresses and relays together
-        self._came_at = 0.0
+        self._chunk_at = 0.0
 
     async def run(self) -> None:
         """Fetch what is missing, until the plan ends or chunks stop arriving; StorageError if the disk fails."""
         lost: list[str] = []
-        self._came_at = self._time()
-        while (run := self._missing()) and self._time() - self._came_at < STARVED_S:
+        self._chunk_at = self._now()
+        while (run := self._next_missing_chunks()) and self._now() - self._chunk_at < STARVED_S:
             parent = await self._request_parent(lost)
             if parent is None:
                 break
             try:
-                await self._fetch(parent, run)
-            except (CallError, EncodingError, WrongChunk, TimeoutError) as error:
+                await self._fetch_from_parent(parent, run)
+            except (CallError, InvalidFrameError, BadChunkError, TimeoutError) as error:
                 if not (isinstance(error, CallRefused) and error.code == NOT_HERE_YET):
                     reason = str(error) or "it has not responded"
                     logger.info("blob %s: switching from %s to another node: %s", self._sha256[:16], parent, reason)
                     lost.append(parent)
 
-    def _missing(self) -> range | None:
+    def _next_missing_chunks(self) -> range | None:
         """Return the first missing chunks, as many as follow each other; None when all are here."""
-        here, count = self._arriving.here, len(self._arriving.content.chunks)
+        here, count = self._incoming.received, len(self._incoming.content.chunks)
         first = next((index for index in range(count) if index not in here), None)
         if first is None:
             return None
         return range(first, next((index for index in range(first, count) if index in here), count))
 
-    async def _fetch(self, parent: str, run: range) -> None:
+    async def _fetch_from_parent(self, parent: str, run: range) -> None:
         """Fetch the first chunks of a run, or all, and store each as soon as it is complete."""
-        content = self._arriving.content
+        content = self._incoming.content
         first, stop = run.start * content.chunk_bytes, min(run.stop * content.chunk_bytes, content.size_bytes)
         async with (
             asyncio.timeout(self._response_s) as deadline,
@@ -83,7 +83,7 @@ class ChainDownload:
                 f"/blobs/{self._sha256}",
                 first,
                 stop,
-                timeout_s=self._limits.run_s(stop - first),
+                timeout_s=self._limits.range_timeout_s(stop - first),
                 silence_s=self._silence_s,
                 wait_s=self._wait_s,
                 encoding=BYTE_PLANES,
@@ -91,8 +91,8 @@ class ChainDownload:
         ):
             deadline.reschedule(None)
             with self._slots.prioritize("net"):
-                async for _ in stored_chunks(parent, parts, run.start, self._arriving, unpaced):
-                    self._came_at = self._time()
+                async for _ in verify_and_store_chunks(parent, parts, run.start, self._incoming, no_throttle):
+                    self._chunk_at = self._now()
 
-    def _time(self) -> float:
+    def _now(self) -> float:
         return asyncio.get_running_loop().time()

@@ -18,8 +18,8 @@ from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
 from managers.state.record import Name
 from p2p.exchange.refs import CHUNKS_MAX
-from p2p.exchange.send_speed import SendSpeed
-from p2p.exchange.spread import ORDINARY_MBIT, RelayChain
+from p2p.exchange.send_speed import UploadSpeedMeter
+from p2p.exchange.spread import DEFAULT_MBIT, RelayChain
 from p2p.net.node_calls import CallError, NodeCalls
 
 REQUEST_S = 2.0
@@ -35,7 +35,7 @@ class ChainParentRequest(PeerMessage):
     chunks: Annotated[int, Field(ge=1, le=CHUNKS_MAX)]  # of the file
     sources: Annotated[tuple[Name, ...], Field(min_length=1, max_length=SOURCES_MAX)]  # nodes that have all of it
     lost: Annotated[tuple[Name, ...], Field(max_length=LOST_MAX)] = ()  # nodes that did not send what they should
-    mbit: Annotated[int, Field(ge=0, le=1 << 30)] = ORDINARY_MBIT  # at which it can send
+    mbit: Annotated[int, Field(ge=0, le=1 << 30)] = DEFAULT_MBIT  # at which it can send
     is_ephemeral: bool = False
 
 
@@ -48,14 +48,14 @@ class ChainParentResponse(PeerMessage):
 class RelayChainPlanner:
     """The plans that this node makes, and its questions to others."""
 
-    def __init__(self, node: str, calls: NodeCalls, state: Callable[[], ClusterState], speed: SendSpeed) -> None:
+    def __init__(self, node: str, calls: NodeCalls, state: Callable[[], ClusterState], speed: UploadSpeedMeter) -> None:
         self._node = node
         self._calls = calls
         self._state = state
         self._speed = speed
         self._plans: OrderedDict[tuple[str, bool, bool], RelayChain] = OrderedDict()  # by digest and kind of node
 
-    def parent(self, sha256: str, node: str, request: ChainParentRequest) -> ChainParentResponse:
+    def assign_parent(self, sha256: str, node: str, request: ChainParentRequest) -> ChainParentResponse:
         """Answer a node."""
         key = sha256, self._state().is_rented(node), request.is_ephemeral
         plan = self._plans.setdefault(key, RelayChain(request.chunks))
@@ -65,7 +65,7 @@ class RelayChainPlanner:
         member = self._state().members.get(node)
         can_be_dialled = member is not None and bool(member.addresses)
         return ChainParentResponse(
-            parent=plan.parent(node, request.sources, request.lost, request.mbit if can_be_dialled else 0)
+            parent=plan.assign_parent(node, request.sources, request.lost, request.mbit if can_be_dialled else 0)
         )
 
     async def request_parent(
@@ -82,7 +82,7 @@ class RelayChainPlanner:
         leadership = self._state().roles.get(LEADER)
         for planner in dict.fromkeys([*([leadership.node] if leadership else []), *sources]):
             if planner == self._node:
-                return self.parent(sha256, self._node, request).parent
+                return self.assign_parent(sha256, self._node, request).parent
             if planner in lost:
                 continue
             try:

@@ -28,18 +28,18 @@ class TransferSlots:
         self._changed = asyncio.Event()  # set when the next transfer ends
 
     @asynccontextmanager
-    async def take(self, kind: FileKind) -> AsyncIterator[None]:
+    async def acquire(self, kind: FileKind) -> AsyncIterator[None]:
         """Wait for a place, and hold it within the block."""
         urgency = URGENCY[kind]
         if self._free:
             self._free -= 1
         else:
-            await self._wait(urgency)
+            await self._wait_for_slot(urgency)
         try:
             with self.prioritize(kind):
                 yield
         finally:
-            self._pass_on()
+            self._release()
 
     @contextmanager
     def prioritize(self, kind: FileKind) -> Iterator[None]:
@@ -60,7 +60,7 @@ class TransferSlots:
                 async with asyncio.timeout(YIELD_S):
                     await self._changed.wait()
 
-    async def _wait(self, urgency: int) -> None:
+    async def _wait_for_slot(self, urgency: int) -> None:
         self._number += 1
         turn = asyncio.get_running_loop().create_future()
         heapq.heappush(self._waiting, (urgency, self._number, turn))
@@ -68,10 +68,10 @@ class TransferSlots:
             await turn
         except asyncio.CancelledError:
             if turn.done() and not turn.cancelled():  # it got the place in the same moment
-                self._pass_on()
+                self._release()
             raise
 
-    def _pass_on(self) -> None:
+    def _release(self) -> None:
         """Give a place that has become free to the most urgent transfer that waits."""
         while self._waiting:
             _, _, turn = heapq.heappop(self._waiting)

@@ -1,4 +1,4 @@
-"""UnfinishedGames: moves selfplay games from a node whose machine is being reclaimed to one that finishes them.
+"""UnfinishedGameTransfer: moves selfplay games from a node whose machine is being reclaimed to one that finishes them.
 
 The node that leaves offers a file by its digest, and the other one downloads it before it answers.
 """
@@ -16,14 +16,14 @@ DOWNLOAD_S = 8.0
 OFFERS_MAX = 3  # nodes, one after the other: the machine will soon be gone
 
 
-class UnfinishedGames:
+class UnfinishedGameTransfer:
     """The unfinished games of one node."""
 
     def __init__(self, files: NodeFiles) -> None:
         self._files = files
         self._folder = files.node.folder.unfinished
 
-    async def give(self, nodes: Sequence[str]) -> None:
+    async def send_to_peers(self, nodes: Sequence[str]) -> None:
         """Give every file to one of these nodes, the first that takes it; what nobody takes stays here."""
         for path in await asyncio.to_thread(unfinished_in, self._folder):
             try:
@@ -31,12 +31,12 @@ class UnfinishedGames:
             except OSError:  # a job has just taken it
                 continue
             self._files.catalogue.serve_unlisted(sha256, path)
-            if await self._files.offer(
+            if await self._files.offer_file(
                 "unfinished games", nodes[:OFFERS_MAX], f"/cluster/games/{sha256}", b"", OFFER_S
             ):
                 await asyncio.to_thread(path.unlink, missing_ok=True)
 
-    async def take(self, node: str, sha256: str) -> None:
+    async def receive_from_peer(self, node: str, sha256: str) -> None:
         """Download a file from a node that leaves; CallError or StorageError if that fails."""
         content = await self._files.calls.request(
             node, "GET", f"/blobs/{sha256}", timeout_s=DOWNLOAD_S, bytes_max=BYTES_MAX

@@ -13,13 +13,13 @@ from threading import Lock
 from pydantic import TypeAdapter, ValidationError
 
 from managers.local_node import LocalNode
-from p2p.exchange.refs import WITHDRAWALS_MAX, Withdrawal, Withdrawals
+from p2p.exchange.refs import WITHDRAWALS_MAX, GuestWithdrawal, Withdrawals
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import UnreadableError, exists, make_folder, read_bounded, write_whole
 
 BYTES_MAX = 1 << 20
-LET_GO_S = 600.0  # for the leader to drain an accused guest; one that gets jobs after that was restored by a person
-FILE_ADAPTER = TypeAdapter[dict[str, Withdrawal]](Withdrawals)
+DRAIN_S = 600.0  # for the leader to drain an accused guest; one that gets jobs after that was restored by a person
+FILE_ADAPTER = TypeAdapter[dict[str, GuestWithdrawal]](Withdrawals)
 
 logger = logging.getLogger(__name__)
 
@@ -32,14 +32,14 @@ class WithdrawnGuests:
         self._path = node.folder.withdrawn
         self._lock = Lock()
         self._is_unread = False  # the file may have entries that are not known, so it must not be replaced
-        self.known: Mapping[str, Withdrawal] = self._read()  # by guest, the oldest first; replaced, never changed
+        self.known: Mapping[str, GuestWithdrawal] = self._load()  # by guest, the oldest first; replaced, never changed
 
     def __contains__(self, guest: object) -> bool:
         """Whether the games of a guest are withdrawn."""
         return guest in self.known and bool(self.known[str(guest)].why)
 
     @property
-    def since(self) -> dict[str, float]:
+    def withdrawal_times(self) -> dict[str, float]:
         """When each withdrawn guest was withdrawn."""
         return {guest: it.at for guest, it in self.known.items() if it.why}
 
@@ -49,20 +49,22 @@ class WithdrawnGuests:
         members = self._node.state.members
         return {guest: it.why for guest, it in self.known.items() if it.why and guest in members}
 
-    def add(self, guest: str, reason: str) -> None:
+    def set_withdrawal(self, guest: str, reason: str) -> None:
         """Withdraw the games of a guest; with an empty reason they are used again."""
         known = self.known.get(guest)
         at = self._node.clock() if known is None else max(self._node.clock(), known.at + 1)
-        self.take({guest: Withdrawal(at=at, why=reason)})
+        self.merge({guest: GuestWithdrawal(at=at, why=reason)})
 
-    def take(self, told: Mapping[str, Withdrawal]) -> None:
+    def merge(self, reported: Mapping[str, GuestWithdrawal]) -> None:
         """Take what another node knows; it must not be a guest."""
         with self._lock:
-            news = {guest: it for guest, it in told.items() if guest not in self.known or it.at > self.known[guest].at}
-            if not news:
+            updates = {
+                guest: it for guest, it in reported.items() if guest not in self.known or it.at > self.known[guest].at
+            }
+            if not updates:
                 return
-            stored = self._read() if self._is_unread else {}
-            latest = sorted({**stored, **self.known, **news}.items(), key=lambda it: it[1].at)
+            stored = self._load() if self._is_unread else {}
+            latest = sorted({**stored, **self.known, **updates}.items(), key=lambda it: it[1].at)
             self.known = dict(latest[-WITHDRAWALS_MAX:])
             if self._is_unread:
                 return
@@ -72,14 +74,14 @@ class WithdrawnGuests:
             except StorageError as error:  # the other nodes remember it, too
                 logger.warning("cannot save the list of guests whose games are no longer used: %s", error)
 
-    def restore(self) -> None:
+    def reinstate_restored(self) -> None:
         """Use the games of accused guests again once a person has restored them."""
         now, members = self._node.clock(), self._node.state.members
         for guest in self.member_reasons:
-            if not members[guest].draining and now - self.known[guest].at > LET_GO_S:
-                self.add(guest, "")
+            if not members[guest].draining and now - self.known[guest].at > DRAIN_S:
+                self.set_withdrawal(guest, "")
 
-    def _read(self) -> Mapping[str, Withdrawal]:
+    def _load(self) -> Mapping[str, GuestWithdrawal]:
         self._is_unread = False
         try:
             return FILE_ADAPTER.validate_json(read_bounded(self._path, BYTES_MAX)) if exists(self._path) else {}

@@ -23,7 +23,7 @@ from p2p.net.node_calls import CallError, CallRefused
 
 if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
     from managers.local_node import LocalNode
-    from p2p.exchange.exchange import Exchange
+    from p2p.exchange.exchange import PeerFileExchange
     from p2p.membership.voter_view import VoterView
 
 PAUSE_S_MAX = 365 * 86_400.0
@@ -64,7 +64,9 @@ class MemberResponse(StateRecord):
 class MemberAdmin:
     """Carries out orders about members; RequestError for one that is impossible says what to do instead."""
 
-    def __init__(self, local: "LocalNode", voters: "VoterView", exchange: "Exchange", calls: NodeRequester) -> None:
+    def __init__(
+        self, local: "LocalNode", voters: "VoterView", exchange: "PeerFileExchange", calls: NodeRequester
+    ) -> None:
         self._local = local
         self._view = voters
         self._exchange = exchange
@@ -126,7 +128,9 @@ class MemberAdmin:
             raise RequestError(f"{node} is not a guest: only the games of guests can be deleted", 409, code="no_guest")
         if state.find_node(node) is not None:
             await self._do(Leave(node=node))
-        await asyncio.to_thread(self._exchange.withdrawn.add, node, "it was removed manually, with its results")
+        await asyncio.to_thread(
+            self._exchange.withdrawn.set_withdrawal, node, "it was removed manually, with its results"
+        )
         text = f"{node} was removed; all nodes will delete its games within a few minutes"
         return MemberResponse(node=node, done=True, text=text)
 
@@ -198,7 +202,7 @@ class MemberAdmin:
     async def _files(self, node: str) -> list[str]:
         if (reason := self._local.silent_nodes.get(node)) is not None:
             return [f"{node} is {reason}: cannot copy the files that exist only on that node"]
-        files = await self._exchange.handover.only_at(node)
+        files = await self._exchange.handover.list_unreplicated(node)
         if files is None:
             return [f"cannot fetch the file list from {node} yet"]
         size_mb = sum(it.size_bytes for it in files) / MB

@@ -19,7 +19,7 @@ from managers.state.machine import StateMachine
 from p2p.consensus.consensus_switch import ConsensusEngine, ConsensusSwitch
 from p2p.consensus.following import NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
-from p2p.exchange.rate_limiter import MBIT_BYTES, RateLimiter
+from p2p.exchange.rate_limiter import MBIT_BYTES, BandwidthLimiter
 from p2p.membership.bootstrap import CONTACTS_MAX, Contact
 from p2p.membership.gossip_service import GossipService
 from p2p.membership.peer_calls import ProofCalls
@@ -75,7 +75,7 @@ class ClusterLink:
         )
         self.breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=CONTROL_REST_S)
         trust = basics.tls.relayed if isinstance(basics.tls, ClientContext) else None
-        pace = RateLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
+        pace = BandwidthLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
         proof_calls = ProofCalls(basics.tls, PROVE_S, self.find_key_pin)
         prove = partial(is_at, proof_calls)
         proofs = AddressProofs(prove, self, time.monotonic, RNG, node.peers)

@@ -17,7 +17,7 @@ from managers.runtime.every import every
 from managers.runtime.node_store import Json
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
-from p2p.exchange.exchange import Exchange
+from p2p.exchange.exchange import PeerFileExchange
 from p2p.membership.heartbeat import Heartbeat
 from p2p.membership.member_orders import MemberResponse, SetPausedRequest
 from p2p.membership.membership_watch import MembershipStatus, MembershipWatch, describe_removed_guest, removed_text
@@ -45,7 +45,12 @@ class MemberLifecycle:
     """The life of one node as a member of its cluster."""
 
     def __init__(
-        self, link: ClusterLink, pipeline: Pipeline, exchange: Exchange, heartbeat: Heartbeat, addresses: AddressMonitor
+        self,
+        link: ClusterLink,
+        pipeline: Pipeline,
+        exchange: PeerFileExchange,
+        heartbeat: Heartbeat,
+        addresses: AddressMonitor,
     ) -> None:
         basics, is_spot = link.basics, pipeline.node.settings.node.spot
         self._store = basics.store
@@ -111,10 +116,10 @@ class MemberLifecycle:
 
     async def _give_away(self) -> None:
         await self._until_free()
-        others, jobs = self._exchange.others(), self._local.state.jobs.active.values()
+        others, jobs = self._exchange.live_peers(), self._local.state.jobs.active.values()
         playing = [it.node for it in jobs if it.kind == "selfplay" and it.node in others]
-        await self._exchange.unfinished.give([*dict.fromkeys((*playing, *sorted(others)))])
-        await self._exchange.runs.offer(at_once=True)
+        await self._exchange.unfinished.send_to_peers([*dict.fromkeys((*playing, *sorted(others)))])
+        await self._exchange.runs.replicate_saved_runs(at_once=True)
         await self._until_free(with_files=True)
 
     async def removed(self) -> None:
@@ -138,7 +143,7 @@ class MemberLifecycle:
         exchange = self._exchange
         while True:
             if not self._busy() and not (
-                with_files and exchange.others() and await exchange.handover.only_at(self.node)
+                with_files and exchange.live_peers() and await exchange.handover.list_unreplicated(self.node)
             ):
                 return
             await asyncio.sleep(FREE_POLL_S)

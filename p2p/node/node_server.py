@@ -124,7 +124,7 @@ class NodeServer:
         self._spending = SpendingSync(local, node.renting, node.link.file_calls)
         self._log_tails = LogTailStore(local.folder.log_tails)
         self._log_shipper = LogShipper(local, node.link.file_calls, self._log_tails, self._list_secrets)
-        local.jobs.failure_listeners.append(self._log_shipper.save_failure)
+        local.jobs.failure_listeners.append(self._log_shipper.queue_failure_log)
         self.play = create_play_client(local.settings, local.folder)
         self.moves = MoveWorkerPool(1, log=local.folder.logs / "moves.log", on_demand=True)
         local.conditions.add_source(lambda: access.conditions(local.name, wall()))
@@ -238,7 +238,7 @@ class NodeServer:
             **join_handlers(node.admission),
             **reachability_handlers(link.basics.key, trials),
             **voter_status_handlers(node.voters, node.state_check),
-            **non_voter_handlers(self._facade, node.voters, self._feed, wall, exchange.policy.may_count),
+            **non_voter_handlers(self._facade, node.voters, self._feed, wall, exchange.policy.may_report_games),
             **heartbeat_handlers(self._facade, Clocks(wall, time.monotonic)),
             **schema_version_handlers(),
             **self._spending.handlers,

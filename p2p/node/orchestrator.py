@@ -38,7 +38,7 @@ from managers.state.ports import Launcher
 from managers.state.proposer import Proposer
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.backup.external_sync import BackupScheduler
-from p2p.exchange.exchange import Exchange
+from p2p.exchange.exchange import PeerFileExchange
 from p2p.membership.addresses import own_addresses, strangers
 from p2p.membership.admission import Admission
 from p2p.membership.adoption import FACT, adopt
@@ -200,7 +200,7 @@ class Node:
 
         # files between nodes, and the learning loop that works on them
         downloads = NetImporter(folder, run.clock, is_read=lambda sha256: is_trusted_net(local.state, sha256))
-        self.exchange = exchange = Exchange(local, link.file_calls, downloads.register)
+        self.exchange = exchange = PeerFileExchange(local, link.file_calls, downloads.register)
         self.pipeline = pipeline = Pipeline(local, exchange, duty)
 
         # what it tells the others

@@ -12,7 +12,7 @@ from managers.pipeline import Pipeline
 from managers.runtime.health import compute_health
 from managers.state.jobs import Job
 from managers.state.ports import JobMessage
-from p2p.exchange.exchange import Exchange
+from p2p.exchange.exchange import PeerFileExchange
 from p2p.gossip.member import ADDRESSES_MAX, Description, Health, Reach
 from p2p.membership.heartbeat import HeartbeatTimes
 
@@ -22,7 +22,7 @@ ROOT_CHANGE_S = 0.2  # per member: least time between two new manifest roots, be
 class OwnReport:
     """Makes the content of a node's gossip record and of its heartbeats."""
 
-    def __init__(self, pipeline: Pipeline, exchange: Exchange, monotonic: Callable[[], float]) -> None:
+    def __init__(self, pipeline: Pipeline, exchange: PeerFileExchange, monotonic: Callable[[], float]) -> None:
         self._pipeline = pipeline
         self._node = pipeline.node
         self._exchange = exchange
@@ -57,7 +57,7 @@ class OwnReport:
         """The root of this node's list of files; none in a large cluster, where only its neighbours read the list."""
         if is_large_cluster(self._node.state):
             return b""
-        root, now = bytes.fromhex(self._exchange.root), self._monotonic()
+        root, now = bytes.fromhex(self._exchange.manifest_root), self._monotonic()
         if root != self._sent and now - self._sent_at >= ROOT_CHANGE_S * len(self._node.state.members):
             self._sent, self._sent_at = root, now
         return self._sent

@@ -11,7 +11,7 @@ from managers.local_node import LocalNode
 from managers.rental.spending import BYTES_MAX, SpendingHistory, read_spending, write_spending
 from managers.runtime.every import periodic_service
 from p2p.consensus.following import NodeRequester
-from p2p.exchange.node_files import leader_of
+from p2p.exchange.node_files import current_leader
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_calls import CallError
 from p2p.rental.renting import COPY_S, Renting
@@ -38,7 +38,7 @@ class SpendingSync:
         if node.state.is_guest(node.name):
             return
         stored = spending = await asyncio.to_thread(read_spending, node.folder)
-        source = renter or (None if next(self._passes) % IDLE_PASSES else leader_of(node.state))
+        source = renter or (None if next(self._passes) % IDLE_PASSES else current_leader(node.state))
         if source and source != node.name and node.state.schema_version > 1:  # 0.3.0 lacks the route
             spending = max(stored, await self._fetch(source), key=lambda copy: copy.dollars)
         if renter is None and self._renting.can_rent:

@@ -22,8 +22,8 @@ from p2p.api.audits_api import guest_audit_handlers
 from p2p.api.new_shards_api import shard_copy_handlers
 from p2p.api.run_copies_api import run_replica_handlers
 from p2p.api.spread_api import download_parent_handlers
-from p2p.exchange.exchange import Exchange
-from p2p.exchange.node_files import leader_of
+from p2p.exchange.exchange import PeerFileExchange
+from p2p.exchange.node_files import current_leader
 from p2p.net.json_answer import Handlers
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import make_folder
@@ -44,7 +44,7 @@ class Node:
     def __post_init__(self) -> None:
         self.folder = NodeFolder(self.settings.node.data_dir)
 
-    def serve(self, exchange: Exchange) -> None:
+    def serve(self, exchange: PeerFileExchange) -> None:
         self.exchange = exchange
         self.counter = exchange.counter
 
@@ -102,7 +102,9 @@ class World:
         async with AsyncExitStack() as stack:
             for name in names:
                 calls = await stack.enter_async_context(self.mesh.calls(name))
-                self[name].serve(Exchange(Local(self, self[name]), calls, intake_of(self[name].folder), fresh()))
+                self[name].serve(
+                    PeerFileExchange(Local(self, self[name]), calls, intake_of(self[name].folder), fresh())
+                )
                 stack.push_async_callback(self[name].exchange.reader.close)
                 await stack.enter_async_context(self.mesh.serving(name, self[name].handlers))
             yield
@@ -138,7 +140,7 @@ class Local:
 
     @property
     def leads(self) -> bool:
-        return leader_of(self.state) == self.name
+        return current_leader(self.state) == self.name
 
     @property
     def silent(self) -> set[str]:
@@ -160,7 +162,7 @@ def only_replay(monkeypatch) -> None:
     async def nobody(*_arguments: object) -> str:
         return ""
 
-    monkeypatch.setattr(Exchange, "fetch_player", nobody)
+    monkeypatch.setattr(PeerFileExchange, "fetch_shard_player", nobody)
     monkeypatch.setattr(RequestedSelfplay, "mismatch_reason", lambda *_: "")
 
 

@@ -10,8 +10,8 @@ from managers.state.commands import Drain, TakeRole
 from managers.state.members import LEADER
 from managers.state.tasks import SelfplayTask
 from p2p.exchange.audits import guest_shards
-from p2p.exchange.exchange import Exchange
-from p2p.exchange.shard_reader import ShardReader
+from p2p.exchange.exchange import PeerFileExchange
+from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.net.node_calls import CallRefused
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.names import UNIFORM_DIGEST
@@ -42,7 +42,7 @@ def questions(monkeypatch):
         asked.append(question)
         return handle_request(question)
 
-    monkeypatch.setattr(ShardReader, "query", ask)
+    monkeypatch.setattr(ShardReaderProcess, "query", ask)
     return asked
 
 
@@ -120,11 +120,11 @@ def test_the_last_machine_hands_over_as_much_as_the_archive_takes(tmp_path, monk
             play(world, A, seed=seed)
         world.mesh.cluster.do(Drain(node=A))
         handover = world[OWNER].exchange.handover
-        assert len(await handover.only_at(A)) == 5
+        assert len(await handover.list_unreplicated(A)) == 5
         await world[A].exchange.replicator.replicate()
-        assert await handover.only_at(A), "its games are not counted yet"
+        assert await handover.list_unreplicated(A), "its games are not counted yet"
         await count(world)
-        assert await handover.only_at(A) == ()
+        assert await handover.list_unreplicated(A) == ()
         assert len(world[OWNER].shards()) == archived
         assert world.mesh.state.learner(GAME).total_data.games == 20
 
@@ -141,10 +141,10 @@ def test_other_guests_find_the_three_kinds_of_fault_and_the_games_are_retracted(
         for pause_s in (0, INTERVAL_S, *[1] * 8):
             world.elapsed_s += pause_s
             async with asyncio.TaskGroup() as tasks:
-                world[OWNER].exchange.audits.start_due(tasks)
+                world[OWNER].exchange.audits.start_due_audits(tasks)
         assert world[OWNER].exchange.accused.keys() == {C, D, E}
         assert await fetch_for_training(world, A) == honest
-        assert not world[OWNER].exchange.policy.may_count(C)
+        assert not world[OWNER].exchange.policy.may_report_games(C)
         assert not any(it.shard.is_relative_to(tmp_path / OWNER) for it in questions)
 
     run(tmp_path, test, (OWNER, *GUESTS))
@@ -182,12 +182,12 @@ def test_a_guest_that_leaves_nothing_to_search_again_is_named_but_not_accused(tm
         for pause_s in (0, INTERVAL_S):
             world.elapsed_s += pause_s
             async with asyncio.TaskGroup() as tasks:
-                owner.audits.start_due(tasks)
+                owner.audits.start_due_audits(tasks)
         assert {finding.node for finding in owner.conditions} == (set() if kept else {A, INVITED})
         assert not owner.accused
         assert world[INVITED].shards() <= world[OWNER].shards()
 
-    monkeypatch.setattr(Exchange, "fetch_player", fetch_player)
+    monkeypatch.setattr(PeerFileExchange, "fetch_shard_player", fetch_player)
     run(tmp_path, test, (OWNER, A, B, INVITED))
 
 

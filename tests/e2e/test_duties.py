@@ -28,7 +28,7 @@ from p2p.api.access import load_listener_security
 from p2p.backup import external_sync
 from p2p.exchange import shard_merger
 from p2p.exchange.download import FetchError
-from p2p.exchange.shard_reader import ShardReader
+from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.node.node_server import NodeServer
 from p2p.node.orchestrator import whole_node
 from p2p.node.screen import NullDisplay
@@ -257,8 +257,8 @@ async def verification(harness):
         await asyncio.to_thread(play, world, A)
         await count(world)
         harness.patch("managers.deciders.audit_schedule.INTERVAL_S", 1)
-        harness.patch(ShardReader, "query", read_here)
-        harness.break_method("verification", ShardReader, "query")
+        harness.patch(ShardReaderProcess, "query", read_here)
+        harness.break_method("verification", ShardReaderProcess, "query")
         await harness.check("verification", work=audit)
 
 
@@ -268,16 +268,18 @@ async def merging(harness):
             shard(world["n1"].folder.shards(GAME), [game], hour=number - 100)
         harness.plant("merging")
         harness.patch(shard_merger, "COMMAND", harness.wrap_command("merging", shard_merger.COMMAND))
-        await harness.check("merging", work=world["n1"].exchange.merger.merge_old)
+        await harness.check("merging", work=world["n1"].exchange.merger.run_pass)
 
 
 async def game_retention(harness):
-    harness.break_method("game_retention", sys.modules["p2p.exchange.retention"], "lacking_bytes", OSError)
+    harness.break_method("game_retention", sys.modules["p2p.exchange.retention"], "disk_shortage_bytes", OSError)
     await harness.check("game_retention")
 
 
 async def net_retention(harness):
-    harness.break_method("net_retention", sys.modules["p2p.exchange.net_retention"].NetRetention, "_list_nets")
+    harness.break_method(
+        "net_retention", sys.modules["p2p.exchange.net_retention"].NetRetention, "_list_deletable_nets"
+    )
     await harness.check("net_retention")
 
 

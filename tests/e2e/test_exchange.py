@@ -53,10 +53,10 @@ def test_a_shard_counts_once_another_node_has_verified_it(tmp_path: Path):
 def test_a_pass_renews_the_digest_by_which_gossip_tells_others_of_new_files(tmp_path: Path):
     async def test(world: World) -> None:
         await world.look("n1")
-        before = world["n1"].exchange.root
+        before = world["n1"].exchange.manifest_root
         world["n1"].make(1)
         await world.look("n1")
-        assert world["n1"].exchange.root != before
+        assert world["n1"].exchange.manifest_root != before
 
     run(tmp_path, test)
 
@@ -71,7 +71,7 @@ def test_a_shard_that_is_offered_at_once_is_copied_without_a_pass(tmp_path: Path
             new.on_report(job, {"event": "shard", "name": f"{world['n1'].make(number)}.npz"})
         new.on_report(job, {"event": "progress", "games": 3})
         new.on_report(job, {"event": "shard", "name": "missing.npz"})
-        await new.offer()
+        await new.push_pending()
         assert sorted([*world["n2"].shards(), *world["n3"].shards()]) == sorted(world["n1"].shards())
         await world.look()
         assert await world.look() == 0
@@ -83,8 +83,10 @@ def test_a_shard_that_is_offered_at_once_is_copied_without_a_pass(tmp_path: Path
 def test_a_pass_looks_at_the_shards_only_when_something_has_changed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """There may be a million of them."""
     compared = []
-    wanted_here = shard_keeper.wanted_here
-    monkeypatch.setattr(shard_keeper, "wanted_here", lambda *given: compared.append(given) or wanted_here(*given))
+    wanted_here = shard_keeper.shards_to_replicate
+    monkeypatch.setattr(
+        shard_keeper, "shards_to_replicate", lambda *given: compared.append(given) or wanted_here(*given)
+    )
 
     async def test(world: World) -> None:
         async def passes(count: int) -> int:
@@ -223,9 +225,9 @@ def test_every_node_knows_how_far_a_champion_is_on_the_others_and_why_it_does_no
         content = ChunkList(size_bytes=blob.size_bytes, chunks=digests)
         part = PartialFile(second_folder := world["n2"].folder.incoming_nets, blob.sha256, content)
         make_folder(second_folder)
-        async with second.fetcher.arriving.receive(part, lingers=False) as file:
+        async with second.fetcher.incoming.track_download(part, lingers=False) as file:
             version = first.peers.version
-            file.note(1)
+            file.mark_received(1)
             found = await told()
             assert found is not None
             assert found.share == pytest.approx(1 / 3)
@@ -378,16 +380,16 @@ def test_old_shards_are_merged_and_their_copies_deleted_once_two_nodes_hold_the_
         used = min(old)  # by a training that goes on later
         make_folder(first.folder.run("training-1"))
         (first.folder.run("training-1") / "window.json").write_text(f'{{"sha256": "{used}{"0" * 48}"}}')
-        await first.exchange.merger.merge_old()
+        await first.exchange.merger.run_pass()
         (merged,) = first.shards() - old
-        await first.exchange.merger.merge_old()
+        await first.exchange.merger.run_pass()
         assert old < first.shards(), "no other node has the merged one yet"
 
         async def remaining() -> list[set[str]]:
             for _ in range(3):
                 await world.look()
                 for name in NAMES:
-                    await world[name].exchange.merger.merge_old()
+                    await world[name].exchange.merger.run_pass()
             return [world[name].shards() for name in NAMES]
 
         job = world.mesh.cluster.queued(training())

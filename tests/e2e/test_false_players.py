@@ -64,7 +64,7 @@ def test_a_guest_whose_games_do_not_replay_is_accused_until_a_person_lets_it_go_
         write_columns(world[LIAR].folder.shards(GAME), turned, made.manifest.header)
         await world.look()
         assert "winner" in accused_by(world, "n1", "n2")[LIAR]
-        monkeypatch.setattr(withdrawn_guests, "LET_GO_S", -1.0)
+        monkeypatch.setattr(withdrawn_guests, "DRAIN_S", -1.0)
         await world.look()
         assert not accused_by(world, "n1", "n2"), "it is not draining"
 
@@ -85,14 +85,14 @@ def test_the_games_of_a_withdrawn_guest_are_deleted_on_all_nodes_and_come_back_i
         assert world["n1"].shards() == world["n2"].shards() == honest | doubted
 
         world.silent.add(LIAR)  # so that only copies are left, one of them on a node that has not read the games
-        world["n1"].exchange.withdrawn.add(LIAR, "it was removed manually, with its results")
+        world["n1"].exchange.withdrawn.set_withdrawal(LIAR, "it was removed manually, with its results")
         for _ in range(2):
             await world.look("n1", "n2")
         assert world["n1"].shards() == world["n2"].shards() == honest
         assert accused_by(world, "n1", "n2") == {LIAR: "it was removed manually, with its results"}
 
         world.silent.clear()
-        monkeypatch.setattr(withdrawn_guests, "LET_GO_S", -1.0)
+        monkeypatch.setattr(withdrawn_guests, "DRAIN_S", -1.0)
         for _ in range(3):
             await world.look("n1", "n2")
         assert world["n1"].shards() == world["n2"].shards() == honest | doubted

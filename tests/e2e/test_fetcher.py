@@ -12,13 +12,13 @@ import pytest
 from managers.files.ref import FileRef
 from p2p.exchange import fetcher as module
 from p2p.exchange.download import FetchError
-from p2p.exchange.fetcher import SMALL_S, Fetcher
+from p2p.exchange.fetcher import SMALL_S, FileFetcher
 from ringrift_core.blob import CHUNK_BYTES
 from ringrift_core.errors import StorageError
 from tests.exchange_files import GAME, Holder, Mischief, breaking, content_of, fetcher_of, late, lying, put_shard, stuck
 from tests.mesh_nodes import Mesh
 
-Test = Callable[[Fetcher, dict[str, Holder]], Awaitable[None]]
+Test = Callable[[FileFetcher, dict[str, Holder]], Awaitable[None]]
 BIG = content_of(5.3)
 WRONG = "0" * 64
 
@@ -54,13 +54,13 @@ def only(holder: Holder) -> FileRef:
     return ref
 
 
-async def fetched(fetcher: Fetcher, holders: dict[str, Holder], ref: FileRef) -> Path:
+async def fetched(fetcher: FileFetcher, holders: dict[str, Holder], ref: FileRef) -> Path:
     return await fetcher.fetch(ref.sha256, "shard", GAME, list(holders), ref)
 
 
 @pytest.mark.parametrize("content", [b"x", content_of(1), content_of(1.5), BIG])
 def test_a_shard_comes_whole_with_its_manifest(tmp_path: Path, content: bytes):
-    async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
         ref = only(holders["a"])
         path = await fetched(fetcher, holders, ref)
         assert path == tmp_path / "me" / "data" / "fetched" / GAME / f"{ref.sha256[:16]}.npz"
@@ -76,7 +76,7 @@ def test_a_shard_comes_whole_with_its_manifest(tmp_path: Path, content: bytes):
 
 
 def test_several_holders_bring_parts_of_one_file(tmp_path: Path):
-    async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
         path = await fetched(fetcher, holders, only(holders["a"]))
         assert path.read_bytes() == BIG
         ranges = [asked for holder in holders.values() for _, asked in holder.asked if asked is not None]
@@ -103,7 +103,7 @@ def test_a_holder_that_misbehaves_is_left_and_named_and_the_others_bring_the_fil
     holders["a"].mischief = mischief
     holders["b"].mischief = late(0.12)  # so that it does not bring everything before `a` has shown itself
 
-    async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
         path = await fetched(fetcher, holders, only(holders["b"]))
         assert path.read_bytes() == BIG
 
@@ -117,7 +117,7 @@ def test_a_holder_that_hardly_answers_holds_nobody_up(tmp_path: Path, monkeypatc
     holders = holding(tmp_path, "ab")
     holders["a"].drowsy_s = 60.0
 
-    async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
         async with asyncio.timeout(SMALL_S / 2):
             path = await fetched(fetcher, holders, only(holders["b"]))
         assert path.read_bytes() == BIG
@@ -130,7 +130,7 @@ def test_what_only_liars_have_is_not_kept(tmp_path: Path):
     for holder in holders.values():
         holder.mischief = lying(7)
 
-    async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
         with pytest.raises(FetchError, match="chunk 0 does not match its digest"):
             await fetched(fetcher, holders, only(holders["b"]))
         assert not (tmp_path / "me" / "data" / "fetched").exists()
@@ -142,7 +142,7 @@ def test_a_fetch_goes_on_where_it_broke_off(tmp_path: Path):
     holders = holding(tmp_path, "a")
     holders["a"].mischief = breaking(CHUNK_BYTES + 100)  # of each run: one whole chunk and a part of another
 
-    async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
         holder, ref = holders["a"], only(holders["a"])
         for _ in range(2):
             with pytest.raises(FetchError, match="connection was lost"):
@@ -162,7 +162,7 @@ def test_a_damaged_part_is_fetched_again(tmp_path: Path):
     incoming = tmp_path / "me" / "data" / "incoming"
     incoming.mkdir(parents=True)
 
-    async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
         ref = only(holders["a"])
         damaged = bytearray(BIG)
         damaged[3 * CHUNK_BYTES] ^= 1
@@ -180,7 +180,7 @@ def test_chunk_digests_that_are_not_those_of_the_file_are_found_at_the_end(tmp_p
     holders = holding(tmp_path, "c") | {name: Holder(tmp_path / name) for name in "ab"}
     other = content_of(2, seed=9)
 
-    async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
         ref = only(holders["c"])
         path = await fetcher.fetch(ref.sha256, "shard", GAME, ["a", "b", "c"], ref.model_copy(update={"chunks": WRONG}))
         assert path.read_bytes() == BIG
@@ -196,7 +196,7 @@ def test_a_manifest_of_another_shard_is_refused(tmp_path: Path):
     holders = holding(tmp_path, "a")
     put_shard(holders["a"].folder.shards(GAME), b"another one")
 
-    async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
         big, small = sorted(holders["a"].catalogue.read_contents().refs, key=lambda ref: -ref.size_bytes)
         with pytest.raises(FetchError, match="is for a different shard"):
             await fetched(fetcher, holders, big.model_copy(update={"manifest": small.manifest}))
@@ -207,7 +207,7 @@ def test_a_manifest_of_another_shard_is_refused(tmp_path: Path):
 
 
 def test_one_digest_is_fetched_once_however_many_ask(tmp_path: Path):
-    async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
         ref = only(holders["a"])
         paths = await asyncio.gather(*(fetched(fetcher, holders, ref) for _ in range(5)))
         assert len(set(paths)) == 1
@@ -219,7 +219,7 @@ def test_one_digest_is_fetched_once_however_many_ask(tmp_path: Path):
 def test_a_full_disk_is_said_before_anything_is_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("p2p.exchange.partial_file.shutil.disk_usage", lambda _path: SimpleNamespace(free=len(BIG)))
 
-    async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
         with pytest.raises(StorageError, match="free some space"):
             await fetched(fetcher, holders, only(holders["a"]))
 
@@ -227,7 +227,7 @@ def test_a_full_disk_is_said_before_anything_is_asked(tmp_path: Path, monkeypatc
 
 
 def test_nobody_who_has_it_is_an_error_with_its_name(tmp_path: Path):
-    async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
         ref = only(holders["a"])
         with pytest.raises(FetchError, match="no reachable node"):
             await fetcher.fetch(ref.sha256, "shard", GAME, [], ref)
@@ -245,7 +245,7 @@ def test_shards_hold_no_slot_while_their_check_fetches_another_file(tmp_path: Pa
     net.write_bytes(b"net")
     holder.catalogue.serve_unlisted(sha256 := hashlib.sha256(b"net").hexdigest(), net)
 
-    async def test(fetcher: Fetcher, _holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, _holders: dict[str, Holder]) -> None:
         all_downloaded = asyncio.Barrier(len(shards))
 
         async def read(_path: Path, _manifest: bytes) -> None:

@@ -53,7 +53,7 @@ async def rounds(world: World, count: int = 3) -> None:
     for _ in range(count):
         await world.look()
         for node in world.nodes.values():
-            await node.exchange.merger.merge_old()
+            await node.exchange.merger.run_pass()
 
 
 @pytest.mark.parametrize("liar", ["n3", GUEST])
@@ -150,11 +150,15 @@ def test_a_guest_that_says_it_holds_everything_keeps_nobody_from_copying(tmp_pat
 
 
 def test_the_only_other_node_is_a_guest_and_takes_copies_but_its_refusal_stops_no_counting():
-    home = replicas.LivingNodes("home", frozenset({"home", GUEST}), spot=frozenset({GUEST}), guests=frozenset({GUEST}))
+    home = replicas.LiveNodes("home", frozenset({"home", GUEST}), spot=frozenset({GUEST}), guests=frozenset({GUEST}))
     sha256 = "a" * 64
     made = FileRef(kind="shard", game=GAME, sha256=sha256, size_bytes=1, chunks=sha256, at=0, own=True)
-    assert replicas.takers(made, [("home", made)], home) == ("home", GUEST)
-    assert (home.enough(["home"]), home.safe(["home"]), home.safe([GUEST])) == (False, True, False)
+    assert replicas.choose_copy_targets(made, [("home", made)], home) == ("home", GUEST)
+    assert (home.is_fully_replicated(["home"]), home.is_durable(["home"]), home.is_durable([GUEST])) == (
+        False,
+        True,
+        False,
+    )
 
 
 def test_a_guest_merges_its_shards_and_their_copies_go_once_their_games_were_found(tmp_path: Path):
@@ -179,10 +183,12 @@ def test_games_that_a_guest_offers_to_several_nodes_or_has_from_others_count_onc
         stolen = shard(world[GUEST].folder.shards(GAME), games(count=40)[2:4], hour=-1)
         assert stolen.stem == theirs
         contents = await world[GUEST].exchange.catalogue.contents()
-        for ref in contents.of("shard", GAME):
+        for ref in contents.filter_refs("shard", GAME):
             for name in ("n1", "n2"):
                 for day in range(5):  # whatever it says of them
-                    await world[name].exchange.shards.copy(ref.model_copy(update={"at": ref.at + day * 86_400}), GUEST)
+                    await world[name].exchange.shards.accept_shard_offer(
+                        ref.model_copy(update={"at": ref.at + day * 86_400}), GUEST
+                    )
         found = [counted(world[name], world).get(GUEST, 0) for name in ("n1", "n2")]
         assert sum(found) == 2
         assert own in world["n1"].shards() | world["n2"].shards()

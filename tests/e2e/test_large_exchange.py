@@ -85,7 +85,7 @@ def test_a_training_finds_a_net_that_only_a_distant_node_has(tmp_path: Path):
 
 def test_the_games_of_a_guest_count_once_when_its_keeper_changes(tmp_path: Path):
     def keeper(world: World) -> str:
-        return world[GUEST].exchange.alive().ring.keepers_of([GUEST]).pop()
+        return world[GUEST].exchange.live_nodes().ring.successors([GUEST]).pop()
 
     async def test(world: World) -> None:
         await world.look()

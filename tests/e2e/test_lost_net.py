@@ -48,7 +48,7 @@ def test_a_net_that_nobody_can_send_is_lost_until_its_machine_is_back(world: Wor
 
 
 def test_a_net_is_not_lost_while_its_download_makes_progress(world: World, monkeypatch):
-    download = SimpleNamespace(share=0.0, at=0.0)
+    download = SimpleNamespace(received_share=0.0, at=0.0)
     monkeypatch.setattr(model_keeper, "LOST_S", 60.0)
     monkeypatch.setattr(model_keeper, "PAUSE_PASSES", 0)
     monkeypatch.setattr(model_keeper, "monotonic", lambda: download.at)
@@ -63,10 +63,10 @@ def test_a_net_is_not_lost_while_its_download_makes_progress(world: World, monke
                 raise FetchError("the connection was lost")
 
             monkeypatch.setattr(leader, "fetch_net", break_off)
-            monkeypatch.setattr(leader.fetcher.arriving, "get", lambda _: download)
+            monkeypatch.setattr(leader.fetcher.incoming, "get", lambda _: download)
             world.mesh.cluster.trained("a" * 64)
             for share in (0.0, 0.3, 0.6, 0.6):
-                download.share = share
+                download.received_share = share
                 await leader.models.fetch_missing()
             assert leader.lost == {"a" * 64}
 

@@ -22,7 +22,7 @@ def publish(world: World, content: bytes) -> tuple[str, dict[str, list[int]]]:
     train_huge(world.mesh.cluster, sha256 := world[MAKER].put_net(content))
     sent = {name: [] for name in NAMES}
     for name in NAMES:
-        world[name].exchange.speed.note = lambda size, _, name=name: sent[name].append(size)
+        world[name].exchange.speed.record_transfer = lambda size, _, name=name: sent[name].append(size)
     return sha256, sent
 
 
@@ -60,7 +60,7 @@ def test_the_owner_uploads_a_net_only_when_no_rented_machine_has_it(tmp_path: Pa
 def test_the_owner_is_not_a_link_in_the_chain_of_rented_machines(tmp_path: Path):
     async def test(world: World) -> None:
         plans, request = world[OWNER].exchange.plans, ChainParentRequest(chunks=100, sources=(MAKER,))
-        parents = [plans.parent("a" * 64, name, request).parent for name in (PLAYER, OWNER, LATE)]
+        parents = [plans.assign_parent("a" * 64, name, request).parent for name in (PLAYER, OWNER, LATE)]
         assert parents == [MAKER, MAKER, PLAYER]
 
     run(tmp_path, test, NAMES)
@@ -74,6 +74,6 @@ def test_only_own_nodes_fetch_a_large_champion(tmp_path: Path):
         assert not ModelInstaller(LiveSettings(world[PLAYER].settings), world[PLAYER].folder).install_champions(
             world.mesh.state, 0
         )
-        assert not world[PLAYER].exchange.awaited()
+        assert not world[PLAYER].exchange.awaited_champions()
 
     run(tmp_path, test, NAMES)

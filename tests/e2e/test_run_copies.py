@@ -10,7 +10,7 @@ from managers.jobs.job_spec import build_job_spec
 from managers.state.commands import Cancel, Release, TakeRole
 from managers.state.jobs import Job
 from p2p.api.run_copies_api import run_replica_handlers
-from p2p.exchange.refs import RunRef
+from p2p.exchange.refs import RunCopyRef
 from p2p.net.node_calls import CallRefused
 from ringrift_core.blob import BlobRef
 from ringrift_core.storage import make_folder
@@ -51,7 +51,7 @@ def test_a_training_continues_on_the_next_node_from_the_last_copied_state(tmp_pa
         cluster, name = world.mesh.cluster, queued(world)
         fence = cluster.leased(name, "n1")
         begun = trained(world["n1"], cluster.job(name), 3)
-        await world["n1"].exchange.runs.offer()
+        await world["n1"].exchange.runs.replicate_saved_runs()
         keeper = next(it for it in OTHERS if it in copies(world))
         assert copies(world) == {"n1": 3, keeper: 3}
         await world.look()
@@ -66,7 +66,7 @@ def test_a_training_continues_on_the_next_node_from_the_last_copied_state(tmp_pa
         assert (moved / "window.json").read_bytes() == (begun / "window.json").read_bytes()
 
         trained(world[second], cluster.job(name), 1)
-        await world[second].exchange.runs.offer(at_once=True)
+        await world[second].exchange.runs.replicate_saved_runs(at_once=True)
         assert copies(world) == {"n1": 3, second: 4, last: 4}
         await world[last].exchange.inputs.fetch(cluster.job(name))
         assert saved_step(world[last].folder.run(name)) == 4, "also from a copy that is here"
@@ -103,7 +103,7 @@ def test_nodes_of_a_version_without_copies_are_passed_over(tmp_path: Path, monke
         cluster, name = world.mesh.cluster, queued(world)
         fence = cluster.leased(name, "n1")
         trained(world["n1"], cluster.job(name), 1)
-        await world["n1"].exchange.runs.offer()
+        await world["n1"].exchange.runs.replicate_saved_runs()
         (new,) = {*OTHERS} - {old}
         assert copies(world) == {"n1": 1, new: 1}
         cluster.do(Release(job=name, fence=fence, reason="lost"))
@@ -121,10 +121,10 @@ def test_large_states_are_copied_less_often(tmp_path: Path, monkeypatch: pytest.
         fence, runs = cluster.leased(name, "n1"), world["n1"].exchange.runs
         for steps in (1, 2):
             trained(world["n1"], cluster.job(name), steps)
-            await runs.offer()
+            await runs.replicate_saved_runs()
             assert copies(world) == {"n1": 1, "n2": 1}
         cluster.do(Release(job=name, fence=fence, reason="paused"))
-        await runs.offer()
+        await runs.replicate_saved_runs()
         assert copies(world) == {"n1": 3, "n2": 3}, "the last state is copied in any case"
 
     run(tmp_path, test, ("n1", "n2"))
@@ -135,10 +135,10 @@ def test_only_the_node_of_a_training_may_store_a_copy_and_only_of_that_training(
         cluster, name = world.mesh.cluster, queued(world)
         cluster.leased(name, "n1")
         begun = trained(world["n1"], cluster.job(name), 1)
-        ref = await world["n1"].exchange.runs.newest(name)
+        ref = await world["n1"].exchange.runs.serve_newest_copy(name)
         assert ref is not None
 
-        async def offered(sender: str, job: str, ref: RunRef) -> None:
+        async def offered(sender: str, job: str, ref: RunCopyRef) -> None:
             body = ref.model_dump_json().encode()
             await world[sender].exchange.calls.request(
                 "n2", "POST", f"/cluster/runs/{job}", body, timeout_s=9, bytes_max=9
@@ -150,13 +150,13 @@ def test_only_the_node_of_a_training_may_store_a_copy_and_only_of_that_training(
         other = tmp_path / "other"
         pack_run(begun, other, RunCopy(job="training-99", game=GAME, step=5))
         store, catalogue = world["n1"].exchange.runs.store, world["n1"].exchange.catalogue
-        lie = RunRef(sha256="5" * 64, size_bytes=5, step=5)
+        lie = RunCopyRef(sha256="5" * 64, size_bytes=5, step=5)
         with pytest.raises(CallRefused, match="cannot be fetched"):
             await offered("n1", name, lie)
         blob = BlobRef.of(other.read_bytes())
         catalogue.serve_unlisted(blob.sha256, other)
         with pytest.raises(CallRefused, match="does not belong to"):
-            await offered("n1", name, RunRef(sha256=blob.sha256, size_bytes=blob.size_bytes, step=5))
+            await offered("n1", name, RunCopyRef(sha256=blob.sha256, size_bytes=blob.size_bytes, step=5))
         assert store.path(ref.sha256).exists()
         assert copies(world) == {"n1": 1}
         await offered("n1", name, ref)
@@ -199,11 +199,11 @@ def test_a_rented_machine_copies_a_long_run_to_another_one_and_a_short_run_not_a
         shard(world[trainer].folder.shards(GAME), games(count=40, seed=3))
         cluster.running(name, trainer)
         trained(world[trainer], cluster.job(name), 1)
-        await world[trainer].exchange.runs.offer()
+        await world[trainer].exchange.runs.replicate_saved_runs()
         assert copies(world) == {}
         cluster.later(60)
         cluster.counted(1)
-        await world[trainer].exchange.runs.offer()
+        await world[trainer].exchange.runs.replicate_saved_runs()
         assert copies(world) == {trainer: 1, other: 1}
 
     run(tmp_path, test, ("n1", trainer, other))

@@ -18,7 +18,7 @@ from managers.state.ports import ExitCause, LaunchError
 from managers.state.proposer import Proposer
 from p2p.api.run_helper_api import ddp_group_handlers, run_helper_handlers
 from p2p.exchange import helper_team
-from p2p.exchange.exchange import Exchange
+from p2p.exchange.exchange import PeerFileExchange
 from p2p.exchange.round_transfer import WeightsRef
 from p2p.net.node_calls import CallRefused
 from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, RoundHeader
@@ -122,7 +122,7 @@ class Team:
         async with AsyncExitStack() as stack:
             for name, node in self.nodes.items():
                 calls = await stack.enter_async_context(self.mesh.calls(name))
-                node.exchange = made = Exchange(node, calls, intake_of(node.folder), fresh())
+                node.exchange = made = PeerFileExchange(node, calls, intake_of(node.folder), fresh())
                 node.jobs._on_report, helping = made.helper.on_report, run_helper_handlers(made.helper)
                 helping |= ddp_group_handlers(made.shared_runs)
                 await stack.enter_async_context(self.mesh.serving(name, {**made.handlers, **helping}))
@@ -192,7 +192,7 @@ def test_only_the_node_that_has_the_job_gets_help(team):
         first, other = await team.begin()
         helper, job = first.exchange.helper, team.job
         with pytest.raises(LaunchError, match="not waiting for a round"):
-            await helper.round(other.name, job.id, WeightsRef(sha256="a" * 64))
+            await helper.train_round(other.name, job.id, WeightsRef(sha256="a" * 64))
 
     asyncio.run(team.run(test))
 

@@ -100,11 +100,11 @@ def test_parts_are_removed_everywhere_once_their_gauntlet_is_over(tmp_path: Path
         sha256, made = judged.write("n2")
         part = judged.part(25)
         (made.parent / "0123456789abcdef.json").write_bytes(b"of an earlier one")
-        assert world["n2"].exchange.parts.clean(world.mesh.state) == 0, "one is just being played"
+        assert world["n2"].exchange.parts.delete_stale_parts(world.mesh.state) == 0, "one is just being played"
         judged.played(part, sha256)
         assert await judged.look() == (claimed(25, world["n1"].folder.parts(GAME) / made.name),)
-        assert world["n2"].exchange.parts.clean(world.mesh.state) == 1
+        assert world["n2"].exchange.parts.delete_stale_parts(world.mesh.state) == 1
         judged.cluster.do(Cancel(job=judged.job.id, reason="a test"))
-        assert [world[name].exchange.parts.clean(world.mesh.state) for name in ("n1", "n2")] == [1, 1]
+        assert [world[name].exchange.parts.delete_stale_parts(world.mesh.state) for name in ("n1", "n2")] == [1, 1]
 
     run(tmp_path, test, ("n1", "n2"))

@@ -11,8 +11,8 @@ from aiohttp import web
 
 from p2p.api.spread_api import download_parent_handlers
 from p2p.exchange.download import FetchError
-from p2p.exchange.fetcher import Fetcher
-from p2p.exchange.send_speed import SendSpeed
+from p2p.exchange.fetcher import FileFetcher
+from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.exchange.spread_download import STARVED_S
 from p2p.exchange.spread_plans import RelayChainPlanner
 from p2p.net.errors import Handler
@@ -33,7 +33,7 @@ class Swarm:
         self.receivers = [f"node-{number}" for number in range(count)]
         self.mesh.join("maker", *self.receivers)
         self.holders = {name: Holder(folder / name) for name in ("maker", *self.receivers)}
-        self.fetchers: dict[str, Fetcher] = {}
+        self.fetchers: dict[str, FileFetcher] = {}
         path = folder / "net.pth"
         path.write_bytes(NET)
         self.holders["maker"].catalogue.serve_unlisted(SHA256, path)
@@ -42,9 +42,9 @@ class Swarm:
         """Let a node answer and fetch; `blob` answers in its place when it is asked for chunks."""
         holder = self.holders[name]
         calls: NodeCalls = await stack.enter_async_context(self.mesh.calls(name))
-        plans = RelayChainPlanner(name, calls, lambda: self.mesh.state, SendSpeed())
-        fetcher = Fetcher(calls, holder.catalogue, intake_of(holder.folder), SOON, plans)
-        holder.arriving = fetcher.arriving
+        plans = RelayChainPlanner(name, calls, lambda: self.mesh.state, UploadSpeedMeter())
+        fetcher = FileFetcher(calls, holder.catalogue, intake_of(holder.folder), SOON, plans)
+        holder.arriving = fetcher.incoming
         self.fetchers[name] = fetcher
         handlers = {
             **holder.handlers(),

@@ -74,7 +74,7 @@ def test_a_broadcast_waits_until_the_leader_has_the_net(tmp_path: Path):
         receipts = await asyncio.gather(fetch(world, "n3", sha256), fetch(world, "n1", sha256))
         assert receipts == [("broadcast", "n1"), ("hybrid", "n2")]
         candidate = "c" * 64
-        assert world["n3"].exchange.choose_strategy(GAME, candidate) == "hybrid"
+        assert world["n3"].exchange.choose_sync_strategy(GAME, candidate) == "hybrid"
 
     run(tmp_path, test, strategy="broadcast")
 
@@ -121,7 +121,7 @@ def test_an_ephemeral_node_offers_new_games_at_once(tmp_path: Path, strategy):
     async def test(world: World) -> None:
         stem, new_shards = world["n1"].make(1), world["n1"].exchange.new_shards
         new_shards.on_report(None, {"event": "shard", "name": stem})
-        await new_shards.offer()
+        await new_shards.push_pending()
         assert (stem in world["n2"].shards()) == (strategy == "ephemeral")
 
     run(tmp_path, test, ("n1", "n2"), strategy=strategy)

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2p.exchange.byte_range import Unsatisfiable, range_of
+from p2p.exchange.byte_range import UnsatisfiableRangeError, parse_range_header
 
 SIZES = st.integers(0, 1 << 40)
 TEXTS = st.one_of(
@@ -18,8 +18,8 @@ TEXTS = st.one_of(
 @given(TEXTS, SIZES)
 def test_a_range_is_never_empty_and_never_outside(text: str | None, size: int):
     try:
-        found = range_of(text, size)
-    except Unsatisfiable:
+        found = parse_range_header(text, size)
+    except UnsatisfiableRangeError:
         return
     assert found is None or (len(found) > 0 and found.start >= 0 and found.stop <= size and found.step == 1)
 
@@ -36,15 +36,15 @@ def test_every_part_can_be_asked_for(size: int, data: st.DataObject):
 
 def ends(text: str, size: int) -> tuple[int, int]:
     """Of the range: two large ones that differ are told by what they hold, one by one."""
-    found = range_of(text, size)
+    found = parse_range_header(text, size)
     assert found is not None
     return found.start, found.stop
 
 
 @pytest.mark.parametrize("text", ["bytes=-0", "bytes=10-", "bytes=10-20", "bytes=999999999999999999-"])
 def test_what_lies_behind_the_end_cannot_be_satisfied(text: str):
-    with pytest.raises(Unsatisfiable):
-        range_of(text, 10)
+    with pytest.raises(UnsatisfiableRangeError):
+        parse_range_header(text, 10)
 
 
 @pytest.mark.parametrize(
@@ -52,4 +52,4 @@ def test_what_lies_behind_the_end_cannot_be_satisfied(text: str):
     ["", "bytes=", "bytes=-", "bytes=a-b", "bytes=5-4", "bytes=0-1,3-4", "chunks=0-1", "bytes=0-1 x", "bytes=٣-٤"],
 )
 def test_what_is_no_single_range_counts_as_none(text: str):
-    assert range_of(text, 10) is None
+    assert parse_range_header(text, 10) is None

@@ -43,7 +43,7 @@ from managers.state.commands import AddNet, Cancel, Command, CommandPayload, Hal
 from managers.state.learners import NetStatus
 from managers.state.machine import StateMachine
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.exchange.replicas import LivingNodes
+from p2p.exchange.replicas import LiveNodes
 from tests.sim.leader_load import LeaderLoad
 from tests.sim.loop_checks import Checks
 from tests.sim.loop_node import FakeNode
@@ -124,7 +124,7 @@ class Loop(Timeline):
             for name, cores in plan.nodes.items()
         }
         self.owner = next(iter(self.nodes.values()))
-        self.living = LivingNodes(self.owner.name, frozenset({self.owner.name}))  # as the leader last saw them
+        self.living = LiveNodes(self.owner.name, frozenset({self.owner.name}))  # as the leader last saw them
         self.load, self.verification = LeaderLoad(self), Verification(self)
         self.shards, self.nets = Shards(self), Nets(self)
         self.people = Client(self, "people")
@@ -181,8 +181,8 @@ class Loop(Timeline):
             guests = frozenset(filter(self.state.is_known_guest, nodes))
             audited = frozenset(name for name in guests if self.nodes[name].is_audited)
             on_ring = nodes if is_large_cluster(self.state) else frozenset()
-            self.living = LivingNodes(self.owner.name, nodes, guests, draining, guests, on_ring, audited)
-            for name in sorted(before.keeping - self.living.keeping):
+            self.living = LiveNodes(self.owner.name, nodes, guests, draining, guests, on_ring, audited)
+            for name in sorted(before.non_draining - self.living.non_draining):
                 self.shards.hand_over(self.nodes[name])
 
     def force(self, game: str, elo: float) -> str:

@@ -72,7 +72,7 @@ class Nets:
         sim, state_bytes = self._sim, RUN_COPY_FILES * size_bytes
         if trainer.is_audited:
             copies = run_s // max(60.0, run_copy_interval_s(sim.state, trainer.name, state_bytes))
-            for name in sim.living.guest_ring.keepers_of([trainer.name]):
+            for name in sim.living.guest_ring.successors([trainer.name]):
                 trainer.link.send(sim.nodes[name].link, sim.t, copies * state_bytes, "runs")
 
     def _choose_sender(self, node: "FakeNode", net: str, size_bytes: int) -> "FakeNode":
@@ -84,7 +84,7 @@ class Nets:
         if not sim.state.is_rented(node.name):
             return sim.nodes[source]
         plan = self._plans.setdefault(net, RelayChain(ceil(size_bytes / NET_CHUNK_BYTES)))
-        parent = plan.parent(node.name, [source])
+        parent = plan.assign_parent(node.name, [source])
         return sim.nodes[parent if parent in holders and sim.nodes[parent].reachable else source]
 
     def _evict(self) -> None:

@@ -142,7 +142,7 @@ def _poll(night: Night) -> None:
     fleet, sim = night.fleet, night.fleet.sim
     fleet.check()
     night.duties.poll()
-    working = len(sim.living.keeping & sim.living.guests)
+    working = len(sim.living.non_draining & sim.living.guests)
     useful = min(night.scenario.machines, inf if fleet.renter.useful is None else fleet.renter.useful)
     night.polls.append((sim.t, len(fleet.ours()), working, useful))
 

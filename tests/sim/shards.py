@@ -16,8 +16,8 @@ from managers.files.guest_shard_rules import replay_window_start
 from managers.state.tasks import TrainingTask
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S, ARCHIVE_FILE_BYTES
 from p2p.exchange.job_inputs import AT_ONCE
-from p2p.exchange.replicas import takers
-from p2p.exchange.retention import choose_evicted, unneeded
+from p2p.exchange.replicas import choose_copy_targets
+from p2p.exchange.retention import choose_guest_evictions, find_expired_shards
 from ringrift_core.selfplay.merge_limits import MERGED_SAMPLES_MAX
 from ringrift_core.training.shard_choice import ShardChoice
 
@@ -153,9 +153,11 @@ class Shards:
         if not holders or shard.maker in sim.verification.withdrawn:
             return
         if sim.nodes[shard.maker].is_audited:
-            names = living.guest_ring.keepers_of([shard.maker]) if shard.maker in holders else ()
+            names = living.guest_ring.successors([shard.maker]) if shard.maker in holders else ()
         else:
-            names = takers(shard, [(name, self.held[name][shard]) for name in holders], living.without_audited)
+            names = choose_copy_targets(
+                shard, [(name, self.held[name][shard]) for name in holders], living.without_audited
+            )
         for name in sorted(names):
             if name not in shard.holders and sim.nodes[name].reachable:
                 self._copy(shard, sim.nodes[name], "copies")
@@ -186,10 +188,10 @@ class Shards:
             if node.up and node.is_audited:
                 training = {attempt.job.game for attempt in node.running.values() if attempt.run}
                 unused = [copy for copy in held.values() if copy.game not in training or copy.at < starts[copy.game]]
-                for replica in choose_evicted(unused, starts, node.missing_bytes):
+                for replica in choose_guest_evictions(unused, starts, node.missing_bytes):
                     self._delete(node, replica.shard)
             elif node.up and node.missing_bytes > 0:
                 rows = {game: sim.state.learner(game).total_data.rows for game in self.by_game}
-                for shard in unneeded(held, (), rows):
+                for shard in find_expired_shards(held, (), rows):
                     if node.missing_bytes > 0:
                         self._delete(node, shard)

@@ -55,9 +55,9 @@ async def back_up_during_churn(world: World, target: Path, number: int) -> None:
     async def churn() -> None:
         try:
             assert await asyncio.to_thread(paused.wait, 60)
-            await node.exchange.merger.merge_old()  # writes a merged shard
-            await node.exchange.merger.merge_old()  # deletes its parts
-            await retention.Retention(node.exchange.merger._files).delete_old()
+            await node.exchange.merger.run_pass()  # writes a merged shard
+            await node.exchange.merger.run_pass()  # deletes its parts
+            await retention.ShardRetention(node.exchange.merger._files).run_pass()
         finally:
             resumed.set()
 

@@ -33,9 +33,9 @@ from aiohttp import web
 from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.spread_api import download_parent_handlers
-from p2p.exchange.download import HolderLimits
-from p2p.exchange.fetcher import Fetcher
-from p2p.exchange.send_speed import SendSpeed
+from p2p.exchange.download import DownloadTimeouts
+from p2p.exchange.fetcher import FileFetcher
+from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.exchange.spread_plans import RelayChainPlanner
 from tests.exchange_files import GAME, Holder, intake_of
 from tests.mesh_nodes import Mesh
@@ -78,9 +78,11 @@ async def exchange(names: Sequence[str], name: str, folder: Path, file: Path, sh
     mesh.addresses = {it: (f"{address_of(number)}:{PORT}",) for number, it in enumerate(names)}
     async with AsyncExitStack() as stack:
         calls = await stack.enter_async_context(mesh.calls(name))
-        plans = RelayChainPlanner(name, calls, lambda: mesh.state, SendSpeed())
-        fetcher = Fetcher(calls, holder.catalogue, intake_of(holder.folder), HolderLimits(), plans if spreads else None)
-        holder.arriving = fetcher.arriving
+        plans = RelayChainPlanner(name, calls, lambda: mesh.state, UploadSpeedMeter())
+        fetcher = FileFetcher(
+            calls, holder.catalogue, intake_of(holder.folder), DownloadTimeouts(), plans if spreads else None
+        )
+        holder.arriving = fetcher.incoming
         app = build_node_app(
             {**holder.handlers(), **download_parent_handlers(plans)}, mesh.gate(name), RequestMetrics({})
         )
@@ -90,7 +92,7 @@ async def exchange(names: Sequence[str], name: str, folder: Path, file: Path, sh
         await web.TCPSite(runner, "0.0.0.0", PORT).start()
         if name == SOURCE:
             holder.catalogue.serve_unlisted(sha256, file)
-            await asyncio.to_thread(holder.catalogue.chunks, sha256)
+            await asyncio.to_thread(holder.catalogue.read_chunk_digests, sha256)
             await asyncio.to_thread(begun, folder, name)
         else:
             start = await asyncio.to_thread(begun, folder, name)

@@ -14,7 +14,7 @@ from managers.runtime.folder_formats import check_format_versions
 from managers.runtime.node_folder import NodeFolder
 from managers.state.ports import LaunchError
 from p2p.consensus.state_copy import read_state_copy
-from p2p.exchange.shard_reader import ShardReader
+from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.exchange.withdrawn_guests import WithdrawnGuests
 from p2p.net.node_client import NotRunning, fetch
 from p2p.net.node_socket import RECORD, socket_name, write_record
@@ -129,7 +129,7 @@ def test_a_guest_is_not_accused_when_the_auditor_cannot_read(manifest):
     manifest.symlink_to(manifest)  # fails in the child process too, even for root
 
     async def audit():
-        reader = ShardReader()
+        reader = ShardReaderProcess()
         try:
             await reader.query(ShardReadRequest(shard=manifest.with_suffix(".npz"), replay=True))
         finally:
@@ -141,11 +141,11 @@ def test_a_guest_is_not_accused_when_the_auditor_cannot_read(manifest):
 
 def test_an_unreadable_list_of_withdrawn_guests_is_not_replaced(folder):
     node = SimpleNamespace(folder=folder, clock=lambda: 1.0)
-    WithdrawnGuests(node).add("guest.0000000a", "false games")
+    WithdrawnGuests(node).set_withdrawal("guest.0000000a", "false games")
     with unreadable(folder.withdrawn):
         withdrawn = WithdrawnGuests(node)
-        withdrawn.add("guest.0000000b", "false games")
-    withdrawn.add("guest.0000000c", "false games")
+        withdrawn.set_withdrawal("guest.0000000b", "false games")
+    withdrawn.set_withdrawal("guest.0000000c", "false games")
     assert WithdrawnGuests(node).known.keys() == {"guest.0000000a", "guest.0000000b", "guest.0000000c"}
 
 

@@ -25,7 +25,7 @@ from p2p.api.node_facade import NodeFacade
 from p2p.exchange.blob_api import send_file
 from p2p.exchange.download import FetchError
 from p2p.exchange.node_files import NodeFiles
-from p2p.exchange.send_speed import SendSpeed
+from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.errors import StorageError
@@ -138,7 +138,7 @@ class NetsApi:
             raise RequestError("this node is still fetching the net from another node; try again", 503)
         headers = {"Content-Disposition": f'attachment; filename="{net.filename}"'}
         # A user's link says nothing about this node's speed towards other nodes, so the measurement is discarded.
-        return await send_file(request, self._node.folder.net(net.sha256), net.sha256, SendSpeed(), headers)
+        return await send_file(request, self._node.folder.net(net.sha256), net.sha256, UploadSpeedMeter(), headers)
 
     async def _wait_for_file(self, net: ModelRow, wait_s: float) -> bool:
         if await asyncio.to_thread(self._node.folder.net(net.sha256).exists):
@@ -148,7 +148,7 @@ class NetsApi:
     async def _fetch_from_peers(self, net: ModelRow) -> None:
         with suppress(FetchError):
             return await self._files.fetch_net(net.game, net.sha256)
-        alive = self._files.alive()
+        alive = self._files.live_nodes()
         await self._files.peers.refresh(alive.without_audited.nodes - {alive.me})
         try:
             return await self._files.fetch_net(net.game, net.sha256)

@@ -16,11 +16,11 @@ from managers.files.guest_shard_rules import JOB_LAG_S, SHARD_BYTES_MAX
 from managers.files.ref import FileRef
 from managers.files.shard_table import remove_shard
 from managers.jobs.gpu_grants import cuda_visible_devices
-from p2p.exchange.audits.guest_shards import GuestShards
+from p2p.exchange.audits.guest_shards import GuestShardSource
 from p2p.exchange.download import FetchError
-from p2p.exchange.download_installer import check_manifest
+from p2p.exchange.download_installer import validate_manifest
 from p2p.exchange.node_files import NodeFiles
-from p2p.exchange.shard_reader import RESPONSE_S, ShardReader
+from p2p.exchange.shard_reader import RESPONSE_S, ShardReaderProcess
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, Manifest
@@ -36,7 +36,7 @@ SHARDS_MAX = 64  # of one audit
 class Auditor:
     """Carries out one audit at a time."""
 
-    def __init__(self, files: NodeFiles, shards: GuestShards) -> None:
+    def __init__(self, files: NodeFiles, shards: GuestShardSource) -> None:
         self._files, self._node = files, files.node
         self._shards = shards
         self._lock = asyncio.Lock()
@@ -47,11 +47,13 @@ class Auditor:
             return AuditResult(error=f"{self._node.name} is busy with another audit")
         shared = (gpu for gpu in self._node.machine.gpus() if not (gpu.trouble or gpu.exclusive))
         gpus = sorted(shared, key=lambda gpu: gpu.memory_free_bytes or 0)
-        reader = ShardReader(cuda_visible_devices(gpus[-1:]))  # it ends with the audit, and so frees the GPU's memory
+        reader = ShardReaderProcess(
+            cuda_visible_devices(gpus[-1:])
+        )  # it ends with the audit, and so frees the GPU's memory
         async with self._lock:
             try:
                 async with asyncio.timeout(AUDIT_S):
-                    return await self._check_sample(request, reader)
+                    return await self._audit_shard_sample(request, reader)
             except TimeoutError:
                 return AuditResult(error=f"{self._node.name} did not finish the audit within {AUDIT_S:g} s")
             except (CallError, StorageError) as error:
@@ -59,7 +61,7 @@ class Auditor:
             finally:
                 await reader.close()
 
-    async def _check_sample(self, request: AuditRequest, reader: ShardReader) -> AuditResult:
+    async def _audit_shard_sample(self, request: AuditRequest, reader: ShardReaderProcess) -> AuditResult:
         listed = await self._shards.list_remote(request.guest, f"/cluster/shards?after={int(request.after)}")
         refs = [ref for ref in listed if ref.own and ref.rows]
         games = min(request.games_max, ceil(request.share * sum(ref.games for ref in refs)))
@@ -69,7 +71,7 @@ class Auditor:
             if games <= 0 or monotonic() >= deadline or Suspicion().accuses(compared):
                 break
             try:
-                result = await self._check_shard(request.guest, ref, games, deadline, reader)
+                result = await self._audit_shard(request.guest, ref, games, deadline, reader)
             except (CallError, FetchError) as failure:
                 result = AuditResult(error=str(failure))
             if result.invalid:
@@ -79,11 +81,11 @@ class Auditor:
             games -= ceil(result.compared.rows / LAST_SAMPLES)
         return AuditResult(compared=compared, games=read_games, auditable=auditable, error=error)
 
-    async def _check_shard(
-        self, guest: str, ref: FileRef, games: int, deadline: float, reader: ShardReader
+    async def _audit_shard(
+        self, guest: str, ref: FileRef, games: int, deadline: float, reader: ShardReaderProcess
     ) -> AuditResult:
-        content = await self._download(guest, ref.manifest or "", MANIFEST_BYTES_MAX)
-        check_manifest(content, ref.sha256, ref.game)
+        content = await self._download_blob(guest, ref.manifest or "", MANIFEST_BYTES_MAX)
+        validate_manifest(content, ref.sha256, ref.game)
         manifest = Manifest.parse(content)
         if problem := self._shards.find_mismatch(ref, manifest):
             # Right after a new net or job, this node's state may be behind, or the guest may have been cut off.
@@ -91,9 +93,9 @@ class Auditor:
             is_settled = any(job.started_at is not None and job.started_at + JOB_LAG_S < ref.at for job in jobs)
             is_settled &= ref.at < self._node.state.now
             return AuditResult(invalid=problem, shard=ref.sha256) if is_settled else AuditResult(error=problem)
-        player = await self._files.fetch_player(manifest)
+        player = await self._files.fetch_shard_player(manifest)
         path = self._node.folder.audited_shards / f"{ref.stem}{ARRAYS}"
-        arrays = await self._download(guest, ref.sha256, SHARD_BYTES_MAX)
+        arrays = await self._download_blob(guest, ref.sha256, SHARD_BYTES_MAX)
         try:
             await asyncio.to_thread(_store_shard, path, arrays, content)
             query = ShardReadRequest(shard=path, replay=True, player=player, share=1.0, games_max=games,
@@ -107,7 +109,7 @@ class Auditor:
         error = f"{self._node.name} cannot load the net of its games" if is_skipped else ""
         return AuditResult(compared=response.compared, games=response.games, auditable=response.auditable, error=error)
 
-    async def _download(self, guest: str, sha256: str, bytes_max: int) -> bytes:
+    async def _download_blob(self, guest: str, sha256: str, bytes_max: int) -> bytes:
         path = f"/blobs/{sha256}"
         content = await self._files.calls.request(guest, "GET", path, timeout_s=DOWNLOAD_S, bytes_max=bytes_max)
         if (await asyncio.to_thread(hashlib.sha256, content)).hexdigest() != sha256:

@@ -59,31 +59,31 @@ class AuditCoordinator:
         return self._node.is_leader and any(
             state.learner(job.game).data.get(job.node, NO_GAMES).newest_at > self._verified_at
             for job in state.jobs.active.values()
-            if job.kind == "selfplay" and job.node is not None and self._files.policy.may_count(job.node)
+            if job.kind == "selfplay" and job.node is not None and self._files.policy.may_report_games(job.node)
         )
 
-    def start_due(self, tasks: asyncio.TaskGroup) -> None:
+    def start_due_audits(self, tasks: asyncio.TaskGroup) -> None:
         """Start the audits that are due, as tasks of a group."""
         self._scheduled_at = self._node.clock()
         alive, audited = frozenset[str](), set[str]()
         if self._node.is_leader:
-            alive = self._files.alive().nodes
-            audited = set(filter(self._files.policy.may_count, alive))
+            alive = self._files.live_nodes().nodes
+            audited = set(filter(self._files.policy.may_report_games, alive))
         for audit in self._schedule.start_due_audits(self._node.state, alive, audited, self._node.clock()):
-            tasks.create_task(self._carry_out(audit))
+            tasks.create_task(self._run_audit(audit))
 
     async def _run(self, beat: Beat) -> None:
         async def run_pass() -> None:
             self._schedule.extend_deadlines(max(0.0, self._node.clock() - self._scheduled_at - 2 * PASS_S))
-            self.start_due(tasks)
+            self.start_due_audits(tasks)
 
         async with asyncio.TaskGroup() as tasks:
             await every(PASS_S, run_pass, timeout_s=CALL_S, beat=beat)
 
-    async def _carry_out(self, audit: AuditAssignment) -> None:
+    async def _run_audit(self, audit: AuditAssignment) -> None:
         guest, result = audit.request.guest, AuditResult(error="its audit was interrupted")
         try:
-            result = await self._request(audit)
+            result = await self._request_audit(audit)
         finally:
             fault = self._schedule.record_result(audit, result, self._node.clock())
         if result.compared.rows or result.invalid:
@@ -95,9 +95,9 @@ class AuditCoordinator:
         logger.log(level, "%s has audited %s: %s", audit.auditor, guest, result)
         if fault:
             logger.warning("withdrawing all games of %s: %s", guest, fault)
-            await asyncio.to_thread(self._files.withdrawn.add, guest, fault)
+            await asyncio.to_thread(self._files.withdrawn.set_withdrawal, guest, fault)
 
-    async def _request(self, audit: AuditAssignment) -> AuditResult:
+    async def _request_audit(self, audit: AuditAssignment) -> AuditResult:
         if audit.auditor == self._node.name:
             return await self._auditor.audit(audit.request)
         body = audit.request.model_dump_json().encode()

@@ -6,9 +6,9 @@ from managers.deciders.trust import trainer_node
 from managers.files.ref import FileKind, FileRef
 from managers.state.cluster_state import ClusterState
 from p2p.exchange.audits.guest_replicator import GuestReplicator
-from p2p.exchange.audits.guest_shards import GuestShards
-from p2p.exchange.node_files import NodeFiles, leader_of
-from p2p.exchange.replicas import LivingNodes, nodes_of
+from p2p.exchange.audits.guest_shards import GuestShardSource
+from p2p.exchange.node_files import NodeFiles, current_leader
+from p2p.exchange.replicas import LiveNodes, holder_names
 from p2p.net.node_calls import CallError
 
 RESULTS_S = 300.0  # after a job, for which the leader reads the list of an audited guest for its results
@@ -18,27 +18,27 @@ RESULTS: tuple[FileKind, ...] = ("match", "gauntlet")
 class GuestHandover:
     """It reads the file lists of only the few guests that have just made a result or a net."""
 
-    def __init__(self, files: NodeFiles, guest_shards: GuestShards, replicator: GuestReplicator) -> None:
+    def __init__(self, files: NodeFiles, guest_shards: GuestShardSource, replicator: GuestReplicator) -> None:
         self._guest_shards, self._replicator = guest_shards, replicator
         self._files, self._node = files, files.node
 
-    async def find_results(self, alive: LivingNodes) -> list[tuple[FileRef, list[str]]]:
+    async def find_uncopied_results(self, alive: LiveNodes) -> list[tuple[FileRef, list[str]]]:
         """The matches and gauntlets of audited guests that this node lacks, if it leads."""
         state = self._node.state
-        if leader_of(state) != alive.me or not (guests := alive.audited & _recent_evaluators(state)):
+        if current_leader(state) != alive.me or not (guests := alive.audited & _recent_gauntlet_nodes(state)):
             return []
         await self._files.peers.refresh(guests)
         mine = {ref.sha256 for ref in (await self._files.catalogue.contents()).refs}
         listed = (it for kind in RESULTS for it in self._files.peers.holders_by_digest(kind, among=guests).values())
-        return [(found[0][1], nodes_of(found)) for found in listed if found[0][1].sha256 not in mine]
+        return [(found[0][1], holder_names(found)) for found in listed if found[0][1].sha256 not in mine]
 
-    async def only_at(self, guest: str) -> tuple[FileRef, ...] | None:
-        """As `Handover.only_at`. It usually takes one request, because a whole fleet may drain at once."""
+    async def list_unreplicated(self, guest: str) -> tuple[FileRef, ...] | None:
+        """As `DrainHandover.list_unreplicated`. It usually takes one request, because a whole fleet may drain at once."""
         if guest in self._files.withdrawn:
             return ()
         try:
             if guest == self._node.name:
-                shards = await self._replicator.hand_over()
+                shards = await self._replicator.flush_before_leaving()
             else:
                 shards = await self._guest_shards.list_remote(guest, "/cluster/handover", "POST")
         except CallError:
@@ -46,17 +46,17 @@ class GuestHandover:
         state, peers = self._node.state, self._files.peers
         needed = ((it.game, net) for it in state.learners.values() for net in (it.current, it.champion) if net)
         nets = {net for game, net in needed if trainer_node(state, game, net) == guest}
-        kinds = RESULTS if guest in _recent_evaluators(state) else ()
-        if (leader := leader_of(state)) is None or not (nets or kinds):
+        kinds = RESULTS if guest in _recent_gauntlet_nodes(state) else ()
+        if (leader := current_leader(state)) is None or not (nets or kinds):
             return tuple(shards)
         await peers.refresh([guest, leader])
         mine = {ref.sha256: ref for ref in (await self._files.catalogue.contents()).refs}
-        theirs, leaders = (mine if it == self._node.name else peers.listed_by(it) for it in (guest, leader))
+        theirs, leaders = (mine if it == self._node.name else peers.files_on_node(it) for it in (guest, leader))
         wanted = (ref for ref in theirs.values() if ref.kind in kinds or ref.sha256 in nets)
         return (*shards, *(ref for ref in wanted if ref.sha256 not in leaders))
 
 
-def _recent_evaluators(state: ClusterState) -> set[str]:
+def _recent_gauntlet_nodes(state: ClusterState) -> set[str]:
     """The nodes that have finished a gauntlet or a canary within RESULTS_S."""
     recent = takewhile(lambda job: state.now - (job.ended_at or 0) < RESULTS_S, reversed(state.jobs.finished.values()))
     return {job.node for job in recent if job.kind in {"gauntlet", "canary"} and job.node is not None}

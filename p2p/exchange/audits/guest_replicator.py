@@ -17,8 +17,8 @@ from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic_service
 from managers.state.learners import DataCount
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S
-from p2p.exchange.node_files import NodeFiles, leader_of
-from p2p.exchange.replicas import LivingNodes
+from p2p.exchange.node_files import NodeFiles, current_leader
+from p2p.exchange.replicas import LiveNodes
 
 OFFER_S = 60.0
 OFFERS_MAX = 16  # in one pass; then the newest come first again
@@ -54,21 +54,21 @@ class GuestReplicator:
         self._duty = self._node.duties.register(
             GUEST_REPLICATION,
             DEADLINE_S + interval_s,
-            is_pending=lambda: files.policy.may_count(self._node.name),
+            is_pending=lambda: files.policy.may_report_games(self._node.name),
             is_blocked=self._node.is_cut_off,
         )
         self.service = periodic_service(
             "GUEST_REPLICATION", interval_s, self.replicate, timeout_s=timeout_s, wake=self.wake
         )
 
-    async def hand_over(self) -> list[FileRef]:
+    async def flush_before_leaving(self) -> list[FileRef]:
         """Have all shards copied and counted, because this node is about to leave; return those that still wait."""
-        alive, refs = self._files.alive(), await self._list_own()
+        alive, refs = self._files.live_nodes(), await self._list_own_shards()
         self._is_handing_over = True
         self.wake.set()
         self._files.table.announce(ref.stem for ref in refs)
         self._counter.report_next_at_once()
-        if (peer := _find_peer(alive)) is not None:
+        if (peer := _find_replica_peer(alive)) is not None:
             waiting = self._find_uncopied(refs, peer, alive)
         else:
             waiting = [] if self._is_archive_full else [ref for ref in refs if ref.sha256 not in self._archived]
@@ -78,40 +78,40 @@ class GuestReplicator:
     async def replicate(self) -> None:
         """Make the offers that are due."""
         is_leaving, self._is_handing_over = self._is_handing_over, False
-        if not self._files.policy.may_count(self._node.name):
+        if not self._files.policy.may_report_games(self._node.name):
             return
-        alive, refs = self._files.alive(), await self._list_own()
+        alive, refs = self._files.live_nodes(), await self._list_own_shards()
         digests = {ref.sha256 for ref in refs}
         self._archived &= digests
         self._copied_to = {sha256: node for sha256, node in self._copied_to.items() if sha256 in digests}
         self._failures = {key: count for key, count in self._failures.items() if key[0] in digests}
-        peer, unarchived = _find_peer(alive), [ref for ref in refs if ref.sha256 not in self._archived]
+        peer, unarchived = _find_replica_peer(alive), [ref for ref in refs if ref.sha256 not in self._archived]
         if peer is not None and self._node.clock() >= self._retry_at:
-            await self._copy(self._find_uncopied(refs, peer, alive)[:OFFERS_MAX], peer)
+            await self._copy_to_peer(self._find_uncopied(refs, peer, alive)[:OFFERS_MAX], peer)
         if peer is None or not refs or refs[0].sha256 in self._copied_to:
             self._duty.record_success()
         else:
             self._duty.record_failure(f"{peer} has not copied the newest shard")
         if peer is None and (is_leaving or alive.me in alive.draining) and not self._is_archive_full:
-            await self._archive(unarchived[:OFFERS_MAX], len(alive.audited))
+            await self._archive_on_leader(unarchived[:OFFERS_MAX], len(alive.audited))
         elif self._node.clock() >= self._archive_at:
-            await self._archive(unarchived[:1], len(alive.audited))
+            await self._archive_on_leader(unarchived[:1], len(alive.audited))
 
-    async def _list_own(self) -> list[FileRef]:
-        if not self._files.policy.may_count(self._node.name):
+    async def _list_own_shards(self) -> list[FileRef]:
+        if not self._files.policy.may_report_games(self._node.name):
             return []
         own = [ref for ref in await self._files.table.list_shards(at_once=True) if ref.own]
         starts = {game: replay_window_start(self._node.state, game) for game in {ref.game for ref in own}}
         return [ref for ref in own if ref.at >= starts[ref.game] and is_auditable(ref, self._node.clock())]
 
-    def _find_uncopied(self, refs: Sequence[FileRef], peer: str, alive: LivingNodes) -> list[FileRef]:
+    def _find_uncopied(self, refs: Sequence[FileRef], peer: str, alive: LiveNodes) -> list[FileRef]:
         staying = alive.audited - alive.draining
         uncopied = (ref for ref in refs if self._copied_to.get(ref.sha256) not in staying)
         return [ref for ref in uncopied if self._failures.get((ref.sha256, peer), 0) < ATTEMPTS_MAX]
 
-    async def _copy(self, refs: Sequence[FileRef], peer: str) -> None:
+    async def _copy_to_peer(self, refs: Sequence[FileRef], peer: str) -> None:
         for ref in refs:
-            if not await self._offer(ref, peer):
+            if not await self._offer_shard(ref, peer):
                 failures = self._failures[ref.sha256, peer] = self._failures.get((ref.sha256, peer), 0) + 1
                 if failures == ATTEMPTS_MAX:
                     logger.warning("shard %s has no second copy: %s has not copied it", ref.stem, peer)
@@ -119,20 +119,20 @@ class GuestReplicator:
                 return
             self._copied_to[ref.sha256] = peer
 
-    async def _archive(self, refs: Sequence[FileRef], guests: int) -> None:
-        leader = leader_of(self._node.state)
+    async def _archive_on_leader(self, refs: Sequence[FileRef], guests: int) -> None:
+        leader = current_leader(self._node.state)
         for ref in refs:
-            self._is_archive_full = leader is None or not await self._offer(ref, leader)
+            self._is_archive_full = leader is None or not await self._offer_shard(ref, leader)
             pause_s = max(ARCHIVE_S, ref.size_bytes / (ARCHIVE_LOAD * ARCHIVE_BYTES_S))
             self._archive_at = self._node.clock() + guests * pause_s
             if self._is_archive_full:
                 return
             self._archived.add(ref.sha256)
 
-    async def _offer(self, ref: FileRef, node: str) -> bool:
+    async def _offer_shard(self, ref: FileRef, node: str) -> bool:
         body = ref.model_dump_json().encode()
-        return await self._files.offer(f"shard {ref.stem}", [node], "/cluster/shards", body, OFFER_S)
+        return await self._files.offer_file(f"shard {ref.stem}", [node], "/cluster/shards", body, OFFER_S)
 
 
-def _find_peer(alive: LivingNodes) -> str | None:
-    return min(alive.guest_ring.keepers_of([alive.me]), default=None)
+def _find_replica_peer(alive: LiveNodes) -> str | None:
+    return min(alive.guest_ring.successors([alive.me]), default=None)

@@ -1,4 +1,4 @@
-"""GuestShards: lists the recent shards of audited guests, and fetches them without replaying them.
+"""GuestShardSource: lists the recent shards of audited guests, and fetches them without replaying them.
 
 Trainings replay what they read, and audits check how it was played. Here a shard only has to match its listing and a
 job. Every copy remembers its maker, so that it can be deleted if that guest is withdrawn.
@@ -41,7 +41,7 @@ class ShardListing(PeerMessage):
     refs: Annotated[tuple[FileRef, ...], Field(max_length=LISTED_MAX)] = ()
 
 
-class GuestShards:
+class GuestShardSource:
     """Audited guests as a source of shards."""
 
     def __init__(self, files: NodeFiles) -> None:
@@ -50,7 +50,7 @@ class GuestShards:
 
     async def list_local(self, game: str | None, after: int) -> list[FileRef]:
         """Return what this node lists of the shards that were made at or after a time."""
-        alive = self._files.alive().nodes
+        alive = self._files.live_nodes().nodes
         recent = (ref for ref in await self._files.table.list_shards() if ref.at >= after and game in {None, ref.game})
         return [ref for ref in recent if ref.own or (ref.guest is not None and ref.guest not in alive)]
 
@@ -62,13 +62,15 @@ class GuestShards:
         except ValidationError:
             raise CallError(guest, "its list of shards is invalid") from None
         now = self._node.clock()
-        return [_made_by(guest, ref) if ref.own else ref for ref in listing.refs if is_auditable(ref, now)]
+        return [_tag_with_guest(guest, ref) if ref.own else ref for ref in listing.refs if is_auditable(ref, now)]
 
-    async def list_window(self, game: str) -> dict[str, list[tuple[str, FileRef]]]:
+    async def list_replay_window(self, game: str) -> dict[str, list[tuple[str, FileRef]]]:
         """Return the shards of the other audited guests that a training may read, with their holders, by digest."""
-        alive, state, withdrawn = self._files.alive(), self._node.state, self._files.withdrawn
+        alive, state, withdrawn = self._files.live_nodes(), self._node.state, self._files.withdrawn
         pending = {guest for guest in alive.audited - {alive.me} if guest not in withdrawn}
-        departed = {it for it in state.learner(game).data.keys() - alive.nodes if self._files.policy.may_count(it)}
+        departed = {
+            it for it in state.learner(game).data.keys() - alive.nodes if self._files.policy.may_report_games(it)
+        }
         path = f"/cluster/shards?game={game}&after={int(replay_window_start(state, game))}"
         slots = asyncio.Semaphore(LISTS_AT_ONCE)
         holders: dict[str, list[tuple[str, FileRef]]] = {}
@@ -105,7 +107,7 @@ class GuestShards:
             return "it does not match its node's file list"
         return self._files.requested_selfplay().mismatch_reason(ref.guest or "", manifest)
 
-    async def accept_offer(self, ref: FileRef, guest: str) -> bool:
+    async def accept_shard_offer(self, ref: FileRef, guest: str) -> bool:
         """Copy a shard that an audited guest has written; return whether it is here."""
         now = self._node.clock()
         if guest in self._files.withdrawn or not is_auditable(ref, now):
@@ -115,7 +117,7 @@ class GuestShards:
                 return False
             self._archive.spend(max(ARCHIVE_FILE_BYTES, ref.size_bytes), now)
         try:
-            await self.fetch(_made_by(guest, ref), [guest])
+            await self.fetch(_tag_with_guest(guest, ref), [guest])
         except (FetchError, StorageError) as error:
             logger.warning("cannot copy a shard of %s: %s", guest, error)
             return False
@@ -123,5 +125,5 @@ class GuestShards:
         return True
 
 
-def _made_by(guest: str, ref: FileRef) -> FileRef:
+def _tag_with_guest(guest: str, ref: FileRef) -> FileRef:
     return ref.model_copy(update={"guest": guest})

@@ -85,11 +85,11 @@ class AuditPolicySync:
         """Whether a node is an audited guest."""
         return is_audited(self._node.state, node, self.audited_from)
 
-    def is_suspended(self, node: str) -> bool:
+    def is_audit_suspended(self, node: str) -> bool:
         """Whether a guest would be audited by this node's settings, but is not: it may have counted games itself."""
         return is_audited(self._node.state, node, self._trust.trained_by) and not self.is_audited(node)
 
-    def may_count(self, node: str) -> bool:
+    def may_report_games(self, node: str) -> bool:
         """Whether a guest may report its own count of games."""
         return self.is_audited(node) and node not in self._withdrawn
 
@@ -97,7 +97,7 @@ class AuditPolicySync:
         """Decide the policy as the leader, or else poll the leader when that is due."""
         members = self._node.state.members
         if self._node.is_leader and self._node.state.settings is None:
-            await self._probe_members()
+            await self._find_outdated_members()
             self._leader_choice = NodeOrigin.OWN if self._outdated else self._trust.trained_by
             return
         self._probe_at, self._outdated = {}, set()
@@ -121,9 +121,9 @@ class AuditPolicySync:
         if policy is None:
             self._outdated_epoch, policy = leader.seq, AuditPolicy(audited_from=NodeOrigin.OWN)
         self._leader_choice = policy.audited_from
-        await asyncio.to_thread(self._withdrawn.take, policy.withdrawn)
+        await asyncio.to_thread(self._withdrawn.merge, policy.withdrawn)
 
-    async def _probe_members(self) -> None:
+    async def _find_outdated_members(self) -> None:
         """Find out which of the nodes that may train run an earlier release, if a guest is among them."""
         absent, now = {self._node.name, *self._node.silent_nodes}, self._node.clock()
         trainers = [it for it in self._node.state.members.values()
@@ -132,9 +132,9 @@ class AuditPolicySync:
         self._probe_at = {key: self._probe_at.get(key, now) for key in sessions}
         self._outdated.intersection_update(sessions)
         due = [key for key, at in self._probe_at.items() if at <= now]
-        await asyncio.gather(*(self._probe(*key) for key in due[:PROBES_MAX]))
+        await asyncio.gather(*(self._probe_policy_support(*key) for key in due[:PROBES_MAX]))
 
-    async def _probe(self, node: str, session: int) -> None:
+    async def _probe_policy_support(self, node: str, session: int) -> None:
         try:
             if await self._request_policy(node) is None:
                 self._outdated.add((node, session))

@@ -17,7 +17,7 @@ from managers.promotion.promotion_ticket import PromotionRequest, PromotionTicke
 from p2p.api import order_translation
 from p2p.api.forwarding import FORWARDED_BY, BodyTranslation
 from p2p.api.order_translation import NOT_HERE_YET, OLD_LEADER_MESSAGE, NetPathTranslator
-from p2p.exchange.catalogue import Catalogue
+from p2p.exchange.catalogue import FileCatalogue
 from p2p.net.errors import RequestError
 from ringrift_core.commands.net import export
 from ringrift_core.errors import RulesError
@@ -41,9 +41,9 @@ def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(order_translation, "INSTALL_S", 0.0)
 
 
-def follower(pipeline: Pipeline) -> tuple[Catalogue, Mapping[str, BodyTranslation]]:
+def follower(pipeline: Pipeline) -> tuple[FileCatalogue, Mapping[str, BodyTranslation]]:
     """What a node has for others to fetch, and its translations."""
-    catalogue = Catalogue(pipeline.node.folder, pipeline.files.counter.shards, time.monotonic)
+    catalogue = FileCatalogue(pipeline.node.folder, pipeline.files.counter.shards, time.monotonic)
     return catalogue, NetPathTranslator(facade_of(pipeline), catalogue).by_route
 
 
@@ -59,8 +59,8 @@ def test_the_leader_is_told_the_digest_of_a_file_and_may_fetch_it(tmp_path: Path
         order = await told(translations[route], {"model_path": MINE, **HEX8, "force": True})
         sha256 = Path(order["model_path"]).stem
         assert order == {"model_path": version_path(sha256), **HEX8, "force": True}
-        assert catalogue.path(sha256) == tmp_path / MINE
-        assert catalogue.chunks(sha256) is not None
+        assert catalogue.find_path(sha256) == tmp_path / MINE
+        assert catalogue.read_chunk_digests(sha256) is not None
         with pytest.raises(RequestError, match=r"other\.pth: this file does not exist"):
             await told(translations[route], {"model_path": "models/other.pth", **HEX8})
 

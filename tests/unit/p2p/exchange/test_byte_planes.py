@@ -6,7 +6,7 @@ import zlib
 
 import pytest
 
-from p2p.exchange.byte_planes import HEADER, EncodingError, decode_frames, encode_frame
+from p2p.exchange.byte_planes import HEADER, InvalidFrameError, decode_frames, encode_frame
 
 BOMB = zlib.compress(bytes(100_000))
 
@@ -41,5 +41,5 @@ def test_frames_decode_to_their_content(size, symbols):
     ],
 )
 def test_invalid_frames_are_rejected(encoded):
-    with pytest.raises(EncodingError):
+    with pytest.raises(InvalidFrameError):
         decode(encoded, 1000)

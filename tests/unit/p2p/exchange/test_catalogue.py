@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from aiohttp.test_utils import make_mocked_request
 
-from p2p.exchange.refs import root_of
+from p2p.exchange.refs import compute_root_digest
 from ringrift_core.blob import CHUNK_BYTES, BlobRef, chunk_digests
 from tests.exchange_files import GAME, Holder, catalogue_of, content_of, fresh, put_shard
 
@@ -43,15 +43,15 @@ def test_shards_matches_and_gauntlets_are_held_the_newest_first(holder: Holder):
     match = put_record(holder.folder.results(GAME), b"{}")
     gauntlet = put_record(holder.folder.gauntlets(GAME), b"{} ")
     contents = holder.catalogue.read_contents()
-    shards = contents.of("shard", GAME)
+    shards = contents.filter_refs("shard", GAME)
     assert [(ref.sha256, ref.own) for ref in shards] == [
         (fetched.blob.sha256, False), (new.blob.sha256, True), (old.blob.sha256, True),
     ]  # fmt: skip
     assert [ref.rows for ref in shards] == [10, 3, 2]
-    assert [ref.sha256 for ref in contents.of("match", GAME)] == [match]
-    assert [ref.sha256 for ref in contents.of("gauntlet", None)] == [gauntlet]
-    assert contents.of("shard", "square8_2p") == ()
-    assert contents.root == root_of(contents.refs)
+    assert [ref.sha256 for ref in contents.filter_refs("match", GAME)] == [match]
+    assert [ref.sha256 for ref in contents.filter_refs("gauntlet", None)] == [gauntlet]
+    assert contents.filter_refs("shard", "square8_2p") == ()
+    assert contents.root == compute_root_digest(contents.refs)
 
 
 def test_the_manifest_of_a_shard_is_a_blob_of_its_own(holder: Holder):
@@ -59,8 +59,8 @@ def test_the_manifest_of_a_shard_is_a_blob_of_its_own(holder: Holder):
     contents = holder.catalogue.read_contents()
     (ref,) = contents.refs
     assert ref.manifest == hashlib.sha256(manifest.to_json()).hexdigest()
-    assert holder.catalogue.path(ref.manifest).read_bytes() == manifest.to_json()
-    assert holder.catalogue.path(ref.sha256).read_bytes() == b"games"
+    assert holder.catalogue.find_path(ref.manifest).read_bytes() == manifest.to_json()
+    assert holder.catalogue.find_path(ref.sha256).read_bytes() == b"games"
 
 
 def test_what_is_not_what_its_name_says_is_not_held(holder: Holder):
@@ -119,7 +119,7 @@ def test_a_file_is_served_by_its_digest_right_after_a_scan(tmp_path: Path):
     catalogue = catalogue_of(folder, lambda: 0.0)
     assert catalogue.read_contents().refs == ()
     sha256 = put_record(folder.results(GAME), b"{}")
-    assert catalogue.chunks(sha256) == (2, (sha256,))
+    assert catalogue.read_chunk_digests(sha256) == (2, (sha256,))
 
 
 def test_a_request_for_a_missing_file_starts_no_scan(tmp_path: Path):
@@ -128,16 +128,16 @@ def test_a_request_for_a_missing_file_starts_no_scan(tmp_path: Path):
     catalogue = catalogue_of(folder, lambda: 0.0)
     catalogue.read_contents()
     put_record(folder.results(GAME), b"{}")
-    assert catalogue.path("0" * 64) is None
-    assert catalogue.latest.refs == ()
+    assert catalogue.find_path("0" * 64) is None
+    assert catalogue.last_scan.refs == ()
 
 
 def test_a_damaged_file_has_no_chunks(holder: Holder):
     manifest = put_shard(holder.folder.shards(GAME), b"games")
-    assert holder.catalogue.chunks(manifest.blob.sha256) == (5, (manifest.blob.sha256,))
+    assert holder.catalogue.read_chunk_digests(manifest.blob.sha256) == (5, (manifest.blob.sha256,))
     (holder.folder.shards(GAME) / f"{manifest.stem}.npz").write_bytes(b"gamez")
-    assert holder.catalogue.chunks(manifest.blob.sha256) is None
-    assert holder.catalogue.chunks("0" * 64) is None
+    assert holder.catalogue.read_chunk_digests(manifest.blob.sha256) is None
+    assert holder.catalogue.read_chunk_digests("0" * 64) is None
 
 
 def test_an_own_shard_comes_before_a_fetched_copy_of_it(holder: Holder):

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from config.schema import Settings
 from managers.cluster.net_reports import PendingNetDownload
-from p2p.exchange.distribution_duty import DEADLINE_MIN_S, DistributionDuty
+from p2p.exchange.distribution_duty import DEADLINE_MIN_S, ChampionInstallMonitor
 from tests.commanded import A, Commanded
 from tests.lone_node import StandIn
 
@@ -12,11 +12,11 @@ from tests.lone_node import StandIn
 def test_download_is_reported_only_without_new_chunks():
     node = StandIn(Commanded(), settings=Settings(), installer=SimpleNamespace(installed={}), is_cut_off=lambda: False)
     awaited = {}
-    monitor = DistributionDuty(node, lambda: awaited)
+    monitor = ChampionInstallMonitor(node, lambda: awaited)
 
     def observe(share, problem=""):
         awaited[A] = PendingNetDownload(share=share, problem=problem)
-        monitor.observe()
+        monitor.record_progress()
         monitor._duty.advance_time(0.9 * DEADLINE_MIN_S)
         return node.duties.statuses[0].state
 

@@ -9,8 +9,8 @@ from config.schema import Settings
 from managers.files.ref import FileKind, FileRef
 from p2p.exchange import handover
 from p2p.exchange.download import FetchError
-from p2p.exchange.handover import Handover
-from p2p.exchange.replicas import LivingNodes
+from p2p.exchange.handover import DrainHandover
+from p2p.exchange.replicas import LiveNodes
 from tests.commanded import Commanded
 from tests.lone_node import StandIn
 from tests.virtual_time import run_virtual
@@ -25,7 +25,7 @@ def ref(name: str, kind: FileKind = "net") -> FileRef:
 class Files:
     """Files by node, as node b sees them."""
 
-    def __init__(self, alive: LivingNodes, **files: Sequence[FileRef]) -> None:
+    def __init__(self, alive: LiveNodes, **files: Sequence[FileRef]) -> None:
         self.files = {node: [*held] for node, held in files.items()}
         self.alive = alive
         self.broken: set[str] = set()
@@ -34,9 +34,9 @@ class Files:
         for name in sorted({"a", *alive.nodes}):
             self.cluster.join(name)
         node = StandIn(self.cluster, "b", settings=Settings())
-        parts = SimpleNamespace(node=node, catalogue=self, peers=self, fetcher=self, alive=lambda: self.alive)
+        parts = SimpleNamespace(node=node, catalogue=self, peers=self, fetcher=self, live_nodes=lambda: self.alive)
         parts.policy, parts.table = SimpleNamespace(is_audited=lambda _: False), SimpleNamespace(rejected={})
-        self.handover = Handover(parts, None)  # type: ignore[arg-type]
+        self.handover = DrainHandover(parts, None)  # type: ignore[arg-type]
 
     async def contents(self) -> object:
         """Of the catalogue."""
@@ -66,54 +66,54 @@ class Files:
     def looks(self) -> str:
         """What one pass asks for."""
         self.fetched = []
-        run_virtual(self.handover.copy_endangered())
+        run_virtual(self.handover.copy_at_risk_files())
         return "".join(sorted(self.fetched))
 
     def only_at(self, node: str) -> str | None:
-        found = run_virtual(self.handover.only_at(node))
+        found = run_virtual(self.handover.list_unreplicated(node))
         return None if found is None else "".join(sorted(it.sha256[0] for it in found))
 
 
 @pytest.mark.parametrize("leaving", ["draining", "spot"])
 def test_what_only_a_node_has_that_may_soon_be_gone_is_copied(leaving: str):
-    alive = LivingNodes("b", frozenset("ab"), **{leaving: frozenset("a")})
+    alive = LiveNodes("b", frozenset("ab"), **{leaving: frozenset("a")})
     files = Files(alive, a=[ref("1"), ref("2", "gauntlet"), ref("3", "shard"), ref("4")], b=[ref("4")])
     assert files.looks() == "12", "shards are copied by SHARD_SYNC"
     assert files.looks() == ""
 
 
 def test_nets_of_nodes_that_stay_are_not_copied():
-    assert Files(LivingNodes("b", ALL), a=[ref("1")]).looks() == ""
-    assert Files(LivingNodes("b", ALL, draining=frozenset("a")), a=[ref("1")], c=[ref("1")]).looks() == ""
-    assert Files(LivingNodes("b", ALL, draining=frozenset("ab")), a=[ref("1")]).looks() == "", "b is leaving too"
+    assert Files(LiveNodes("b", ALL), a=[ref("1")]).looks() == ""
+    assert Files(LiveNodes("b", ALL, draining=frozenset("a")), a=[ref("1")], c=[ref("1")]).looks() == ""
+    assert Files(LiveNodes("b", ALL, draining=frozenset("ab")), a=[ref("1")]).looks() == "", "b is leaving too"
 
 
 def test_nets_that_nobody_needs_may_get_lost(monkeypatch: pytest.MonkeyPatch):
-    files = Files(LivingNodes("b", frozenset("ab"), draining=frozenset("a")), a=[ref("1"), ref("2")])
+    files = Files(LiveNodes("b", frozenset("ab"), draining=frozenset("a")), a=[ref("1"), ref("2")])
     monkeypatch.setattr(handover, "unneeded_nets", lambda _state: frozenset({"1" * 64}))
     assert files.only_at("a") == "2"
     assert files.looks() == "2"
 
 
 def test_a_file_that_cannot_be_fetched_holds_up_no_other():
-    files = Files(LivingNodes("b", frozenset("ab"), draining=frozenset("a")), a=[ref("1"), ref("2")])
+    files = Files(LiveNodes("b", frozenset("ab"), draining=frozenset("a")), a=[ref("1"), ref("2")])
     files.broken = {"1"}
     assert files.looks() == "12"
     files.files["a"].append(ref("3"))
-    run_virtual(files.handover.copy_endangered())
+    run_virtual(files.handover.copy_at_risk_files())
     assert files.fetched[-2:] == ["3", "1"]
 
 
 def test_what_only_one_node_has_is_found():
-    files = Files(LivingNodes("b", ALL), a=[ref("1"), ref("2"), ref("3", "shard")], b=[ref("2"), ref("4")], c=[])
+    files = Files(LiveNodes("b", ALL), a=[ref("1"), ref("2"), ref("3", "shard")], b=[ref("2"), ref("4")], c=[])
     assert (files.only_at("a"), files.only_at("b"), files.only_at("c"), files.only_at("d")) == ("13", "4", "", None)
-    files.alive = LivingNodes("b", ALL, draining=frozenset("b"))
+    files.alive = LiveNodes("b", ALL, draining=frozenset("b"))
     assert files.only_at("a") == "123", "the copy of b does not last"
 
 
 @pytest.mark.parametrize(("guest", "copied"), [("guest.00123456", "1"), ("guest.12345678", "134")])
 def test_a_guest_hands_over_only_what_its_jobs_can_have_made(guest: str, copied: str):
-    alive = LivingNodes("b", frozenset({"b", guest}), spot=frozenset({guest}), guests=frozenset({guest}))
+    alive = LiveNodes("b", frozenset({"b", guest}), spot=frozenset({guest}), guests=frozenset({guest}))
     files = Files(alive, **{guest: [ref("1"), ref("2"), ref("3", "match"), ref("4", "gauntlet")]})
     files.cluster.trained("1" * 64)
     assert files.only_at(guest) == copied

@@ -12,7 +12,7 @@ from managers.jobs.job_log import RotatingJobLog, read_log_tail
 from managers.jobs.log_tail_store import LogTail, LogTailStore
 from managers.runtime.redaction import redact_lines
 from managers.state.commands import Fail
-from p2p.exchange.log_shipper import FAILED_BYTES, TICK_S, LogShipper, rank_holders
+from p2p.exchange.log_shipper import FAILED_BYTES, TICK_S, LogShipper, rank_log_holders
 from p2p.net.node_calls import CallRefused
 from tests.commanded import NODE, alone, selfplay
 from tests.http_door import FakeFacade, answering
@@ -48,10 +48,10 @@ class Scene:
             yield
 
     async def fail(self, reason="exit code 1"):
-        saving = asyncio.create_task(self.shipper.save_failure(self.job, self.job.id, reason))
+        saving = asyncio.create_task(self.shipper.queue_failure_log(self.job, self.job.id, reason))
         self.guest.jobs.running = {}
         while not saving.done():
-            await self.shipper.ship()
+            await self.shipper.ship_due_tails()
             await asyncio.sleep(0.01)
         self.loop.do(Fail(job=self.job.id, fence=self.job.fence, reason="failed", retry_after_s=None))
 
@@ -94,7 +94,7 @@ def test_a_machine_that_vanishes_in_mid_job_leaves_its_recent_lines(scene):
         assert "cannot be reached" in (await scene.get("log"))["error"]["message"]
         for line in (b"one\n", b"two\n"):
             scene.log.write(line)
-            await scene.shipper.ship()
+            await scene.shipper.ship_due_tails()
             scene.loop.later(60)
         page = await scene.get("log")
         assert (page["lines"], page["ended"]) == (["one", "two"], False)
@@ -112,7 +112,7 @@ def test_a_failure_reaches_an_owner_who_was_asleep(scene):
         scene.mesh.addresses[NODE] = address
         assert (await scene.get("log-tails"))["tails"] == []
         scene.loop.later(60)
-        await scene.shipper.ship()
+        await scene.shipper.ship_due_tails()
         assert (await scene.get("log"))["lines"] == ["boom"]
 
     scene.run(steps)
@@ -141,7 +141,7 @@ def test_a_guest_writes_only_the_log_of_its_own_attempt_and_reads_no_log_of_a_no
         with pytest.raises(CallRefused, match="403"):
             await scene.calls.request(NODE, "GET", f"/nodes/{NODE}/log", timeout_s=30, bytes_max=9)
 
-    assert rank_holders(scene.loop.state, ()) == [NODE]
+    assert rank_log_holders(scene.loop.state, ()) == [NODE]
     scene.run(steps)
 
 
@@ -160,7 +160,7 @@ def test_uploads_become_rarer_in_a_large_cluster_and_stop_for_an_old_holder(scen
         shipper = scene.create_shipper(SimpleNamespace(request=ask))
         for _ in range(int(2000 / TICK_S)):
             scene.log.write(b"progress\n")
-            await shipper.ship()
+            await shipper.ship_due_tails()
             scene.loop.later(TICK_S)
 
     asyncio.run(steps())

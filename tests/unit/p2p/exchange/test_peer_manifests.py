@@ -10,8 +10,8 @@ from pydantic import ValidationError
 
 from managers.files.ref import FileRef
 from p2p.exchange import peer_manifests
-from p2p.exchange.peer_manifests import MISFITS_MAX, ListBounds, PeerManifest, PeerManifests
-from p2p.exchange.refs import PAGE_MAX, ChunkList, ManifestPage, page_of, root_of
+from p2p.exchange.peer_manifests import MISMATCHES_MAX, ManifestLimits, PeerManifest, PeerManifestCache
+from p2p.exchange.refs import PAGE_MAX, ChunkList, ManifestPage, compute_root_digest, paginate_refs
 from ringrift_core.blob import CHUNK_BYTES, BlobRef
 
 
@@ -24,7 +24,9 @@ def ref(number: int, at: int | None = None) -> FileRef:
 
 
 def page(refs: list[FileRef], shown: list[FileRef]) -> ManifestPage:
-    return ManifestPage(root=root_of(refs), total=len(refs), refs=tuple(shown), champions={"hex8_2p": "a" * 64})
+    return ManifestPage(
+        root=compute_root_digest(refs), total=len(refs), refs=tuple(shown), champions={"hex8_2p": "a" * 64}
+    )
 
 
 def test_pages_together_are_the_list_each_once_whatever_comes_between():
@@ -32,7 +34,7 @@ def test_pages_together_are_the_list_each_once_whatever_comes_between():
     seen: list[FileRef] = []
     cursor = None
     while True:
-        found, cursor = page_of(refs, cursor, 7)
+        found, cursor = paginate_refs(refs, cursor, 7)
         seen += found
         if cursor is None:
             break
@@ -43,29 +45,29 @@ def test_pages_together_are_the_list_each_once_whatever_comes_between():
 @pytest.mark.parametrize("cursor", ["", "x", "1-2", f"-1-{'a' * 64}", f"1-{'A' * 64}", f"{'9' * 13}-{'a' * 64}"])
 def test_what_is_no_cursor_is_refused(cursor: str):
     with pytest.raises(ValueError, match="invalid cursor"):
-        page_of([ref(1)], cursor)
+        paginate_refs([ref(1)], cursor)
 
 
 def test_a_first_page_is_enough_for_what_is_new():
-    known = PeerManifest().merged_with(page([ref(1), ref(2)], [ref(1), ref(2)]))
+    known = PeerManifest().apply_page(page([ref(1), ref(2)], [ref(1), ref(2)]))
     assert known is not None
-    more = known.merged_with(page([ref(1), ref(2), ref(3)], [ref(3)]))
+    more = known.apply_page(page([ref(1), ref(2), ref(3)], [ref(3)]))
     assert more is not None
     assert len(more.refs) == 3
     assert more.champions == {"hex8_2p": "a" * 64}
 
 
 def test_what_was_removed_or_is_not_all_asks_for_everything():
-    known = PeerManifest().merged_with(page([ref(1), ref(2)], [ref(1), ref(2)]))
+    known = PeerManifest().apply_page(page([ref(1), ref(2)], [ref(1), ref(2)]))
     assert known is not None
-    assert known.merged_with(page([ref(2)], [ref(2)])) is None
-    assert known.merged_with(page([ref(1), ref(2), ref(3), ref(4)], [ref(4)])) is None
+    assert known.apply_page(page([ref(2)], [ref(2)])) is None
+    assert known.apply_page(page([ref(1), ref(2), ref(3), ref(4)], [ref(4)])) is None
 
 
 def test_nothing_new_keeps_what_is_known():
-    known = PeerManifest().merged_with(page([ref(1)], [ref(1)]))
+    known = PeerManifest().apply_page(page([ref(1)], [ref(1)]))
     assert known is not None
-    same = known.merged_with(page([ref(1)], []))
+    same = known.apply_page(page([ref(1)], []))
     assert same is not None
     assert same.refs == known.refs
 
@@ -104,7 +106,7 @@ def test_a_page_has_a_size_and_a_later_version_may_say_more():
 @pytest.mark.parametrize(("size", "count", "sound"), [(1, 1, True), (CHUNK_BYTES, 1, True), (CHUNK_BYTES + 1, 1, False),
                                                      (CHUNK_BYTES + 1, 2, True), (1, 2, False)])  # fmt: skip
 def test_a_list_of_chunks_fits_its_size(size: int, count: int, sound: bool):
-    assert ChunkList(size_bytes=size, chunks=("a" * 64,) * count).sound is sound
+    assert ChunkList(size_bytes=size, chunks=("a" * 64,) * count).is_consistent is sound
 
 
 def test_the_digest_of_a_list_is_that_of_the_reference():
@@ -117,15 +119,15 @@ def test_a_list_that_does_not_fit_its_root_is_not_taken_for_whole():
     files = [ref(1), ref(2)]
 
     async def run(shown: list[FileRef]) -> PeerManifest:
-        peers = PeerManifests(None, tuple, is_guest)  # type: ignore[arg-type]
+        peers = PeerManifestCache(None, tuple, is_guest)  # type: ignore[arg-type]
 
         async def answer(_node: str, path: str) -> ManifestPage:
             return page(files, [] if "unless" in path else shown)
 
-        peers._page = answer  # type: ignore[method-assign]
-        return await peers._all("n")
+        peers._fetch_page = answer  # type: ignore[method-assign]
+        return await peers._fetch_full_manifest("n")
 
-    assert asyncio.run(run(files)).root == root_of(files)
+    assert asyncio.run(run(files)).root == compute_root_digest(files)
     assert asyncio.run(run(files[:1])).root == ""
 
 
@@ -136,15 +138,15 @@ def is_guest(node: str) -> bool:
     return node.startswith("guest.")
 
 
-FEW = ListBounds(files_max=2 * PAGE_MAX, all_max=3 * PAGE_MAX, list_s=5.0)
+FEW = ManifestLimits(files_max=2 * PAGE_MAX, all_max=3 * PAGE_MAX, list_s=5.0)
 
 
 class Endless:
     """A member whose list of files has no end."""
 
-    def __init__(self, peers: PeerManifests) -> None:
+    def __init__(self, peers: PeerManifestCache) -> None:
         self.pages = 0
-        peers._page = self.page  # type: ignore[method-assign]
+        peers._fetch_page = self.page  # type: ignore[method-assign]
 
     async def page(self, _node: str, path: str) -> ManifestPage:
         self.pages += 1
@@ -159,9 +161,9 @@ class Endless:
 
 
 def test_of_a_list_without_end_so_much_is_remembered_and_the_log_names_the_member(monkeypatch, caplog):
-    monkeypatch.setattr(peer_manifests, "OF_GUESTS", FEW)
+    monkeypatch.setattr(peer_manifests, "GUEST_LIMITS", FEW)
     others = [GUEST]
-    peers = PeerManifests(None, lambda: others, is_guest)  # type: ignore[arg-type]
+    peers = PeerManifestCache(None, lambda: others, is_guest)  # type: ignore[arg-type]
     endless = Endless(peers)
 
     async def refresh() -> int:
@@ -176,28 +178,28 @@ def test_of_a_list_without_end_so_much_is_remembered_and_the_log_names_the_membe
 
 
 def test_a_list_that_never_fits_its_root_is_seldom_read_whole():
-    peers = PeerManifests(None, lambda: [GUEST], is_guest)  # type: ignore[arg-type]
+    peers = PeerManifestCache(None, lambda: [GUEST], is_guest)  # type: ignore[arg-type]
     whole = []
 
     async def answer(_node: str, path: str) -> ManifestPage:
         whole.append(path == "/manifest")
         return ManifestPage(root=f"{len(whole):064x}", total=1, refs=(ref(1),))
 
-    peers._page = answer  # type: ignore[method-assign]
+    peers._fetch_page = answer  # type: ignore[method-assign]
     for _ in range(20):
         asyncio.run(peers.refresh())
-    assert 20 <= sum(whole) <= 20 + MISFITS_MAX
+    assert 20 <= sum(whole) <= 20 + MISMATCHES_MAX
 
 
 def test_a_slow_list_of_a_guest_does_not_delay_the_others(monkeypatch):
-    monkeypatch.setattr(peer_manifests, "OF_GUESTS", replace(FEW, list_s=0.01))
-    peers = PeerManifests(None, lambda: [GUEST, "n1"], is_guest)  # type: ignore[arg-type]
+    monkeypatch.setattr(peer_manifests, "GUEST_LIMITS", replace(FEW, list_s=0.01))
+    peers = PeerManifestCache(None, lambda: [GUEST, "n1"], is_guest)  # type: ignore[arg-type]
 
     async def answer(node: str, _path: str) -> ManifestPage:
         if node == GUEST:
             await asyncio.Event().wait()
         return page([ref(1)], [ref(1)])
 
-    peers._page = answer  # type: ignore[method-assign]
+    peers._fetch_page = answer  # type: ignore[method-assign]
     asyncio.run(peers.refresh())
     assert peers.holders(f"{1:064x}") == ("n1",)

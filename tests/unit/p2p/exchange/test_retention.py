@@ -15,7 +15,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import ReportDataCount
 from managers.state.learners import DataCount
 from p2p.exchange import retention
-from p2p.exchange.retention import Retention, unneeded
+from p2p.exchange.retention import ShardRetention, find_expired_shards
 from tests.commanded import alone
 from tests.exchange_files import GAME, content_of, put_shard
 from tests.lone_node import StandIn
@@ -38,12 +38,12 @@ def refs_in(folder: NodeFolder) -> list[FileRef]:
 def test_games_within_two_windows_stay_and_those_that_others_have_go_first(tmp_path: Path):
     folder = NodeFolder(tmp_path)
     made = [put_shard(folder.shards(GAME), content_of(0.1, seed=it), hour=it, rows=ROWS).blob.sha256 for it in range(8)]
-    old = unneeded(refs_in(folder), {made[1]}, {GAME: 250_000})
+    old = find_expired_shards(refs_in(folder), {made[1]}, {GAME: 250_000})
     assert [it.sha256 for it in old] == [made[1], made[0], made[2]]
-    assert unneeded(refs_in(folder), {}, {GAME: 8_000_000}) == [], "a larger window needs them all"
+    assert find_expired_shards(refs_in(folder), {}, {GAME: 8_000_000}) == [], "a larger window needs them all"
     refs = refs_in(folder)
     merged = refs[0].model_copy(update={"sha256": "f" * 64, "parts": (refs[0].stem, refs[1].stem), "rows": 2 * ROWS})
-    assert unneeded([merged, *refs], {made[1]}, {GAME: 250_000}) == old, "no row counts twice"
+    assert find_expired_shards([merged, *refs], {made[1]}, {GAME: 250_000}) == old, "no row counts twice"
 
 
 @pytest.mark.parametrize(("free_gb", "left"), [(5.0, 8), (4.9, 5)])
@@ -62,10 +62,10 @@ def test_old_games_are_deleted_only_when_the_disk_gets_full(
         ReportDataCount(game=GAME, node=next(iter(cluster.state.members)), count=DataCount(games=1, rows=250_000))
     )
     node = StandIn(cluster, settings=settings, folder=folder)
-    kept = Retention(
+    kept = ShardRetention(
         SimpleNamespace(node=node, table=table, peers=Peers(), policy=SimpleNamespace(is_audited=lambda _: False))
     )
-    asyncio.run(kept.delete_old())
+    asyncio.run(kept.run_pass())
     assert len(refs_in(folder)) == left
     assert bool(table.deleted_until) == (left < 8)
 
@@ -73,4 +73,4 @@ def test_old_games_are_deleted_only_when_the_disk_gets_full(
 @pytest.mark.parametrize(("lacking", "deleted"), [(-50, [0, 1]), (20, [0, 1]), (21, [0, 1, 3]), (999, [0, 1, 3, 5])])
 def test_an_audited_guest_deletes_what_has_left_the_window_and_then_copies(lacking, deleted):
     mine = [SimpleNamespace(game=GAME, at=at, own=at % 2 == 0, size_bytes=10) for at in reversed(range(6))]
-    assert [it.at for it in retention.choose_evicted(mine, {GAME: 2}, lacking)] == deleted
+    assert [it.at for it in retention.choose_guest_evictions(mine, {GAME: 2}, lacking)] == deleted

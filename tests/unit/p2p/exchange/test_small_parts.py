@@ -16,8 +16,8 @@ from managers.state.tasks import (
     required_nets,
 )
 from p2p.exchange.partial_file import PartialFile
-from p2p.exchange.pass_tracker import PassTracker
-from p2p.exchange.rate_limiter import RateLimiter
+from p2p.exchange.pass_tracker import SyncPassTracker
+from p2p.exchange.rate_limiter import BandwidthLimiter
 from p2p.exchange.refs import ChunkList
 from ringrift_core.blob import BlobRef
 
@@ -26,30 +26,32 @@ A, B, C, D = (letter * 64 for letter in "abcd")
 
 
 def test_bytes_are_paced_together_with_a_second_in_advance():
-    pace = RateLimiter(2_000_000)
-    assert pace.wait_s(2_000_000, 10.0) == 0.0
-    assert pace.wait_s(1_000_000, 10.0) == pytest.approx(0.5)
-    assert pace.wait_s(1_000_000, 10.0) == pytest.approx(1.0)
-    assert pace.wait_s(1_000_000, 100.0) == 0.0
-    assert RateLimiter(0).wait_s(1 << 40, 0.0) == 0.0
-    assert RateLimiter(1.0).wait_s(3_000_000, 0.0) == pytest.approx(2.0)  # never less than a million a second
+    pace = BandwidthLimiter(2_000_000)
+    assert pace.reserve_delay_s(2_000_000, 10.0) == 0.0
+    assert pace.reserve_delay_s(1_000_000, 10.0) == pytest.approx(0.5)
+    assert pace.reserve_delay_s(1_000_000, 10.0) == pytest.approx(1.0)
+    assert pace.reserve_delay_s(1_000_000, 100.0) == 0.0
+    assert BandwidthLimiter(0).reserve_delay_s(1 << 40, 0.0) == 0.0
+    assert BandwidthLimiter(1.0).reserve_delay_s(3_000_000, 0.0) == pytest.approx(
+        2.0
+    )  # never less than a million a second
 
 
 def test_a_look_that_is_asked_for_begins_after_the_asking():
     async def run() -> tuple[bool, bool, int]:
-        looks = PassTracker()
-        looks.begin()  # one that runs already
+        looks = SyncPassTracker()
+        looks.start_pass()  # one that runs already
         asked = asyncio.ensure_future(looks.request_pass(5.0))
         await asyncio.sleep(0)
-        looks.end(1)
+        looks.finish_pass(1)
         await asyncio.sleep(0)
         early = asked.done()
-        looks.begin()
-        looks.end(2)
+        looks.start_pass()
+        looks.finish_pass(2)
         return early, await asked, looks.fetched
 
     assert asyncio.run(run()) == (False, True, 3)
-    assert not asyncio.run(PassTracker().request_pass(0.01))
+    assert not asyncio.run(SyncPassTracker().request_pass(0.01))
 
 
 FORM = GateOptions()
@@ -81,9 +83,9 @@ def test_every_net_of_a_task_is_named_once(task: Task, named: list[str]):
 def test_a_file_with_another_digest_is_removed(tmp_path: Path):
     blob = BlobRef.of(b"right")
     part = PartialFile(tmp_path, "0" * 64, ChunkList(size_bytes=5, chunks=(blob.sha256,)))
-    assert part.open() == frozenset()
-    assert not part.put(0, b"wrong")
-    assert part.put(0, b"right")
-    assert part.open() == {0}
-    assert not part.whole()
+    assert part.create_or_resume() == frozenset()
+    assert not part.write_chunk(0, b"wrong")
+    assert part.write_chunk(0, b"right")
+    assert part.create_or_resume() == {0}
+    assert not part.verify_or_delete()
     assert not part.path.exists()

@@ -11,8 +11,8 @@ SOURCE = "source"
 def parents_of(spread: RelayChain, nodes: list[str]) -> dict[str, str | None]:
     """From whom each node fetches, once all have come."""
     for node in nodes:
-        spread.parent(node, [SOURCE])
-    return {node: spread.parent(node, [SOURCE]) for node in nodes}
+        spread.assign_parent(node, [SOURCE])
+    return {node: spread.assign_parent(node, [SOURCE]) for node in nodes}
 
 
 def copies(parents: dict[str, str | None], chunks: int) -> float:
@@ -49,27 +49,27 @@ def test_only_the_next_node_notices_a_loss_and_the_lost_one_may_come_back():
     spread, nodes = RelayChain(CHUNKS), ["a", "b", "c", "d"]
     before = parents_of(spread, nodes)
     assert before == {"a": SOURCE, "b": "a", "c": "b", "d": "c"}
-    assert spread.parent("c", [SOURCE], ["b"]) == "a"
-    assert spread.parent("d", [SOURCE]) == "c"
-    assert spread.parent("b", [SOURCE]) == "d"
-    assert spread.parent("c", [SOURCE], ["b"]) == "a"
-    assert spread.parent("b", [SOURCE]) == "d", "a node that was reported once keeps its new place"
+    assert spread.assign_parent("c", [SOURCE], ["b"]) == "a"
+    assert spread.assign_parent("d", [SOURCE]) == "c"
+    assert spread.assign_parent("b", [SOURCE]) == "d"
+    assert spread.assign_parent("c", [SOURCE], ["b"]) == "a"
+    assert spread.assign_parent("b", [SOURCE]) == "d", "a node that was reported once keeps its new place"
 
 
 def test_a_node_that_got_nothing_from_anybody_asks_one_that_has_the_file():
     spread = RelayChain(CHUNKS)
     parents_of(spread, ["a", "b"])
-    assert spread.parent("b", [SOURCE, "other"], ["a"]) == SOURCE
-    assert spread.parent("b", [SOURCE, "other"], ["a", SOURCE]) == "other"
-    assert spread.parent("b", [SOURCE], ["a", SOURCE]) is None
+    assert spread.assign_parent("b", [SOURCE, "other"], ["a"]) == SOURCE
+    assert spread.assign_parent("b", [SOURCE, "other"], ["a", SOURCE]) == "other"
+    assert spread.assign_parent("b", [SOURCE], ["a", SOURCE]) is None
 
 
 def test_slow_nodes_come_last_and_those_that_cannot_send_have_nobody_behind_them():
     spread = RelayChain(CHUNKS)
     speeds = {"slow": 10, "nat-1": 0, "fast": 1000, "nat-2": 0, "ordinary": 100, "alike": 90}
     for node, mbit in speeds.items():
-        spread.parent(node, [SOURCE], mbit=mbit)
-    found = {node: spread.parent(node, [SOURCE]) for node in speeds}
+        spread.assign_parent(node, [SOURCE], mbit=mbit)
+    found = {node: spread.assign_parent(node, [SOURCE]) for node in speeds}
     assert found == {
         "fast": SOURCE, "ordinary": "fast", "alike": "ordinary", "slow": "alike", "nat-1": "slow", "nat-2": "alike",
     }  # fmt: skip
@@ -77,9 +77,9 @@ def test_slow_nodes_come_last_and_those_that_cannot_send_have_nobody_behind_them
 
 def test_where_nobody_can_send_all_ask_the_source():
     spread = RelayChain(CHUNKS)
-    assert [spread.parent(node, [SOURCE], mbit=0) for node in "ab"] == [SOURCE, SOURCE]
+    assert [spread.assign_parent(node, [SOURCE], mbit=0) for node in "ab"] == [SOURCE, SOURCE]
 
 
 def test_overestimated_speeds_do_not_split_the_chain():
     spread, speeds = RelayChain(CHUNKS), {"a": 80, "b": 236, "c": 308, "d": 866}  # as reported on equal links
-    assert [spread.parent(node, [SOURCE], mbit=mbit) for node, mbit in speeds.items()] == [SOURCE, "a", "b", "c"]
+    assert [spread.assign_parent(node, [SOURCE], mbit=mbit) for node, mbit in speeds.items()] == [SOURCE, "a", "b", "c"]

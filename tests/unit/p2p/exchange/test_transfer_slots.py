@@ -15,14 +15,14 @@ def test_a_net_overtakes_the_shards_that_wait():
         slots, order = TransferSlots(1), list[str]()
 
         async def fetch(name: str, kind: FileKind) -> None:
-            async with slots.take(kind):
+            async with slots.acquire(kind):
                 order.append(name)
                 await asyncio.sleep(0)
 
         async with asyncio.TaskGroup() as group:
             for name, kind in (("1", "shard"), ("2", "shard"), ("3", "match"), ("4", "net"), ("5", "net")):
                 group.create_task(fetch(name, kind))
-        async with asyncio.timeout(1), slots.take("shard"):  # the place is free again
+        async with asyncio.timeout(1), slots.acquire("shard"):  # the place is free again
             pass
         return order
 
@@ -34,10 +34,10 @@ def test_a_transfer_that_is_cancelled_leaves_its_place_to_the_next():
         slots = TransferSlots(1)
 
         async def fetch() -> None:
-            async with slots.take("net"):
+            async with slots.acquire("net"):
                 pass
 
-        async with slots.take("net"):
+        async with slots.acquire("net"):
             tasks = [asyncio.create_task(fetch()) for _ in range(3)]
             await asyncio.sleep(0)
             tasks[0].cancel()
@@ -58,9 +58,9 @@ def test_shards_give_way_to_a_net_but_never_stand_still():
             await slots.yield_to_urgent(kind)
             return time() - began
 
-        async with slots.take("shard"):
+        async with slots.acquire("shard"):
             assert await waited("shard") == 0
-            async with slots.take("net"):
+            async with slots.acquire("net"):
                 assert await waited("net") == 0
                 assert await waited("shard") == module.YIELD_S
                 late = asyncio.create_task(waited("shard"))

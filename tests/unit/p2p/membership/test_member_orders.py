@@ -39,7 +39,7 @@ class Leader:
         self.told: list[tuple[str, object]] = []
         self.withdrawn: list[str] = []
         self.refusal = ""  # code with which nodes refuse calls
-        withdrawn = SimpleNamespace(add=lambda node, _why: self.withdrawn.append(node))
+        withdrawn = SimpleNamespace(set_withdrawal=lambda node, _why: self.withdrawn.append(node))
         self.orders = MemberAdmin(self, self, SimpleNamespace(handover=self, withdrawn=withdrawn), self)
 
     @property

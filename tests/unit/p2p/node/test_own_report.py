@@ -16,7 +16,7 @@ ROOT = "ab" * 32
 def test_files_and_health_travel_by_gossip_and_the_machine_by_heartbeat(tmp_path: Path):
     pipeline = pipeline_of(Commanded("a"), tmp_path)
     pipeline.node.machine.resources = FULL
-    own = OwnReport(pipeline, SimpleNamespace(root=ROOT), lambda: 100.0)
+    own = OwnReport(pipeline, SimpleNamespace(manifest_root=ROOT), lambda: 100.0)
 
     async def describe() -> Description:
         return own.description()  # the supervisor reads the loop's clock
