@@ -15,9 +15,9 @@ from statistics import median, quantiles
 from time import perf_counter
 
 from benchmarks.gossip_world import GossipSim, SimNode
-from p2p.gossip.events import Changed, Effect
-from p2p.gossip.member import Status
-from p2p.gossip.profile import INTERNET, LAN, Profile
+from p2p.gossip.events import GossipEffect, MemberChanged
+from p2p.gossip.member import MemberStatus
+from p2p.gossip.profile import INTERNET, LAN, GossipProfile
 
 IDLE_S = 120.0
 WAIT_S = 120.0  # for a verdict
@@ -34,13 +34,13 @@ class DeathRecords:
         self.at: dict[str, dict[str, float]] = {}  # by member and observer
         world.watch = self.see
 
-    def see(self, observer: SimNode, effect: Effect) -> None:
+    def see(self, observer: SimNode, effect: GossipEffect) -> None:
         """Note a verdict."""
-        if isinstance(effect, Changed) and effect.status is Status.DEAD:
+        if isinstance(effect, MemberChanged) and effect.status is MemberStatus.DEAD:
             self.at.setdefault(effect.node, {}).setdefault(observer.name, self._world.now)
 
 
-def cluster(seed: int, nodes: int, profile: Profile = LAN, loss: float = 0.0) -> GossipSim:
+def cluster(seed: int, nodes: int, profile: GossipProfile = LAN, loss: float = 0.0) -> GossipSim:
     """Nodes that know each other and are connected."""
     delay_s = (0.0002, 0.003) if profile is LAN else (0.005, 0.1)
     world = GossipSim(seed, profile, loss=loss, delay_s=delay_s)
@@ -100,7 +100,7 @@ def figures(first: list[float], spread: list[float]) -> dict[str, float]:
     }
 
 
-def many_kills(seeds: int, nodes: int, profile: Profile) -> dict[str, float]:
+def many_kills(seeds: int, nodes: int, profile: GossipProfile) -> dict[str, float]:
     """Ten kills in each of several clusters."""
     pairs = [kills(cluster(seed, nodes, profile), 10) for seed in range(seeds)]
     return figures([it for first, _ in pairs for it in first], [it for _, spread in pairs for it in spread])

@@ -1,4 +1,4 @@
-"""A cluster in virtual time that runs the shipped `Gossip`; its network delays, loses, cuts and hides nodes behind NAT.
+"""A cluster in virtual time that runs the shipped `GossipProtocol`; its network delays, loses, cuts and hides nodes behind NAT.
 
 One seed decides everything. Connections are like TCP: a lost packet comes late, everything behind it waits, and a
 connection on which nothing gets through in one direction soon carries nothing in the other direction either.
@@ -13,27 +13,27 @@ from hashlib import blake2b
 from math import inf
 
 from p2p.gossip.events import (
-    Changed,
-    Connected,
-    Described,
-    Dial,
     DialFailed,
-    Disconnected,
-    Effect,
-    Event,
-    HangUp,
+    DialPeer,
+    DisconnectPeer,
+    FrameReceived,
+    FrameRejected,
+    GossipEffect,
+    GossipEvent,
     IsolationChanged,
-    Leaving,
-    Received,
-    Rejected,
-    Send,
-    Superseded,
-    Tick,
+    LeaveRequested,
+    MemberChanged,
+    MetadataChanged,
+    PeerConnected,
+    PeerDisconnected,
+    SendFrame,
+    SessionSuperseded,
+    TimerTick,
 )
-from p2p.gossip.gossip import Gossip, Keys
-from p2p.gossip.member import SIGNATURE_BYTES, Description, Identity, Reach, Status, sign_record
-from p2p.gossip.profile import LAN, Profile
-from p2p.gossip.view import Member, View
+from p2p.gossip.gossip import GossipProtocol, RecordSigner
+from p2p.gossip.member import SIGNATURE_BYTES, Dialability, MemberStatus, NodeMetadata, RecordVersion, sign_record
+from p2p.gossip.profile import LAN, GossipProfile
+from p2p.gossip.view import MemberState, MemberTable
 
 DIAL_LIMIT_S = 3.0  # a driver gives up
 BREAK_S = 20.0  # without progress a connection breaks (TCP_USER_TIMEOUT)
@@ -65,45 +65,45 @@ class SimConnection:
 class SimNode:
     """A machine with one process of a node."""
 
-    def __init__(self, name: str, world: "GossipSim", reach: Reach = Reach.DIALABLE) -> None:
+    def __init__(self, name: str, world: "GossipSim", reach: Dialability = Dialability.DIALABLE) -> None:
         self.name, self.world = name, world
-        self.about = Description(addresses=(f"{name}.0:8770",), reach=reach, manifest=bytes(32), champions=bytes(16))
-        self.core: Gossip | None = None  # None: no process
+        self.about = NodeMetadata(addresses=(f"{name}.0:8770",), reach=reach, manifest=bytes(32), champions=bytes(16))
+        self.core: GossipProtocol | None = None  # None: no process
         self.vanished = False  # the machine is gone too: nobody says that connections are closed
         self.life = 0
         self.epoch = 0
         self.still_until = 0.0  # the process stands still
         self.disturbed_at = -inf  # when it was last cut off, standing still or starting
-        self.memory: View | None = None  # what its disk holds
+        self.memory: MemberTable | None = None  # what its disk holds
         self.links: dict[str, list[SimConnection]] = {}
         self.bytes = 0  # that went in and out
-        self._backlog: list[Event] = []
+        self._backlog: list[GossipEvent] = []
         self._tick_at = inf
 
-    def start(self, known: View | None = None, epoch: int | None = None) -> None:
+    def start(self, known: MemberTable | None = None, epoch: int | None = None) -> None:
         """Start the process; it remembers what `known` holds."""
         assert self.core is None
         world = self.world
         self.life += 1
         self.epoch = self.epoch + 1 if epoch is None else epoch
         self.vanished, self.disturbed_at, self.still_until = False, world.now, 0.0
-        own = sign_record(self.name, Identity(self.epoch, 0), self.about, self._sign)
-        keys = Keys(self._sign, lambda node, content, signed: signature(node, content) == signed)
+        own = sign_record(self.name, RecordVersion(self.epoch, 0), self.about, self._sign)
+        keys = RecordSigner(self._sign, lambda node, content, signed: signature(node, content) == signed)
         rng = random.Random(world.rng.random())  # noqa: S311 - replayed
-        self.core = Gossip(own, keys, world.now, rng, world.profile, known)
+        self.core = GossipProtocol(own, keys, world.now, rng, world.profile, known)
         self._tick_at = inf
         self._tick_later()
 
     def _sign(self, content: bytes) -> bytes:
         return signature(self.name, content)
 
-    def remembered(self) -> View:
+    def remembered(self) -> MemberTable:
         """What its disk holds for the next start."""
         assert self.core is not None
-        known = View()
+        known = MemberTable()
         for member in self.core.members.values():
-            if member.present:
-                known.put(Member(member.record, Status.ALIVE, self.world.now))
+            if member.is_alive_or_suspect:
+                known.upsert(MemberState(member.record, MemberStatus.ALIVE, self.world.now))
         return known
 
     def end(self, *, vanished: bool = False) -> None:
@@ -124,13 +124,13 @@ class SimNode:
         if life == self.life and self.core is not None and self.world.now >= self.still_until:
             backlog, self._backlog = self._backlog, []
             if self.world.rng.random() < 0.5:  # it may see to its timers first
-                backlog.insert(0, Tick())
+                backlog.insert(0, TimerTick())
             for event in backlog:
                 self.handle(event)
             self._tick_at = inf
             self._tick_later()
 
-    def handle(self, event: Event) -> None:
+    def handle(self, event: GossipEvent) -> None:
         """Something happens to the process."""
         if self.core is None:
             return
@@ -141,17 +141,17 @@ class SimNode:
             self._do(effect)
         self._tick_later()
 
-    def _do(self, effect: Effect) -> None:
+    def _do(self, effect: GossipEffect) -> None:
         match effect:
-            case Send(peer, frame):
+            case SendFrame(peer, frame):
                 if connections := self.links.get(peer):
                     self.world.send(connections[-1], self, frame)
-            case Dial(peer, addresses):
+            case DialPeer(peer, addresses):
                 self.world.dial(self, peer, addresses)
-            case HangUp(peer):
+            case DisconnectPeer(peer):
                 for connection in self.links.pop(peer, []):
                     self.world.close(connection, self)
-            case Changed() | IsolationChanged() | Superseded() | Rejected():
+            case MemberChanged() | IsolationChanged() | SessionSuperseded() | FrameRejected():
                 self.world.watch(self, effect)
 
     def _tick_later(self) -> None:
@@ -164,14 +164,14 @@ class SimNode:
             return  # another one has taken its place
         self._tick_at = inf
         if self.world.now >= self.core.due_at:
-            self.handle(Tick())
+            self.handle(TimerTick())
         else:
             self._tick_later()
 
-    def describe(self, about: Description) -> None:
+    def describe(self, about: NodeMetadata) -> None:
         """Change what it says of itself."""
         self.about = about
-        self.handle(Described(about))
+        self.handle(MetadataChanged(about))
 
     def move(self) -> None:
         """The machine has another address now."""
@@ -183,7 +183,7 @@ class SimNode:
 
     def leave(self) -> None:
         """Leave in good order, and end a moment later."""
-        self.handle(Leaving())
+        self.handle(LeaveRequested())
         self.world.after(0.5, self._end_of, self.life)
 
     def _end_of(self, life: int) -> None:
@@ -195,14 +195,19 @@ class GossipSim:
     """Clock, network and nodes."""
 
     def __init__(
-        self, seed: int, profile: Profile = LAN, *, loss: float = 0.0, delay_s: tuple[float, float] = (0.0002, 0.003)
+        self,
+        seed: int,
+        profile: GossipProfile = LAN,
+        *,
+        loss: float = 0.0,
+        delay_s: tuple[float, float] = (0.0002, 0.003),
     ) -> None:
         self.rng = random.Random(seed)  # noqa: S311 - replayed
         self.now = 1000.0
         self.profile, self.loss, self.delay_s = profile, loss, delay_s
         self.nodes: dict[str, SimNode] = {}
         self.cuts: list[tuple[frozenset[str], frozenset[str]]] = []  # nothing gets from the first to the second
-        self.watch: Callable[[SimNode, Effect], None] = lambda _node, _effect: None
+        self.watch: Callable[[SimNode, GossipEffect], None] = lambda _node, _effect: None
         self._queue: list[tuple[float, int, Callable[..., None], tuple[object, ...]]] = []
         self._count = 0
 
@@ -225,12 +230,14 @@ class GossipSim:
     def settled(self, names: Iterable[str], outbound: Iterable[str] = ()) -> None:
         """Start nodes that know each other already."""
         hidden = set(outbound)
-        known = View()
+        known = MemberTable()
         for name in names:
-            node = self.nodes[name] = SimNode(name, self, Reach.OUTBOUND if name in hidden else Reach.DIALABLE)
+            node = self.nodes[name] = SimNode(
+                name, self, Dialability.OUTBOUND if name in hidden else Dialability.DIALABLE
+            )
             node.epoch = 1
-            own = sign_record(name, Identity(1, 0), node.about, node._sign)  # noqa: SLF001 - its own module
-            known.put(Member(own, Status.ALIVE, self.now))
+            own = sign_record(name, RecordVersion(1, 0), node.about, node._sign)  # noqa: SLF001 - its own module
+            known.upsert(MemberState(own, MemberStatus.ALIVE, self.now))
         for node in self.nodes.values():
             node.start(known.copy(), epoch=1)
 
@@ -259,7 +266,7 @@ class GossipSim:
         reachable = (
             other is not None
             and not other.vanished
-            and other.about.reach is Reach.DIALABLE
+            and other.about.reach is Dialability.DIALABLE
             and other.about.addresses[0] in addresses
             and not self.blocked(one.name, name)
             and not self.blocked(name, one.name)
@@ -269,7 +276,7 @@ class GossipSim:
         else:
             self.after(sum(self._delay() for _ in range(6)), self._open, one, one.life, other, self.now + DIAL_LIMIT_S)
 
-    def _answer(self, node: SimNode, life: int, event: Event) -> None:
+    def _answer(self, node: SimNode, life: int, event: GossipEvent) -> None:
         if node.life == life:
             node.handle(event)
 
@@ -289,7 +296,7 @@ class GossipSim:
         for node, peer in ((one, other), (other, one)):
             node.links.setdefault(peer.name, []).append(connection)
         for node, peer in ((one, other), (other, one)):
-            node.handle(Connected(peer.name))
+            node.handle(PeerConnected(peer.name))
 
     def close(self, connection: SimConnection, closer: SimNode) -> None:
         """One end closes; the other one hears of it, if anything gets there."""
@@ -310,7 +317,7 @@ class GossipSim:
             connections.remove(connection)
             if not connections:
                 del node.links[peer]
-                node.handle(Disconnected(peer))
+                node.handle(PeerDisconnected(peer))
 
     def break_one(self, connection: SimConnection) -> None:
         """A connection breaks on the way; both ends hear of it."""
@@ -353,7 +360,7 @@ class GossipSim:
             connection.owed_at[receiver.name] = self.now
             receiver.bytes += PACKET_BYTES
             self.nodes[sender].bytes += PACKET_BYTES
-            receiver.handle(Received(sender, frame))
+            receiver.handle(FrameReceived(sender, frame))
         else:
             self.break_one(connection)  # of an earlier process
 

@@ -1,6 +1,6 @@
 """Membership by gossip: who is online, their health and their files, without a leader. SWIM with Lifeguard.
 
-Pure code: `Gossip.step(now, event)` returns effects, and a driver carries them out. It opens connections, keeps the
+Pure code: `GossipProtocol.step(now, event)` returns effects, and a driver carries them out. It opens connections, keeps the
 node's key and tells the time; docs/design/gossip.md has the contract. Nothing here does I/O or reads a clock.
 
 Open first: events.py (what goes in and out), gossip.py, profile.py (the parameters).

@@ -1,49 +1,51 @@
 """Synchronizes two neighbours' views of all members: compares digests, then summaries, then versions.
 
-Each ping and each ack has a digest over all members. If it differs from a node's own, that node sends its `Summary`.
+Each ping and each ack has a digest over all members. If it differs from a node's own, that node sends its `BucketDigests`.
 The other one answers with a `VersionRange` for each part that differs. Then each sends what the other lacks.
 """
 
-from p2p.gossip.frame import Summary, Version, VersionRange, encode_summary, encode_versions
-from p2p.gossip.links import Link, Links
+from p2p.gossip.frame import BucketDigests, MemberVersion, VersionRange, encode_summary, encode_versions
+from p2p.gossip.links import GossipLink, GossipLinks
 
 
-class Comparison:
+class AntiEntropy:
     """Compares one node's members with those of its neighbours."""
 
-    def __init__(self, links: Links) -> None:
-        self._links, self._view, self._table = links, links.view, links.table
+    def __init__(self, links: GossipLinks) -> None:
+        self._links, self._view, self._timers = links, links.view, links.timers
 
-    def digest(self, peer: str, link: Link, digest: int) -> None:
+    def handle_digest(self, peer: str, link: GossipLink, digest: int) -> None:
         """Send the summary to a neighbour whose digest differs, at most once per `sync_interval_s`."""
-        if digest != self._view.digest and self._table.now - link.compared_at >= self._links.profile.sync_interval_s:
-            link.compared_at = self._table.now
-            self._links.send(peer, encode_summary(self._view.summary))
+        if digest != self._view.digest and self._timers.now - link.compared_at >= self._links.profile.sync_interval_s:
+            link.compared_at = self._timers.now
+            self._links.send(peer, encode_summary(self._view.bucket_digests))
 
-    def summary(self, peer: str, link: Link, summary: Summary) -> None:
+    def handle_summary(self, peer: str, link: GossipLink, summary: BucketDigests) -> None:
         """Answer a summary with the versions in the parts that differ; rarely, because the answer can be large."""
-        if self._table.now - link.listed_at < self._links.profile.sync_interval_s / 2:
+        if self._timers.now - link.listed_at < self._links.profile.sync_interval_s / 2:
             return
-        link.listed_at = self._table.now
-        for low, high in self._view.differences(summary.buckets):
-            self._list(peer, low, high, [self._view.version(it) for it in self._view.between(low, high)])
+        link.listed_at = self._timers.now
+        for low, high in self._view.find_differing_ranges(summary.buckets):
+            self._send_versions(
+                peer, low, high, [self._view.get_version(it) for it in self._view.members_in_range(low, high)]
+            )
 
-    def versions(self, peer: str, message: VersionRange) -> None:
+    def handle_versions(self, peer: str, message: VersionRange) -> None:
         """Send the records that the peer lacks, and request those that this node lacks."""
         listed = {it.node for it in message.versions}
-        for node in self._view.between(message.low, message.high):
+        for node in self._view.members_in_range(message.low, message.high):
             if node not in listed:
                 self._links.queue_update(peer, node, with_record=True)
         wanted = []
         for theirs in message.versions:
-            mine = self._view.version(theirs.node)
+            mine = self._view.get_version(theirs.node)
             if mine[1:] > theirs[1:]:
                 self._links.queue_update(peer, theirs.node, with_record=True)
             elif mine[1:] < theirs[1:]:
                 wanted.append(mine)
         if wanted and message.low <= message.high:
-            self._list(peer, 1, 0, wanted)
+            self._send_versions(peer, 1, 0, wanted)
 
-    def _list(self, peer: str, low: int, high: int, versions: list[Version]) -> None:
+    def _send_versions(self, peer: str, low: int, high: int, versions: list[MemberVersion]) -> None:
         for frame in encode_versions(low, high, versions):
             self._links.send(peer, frame)

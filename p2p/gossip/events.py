@@ -1,25 +1,25 @@
-"""The events that a driver passes to `Gossip.step`, and the effects that it returns, to be carried out in order."""
+"""The events that a driver passes to `GossipProtocol.step`, and the effects that it returns, to be carried out in order."""
 
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from p2p.gossip.member import Description, Record, Status
+from p2p.gossip.member import MemberStatus, NodeMetadata, SignedRecord
 
 
 @dataclass(frozen=True, slots=True)
-class Tick:
-    """The time `Gossip.due_at` is reached."""
+class TimerTick:
+    """The time `GossipProtocol.due_at` is reached."""
 
 
 @dataclass(frozen=True, slots=True)
-class Connected:
+class PeerConnected:
     """A connection to a member was opened, by either side. It replaces an earlier one to the same member."""
 
     peer: str
 
 
 @dataclass(frozen=True, slots=True)
-class Disconnected:
+class PeerDisconnected:
     """The last connection to a member has ended."""
 
     peer: str
@@ -33,7 +33,7 @@ class DialFailed:
 
 
 @dataclass(frozen=True, slots=True)
-class Received:
+class FrameReceived:
     """A frame has come from a connected member."""
 
     peer: str
@@ -41,22 +41,24 @@ class Received:
 
 
 @dataclass(frozen=True, slots=True)
-class Described:
+class MetadataChanged:
     """This node's description has changed: its addresses, health or files, for example."""
 
-    about: Description
+    metadata: NodeMetadata
 
 
 @dataclass(frozen=True, slots=True)
-class Leaving:
+class LeaveRequested:
     """The node leaves the cluster cleanly. Send the frames that follow before closing the connections."""
 
 
-Event: TypeAlias = Tick | Connected | Disconnected | DialFailed | Received | Described | Leaving
+GossipEvent: TypeAlias = (
+    TimerTick | PeerConnected | PeerDisconnected | DialFailed | FrameReceived | MetadataChanged | LeaveRequested
+)
 
 
 @dataclass(frozen=True, slots=True)
-class Send:
+class SendFrame:
     """Send a frame to a connected member."""
 
     peer: str
@@ -64,27 +66,27 @@ class Send:
 
 
 @dataclass(frozen=True, slots=True)
-class Dial:
-    """Open a connection to a member. The answer is `Connected` or `DialFailed`, within seconds."""
+class DialPeer:
+    """Open a connection to a member. The answer is `PeerConnected` or `DialFailed`, within seconds."""
 
     peer: str
     addresses: tuple[str, ...]  # to be tried, the best first
 
 
 @dataclass(frozen=True, slots=True)
-class HangUp:
+class DisconnectPeer:
     """Close all connections to a member; no answer is needed."""
 
     peer: str
 
 
 @dataclass(frozen=True, slots=True)
-class Changed:
+class MemberChanged:
     """A member is new, or its status or record has changed. Status None: the member was forgotten."""
 
     node: str
-    status: Status | None
-    record: Record
+    status: MemberStatus | None
+    record: SignedRecord
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +97,7 @@ class IsolationChanged:
 
 
 @dataclass(frozen=True, slots=True)
-class Superseded:
+class SessionSuperseded:
     """Another run of this node has a higher epoch: there is a second process, or the clock was set back.
 
     Other members ignore the present run. It must end, or start again with an epoch above this one.
@@ -105,11 +107,13 @@ class Superseded:
 
 
 @dataclass(frozen=True, slots=True)
-class Rejected:
+class FrameRejected:
     """A member has sent an invalid frame, which was ignored."""
 
     peer: str
     reason: str
 
 
-Effect: TypeAlias = Send | Dial | HangUp | Changed | IsolationChanged | Superseded | Rejected
+GossipEffect: TypeAlias = (
+    SendFrame | DialPeer | DisconnectPeer | MemberChanged | IsolationChanged | SessionSuperseded | FrameRejected
+)

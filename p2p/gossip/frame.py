@@ -12,20 +12,20 @@ from p2p.gossip.member import (
     NODE_BYTES_MAX,
     RECORD_BYTES_MAX,
     FrameError,
-    Identity,
-    Status,
-    choice,
-    flag,
-    natural,
-    octets,
-    text,
-    unpack,
+    MemberStatus,
+    RecordVersion,
+    expect_bool,
+    expect_bytes,
+    expect_enum,
+    expect_str,
+    expect_uint,
+    unpack_array,
 )
-from p2p.gossip.neighbours import POSITION_MAX, key_of
+from p2p.gossip.neighbours import POSITION_MAX, ring_key
 
 FRAME_BYTES_MAX = 1200
 HEADER_BYTES = 32  # of a frame with a list: its number, its other fields and the headers
-ACCUSERS_MAX = 8
+SUSPECTERS_MAX = 8
 BUCKETS = 64  # of a summary
 BUCKET_BYTES = 8
 
@@ -62,9 +62,9 @@ class MemberUpdate(NamedTuple):
     """A member's status and record, as the sender knows them."""
 
     node: str
-    identity: Identity
-    status: Status
-    accusers: tuple[int, ...]  # keys of those that suspect it
+    identity: RecordVersion
+    status: MemberStatus
+    suspecters: tuple[int, ...]  # keys of those that suspect it
     age_s: int  # since it died or left
     record: bytes  # empty where the receiver should have it
 
@@ -75,17 +75,17 @@ class UpdateBatch(NamedTuple):
     updates: tuple[MemberUpdate, ...]
 
 
-class Summary(NamedTuple):
+class BucketDigests(NamedTuple):
     """One digest for each of BUCKETS equal parts of the first ring; 0 for an empty one."""
 
     buckets: tuple[int, ...]
 
 
-class Version(NamedTuple):
+class MemberVersion(NamedTuple):
     """Identifies the latest record of a member that the sender has."""
 
     node: str
-    identity: Identity
+    identity: RecordVersion
     dead: bool
 
 
@@ -94,46 +94,46 @@ class VersionRange(NamedTuple):
 
     low: int
     high: int
-    versions: tuple[Version, ...]
+    versions: tuple[MemberVersion, ...]
 
 
-Message: TypeAlias = Ping | Ack | PingReq | PingReqResult | UpdateBatch | Summary | VersionRange
-CODES: dict[type, int] = {Ping: 0, Ack: 1, PingReq: 2, PingReqResult: 3}  # as in `decode`
+Message: TypeAlias = Ping | Ack | PingReq | PingReqResult | UpdateBatch | BucketDigests | VersionRange
+CODES: dict[type, int] = {Ping: 0, Ack: 1, PingReq: 2, PingReqResult: 3}  # as in `decode_frame`
 UPDATES, SUMMARY, VERSIONS = 4, 5, 6
 SHORT_ARRAY, LONG_ARRAY = 0x90, b"\xdc"  # of msgpack: up to 15 items, and up to 65,535 with the number in 2 bytes
 
 
-def encode(message: Ping | Ack | PingReq | PingReqResult) -> bytes:
+def encode_probe(message: Ping | Ack | PingReq | PingReqResult) -> bytes:
     """Encode a message without a list."""
     packed: bytes = msgpack.packb((CODES[type(message)], *message))
     return packed
 
 
 def encode_summary(buckets: Iterable[int]) -> bytes:
-    """Encode a `Summary`."""
+    """Encode a `BucketDigests`."""
     packed: bytes = msgpack.packb((SUMMARY, b"".join(it.to_bytes(BUCKET_BYTES) for it in buckets)))
     return packed
 
 
 def encode_updates(updates: Iterable[MemberUpdate]) -> Iterator[bytes]:
     """Encode `UpdateBatch` in as many frames as it takes."""
-    for items in _grouped(msgpack.packb((it.node, *it.identity, *it[2:])) for it in updates):
-        yield _listed(UPDATES, (), items)
+    for items in _split_into_frames(msgpack.packb((it.node, *it.identity, *it[2:])) for it in updates):
+        yield _encode_list_frame(UPDATES, (), items)
 
 
-def encode_versions(low: int, high: int, versions: Sequence[Version]) -> Iterator[bytes]:
+def encode_versions(low: int, high: int, versions: Sequence[MemberVersion]) -> Iterator[bytes]:
     """Encode `VersionRange`s in frames that together cover the range; `versions` are in the order of the first ring."""
     start, sent = low, 0
-    for items in _grouped(msgpack.packb((it.node, *it.identity, it.dead)) for it in versions):
+    for items in _split_into_frames(msgpack.packb((it.node, *it.identity, it.dead)) for it in versions):
         sent += len(items)
-        end = key_of(versions[sent].node) - 1 if low <= high and sent < len(versions) else high
-        yield _listed(VERSIONS, (start, end), items)
+        end = ring_key(versions[sent].node) - 1 if low <= high and sent < len(versions) else high
+        yield _encode_list_frame(VERSIONS, (start, end), items)
         start = end + 1 if low <= high else low
     if not versions:
-        yield _listed(VERSIONS, (low, high), ())
+        yield _encode_list_frame(VERSIONS, (low, high), ())
 
 
-def _grouped(packed: Iterable[bytes]) -> Iterator[Sequence[bytes]]:
+def _split_into_frames(packed: Iterable[bytes]) -> Iterator[Sequence[bytes]]:
     """Divide encoded items into groups, each of which fits in one frame."""
     items: list[bytes] = []
     size = HEADER_BYTES
@@ -147,52 +147,58 @@ def _grouped(packed: Iterable[bytes]) -> Iterator[Sequence[bytes]]:
         yield items
 
 
-def _listed(code: int, fields: Sequence[int], items: Sequence[bytes]) -> bytes:
+def _encode_list_frame(code: int, fields: Sequence[int], items: Sequence[bytes]) -> bytes:
     """Encode a message whose last field is an array of encoded items."""
     header = bytes((SHORT_ARRAY + len(fields) + 2, code)) + b"".join(map(msgpack.packb, fields))
     return header + LONG_ARRAY + len(items).to_bytes(2) + b"".join(items)
 
 
-def decode(frame: bytes) -> Message:
+def decode_frame(frame: bytes) -> Message:
     """Decode a frame from another node; FrameError if it is none."""
     if len(frame) > FRAME_BYTES_MAX:
         raise FrameError(f"a gossip frame of {len(frame)} bytes exceeds the size limit")
-    match unpack(frame):
+    match unpack_array(frame):
         case (0, number, digest):
-            return Ping(natural(number), natural(digest, POSITION_MAX))
+            return Ping(expect_uint(number), expect_uint(digest, POSITION_MAX))
         case (1, number, digest):
-            return Ack(natural(number), natural(digest, POSITION_MAX))
+            return Ack(expect_uint(number), expect_uint(digest, POSITION_MAX))
         case (2, number, target):
-            return PingReq(natural(number), text(target, NODE_BYTES_MAX))
+            return PingReq(expect_uint(number), expect_str(target, NODE_BYTES_MAX))
         case (3, number, reached):
-            return PingReqResult(natural(number), flag(reached))
+            return PingReqResult(expect_uint(number), expect_bool(reached))
         case (4, tuple(updates)):
             return UpdateBatch(tuple(map(_decode_update, updates)))
         case (5, bytes(packed)) if len(packed) == BUCKETS * BUCKET_BYTES:
-            return Summary(
+            return BucketDigests(
                 tuple(int.from_bytes(packed[at : at + BUCKET_BYTES]) for at in range(0, len(packed), BUCKET_BYTES))
             )
         case (6, low, high, tuple(versions)):
-            return VersionRange(natural(low, POSITION_MAX), natural(high, POSITION_MAX), tuple(map(_version, versions)))
+            return VersionRange(
+                expect_uint(low, POSITION_MAX), expect_uint(high, POSITION_MAX), tuple(map(_decode_version, versions))
+            )
     raise FrameError("unknown message kind")
 
 
 def _decode_update(found: object) -> MemberUpdate:
     match found:
-        case (node, epoch, incarnation, status, tuple(accusers), age_s, record) if len(accusers) <= ACCUSERS_MAX:
+        case (node, epoch, incarnation, status, tuple(suspecters), age_s, record) if len(suspecters) <= SUSPECTERS_MAX:
             return MemberUpdate(
-                text(node, NODE_BYTES_MAX),
-                Identity(natural(epoch), natural(incarnation)),
-                choice(Status, status),
-                tuple(natural(it, POSITION_MAX) for it in accusers),
-                natural(age_s),
-                octets(record, RECORD_BYTES_MAX),
+                expect_str(node, NODE_BYTES_MAX),
+                RecordVersion(expect_uint(epoch), expect_uint(incarnation)),
+                expect_enum(MemberStatus, status),
+                tuple(expect_uint(it, POSITION_MAX) for it in suspecters),
+                expect_uint(age_s),
+                expect_bytes(record, RECORD_BYTES_MAX),
             )
     raise FrameError("expected a rumour")
 
 
-def _version(found: object) -> Version:
+def _decode_version(found: object) -> MemberVersion:
     match found:
         case (node, epoch, incarnation, dead):
-            return Version(text(node, NODE_BYTES_MAX), Identity(natural(epoch), natural(incarnation)), flag(dead))
+            return MemberVersion(
+                expect_str(node, NODE_BYTES_MAX),
+                RecordVersion(expect_uint(epoch), expect_uint(incarnation)),
+                expect_bool(dead),
+            )
     raise FrameError("expected a version")

@@ -9,16 +9,16 @@ from itertools import islice
 from math import inf
 from random import Random  # noqa: TID251 - as a type; the driver gives a seeded one
 
-from p2p.gossip.events import Dial, Effect, HangUp, Send
+from p2p.gossip.events import DialPeer, DisconnectPeer, GossipEffect, SendFrame
 from p2p.gossip.frame import encode_updates
-from p2p.gossip.member import Reach
-from p2p.gossip.profile import Profile, choose_profile
-from p2p.gossip.timetable import Timetable
-from p2p.gossip.view import View
+from p2p.gossip.member import Dialability
+from p2p.gossip.profile import GossipProfile, choose_profile
+from p2p.gossip.timetable import TimerQueue
+from p2p.gossip.view import MemberTable
 from ringrift_core.backoff import backoff_s
 
-NEWS_MAX = 100  # members that one batch tells a peer of; the rest follows in the next
-SECOND_S = 1.0  # of two nodes that can dial each other, one waits this long for the other
+BATCH_UPDATES_MAX = 100  # members that one batch tells a peer of; the rest follows in the next
+DIAL_DELAY_S = 1.0  # of two nodes that can dial each other, one waits this long for the other
 RETRY_MAX_S = 8.0  # between attempts to reach a neighbour
 MISSED_MAX = 2  # probes without an answer over a connection before it counts as broken
 OTHERS_MAX = 8  # connections to members that are not neighbours, while this node is isolated
@@ -27,18 +27,18 @@ MARGIN_S = 0.2  # that an answer may take longer than ever before
 
 
 @dataclass(slots=True)
-class Link:
+class GossipLink:
     """An open connection to a member, and the news that wait to be sent over it."""
 
     heard_at: float  # when the latest frame came
-    news: dict[str, bool] = field(default_factory=dict)  # members to tell the peer of; whether with their record
+    pending: dict[str, bool] = field(default_factory=dict)  # members to tell the peer of; whether with their record
     compared_at: float = -inf  # when this node sent its summary
     listed_at: float = -inf  # when this node answered the peer's summary
     round_trip_s: float | None = None  # mean
     deviation_s: float = 0.0  # mean, of the round trips
     samples_s: tuple[float, ...] = ()  # the latest round trips
 
-    def measure(self, round_trip_s: float) -> None:
+    def record_round_trip(self, round_trip_s: float) -> None:
         """Add the time of a round trip to the mean and the deviation, as TCP does (RFC 6298)."""
         self.samples_s = (*self.samples_s, round_trip_s)[-SAMPLES:]
         if self.round_trip_s is None:
@@ -49,7 +49,7 @@ class Link:
 
 
 @dataclass(slots=True)
-class Neighbour:
+class NeighbourState:
     """A member that this node observes."""
 
     checked_at: float  # when it was last heard or probed
@@ -58,18 +58,24 @@ class Neighbour:
     failures: int = 0  # to open a connection, in a row
 
 
-class Links:
+class GossipLinks:
     """Keeps a connection to each neighbour, and sends news of members over all open connections."""
 
     def __init__(
-        self, own: str, view: View, table: Timetable, profile: Profile, rng: Random, out: list[Effect]
+        self,
+        own: str,
+        view: MemberTable,
+        table: TimerQueue,
+        profile: GossipProfile,
+        rng: Random,
+        out: list[GossipEffect],
     ) -> None:
-        self.own, self.view, self.table, self.profile, self.rng, self.out = own, view, table, profile, rng, out
-        self.open: dict[str, Link] = {}
-        self.neighbours: dict[str, Neighbour] = {}
+        self.own, self.view, self.timers, self.profile, self.rng, self.effects = own, view, table, profile, rng, out
+        self.open: dict[str, GossipLink] = {}
+        self.neighbours: dict[str, NeighbourState] = {}
         self._dialling: set[str] = set()
         self._flushing = False
-        self.refresh()
+        self.refresh_neighbours()
 
     def adapt_profile(self) -> None:
         """Choose the profile by the most distant peer; it stays while no connection has enough samples."""
@@ -77,70 +83,70 @@ class Links:
         if round_trips_s:
             self.profile = choose_profile(self.profile, max(round_trips_s))
 
-    def refresh(self) -> None:
+    def refresh_neighbours(self) -> None:
         """Choose the neighbours again after the members have changed."""
-        now, known = self.table.now, self.neighbours
-        reach = self.view.members[self.own].record.about.reach
+        now, known = self.timers.now, self.neighbours
+        reach = self.view.members[self.own].record.metadata.reach
         names = self.view.rings.neighbours(self.own, reach)
         if names != tuple(known):
-            self.neighbours = {it: known.get(it) or Neighbour(now, self._first_dial_at(it)) for it in names}
-            self.tend()
+            self.neighbours = {it: known.get(it) or NeighbourState(now, self._first_dial_at(it)) for it in names}
+            self.maintain_connections()
 
     def _first_dial_at(self, node: str) -> float:
         """When this node may dial a neighbour: later if the neighbour can dial too, so that only one of them does."""
-        both = self.view.members[self.own].record.about.reach is Reach.DIALABLE
-        return self.table.now + (SECOND_S if both and node < self.own else 0.0)
+        both = self.view.members[self.own].record.metadata.reach is Dialability.DIALABLE
+        return self.timers.now + (DIAL_DELAY_S if both and node < self.own else 0.0)
 
-    def tend(self) -> None:
+    def maintain_connections(self) -> None:
         """Open missing connections to neighbours, and close idle ones to other members."""
-        now = self.table.now
+        now = self.timers.now
         for node, neighbour in self.neighbours.items():
             if node not in self.open and now >= neighbour.dial_at:
                 self.dial(node)
         for peer in [it for it, link in self.open.items() if now - link.heard_at > self.profile.idle_s]:
             if peer not in self.neighbours:
-                self.hang_up(peer)
+                self.disconnect(peer)
 
-    def renew(self) -> None:
+    def close_stale_links(self) -> None:
         """Close connections to neighbours that missed a probe: NAT may have dropped them, or an address has changed.
 
         Also the oldest to other members, while a node tries one after the other: all carry the same news.
         """
         for node, neighbour in self.neighbours.items():
             if neighbour.missed and node in self.open:
-                self.hang_up(node)
+                self.disconnect(node)
         others = [it for it in self.open if it not in self.neighbours]
         for peer in others[:-OTHERS_MAX]:
-            self.hang_up(peer)
+            self.disconnect(peer)
 
     def dial(self, node: str) -> bool:
         """Open a connection to a member unless there is one or it is being opened; False if it cannot be dialled."""
         if node in self._dialling or node in self.open:
             return True
         member = self.view.members.get(node)
-        if member is None or member.record.about.reach is Reach.OUTBOUND:
+        if member is None or member.record.metadata.reach is Dialability.OUTBOUND:
             return False
         self._dialling.add(node)
-        self.out.append(Dial(node, member.record.about.addresses))
+        self.effects.append(DialPeer(node, member.record.metadata.addresses))
         return True
 
-    def dial_failed(self, node: str) -> None:
+    def on_dial_failed(self, node: str) -> None:
         """No connection could be opened: try again after a pause that doubles with each failure."""
         self._dialling.discard(node)
         if neighbour := self.neighbours.get(node):
             neighbour.failures += 1
             pause_s = backoff_s(1.0, neighbour.failures, RETRY_MAX_S)
-            neighbour.dial_at = self.table.now + pause_s * self.rng.uniform(0.5, 1)
+            neighbour.dial_at = self.timers.now + pause_s * self.rng.uniform(0.5, 1)
 
-    def connected(self, peer: str) -> None:
+    def on_connected(self, peer: str) -> None:
         """Use a new connection to a member, and send over it what was waiting for the old one, if there was one."""
         self._dialling.discard(peer)
         before = self.open.get(peer)
-        self.open[peer] = Link(self.table.now, {} if before is None else before.news)
+        self.open[peer] = GossipLink(self.timers.now, {} if before is None else before.pending)
         if neighbour := self.neighbours.get(peer):
             neighbour.failures = neighbour.missed = 0
 
-    def lost(self, peer: str) -> bool:
+    def on_disconnected(self, peer: str) -> bool:
         """Forget a connection that has ended; False if this node had closed it."""
         if self.open.pop(peer, None) is None:
             return False
@@ -148,26 +154,26 @@ class Links:
             neighbour.dial_at = self._first_dial_at(peer)
         return True
 
-    def hang_up(self, peer: str) -> None:
+    def disconnect(self, peer: str) -> None:
         """Close the connection to a member."""
         del self.open[peer]
-        self.out.append(HangUp(peer))
+        self.effects.append(DisconnectPeer(peer))
 
-    def heard(self, peer: str, link: Link) -> None:
+    def on_frame_received(self, peer: str, link: GossipLink) -> None:
         """Note that a frame has come from a member, so it needs no probe now."""
-        link.heard_at = self.table.now
+        link.heard_at = self.timers.now
         if neighbour := self.neighbours.get(peer):
-            neighbour.checked_at = self.table.now
+            neighbour.checked_at = self.timers.now
             neighbour.missed = 0
 
-    def missed(self, peer: str) -> None:
+    def record_missed_probe(self, peer: str) -> None:
         """Count a probe that a neighbour did not answer; the second one closes the connection, to open a new one."""
         if neighbour := self.neighbours.get(peer):
             neighbour.missed += 1
             if neighbour.missed >= MISSED_MAX and peer in self.open:
-                self.hang_up(peer)
+                self.disconnect(peer)
 
-    def timeout_s(self, peer: str) -> float:
+    def ack_timeout_s(self, peer: str) -> float:
         """How long to wait for the answer to a ping."""
         link, longest_s = self.open.get(peer), self.profile.timeout_max_s
         if link is None or link.round_trip_s is None:
@@ -177,7 +183,7 @@ class Links:
     def send(self, peer: str, frame: bytes) -> None:
         """Send a frame, if there is a connection."""
         if peer in self.open:
-            self.out.append(Send(peer, frame))
+            self.effects.append(SendFrame(peer, frame))
 
     def broadcast(self, node: str, *, with_record: bool, but: str = "") -> None:
         """Send a member's status to all connected members soon, except to `but`, which it came from."""
@@ -189,27 +195,27 @@ class Links:
         """Send a member's status to one connected member soon, together with other news."""
         if (link := self.open.get(peer)) is None:
             return
-        link.news[node] = with_record or link.news.get(node, False)
+        link.pending[node] = with_record or link.pending.get(node, False)
         if not self._flushing:
             self._flushing = True
-            self.table.after(self.profile.gossip_interval_s, self.flush)
+            self.timers.call_later(self.profile.gossip_interval_s, self.flush_updates)
 
-    def flush(self) -> None:
+    def flush_updates(self) -> None:
         """Send the news that wait, in batches, to all connected members."""
         self._flushing = False
         encoded: dict[tuple[tuple[str, bool], ...], tuple[bytes, ...]] = {}
         for peer, link in self.open.items():
-            if not link.news:
+            if not link.pending:
                 continue
-            batch = tuple(islice(link.news.items(), NEWS_MAX))
+            batch = tuple(islice(link.pending.items(), BATCH_UPDATES_MAX))
             for node, _ in batch:
-                del link.news[node]
+                del link.pending[node]
             if batch not in encoded:
                 found = (
-                    self.view.build_update(node, self.table.driver_now, with_record=whole) for node, whole in batch
+                    self.view.build_update(node, self.timers.driver_now, with_record=whole) for node, whole in batch
                 )
                 encoded[batch] = tuple(encode_updates(it for it in found if it is not None))
-            self.out.extend(Send(peer, frame) for frame in encoded[batch])
-            if link.news and not self._flushing:
+            self.effects.extend(SendFrame(peer, frame) for frame in encoded[batch])
+            if link.pending and not self._flushing:
                 self._flushing = True
-                self.table.after(self.profile.gossip_interval_s, self.flush)
+                self.timers.call_later(self.profile.gossip_interval_s, self.flush_updates)

@@ -29,7 +29,7 @@ Verify: TypeAlias = Callable[[str, bytes, bytes], bool]  # node, content, signat
 Choice = TypeVar("Choice", bound=IntEnum)
 
 
-class Status(IntEnum):
+class MemberStatus(IntEnum):
     """The status of a member. For the same identity, a higher status overrides a lower one."""
 
     ALIVE = 0
@@ -38,14 +38,14 @@ class Status(IntEnum):
     LEFT = 3  # it said so itself
 
 
-class Reach(IntEnum):
+class Dialability(IntEnum):
     """Whether others can open connections to a node."""
 
     DIALABLE = 0
     OUTBOUND = 1  # only the node itself opens them: it is behind NAT or a firewall
 
 
-class Health(IntEnum):
+class MemberHealth(IntEnum):
     """A node's health, as it reports it."""
 
     OK = 0
@@ -58,18 +58,18 @@ class FrameError(ValueError):
 
 
 @dataclass(frozen=True, slots=True)
-class Description:
+class NodeMetadata:
     """What a node publishes about itself. Keep it small and change it rarely: each change is sent to every member."""
 
     addresses: tuple[str, ...] = ()  # HOST:PORT, the best first
-    reach: Reach = Reach.DIALABLE
-    health: Health = Health.OK
+    reach: Dialability = Dialability.DIALABLE
+    health: MemberHealth = MemberHealth.OK
     cause: str = ""  # why the health is not OK, as a short code
     manifest: bytes = b""  # root of the manifest of its files
     champions: bytes = b""  # digest of its installed champions
 
 
-class Identity(NamedTuple):
+class RecordVersion(NamedTuple):
     """Orders the records of a node: the run that is newer counts, then the incarnation."""
 
     epoch: int  # of this run of the node; each run has a higher one
@@ -77,70 +77,72 @@ class Identity(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class SignedRecord:
     """A member's description of itself, signed by it."""
 
     node: str
-    identity: Identity
+    identity: RecordVersion
     left: bool  # it has left the cluster in good order
-    about: Description
+    metadata: NodeMetadata
     wire: bytes  # as it travels
 
 
-def sign_record(node: str, identity: Identity, about: Description, sign: Sign, *, left: bool = False) -> Record:
+def sign_record(
+    node: str, identity: RecordVersion, metadata: NodeMetadata, sign: Sign, *, left: bool = False
+) -> SignedRecord:
     """Make and sign a record; it has as many of the addresses as fit in RECORD_BYTES_MAX."""
     content: bytes = msgpack.packb(
         (
             node,
             *identity,
             left,
-            about.addresses,
-            about.reach,
+            metadata.addresses,
+            metadata.reach,
             *RESERVED,
-            about.health,
-            about.cause,
-            about.manifest,
-            about.champions,
+            metadata.health,
+            metadata.cause,
+            metadata.manifest,
+            metadata.champions,
             "",  # reserved too
         )
     )
-    if SIGNATURE_BYTES + len(content) > RECORD_BYTES_MAX and about.addresses:
-        return sign_record(node, identity, replace(about, addresses=about.addresses[:-1]), sign, left=left)
+    if SIGNATURE_BYTES + len(content) > RECORD_BYTES_MAX and metadata.addresses:
+        return sign_record(node, identity, replace(metadata, addresses=metadata.addresses[:-1]), sign, left=left)
     wire = sign(content) + content
     try:
-        return read_record(wire)
+        return parse_record(wire)
     except FrameError as error:
         raise InvariantError(f"no other member would accept the record of {node}: {error}") from None
 
 
-def read_record(wire: bytes) -> Record:
+def parse_record(wire: bytes) -> SignedRecord:
     """Parse a record without checking its signature; FrameError if it is none."""
     if len(wire) > RECORD_BYTES_MAX:
         raise FrameError(f"invalid member record: {len(wire)} bytes exceeds the size limit")
-    found = unpack(wire[SIGNATURE_BYTES:])
+    found = unpack_array(wire[SIGNATURE_BYTES:])
     if len(found) < FIELDS:
         raise FrameError(f"invalid member record: too few fields ({len(found)})")
     node, epoch, incarnation, left, addresses, reach, _, _, _, health, cause, manifest, champions, _ = found[:FIELDS]
     if type(addresses) is not tuple or len(addresses) > ADDRESSES_MAX:
         raise FrameError("invalid member record: its address list is malformed or too long")
-    about = Description(
-        addresses=tuple(text(it, ADDRESS_BYTES_MAX) for it in addresses),
-        reach=choice(Reach, reach),
-        health=choice(Health, health),
-        cause=text(cause, CODE_BYTES_MAX, least=0),
-        manifest=octets(manifest, DIGEST_BYTES_MAX),
-        champions=octets(champions, DIGEST_BYTES_MAX),
+    metadata = NodeMetadata(
+        addresses=tuple(expect_str(it, ADDRESS_BYTES_MAX) for it in addresses),
+        reach=expect_enum(Dialability, reach),
+        health=expect_enum(MemberHealth, health),
+        cause=expect_str(cause, CODE_BYTES_MAX, least=0),
+        manifest=expect_bytes(manifest, DIGEST_BYTES_MAX),
+        champions=expect_bytes(champions, DIGEST_BYTES_MAX),
     )
-    identity = Identity(natural(epoch), natural(incarnation))
-    return Record(text(node, NODE_BYTES_MAX), identity, flag(left), about, wire)
+    identity = RecordVersion(expect_uint(epoch), expect_uint(incarnation))
+    return SignedRecord(expect_str(node, NODE_BYTES_MAX), identity, expect_bool(left), metadata, wire)
 
 
-def verified(record: Record, verify: Verify) -> bool:
+def has_valid_signature(record: SignedRecord, verify: Verify) -> bool:
     """Whether the member itself has signed the record."""
     return verify(record.node, record.wire[SIGNATURE_BYTES:], record.wire[:SIGNATURE_BYTES])
 
 
-def unpack(content: bytes) -> tuple[object, ...]:
+def unpack_array(content: bytes) -> tuple[object, ...]:
     """Decode a msgpack array from another node."""
     try:
         found: object = msgpack.unpackb(content, use_list=False, max_ext_len=0, max_map_len=0)
@@ -151,37 +153,37 @@ def unpack(content: bytes) -> tuple[object, ...]:
     return found
 
 
-def natural(value: object, most: int = NUMBER_MAX) -> int:
+def expect_uint(value: object, maximum: int = NUMBER_MAX) -> int:
     """Return a number from 0 on."""
-    if type(value) is not int or not 0 <= value <= most:
+    if type(value) is not int or not 0 <= value <= maximum:
         raise FrameError("expected a non-negative number")
     return value
 
 
-def text(value: object, bytes_max: int, *, least: int = 1) -> str:
+def expect_str(value: object, bytes_max: int, *, least: int = 1) -> str:
     """Return a string that can be printed."""
     if type(value) is not str or not least <= len(value.encode()) <= bytes_max or not value.isprintable():
         raise FrameError(f"expected a string of {least} to {bytes_max} bytes")
     return value
 
 
-def octets(value: object, bytes_max: int) -> bytes:
+def expect_bytes(value: object, bytes_max: int) -> bytes:
     """Return bytes."""
     if type(value) is not bytes or len(value) > bytes_max:
         raise FrameError(f"expected at most {bytes_max} bytes")
     return value
 
 
-def flag(value: object) -> bool:
+def expect_bool(value: object) -> bool:
     """Return a truth value."""
     if type(value) is not bool:
         raise FrameError("expected true or false")
     return value
 
 
-def choice(kind: type[Choice], value: object) -> Choice:
+def expect_enum(kind: type[Choice], value: object) -> Choice:
     """Return one of the values of an enum."""
-    number = natural(value)
+    number = expect_uint(value)
     try:
         return kind(number)
     except ValueError:

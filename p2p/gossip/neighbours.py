@@ -9,7 +9,7 @@ from bisect import bisect_left, bisect_right, insort
 from functools import lru_cache
 from hashlib import blake2b
 
-from p2p.gossip.member import Reach
+from p2p.gossip.member import Dialability
 
 RINGS = 3
 ANCHORS = 3
@@ -25,21 +25,21 @@ def ring_positions(node: str) -> tuple[int, ...]:
     return tuple(int.from_bytes(hashed[at : at + POSITION_BYTES]) for at in range(0, len(hashed), POSITION_BYTES))
 
 
-def key_of(node: str) -> int:
+def ring_key(node: str) -> int:
     """A short name for a node: its place on the first ring."""
     return ring_positions(node)[0]
 
 
-class Rings:
+class HashRings:
     """The members that are alive or suspect, in the order of their places."""
 
     def __init__(self) -> None:
         self._dialable: tuple[list[tuple[int, str]], ...] = tuple([] for _ in range(RINGS))
         self._outbound: list[tuple[int, str]] = []
 
-    def copy(self) -> "Rings":
+    def copy(self) -> "HashRings":
         """An independent copy."""
-        other = Rings()
+        other = HashRings()
         other._dialable = tuple(list(ring) for ring in self._dialable)
         other._outbound = list(self._outbound)
         return other
@@ -47,39 +47,39 @@ class Rings:
     def __len__(self) -> int:
         return len(self._dialable[0]) + len(self._outbound)
 
-    def add(self, node: str, reach: Reach) -> None:
+    def add(self, node: str, reach: Dialability) -> None:
         """Add a node that is not on the rings."""
-        for ring, position in self._rings_of(node, reach):
+        for ring, position in self._locate_node(node, reach):
             insort(ring, (position, node))
 
-    def remove(self, node: str, reach: Reach) -> None:
+    def remove(self, node: str, reach: Dialability) -> None:
         """Remove a node that was added with this reach."""
-        for ring, position in self._rings_of(node, reach):
+        for ring, position in self._locate_node(node, reach):
             del ring[bisect_left(ring, (position, node))]
 
-    def _rings_of(self, node: str, reach: Reach) -> list[tuple[list[tuple[int, str]], int]]:
-        if reach is Reach.OUTBOUND:
-            return [(self._outbound, key_of(node))]
+    def _locate_node(self, node: str, reach: Dialability) -> list[tuple[list[tuple[int, str]], int]]:
+        if reach is Dialability.OUTBOUND:
+            return [(self._outbound, ring_key(node))]
         return list(zip(self._dialable, ring_positions(node), strict=True))
 
-    def neighbours(self, node: str, reach: Reach) -> tuple[str, ...]:
+    def neighbours(self, node: str, reach: Dialability) -> tuple[str, ...]:
         """The neighbours of a node, sorted by name; the node itself need not be on the rings."""
-        if reach is Reach.OUTBOUND:
+        if reach is Dialability.OUTBOUND:
             first = self._dialable[0]
-            start = bisect_right(first, (key_of(node), node))
+            start = bisect_right(first, (ring_key(node), node))
             found = {first[(start + step) % len(first)][1] for step in range(min(ANCHORS, len(first)))}
         else:
-            found = set(self._anchored(node))
+            found = set(self._find_anchored_nodes(node))
             for ring, position in zip(self._dialable, ring_positions(node), strict=True):
                 if ring:
                     found.add(ring[bisect_left(ring, (position, node)) - 1][1])
                     found.add(ring[bisect_right(ring, (position, node)) % len(ring)][1])
         return tuple(sorted(found - {node}))
 
-    def _anchored(self, node: str) -> list[str]:
+    def _find_anchored_nodes(self, node: str) -> list[str]:
         """Nodes that cannot be dialled and have this node among their anchors."""
         first, outbound = self._dialable[0], self._outbound
-        here = (key_of(node), node)
+        here = (ring_key(node), node)
         at = bisect_left(first, here)
         others = len(first) - (first[at : at + 1] == [here])
         if others < ANCHORS:

@@ -8,7 +8,7 @@ from math import log10
 
 
 @dataclass(frozen=True, slots=True)
-class Profile:
+class GossipProfile:
     """One set of parameters; each node chooses its own (`choose_profile`)."""
 
     probe_interval_s: float
@@ -95,12 +95,12 @@ class Profile:
     idle_s: float = 30.0
     """A connection to a member that is not a neighbour is closed after this time without a frame."""
 
-    def suspicion_s(self, members: int) -> float:
+    def suspicion_timeout_s(self, members: int) -> float:
         """The shortest time between a suspicion and a verdict."""
         return 4 * log10(max(10, members)) * self.probe_interval_s
 
 
-LAN = Profile(
+LAN = GossipProfile(
     probe_interval_s=1.0,
     timeout_min_s=0.5,
     timeout_max_s=0.5,
@@ -112,7 +112,7 @@ LAN = Profile(
     isolation_s=60.0,
 )
 
-INTERNET = Profile(
+INTERNET = GossipProfile(
     probe_interval_s=2.0,
     timeout_min_s=0.5,
     timeout_max_s=1.5,
@@ -128,6 +128,6 @@ INTERNET = Profile(
 INTERNET_ROUND_TRIP_S = 0.04  # five of them and one resent packet use up nearly all of LAN's `indirect_s`
 
 
-def choose_profile(current: Profile, round_trip_s: float) -> Profile:
+def choose_profile(current: GossipProfile, round_trip_s: float) -> GossipProfile:
     """The profile for the longest round trip to a neighbour; back to LAN only at half the threshold."""
     return INTERNET if round_trip_s >= INTERNET_ROUND_TRIP_S / (2 if current is INTERNET else 1) else LAN

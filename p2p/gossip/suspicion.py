@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from math import log
 
 
-class Suspicion:
+class SuspicionTimer:
     """The members that suspect one member, and when the suspicion turns into a verdict."""
 
     __slots__ = ("_expected", "_longest_s", "accusers", "began", "condemned", "shortest_s")
@@ -16,22 +16,22 @@ class Suspicion:
         self.condemned = False  # another member has judged already
         self.shortest_s, self._longest_s, self._expected = shortest_s, longest_s, expected
 
-    def add_confirmations(self, accusers: Iterable[int]) -> bool:
+    def add_confirmations(self, suspecters: Iterable[int]) -> bool:
         """Add members that share the suspicion, as many as can matter; return whether any was added."""
         capacity = self._expected + 1 - len(self.accusers)
-        new = tuple(dict.fromkeys(it for it in accusers if it not in self.accusers))[: max(0, capacity)]
+        new = tuple(dict.fromkeys(it for it in suspecters if it not in self.accusers))[: max(0, capacity)]
         self.accusers += new
         return bool(new)
 
     @property
-    def confirmed(self) -> bool:
+    def is_confirmed(self) -> bool:
         """Whether more accusers would change nothing."""
         return self.condemned or self._confirmations >= self._expected
 
     @property
-    def ends_at(self) -> float:
+    def expires_at(self) -> float:
         """The time at which the member is declared dead, unless it refutes the suspicion before."""
-        if self.confirmed:
+        if self.is_confirmed:
             return self.began + self.shortest_s
         spared = log(self._confirmations + 1) / log(self._expected + 1)
         return self.began + self._longest_s - (self._longest_s - self.shortest_s) * spared

@@ -6,18 +6,18 @@ from heapq import heappop, heappush
 ROUNDING_S = 1e-6  # a timer is due at `due_at`, whatever the difference between two clocks was rounded to
 
 
-class Timetable:
+class TimerQueue:
     """Actions and when they are due. `now` is the node's own clock; `driver_now` and `due_at` are by the driver's."""
 
     def __init__(self, now: float, lag_s: float) -> None:
         self.now = self.driver_now = now
         self._lag_s = lag_s
-        self._stood_still_s = 0.0  # total lag of the protocol's clock behind the driver's
+        self._paused_s = 0.0  # total lag of the protocol's clock behind the driver's
         self._timers: list[tuple[float, int, Callable[..., None], tuple[object, ...]]] = []
         self._count = 0
-        self._spared = 0  # number of the timer that was missed last
+        self._postponed = 0  # number of the timer that was missed last
 
-    def after(self, delay_s: float, action: Callable[..., None], *arguments: object) -> None:
+    def call_later(self, delay_s: float, action: Callable[..., None], *arguments: object) -> None:
         """Call an action after `delay_s` seconds."""
         self._count += 1
         heappush(self._timers, (self.now + delay_s, self._count, action, arguments))
@@ -25,9 +25,9 @@ class Timetable:
     @property
     def due_at(self) -> float:
         """When the next action is due."""
-        return self._timers[0][0] + self._stood_still_s
+        return self._timers[0][0] + self._paused_s
 
-    def advance(self, now: float) -> bool:
+    def advance_clock(self, now: float) -> bool:
         """Move to the driver's time; False if it comes so late that the node must have stood still.
 
         Then this node's clock continues from just before the timer that was missed, so answers that arrived in the
@@ -38,12 +38,12 @@ class Timetable:
         in_time = late_s <= self._lag_s
         if not in_time:
             missed = self._timers[0][1]
-            self._stood_still_s += late_s + (self._lag_s if missed != self._spared else 0.0)
-            self._spared = missed
-        self.driver_now, self.now = now, now - self._stood_still_s
+            self._paused_s += late_s + (self._lag_s if missed != self._postponed else 0.0)
+            self._postponed = missed
+        self.driver_now, self.now = now, now - self._paused_s
         return in_time
 
-    def run(self) -> None:
+    def run_due(self) -> None:
         """Call all actions that are due."""
         while self._timers and self._timers[0][0] <= self.now + ROUNDING_S:
             _, _, action, arguments = heappop(self._timers)

@@ -31,27 +31,27 @@ from managers.state.cluster_state import ClusterState
 from managers.state.members import Member
 from managers.state.ports import StateSource
 from p2p.gossip.events import (
-    Changed,
-    Connected,
-    Described,
-    Dial,
     DialFailed,
-    Disconnected,
-    Effect,
-    Event,
-    HangUp,
+    DialPeer,
+    DisconnectPeer,
+    FrameReceived,
+    FrameRejected,
+    GossipEffect,
+    GossipEvent,
     IsolationChanged,
-    Leaving,
-    Received,
-    Rejected,
-    Send,
-    Superseded,
-    Tick,
+    LeaveRequested,
+    MemberChanged,
+    MetadataChanged,
+    PeerConnected,
+    PeerDisconnected,
+    SendFrame,
+    SessionSuperseded,
+    TimerTick,
 )
 from p2p.gossip.frame import FRAME_BYTES_MAX
-from p2p.gossip.gossip import Gossip, Keys
-from p2p.gossip.member import Description, Identity, Record, Status, sign_record
-from p2p.gossip.profile import LAN, Profile
+from p2p.gossip.gossip import GossipProtocol, RecordSigner
+from p2p.gossip.member import MemberStatus, NodeMetadata, RecordVersion, SignedRecord, sign_record
+from p2p.gossip.profile import LAN, GossipProfile
 from p2p.net.member_keys import MemberKeys
 from p2p.net.member_socket import TAG_BYTES, MemberSocket, Parties, Secrets, Socket, SocketError, greet, greeted
 from p2p.net.node_calls import CallError, NodeCalls
@@ -79,7 +79,7 @@ class GossipService:
         key: NodeKey,
         source: StateSource,
         calls: NodeCalls,
-        profile: Profile = LAN,
+        profile: GossipProfile = LAN,
     ) -> None:
         self._own = own
         self._key = key
@@ -87,7 +87,7 @@ class GossipService:
         self._calls = calls
         self._profile = profile
         self._keys = MemberKeys(lambda: source.state, own.node)
-        self._core: Gossip | None = None  # None: it has not begun
+        self._core: GossipProtocol | None = None  # None: it has not begun
         self._incarnation = 0  # of the next record that begins a run; grows when the service is restarted
         self._observed: dict[str, GossipObservation] = {}
         self._sockets: dict[str, list[MemberSocket]] = {}  # by member, the newest last
@@ -114,7 +114,7 @@ class GossipService:
     @property
     def is_cut_off(self) -> bool:
         """Whether so many members are missing at once that the fault may be this node's."""
-        return self._core is not None and self._core.isolated
+        return self._core is not None and self._core.is_isolated
 
     @property
     def conditions(self) -> Iterator[Condition]:
@@ -132,7 +132,7 @@ class GossipService:
 
     # ---- the service ----
 
-    async def run(self, describe: Callable[[], Description], beat: Beat) -> None:
+    async def run(self, describe: Callable[[], NodeMetadata], beat: Beat) -> None:
         """Take part until cancelled; the others then hear that this node has left.
 
         `describe` returns what the others should know of this node; it is called often and must be quick.
@@ -140,17 +140,19 @@ class GossipService:
         if self._core is None:
             self._core = self._begin(describe())
         try:
-            self._step(Tick())
+            self._step(TimerTick())
             await every(POLL_S, lambda: self._refresh_membership(describe()), timeout_s=10 * POLL_S, beat=beat)
         finally:
             await self._end()
 
-    def _begin(self, description: Description) -> Gossip:
-        own = sign_record(self._own.node, Identity(self._own.session, self._incarnation), description, self._sign)
-        return Gossip(own, Keys(self._sign, self._verify), seconds_since_boot(), self._rng, self._profile)
+    def _begin(self, description: NodeMetadata) -> GossipProtocol:
+        own = sign_record(self._own.node, RecordVersion(self._own.session, self._incarnation), description, self._sign)
+        return GossipProtocol(
+            own, RecordSigner(self._sign, self._verify), seconds_since_boot(), self._rng, self._profile
+        )
 
     async def _end(self) -> None:
-        self._step(Leaving())
+        self._step(LeaveRequested())
         if self._core is not None:
             self._incarnation = self._core.members[self._own.node].record.identity.incarnation + 1
         if self._timer is not None:
@@ -166,11 +168,11 @@ class GossipService:
         if self._tasks:
             await asyncio.wait(self._tasks)
 
-    async def _refresh_membership(self, description: Description) -> None:
+    async def _refresh_membership(self, description: NodeMetadata) -> None:
         """Tell the others what is new here, leave those that were removed, and connect to a member that is missing."""
-        self._step(Described(description))
+        self._step(MetadataChanged(description))
         for peer in [it for it in self._sockets if self._keys.known(it) is None]:
-            self._carry_out(HangUp(peer))
+            self._carry_out(DisconnectPeer(peer))
         missing = self._missing()
         if self._rng.random() < dial_probability(len(missing), self._source.state):
             node = self._rng.choice(missing)
@@ -195,7 +197,7 @@ class GossipService:
 
     # ---- events and effects ----
 
-    def _step(self, event: Event) -> None:
+    def _step(self, event: GossipEvent) -> None:
         """Pass an event to the protocol, do what it wants, and set the timer."""
         if self._core is None:
             return
@@ -207,16 +209,16 @@ class GossipService:
         if self._timer is not None:
             self._timer.cancel()
         due_s = max(0.0, self._core.due_at - seconds_since_boot())
-        self._timer = asyncio.get_running_loop().call_later(due_s, self._step, Tick())
+        self._timer = asyncio.get_running_loop().call_later(due_s, self._step, TimerTick())
 
-    def _carry_out(self, effect: Effect) -> None:
+    def _carry_out(self, effect: GossipEffect) -> None:
         match effect:
-            case Send(peer, frame):
+            case SendFrame(peer, frame):
                 if sockets := self._sockets.get(peer):
                     sockets[-1].send(frame)
-            case Dial(peer):
+            case DialPeer(peer):
                 self._start(self._dial(peer, wanted=True))
-            case HangUp(peer):
+            case DisconnectPeer(peer):
                 for socket in self._sockets.pop(peer, ()):
                     socket.close()
             case IsolationChanged(isolated):
@@ -226,7 +228,7 @@ class GossipService:
                     if isolated
                     else "is in contact with the other members again",
                 )
-            case Superseded(epoch):
+            case SessionSuperseded(epoch):
                 self._duplicate = Condition(
                     type=ConditionType.NODE_DUPLICATED,
                     message=f"another process is running as {self._own.node}, in session {epoch}",
@@ -235,11 +237,11 @@ class GossipService:
                     node=self._own.node,
                 )
                 logger.error("%s", self._duplicate.summary)
-            case Rejected(peer, reason):
+            case FrameRejected(peer, reason):
                 logger.debug("ignored a frame from %s: %s", peer, reason)
-            case Changed(node, None):
+            case MemberChanged(node, None):
                 self._observed.pop(node, None)
-            case Changed(node, status, record) if status is not None and node != self._own.node:
+            case MemberChanged(node, status, record) if status is not None and node != self._own.node:
                 self._observed[node] = observation(status, record)
 
     def _start(self, work: Coroutine[None, None, None]) -> None:
@@ -281,7 +283,7 @@ class GossipService:
         if len(sockets) > SOCKETS_PER_MEMBER_MAX:
             sockets[0].close()
         running = asyncio.ensure_future(socket.run(partial(self._receive, peer)))
-        self._step(Connected(peer))
+        self._step(PeerConnected(peer))
         try:
             await running
         finally:
@@ -290,10 +292,10 @@ class GossipService:
                 sockets.remove(socket)
             if not sockets and self._sockets.get(peer) is sockets:
                 del self._sockets[peer]
-                self._step(Disconnected(peer))
+                self._step(PeerDisconnected(peer))
 
     def _receive(self, peer: str, frame: bytes) -> None:
-        self._step(Received(peer, frame))
+        self._step(FrameReceived(peer, frame))
 
     def _parties(self, caller: str, called: str) -> Parties:
         return Parties(self._source.state.cluster_id, caller, called)
@@ -320,13 +322,13 @@ def dial_probability(missing: int, state: ClusterState) -> float:
     return missing / len(state.members) if is_large_cluster(state) else min(1, missing)
 
 
-def observation(status: Status, record: Record) -> GossipObservation:
+def observation(status: MemberStatus, record: SignedRecord) -> GossipObservation:
     """What the rest of the node wants to know of a member."""
-    about = record.about
+    about = record.metadata
     return GossipObservation(
         session=record.identity.epoch,
-        is_alive=status is Status.ALIVE,
-        has_left=status is Status.LEFT,
+        is_alive=status is MemberStatus.ALIVE,
+        has_left=status is MemberStatus.LEFT,
         addresses=about.addresses,
         health=about.health.name.lower(),
         cause=about.cause,

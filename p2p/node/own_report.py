@@ -13,7 +13,7 @@ from managers.runtime.health import compute_health
 from managers.state.jobs import Job
 from managers.state.ports import JobMessage
 from p2p.exchange.exchange import PeerFileExchange
-from p2p.gossip.member import ADDRESSES_MAX, Description, Health, Reach
+from p2p.gossip.member import ADDRESSES_MAX, Dialability, MemberHealth, NodeMetadata
 from p2p.membership.heartbeat import HeartbeatTimes
 
 ROOT_CHANGE_S = 0.2  # per member: least time between two new manifest roots, because each one travels to all members
@@ -31,27 +31,27 @@ class OwnReport:
 
     # ---- by gossip, to all: where it is, how well it is, what it holds ----
 
-    def description(self) -> Description:
+    def description(self) -> NodeMetadata:
         """The content of the gossip record as of now."""
         addresses, (health, cause) = self._node.own_record.addresses, self._health()
-        return Description(
+        return NodeMetadata(
             addresses=addresses[:ADDRESSES_MAX],
-            reach=Reach.DIALABLE if addresses else Reach.OUTBOUND,
+            reach=Dialability.DIALABLE if addresses else Dialability.OUTBOUND,
             health=health,
             cause=cause,
             manifest=self._manifest(),
             champions=champions_digest(self._node.report.champions),
         )
 
-    def _health(self) -> tuple[Health, str]:
+    def _health(self) -> tuple[MemberHealth, str]:
         found = compute_health(self._pipeline.supervisor.status().values(), "", halted=False)
         if found.status == "failing":
-            return Health.FAILING, "services"
+            return MemberHealth.FAILING, "services"
         if self._node.machine.pause.reason:
-            return Health.DEGRADED, "paused"
+            return MemberHealth.DEGRADED, "paused"
         if self._node.name in self._node.unfit_nodes:
-            return Health.DEGRADED, "no room for jobs"
-        return (Health.DEGRADED, "services") if found.degraded else (Health.OK, "")
+            return MemberHealth.DEGRADED, "no room for jobs"
+        return (MemberHealth.DEGRADED, "services") if found.degraded else (MemberHealth.OK, "")
 
     def _manifest(self) -> bytes:
         """The root of this node's list of files; none in a large cluster, where only its neighbours read the list."""

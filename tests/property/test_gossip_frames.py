@@ -7,20 +7,20 @@ import msgpack
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from p2p.gossip.events import Received, Rejected
+from p2p.gossip.events import FrameReceived, FrameRejected
 from p2p.gossip.frame import (
     FRAME_BYTES_MAX,
     Ack,
+    BucketDigests,
     MemberUpdate,
+    MemberVersion,
     Ping,
     PingReq,
     PingReqResult,
-    Summary,
     UpdateBatch,
-    Version,
     VersionRange,
-    decode,
-    encode,
+    decode_frame,
+    encode_probe,
     encode_summary,
     encode_updates,
     encode_versions,
@@ -28,38 +28,40 @@ from p2p.gossip.frame import (
 from p2p.gossip.member import (
     NUMBER_MAX,
     RECORD_BYTES_MAX,
-    Description,
+    Dialability,
     FrameError,
-    Health,
-    Identity,
-    Reach,
-    Status,
-    read_record,
+    MemberHealth,
+    MemberStatus,
+    NodeMetadata,
+    RecordVersion,
+    parse_record,
     sign_record,
 )
-from p2p.gossip.neighbours import POSITION_MAX, key_of
+from p2p.gossip.neighbours import POSITION_MAX, ring_key
 from tests.property import SCALE
 from tests.unit.gossip.hand import Table
 
 numbers = st.integers(0, NUMBER_MAX)
 digests = st.integers(0, POSITION_MAX)
 names = st.integers(0, 1 << 200).map(hex)
-identities = st.builds(Identity, numbers, numbers)
+identities = st.builds(RecordVersion, numbers, numbers)
 rumours = st.builds(
     MemberUpdate,
     names,
     identities,
-    st.sampled_from(Status),
+    st.sampled_from(MemberStatus),
     st.lists(digests, max_size=8).map(tuple),
     numbers,
     st.integers(0, RECORD_BYTES_MAX).map(bytes),
 )
-versions = st.lists(st.builds(Version, names, identities, st.booleans()), max_size=60, unique_by=lambda it: it.node)
+versions = st.lists(
+    st.builds(MemberVersion, names, identities, st.booleans()), max_size=60, unique_by=lambda it: it.node
+)
 descriptions = st.builds(
-    Description,
+    NodeMetadata,
     st.lists(names.map(lambda it: f"{it}:8770"), max_size=8).map(tuple),
-    st.sampled_from(Reach),
-    st.sampled_from(Health),
+    st.sampled_from(Dialability),
+    st.sampled_from(MemberHealth),
     st.sampled_from(("", "disk", "clock")),
     st.binary(max_size=32),
     st.binary(max_size=32),
@@ -81,7 +83,7 @@ values = st.recursive(
     )
 )
 def test_short_messages_come_back(message):
-    assert decode(encode(message)) == message
+    assert decode_frame(encode_probe(message)) == message
 
 
 @settings(max_examples=50 * SCALE)
@@ -89,7 +91,7 @@ def test_short_messages_come_back(message):
 def test_rumours_come_back_in_frames_that_are_short_enough(told):
     frames = list(encode_updates(told))
     assert all(len(frame) <= FRAME_BYTES_MAX for frame in frames)
-    messages = [decode(frame) for frame in frames]
+    messages = [decode_frame(frame) for frame in frames]
     assert [it for message in messages for it in message.updates] == told
     assert all(isinstance(message, UpdateBatch) for message in messages)
 
@@ -98,22 +100,22 @@ def test_rumours_come_back_in_frames_that_are_short_enough(told):
 @given(versions, digests, digests)
 def test_versions_come_back_in_frames_that_cover_the_range(known, one, other):
     low, high = sorted((one, other))
-    listed = sorted((it for it in known if low <= key_of(it.node) <= high), key=lambda it: key_of(it.node))
+    listed = sorted((it for it in known if low <= ring_key(it.node) <= high), key=lambda it: ring_key(it.node))
     frames = list(encode_versions(low, high, listed))
     assert all(len(frame) <= FRAME_BYTES_MAX for frame in frames)
-    messages = [decode(frame) for frame in frames]
+    messages = [decode_frame(frame) for frame in frames]
     assert [it for message in messages for it in message.versions] == listed
     assert (messages[0].low, messages[-1].high) == (low, high)
     for before, after in pairwise(messages):
         assert after.low == before.high + 1
     for message in messages:
         assert isinstance(message, VersionRange)
-        assert all(message.low <= key_of(it.node) <= message.high for it in message.versions)
+        assert all(message.low <= ring_key(it.node) <= message.high for it in message.versions)
 
 
 @given(st.lists(digests, min_size=64, max_size=64).map(tuple))
 def test_a_summary_comes_back(buckets):
-    assert decode(encode_summary(buckets)) == Summary(buckets)
+    assert decode_frame(encode_summary(buckets)) == BucketDigests(buckets)
 
 
 @settings(max_examples=100 * SCALE)
@@ -121,23 +123,25 @@ def test_a_summary_comes_back(buckets):
 def test_a_record_comes_back_with_as_many_addresses_as_fit(node, identity, about, left):
     record = sign_record(node, identity, about, lambda _: bytes(64), left=left)
     assert len(record.wire) <= RECORD_BYTES_MAX
-    assert read_record(record.wire) == record
+    assert parse_record(record.wire) == record
     assert (record.node, record.identity, record.left) == (node, identity, left)
-    assert record.about.addresses == about.addresses[: len(record.about.addresses)]
+    assert record.metadata.addresses == about.addresses[: len(record.metadata.addresses)]
 
 
 def test_records_of_later_versions_are_understood():
-    record = sign_record("a", Identity(1, 2), Description(), lambda _: bytes(64))
+    record = sign_record("a", RecordVersion(1, 2), NodeMetadata(), lambda _: bytes(64))
     later = msgpack.packb([*msgpack.unpackb(record.wire[64:]), "a new field"])
-    assert read_record(bytes(64) + later).about == record.about
+    assert parse_record(bytes(64) + later).metadata == record.metadata
 
 
 def test_a_record_has_every_field_that_older_nodes_require():
-    record = sign_record("a", Identity(1, 2), Description(cause="disk", champions=b"c"), lambda _: bytes(64))
+    record = sign_record("a", RecordVersion(1, 2), NodeMetadata(cause="disk", champions=b"c"), lambda _: bytes(64))
     fields = msgpack.unpackb(record.wire[64:])
     assert fields == ["a", 1, 2, False, [], 0, False, 0, 0, 0, "disk", b"", b"c", ""]
     fields[6:9], fields[13] = [True, 2, 2], "draining"
-    assert read_record(bytes(64) + msgpack.packb(fields)).about == record.about, "what they send in them is ignored"
+    assert parse_record(bytes(64) + msgpack.packb(fields)).metadata == record.metadata, (
+        "what they send in them is ignored"
+    )
 
 
 TABLE = Table("own", ["a", "b", "c"])
@@ -146,10 +150,10 @@ TABLE = Table("own", ["a", "b", "c"])
 def harmless(frame: bytes) -> None:
     """The node goes on, whatever a peer sends; what it rejects it says."""
     with suppress(FrameError):
-        read_record(frame)
-    refused = [it for it in TABLE.step(Received("a", frame)) if isinstance(it, Rejected)]
+        parse_record(frame)
+    refused = [it for it in TABLE.step(FrameReceived("a", frame)) if isinstance(it, FrameRejected)]
     try:
-        decode(frame)
+        decode_frame(frame)
     except FrameError:
         assert refused
 

@@ -13,7 +13,7 @@ from benchmarks.gossip_world import signature
 from managers.state import bounds
 from managers.state.commands import AddNet, Promote
 from managers.state.machine import StateMachine
-from p2p.gossip.events import Connected, Received, Rejected
+from p2p.gossip.events import FrameReceived, FrameRejected, PeerConnected
 from tests.commanded import digest
 from tests.property import SCALE
 from tests.property.deceived_cluster import GAME, Leader, deceived
@@ -79,12 +79,12 @@ def test_a_missing_bound_is_found(monkeypatch):
 
 def test_gossip_goes_on_whatever_a_member_sends():
     table, rng, refused = Table("v", ("h", "w", "x")), random.Random(1), 0
-    table.step(Connected("w"))
+    table.step(PeerConnected("w"))
     for frame, _ in zip(frames(rng, "w", signature), range(1000 * SCALE), strict=False):
-        effects = table.step(Received("w", frame))
-        refused += any(isinstance(it, Rejected) for it in effects)
+        effects = table.step(FrameReceived("w", frame))
+        refused += any(isinstance(it, FrameRejected) for it in effects)
         assert len(effects) + len(table.wait(0.1)) < 100
         if "w" not in table.core.neighbours or rng.random() < 0.1:
-            table.step(Connected("w"))
+            table.step(PeerConnected("w"))
     assert 0 < refused < 1000 * SCALE
     assert set(table.core.members) <= {"v", "h", "w", "x"}

@@ -14,8 +14,8 @@ from functools import partial
 from math import inf
 
 from benchmarks.gossip_world import GossipSim, SimNode
-from p2p.gossip.events import Changed, Effect, IsolationChanged, Rejected, Superseded
-from p2p.gossip.member import Health, Identity, Reach, Status
+from p2p.gossip.events import FrameRejected, GossipEffect, IsolationChanged, MemberChanged, SessionSuperseded
+from p2p.gossip.member import Dialability, MemberHealth, MemberStatus, RecordVersion
 from p2p.gossip.profile import INTERNET, LAN
 
 NODES_MAX = 33
@@ -27,24 +27,24 @@ class Watch:
 
     def __init__(self, world: GossipSim) -> None:
         self.world = world
-        self.seen: dict[tuple[str, int, str], Identity] = {}  # by observer, its life, and member
+        self.seen: dict[tuple[str, int, str], RecordVersion] = {}  # by observer, its life, and member
         self.cut_off: dict[str, float] = {}  # nodes that did not reach a majority, and until when
         # Who was unreachable for almost a whole suspicion needs as long to be heard again.
-        self.grace_s = 3 * world.profile.suspicion_s(10)
+        self.grace_s = 3 * world.profile.suspicion_timeout_s(10)
         world.watch = self.see
 
-    def see(self, observer: SimNode, effect: Effect) -> None:
+    def see(self, observer: SimNode, effect: GossipEffect) -> None:
         match effect:
-            case Rejected(peer, reason):
+            case FrameRejected(peer, reason):
                 raise AssertionError(f"{observer.name} has rejected a frame of {peer}: {reason}")
-            case Superseded(epoch):
+            case SessionSuperseded(epoch):
                 assert epoch >= observer.epoch, "a run was superseded by an older one"
                 self.world.after(0.1, begin_anew, observer, observer.life, epoch + 1)
-            case Changed(name, status, record):
+            case MemberChanged(name, status, record):
                 key = (observer.name, observer.life, name)
                 assert self.seen.get(key, record.identity) <= record.identity, f"{name} went back on {observer.name}"
                 self.seen[key] = record.identity
-                if status is Status.DEAD:
+                if status is MemberStatus.DEAD:
                     assert self.may_be_dead(observer, self.world.nodes[name]), (
                         f"{self.world.now:.1f}: {observer.name} takes {name} for dead, which is healthy"
                     )
@@ -123,7 +123,7 @@ def meet(world: GossipSim, node: SimNode, life: int) -> None:
     if node.core is None or node.life != life:
         return
     known = node.core.members
-    doors = [it for it in world.alive() if it.name not in known and it.about.reach is Reach.DIALABLE]
+    doors = [it for it in world.alive() if it.name not in known and it.about.reach is Dialability.DIALABLE]
     if doors:
         door = world.rng.choice(doors)
         world.dial(node, door.name, door.about.addresses)
@@ -169,9 +169,9 @@ def hidden(world: GossipSim, watch: Watch) -> None:
         for connections in list(node.links.values()):
             world.strand(connections[-1])
             for it in connections[-1].ends:  # until its system notices; nobody can dial a hidden one meanwhile
-                if it is node or it.about.reach is Reach.OUTBOUND:
+                if it is node or it.about.reach is Dialability.OUTBOUND:
                     watch.cut_off[it.name] = world.now + 20.0
-    doors = [it for it in world.alive() if it.about.reach is Reach.DIALABLE]
+    doors = [it for it in world.alive() if it.about.reach is Dialability.DIALABLE]
     if rng.random() < 0.1 and len(doors) > 2:
         node = rng.choice(doors)
         end(world, node)
@@ -185,7 +185,9 @@ def churn(world: GossipSim, watch: Watch) -> None:
         rng.choice(world.alive()).leave()
     if rng.random() < 0.2:
         name = f"new-{len(world.nodes)}"
-        node = world.nodes[name] = SimNode(name, world, Reach.OUTBOUND if rng.random() < 0.3 else Reach.DIALABLE)
+        node = world.nodes[name] = SimNode(
+            name, world, Dialability.OUTBOUND if rng.random() < 0.3 else Dialability.DIALABLE
+        )
         begin(world, node)
 
 
@@ -202,7 +204,7 @@ def moved(world: GossipSim, watch: Watch) -> None:
                 watch.cut_off[node.name] = world.now + 5.0
                 node.move()
     node = rng.choice(world.alive())
-    node.describe(replace(node.about, health=rng.choice(list(Health)), manifest=rng.randbytes(32)))
+    node.describe(replace(node.about, health=rng.choice(list(MemberHealth)), manifest=rng.randbytes(32)))
 
 
 def lost(world: GossipSim, watch: Watch) -> None:
@@ -260,11 +262,11 @@ def differences(world: GossipSim) -> list[str]:
     """What running nodes have wrong. Nodes with equal digests know the same, so one of them is compared."""
     running = {it.name: it.core for it in world.alive() if it.core is not None}
     found = [
-        f"{name} takes itself for isolated" for name, core in running.items() if core.isolated and len(running) > 1
+        f"{name} takes itself for isolated" for name, core in running.items() if core.is_isolated and len(running) > 1
     ]
     found += [f"{name} suspects {[*core._view.suspicions]}" for name, core in running.items() if core._view.suspicions]
     for name, core in {core._view.digest: (name, core) for name, core in running.items()}.values():
-        present = {node: it.record for node, it in core.members.items() if it.present}
+        present = {node: it.record for node, it in core.members.items() if it.is_alive_or_suspect}
         true = {node: it.members[node].record for node, it in running.items()}
         wrong = [node for node in present.keys() | true.keys() if present.get(node) != true.get(node)]
         found += [f"{name} is wrong about {sorted(wrong)}"] if wrong else []

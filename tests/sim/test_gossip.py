@@ -9,10 +9,10 @@ import pytest
 
 from benchmarks.gossip_world import GossipSim
 from p2p.gossip.frame import MemberUpdate
-from p2p.gossip.gossip import Gossip
-from p2p.gossip.isolation import Isolation
-from p2p.gossip.links import Link
-from p2p.gossip.member import Status
+from p2p.gossip.gossip import GossipProtocol
+from p2p.gossip.isolation import IsolationDetector
+from p2p.gossip.links import GossipLink
+from p2p.gossip.member import MemberStatus
 from tests.property import SCALE
 from tests.sim.gossip_runs import SCENARIOS, run
 
@@ -45,40 +45,43 @@ def test_traffic_calms_down_after_most_machines_vanish():
         world.run(10)
         sent.append(sum(it.bytes for it in left))
     first, *_, last = (after - before for before, after in pairwise(sent))
-    assert all(it.core.isolated for it in left)
+    assert all(it.core.is_isolated for it in left)
     assert last < first / 2
 
 
-HEAR, ACCUSE = Gossip._hear, Gossip._suspect_member
+HEAR, ACCUSE = GossipProtocol._handle_update, GossipProtocol._suspect_member
 
 
-def believe_the_old(core: Gossip, peer: str, link: Link, rumour: MemberUpdate) -> None:
+def believe_the_old(core: GossipProtocol, peer: str, link: GossipLink, rumour: MemberUpdate) -> None:
     """An old incarnation replaces a newer one."""
     known = core._view.members.get(rumour.node)
     if rumour.record and known and rumour.identity < known.record.identity and rumour.node != core._own.node:
-        core._learn(core._read(rumour), rumour, but=peer)
+        core._merge_record(core._verify_record(rumour), rumour, but=peer)
     else:
         HEAR(core, peer, link, rumour)
 
 
-def obey(core: Gossip, node: str, accusers: tuple[int, ...], *, condemned: bool = False, but: str = "") -> None:
+def obey(core: GossipProtocol, node: str, accusers: tuple[int, ...], *, condemned: bool = False, but: str = "") -> None:
     """A verdict of any node is an order."""
     ACCUSE(core, node, accusers, condemned=condemned, but=but)
-    if condemned and (member := core._view.members.get(node)) and member.present:
-        core._set(member._replace(status=Status.DEAD))
+    if condemned and (member := core._view.members.get(node)) and member.is_alive_or_suspect:
+        core._update_member(member._replace(status=MemberStatus.DEAD))
         core._links.broadcast(node, with_record=False)
 
 
 BUGS = {
-    "nobody refutes": ("starved", {(Gossip, "_refute"): lambda core: None}),
-    "an old incarnation counts": ("moved", {(Gossip, "_hear"): believe_the_old}),
-    "no suspicion ends": ("killed", {(Gossip, "_expire_suspicion"): lambda core, suspicion, ends_at, node: None}),
+    "nobody refutes": ("starved", {(GossipProtocol, "_refute_suspicion"): lambda core: None}),
+    "an old incarnation counts": ("moved", {(GossipProtocol, "_handle_update"): believe_the_old}),
+    "no suspicion ends": (
+        "killed",
+        {(GossipProtocol, "_expire_suspicion"): lambda core, suspicion, ends_at, node: None},
+    ),
     "an isolated node spreads its verdicts": (
         "cut",
         {
-            (Gossip, "_suspect_member"): obey,
-            (Isolation, "judges"): property(lambda it: True),
-            (Isolation, "died"): lambda it, node, suspected_at: True,
+            (GossipProtocol, "_suspect_member"): obey,
+            (IsolationDetector, "judges"): property(lambda it: True),
+            (IsolationDetector, "died"): lambda it, node, suspected_at: True,
         },
     ),
 }

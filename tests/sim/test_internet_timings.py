@@ -5,7 +5,7 @@ import pytest
 from benchmarks.gossip_world import GossipSim
 from p2p.consensus import timing
 from p2p.consensus.wire import PreVote
-from p2p.gossip.member import Status
+from p2p.gossip.member import MemberStatus
 from p2p.gossip.profile import INTERNET, LAN
 from tests.unit.p2p.consensus.hand import Hand
 
@@ -18,7 +18,9 @@ def test_gossip_changes_its_profile_with_the_round_trips(nodes: int):
         world.delay_s = (delay_s, delay_s)
         world.run(120)
         assert {node.core.profile for node in world.alive()} == {profile}
-        assert {member.status for node in world.alive() for member in node.core.members.values()} == {Status.ALIVE}
+        assert {member.status for node in world.alive() for member in node.core.members.values()} == {
+            MemberStatus.ALIVE
+        }
 
 
 @pytest.mark.parametrize(("chosen", "campaigns"), [(timing.LAN, True), (timing.WAN, False)])

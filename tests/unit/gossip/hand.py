@@ -1,25 +1,33 @@
-"""One `Gossip` on a table: its peers are played by the test."""
+"""One `GossipProtocol` on a table: its peers are played by the test."""
 
 import random
 from collections.abc import Iterable
 
 from benchmarks.gossip_world import signature
-from p2p.gossip.events import Changed, Connected, Effect, Event, Received, Send, Tick
-from p2p.gossip.frame import MemberUpdate, Message, UpdateBatch, decode, encode_updates
-from p2p.gossip.gossip import Gossip, Keys
-from p2p.gossip.member import Description, Identity, Reach, Record, Status, sign_record
+from p2p.gossip.events import (
+    FrameReceived,
+    GossipEffect,
+    GossipEvent,
+    MemberChanged,
+    PeerConnected,
+    SendFrame,
+    TimerTick,
+)
+from p2p.gossip.frame import MemberUpdate, Message, UpdateBatch, decode_frame, encode_updates
+from p2p.gossip.gossip import GossipProtocol, RecordSigner
+from p2p.gossip.member import Dialability, MemberStatus, NodeMetadata, RecordVersion, SignedRecord, sign_record
 from p2p.gossip.profile import LAN
-from p2p.gossip.view import Member, View
+from p2p.gossip.view import MemberState, MemberTable
 
 
-def record(node: str, epoch: int = 1, incarnation: int = 0, *, left: bool = False, **about: object) -> Record:
+def record(node: str, epoch: int = 1, incarnation: int = 0, *, left: bool = False, **about: object) -> SignedRecord:
     """As the node itself would sign it."""
-    described = Description(**{"addresses": (f"{node}:8770",), **about})
-    return sign_record(node, Identity(epoch, incarnation), described, lambda it: signature(node, it), left=left)
+    described = NodeMetadata(**{"addresses": (f"{node}:8770",), **about})
+    return sign_record(node, RecordVersion(epoch, incarnation), described, lambda it: signature(node, it), left=left)
 
 
 def rumour(
-    it: Record, status: Status = Status.ALIVE, *accusers: int, whole: bool = True, age_s: int = 0
+    it: SignedRecord, status: MemberStatus = MemberStatus.ALIVE, *accusers: int, whole: bool = True, age_s: int = 0
 ) -> MemberUpdate:
     return MemberUpdate(it.node, it.identity, status, accusers, age_s, it.wire if whole else b"")
 
@@ -28,49 +36,51 @@ class Table:
     """A node, the time, and what it has done so far."""
 
     def __init__(
-        self, own: str, others: Iterable[str], *, connected: bool = True, reach: Reach = Reach.DIALABLE
+        self, own: str, others: Iterable[str], *, connected: bool = True, reach: Dialability = Dialability.DIALABLE
     ) -> None:
         self.now = 100.0
-        known = View()
+        known = MemberTable()
         for name in others:
-            known.put(Member(record(name), Status.ALIVE, self.now))
-        keys = Keys(lambda it: signature(own, it), lambda node, content, signed: signature(node, content) == signed)
-        self.core = Gossip(record(own, reach=reach), keys, self.now, random.Random(1), LAN, known)
+            known.upsert(MemberState(record(name), MemberStatus.ALIVE, self.now))
+        keys = RecordSigner(
+            lambda it: signature(own, it), lambda node, content, signed: signature(node, content) == signed
+        )
+        self.core = GossipProtocol(record(own, reach=reach), keys, self.now, random.Random(1), LAN, known)
         self.responses = True  # whether peers answer pings
         if connected:
             for name in self.core.neighbours:
-                self.step(Connected(name))
+                self.step(PeerConnected(name))
 
-    def step(self, event: Event) -> list[Effect]:
+    def step(self, event: GossipEvent) -> list[GossipEffect]:
         return self.core.step(self.now, event)
 
-    def tell(self, peer: str, *rumours: MemberUpdate) -> list[Effect]:
+    def tell(self, peer: str, *rumours: MemberUpdate) -> list[GossipEffect]:
         """A peer sends rumours."""
-        return [effect for frame in encode_updates(rumours) for effect in self.step(Received(peer, frame))]
+        return [effect for frame in encode_updates(rumours) for effect in self.step(FrameReceived(peer, frame))]
 
-    def wait(self, seconds: float) -> list[Effect]:
+    def wait(self, seconds: float) -> list[GossipEffect]:
         """Tick whenever it is due; all effects."""
         until, found = self.now + seconds, []
         while self.core.due_at <= until:
             self.now = max(self.now, self.core.due_at)
-            found += self.step(Tick())
+            found += self.step(TimerTick())
         self.now = until
         return found
 
-    def status(self, node: str) -> Status:
+    def status(self, node: str) -> MemberStatus:
         return self.core.members[node].status
 
 
-def sent(effects: Iterable[Effect], kind: type[Message] | None = None) -> list[tuple[str, Message]]:
+def sent(effects: Iterable[GossipEffect], kind: type[Message] | None = None) -> list[tuple[str, Message]]:
     """The messages among effects, with who gets them."""
-    messages = [(it.peer, decode(it.frame)) for it in effects if isinstance(it, Send)]
+    messages = [(it.peer, decode_frame(it.frame)) for it in effects if isinstance(it, SendFrame)]
     return [(peer, it) for peer, it in messages if kind is None or isinstance(it, kind)]
 
 
-def told(effects: Iterable[Effect], node: str) -> list[MemberUpdate]:
+def told(effects: Iterable[GossipEffect], node: str) -> list[MemberUpdate]:
     """What others are told of a member."""
     return [it for _, message in sent(effects, UpdateBatch) for it in message.updates if it.node == node]
 
 
-def changes(effects: Iterable[Effect]) -> list[tuple[str, Status | None]]:
-    return [(it.node, it.status) for it in effects if isinstance(it, Changed)]
+def changes(effects: Iterable[GossipEffect]) -> list[tuple[str, MemberStatus | None]]:
+    return [(it.node, it.status) for it in effects if isinstance(it, MemberChanged)]

@@ -2,63 +2,63 @@
 
 import pytest
 
-from p2p.gossip.member import Reach, Status
-from p2p.gossip.neighbours import ANCHORS, RINGS, Rings
-from p2p.gossip.suspicion import Suspicion
-from p2p.gossip.timetable import Timetable
-from p2p.gossip.view import Member, View
+from p2p.gossip.member import Dialability, MemberStatus
+from p2p.gossip.neighbours import ANCHORS, RINGS, HashRings
+from p2p.gossip.suspicion import SuspicionTimer
+from p2p.gossip.timetable import TimerQueue
+from p2p.gossip.view import MemberState, MemberTable
 from tests.unit.gossip.hand import record
 
 
 def test_confirmations_shorten_a_suspicion():
-    suspicion = Suspicion(100.0, 10.0, 60.0, expected=3)
+    suspicion = SuspicionTimer(100.0, 10.0, 60.0, expected=3)
     ends = []
     for accuser in (1, 2, 2, 3, 4, 5):
         suspicion.add_confirmations([accuser])
-        ends.append(suspicion.ends_at - 100)
+        ends.append(suspicion.expires_at - 100)
     assert ends == pytest.approx([60, 35, 35, 60 - 50 * 0.79248, 10, 10], abs=0.01)
     assert suspicion.accusers == (1, 2, 3, 4)
 
 
 def test_a_suspicion_that_nobody_else_can_confirm_is_short():
-    assert Suspicion(0.0, 10.0, 60.0, expected=0).ends_at == 10
+    assert SuspicionTimer(0.0, 10.0, 60.0, expected=0).expires_at == 10
 
 
 def test_time_stands_still_with_the_node():
-    table, called = Timetable(0.0, lag_s=0.25), []
-    table.after(1.0, called.append, "first")
-    table.after(5.0, called.append, "second")
-    assert not table.advance(101.0)
-    table.run()
+    table, called = TimerQueue(0.0, lag_s=0.25), []
+    table.call_later(1.0, called.append, "first")
+    table.call_later(5.0, called.append, "second")
+    assert not table.advance_clock(101.0)
+    table.run_due()
     assert (called, table.due_at) == ([], 101.25)
-    assert table.advance(101.3)
-    table.run()
+    assert table.advance_clock(101.3)
+    table.run_due()
     assert (called, table.due_at) == (["first"], 105.25)
 
 
 def test_a_node_that_is_always_late_gets_on():
-    table, called = Timetable(0.0, lag_s=0.25), []
+    table, called = TimerQueue(0.0, lag_s=0.25), []
     for at in range(5):
-        table.after(at + 1.0, called.append, at)
+        table.call_later(at + 1.0, called.append, at)
     for _ in range(10):
-        table.advance(table.due_at + 0.4)
-        table.run()
+        table.advance_clock(table.due_at + 0.4)
+        table.run_due()
     assert called == [0, 1, 2, 3, 4]
 
 
 def test_who_observes_whom_is_mutual_and_bounded():
-    rings = Rings()
-    reach = {f"n{at}": Reach.OUTBOUND if at % 4 == 0 else Reach.DIALABLE for at in range(200)}
+    rings = HashRings()
+    reach = {f"n{at}": Dialability.OUTBOUND if at % 4 == 0 else Dialability.DIALABLE for at in range(200)}
     for node, it in reach.items():
         rings.add(node, it)
     near = {node: rings.neighbours(node, it) for node, it in reach.items()}
     for node, others in near.items():
         assert all(node in near[it] for it in others)
-        if reach[node] is Reach.OUTBOUND:
+        if reach[node] is Dialability.OUTBOUND:
             assert len(others) == ANCHORS
-            assert {reach[it] for it in others} == {Reach.DIALABLE}
+            assert {reach[it] for it in others} == {Dialability.DIALABLE}
         else:
-            assert len([it for it in others if reach[it] is Reach.DIALABLE]) <= 2 * RINGS
+            assert len([it for it in others if reach[it] is Dialability.DIALABLE]) <= 2 * RINGS
     reached, edge = {"n1"}, {"n1"}
     while edge := {it for node in edge for it in near[node]} - reached:
         reached |= edge
@@ -66,28 +66,28 @@ def test_who_observes_whom_is_mutual_and_bounded():
 
 
 def test_few_nodes_observe_each_other():
-    rings = Rings()
+    rings = HashRings()
     for node in ("a", "b", "c"):
-        rings.add(node, Reach.DIALABLE)
-    rings.add("hidden", Reach.OUTBOUND)
-    assert rings.neighbours("a", Reach.DIALABLE) == ("b", "c", "hidden")
-    assert rings.neighbours("hidden", Reach.OUTBOUND) == ("a", "b", "c")
+        rings.add(node, Dialability.DIALABLE)
+    rings.add("hidden", Dialability.OUTBOUND)
+    assert rings.neighbours("a", Dialability.DIALABLE) == ("b", "c", "hidden")
+    assert rings.neighbours("hidden", Dialability.OUTBOUND) == ("a", "b", "c")
     for node in ("a", "b", "c"):
-        rings.remove(node, Reach.DIALABLE)
-    assert rings.neighbours("hidden", Reach.OUTBOUND) == ()
+        rings.remove(node, Dialability.DIALABLE)
+    assert rings.neighbours("hidden", Dialability.OUTBOUND) == ()
 
 
 def test_digests_are_equal_where_the_same_is_known():
-    one, other = View(), View()
+    one, other = MemberTable(), MemberTable()
     for name in ("a", "b", "c"):
-        one.put(Member(record(name), Status.ALIVE, 0))
+        one.upsert(MemberState(record(name), MemberStatus.ALIVE, 0))
     for name in ("c", "a", "b"):
-        other.put(Member(record(name), Status.SUSPECT, 7))
-    assert (one.digest, one.differences(other.summary)) == (other.digest, [])
-    other.put(Member(record("b"), Status.DEAD, 8))
+        other.upsert(MemberState(record(name), MemberStatus.SUSPECT, 7))
+    assert (one.digest, one.find_differing_ranges(other.bucket_digests)) == (other.digest, [])
+    other.upsert(MemberState(record("b"), MemberStatus.DEAD, 8))
     assert one.digest != other.digest
-    ((low, high),) = one.differences(other.summary)
-    assert "b" in one.between(low, high)
-    other.forget("b")
-    one.forget("b")
+    ((low, high),) = one.find_differing_ranges(other.bucket_digests)
+    assert "b" in one.members_in_range(low, high)
+    other.remove("b")
+    one.remove("b")
     assert one.digest == other.digest

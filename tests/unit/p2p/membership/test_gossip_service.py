@@ -11,7 +11,7 @@ from managers.events.event_router import EventRouter
 from managers.jobs.job_manager import NodeIdentity
 from managers.state.commands import Leave
 from p2p.api.gossip_api import gossip_handlers
-from p2p.gossip.member import Description, Health
+from p2p.gossip.member import MemberHealth, NodeMetadata
 from p2p.gossip.profile import LAN
 from p2p.membership.event_seal import EventSeal
 from p2p.membership.event_spread import EventBroadcaster
@@ -28,7 +28,7 @@ class Node:
 
     def __init__(self, name: str, mesh: Mesh) -> None:
         self.name, self.mesh = name, mesh
-        self.about = Description(addresses=(f"{name}:8770",))
+        self.about = NodeMetadata(addresses=(f"{name}:8770",))
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -85,7 +85,7 @@ def run(test: Callable[[Node, list[Node]], Awaitable[None]]) -> None:
 def test_members_find_each_other_and_hear_what_is_new():
     async def test(one: Node, others: list[Node]) -> None:
         assert all(it.gossip.addresses_of("a") == ("a:8770",) for it in others)
-        one.about = replace(one.about, health=Health.DEGRADED, cause="paused")
+        one.about = replace(one.about, health=MemberHealth.DEGRADED, cause="paused")
         await until(lambda: all(it.gossip.observations()["a"].health_text == "degraded: paused" for it in others))
 
     run(test)

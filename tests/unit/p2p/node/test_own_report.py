@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 from types import SimpleNamespace
 
-from p2p.gossip.member import Description, Health
+from p2p.gossip.member import MemberHealth, NodeMetadata
 from p2p.membership.heartbeat import HeartbeatTimes
 from p2p.node.own_report import OwnReport
 from tests.commanded import Commanded
@@ -18,11 +18,11 @@ def test_files_and_health_travel_by_gossip_and_the_machine_by_heartbeat(tmp_path
     pipeline.node.machine.resources = FULL
     own = OwnReport(pipeline, SimpleNamespace(manifest_root=ROOT), lambda: 100.0)
 
-    async def describe() -> Description:
+    async def describe() -> NodeMetadata:
         return own.description()  # the supervisor reads the loop's clock
 
     about, report = asyncio.run(describe()), own.heartbeat(HeartbeatTimes(0.5, -1.0))
     assert about.manifest.hex() == ROOT
-    assert about.health is not Health.OK
+    assert about.health is not MemberHealth.OK
     assert report == pipeline.node.report.model_copy(update={"round_trip_s": 0.5, "clock_ahead_s": -1.0})
     assert (report.manifest, report.resources.unfit) == ("", FULL.unfit)
