@@ -22,7 +22,7 @@ from benchmarks.selfplay_sides import READY_S, Rates, Side, await_ready, in_turn
 from config.loading import load_settings
 from managers.runtime.node_folder import NodeFolder
 from p2p.cli.up import ensure_cluster_token, require_free_ports
-from p2p.local_cluster.plan import NodePlan, SharedOptions, arguments_of, plan_of
+from p2p.local_cluster.plan import NodePlan, SharedOptions, build_node_arguments, plan_nodes
 from ringrift_core.errors import RulesError
 from ringrift_core.storage import make_folder
 
@@ -34,7 +34,7 @@ WARM_S = 12.0  # the nodes need it after each stop to elect a leader, exchange h
 def plans(asked: argparse.Namespace, folder: Path) -> tuple[NodePlan, ...]:
     """Plan the nodes, with the cores divided among them as `up` does."""
     node = load_settings(overrides={"node.data_dir": str(folder), "node.port": PORT}).settings.node
-    found = plan_of(node, NODES, asked.processes, many_hosts=sys.platform == "linux")
+    found = plan_nodes(node, NODES, asked.processes, many_hosts=sys.platform == "linux")
     require_free_ports(found)
     make_folder(folder)
     ensure_cluster_token(found[0].token_file)
@@ -44,7 +44,7 @@ def plans(asked: argparse.Namespace, folder: Path) -> tuple[NodePlan, ...]:
 def node_command(plan: NodePlan, asked: argparse.Namespace) -> list[str]:
     """The command of a node that writes the progress of its jobs to standard output."""
     settings = {"selfplay.sims": str(asked.sims), "training.trigger_threshold_games": str(NEVER)}
-    words = arguments_of(plan, SharedOptions(games=(asked.game,), assignments=settings))
+    words = build_node_arguments(plan, SharedOptions(games=(asked.game,), assignments=settings))
     return [sys.executable, "-m", "benchmarks.selfplay_node", *words]
 
 

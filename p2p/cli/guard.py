@@ -14,7 +14,7 @@ def guard(context: typer.Context) -> None:
     import asyncio
 
     from config.environment import ensure_temporary_folder, process_environment
-    from p2p.local_cluster.guard import guard as keep_running
+    from p2p.local_cluster.guard import run_with_watchdog as keep_running
 
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--data-dir", type=Path, default=Path())

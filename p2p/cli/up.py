@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from config.loading import LoadedSettings
     from config.node_section import NodeSettings
     from config.yaml_file import Plain
-    from p2p.local_cluster.nodes import ClusterResult, LocalClusterSpec
+    from p2p.local_cluster.nodes import LocalClusterResult, LocalClusterSpec
     from p2p.local_cluster.plan import NodePlan, SharedOptions
 
 FOLDER = Path("out/cluster")
@@ -53,17 +53,17 @@ def up(
 ) -> None:
     """Run a cluster of several nodes on this machine until Ctrl-C; continues where it left off."""
     from p2p.cli.loop import load_cli_settings, parse_game_options
-    from p2p.local_cluster.plan import SharedOptions, assigned, plan_of
+    from p2p.local_cluster.plan import SharedOptions, parse_set_options, plan_nodes
     from ringrift_core.capacity import usable_cores
 
-    sets, games = assigned(assignments or []), parse_game_options(game, None, None)
+    sets, games = parse_set_options(assignments or []), parse_game_options(game, None, None)
     overrides: dict[str, Plain] = {"node.data_dir": str(data_dir)}
     if port is not None:
         overrides["node.port"] = port
     loaded = load_cli_settings(config, profile, assignments or [], overrides, games)
     node = loaded.settings.node
     reject_custom_certificate(node)
-    plans = plan_of(node, nodes, node.cores or usable_cores(), many_hosts=sys.platform == "linux", tls=tls)
+    plans = plan_nodes(node, nodes, node.cores or usable_cores(), many_hosts=sys.platform == "linux", tls=tls)
     load_cli_settings(config, profile, assignments or [], {**overrides, "node.peers": plans[0].peers}, games)
     for warning in loaded.remarks:
         typer.echo(f"note: {warning}", err=True)
@@ -175,7 +175,7 @@ def build_cluster_spec(
     from config.environment import process_environment
     from p2p.local_cluster.child import node_environment
     from p2p.local_cluster.nodes import LocalClusterSpec
-    from p2p.local_cluster.plan import arguments_of
+    from p2p.local_cluster.plan import build_node_arguments
     from p2p.net.tls import client_context
     from ringrift_core.kernel_cache import KernelSet, can_cache, is_compiled
 
@@ -184,7 +184,7 @@ def build_cluster_spec(
     missing = settings.node.runs_jobs and can_cache() and not is_compiled(KernelSet.ALL)
     return LocalClusterSpec(
         plans=plans,
-        arguments={plan.name: arguments_of(plan, shared) for plan in plans},
+        arguments={plan.name: build_node_arguments(plan, shared) for plan in plans},
         environment=node_environment(process_environment()),
         games=settings.games,
         drain_s=settings.jobs.stop_seconds + END_S,
@@ -230,9 +230,9 @@ def run_and_display(spec: "LocalClusterSpec", folder: Path, *, plain: bool, as_j
     return result.code
 
 
-def list_champion_files(spec: "LocalClusterSpec", result: "ClusterResult") -> dict[str, tuple[str, ...]]:
+def list_champion_files(spec: "LocalClusterSpec", result: "LocalClusterResult") -> dict[str, tuple[str, ...]]:
     """Paths of the installed champions on the nodes, by game."""
-    from p2p.local_cluster.cluster_view import installed
+    from p2p.local_cluster.cluster_view import installed_champion
 
     return {
         game: found
@@ -241,13 +241,13 @@ def list_champion_files(spec: "LocalClusterSpec", result: "ClusterResult") -> di
             found := tuple(
                 str(node.plan.folder / "models" / f"canonical_{game}.pth")
                 for node in result.view.nodes
-                if installed(node, game) is not None
+                if installed_champion(node, game) is not None
             )
         )
     }
 
 
-def format_final_summary(result: "ClusterResult", cpu_s: float, files: Mapping[str, tuple[str, ...]]) -> list[str]:
+def format_final_summary(result: "LocalClusterResult", cpu_s: float, files: Mapping[str, tuple[str, ...]]) -> list[str]:
     """The final lines: how long it took, where the champions are, and how to play against one."""
     from managers.report.milestones import format_short_duration
 

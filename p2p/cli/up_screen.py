@@ -6,7 +6,12 @@ from typing import TextIO
 from managers.state.record import StateRecord
 from p2p.cli.loop_screen import BackgroundWriter, JsonLinesDisplay
 from p2p.cli.up_view import describe_liveness
-from p2p.local_cluster.cluster_view import LocalClusterView, installed, missing_champions, own_jobs
+from p2p.local_cluster.cluster_view import (
+    LocalClusterView,
+    describe_missing_champions,
+    installed_champion,
+    running_jobs,
+)
 
 REPEAT_S = 5.0  # between two JSON lines on the cluster when nothing changes
 
@@ -73,16 +78,16 @@ class FinalJsonLine(StateRecord):
 
 def build_cluster_json_line(view: LocalClusterView, at: float) -> ClusterJsonLine:
     """The state of a cluster as a record."""
-    leading = view.leading
+    leading = view.leader_status
     return ClusterJsonLine(
         at=at,
         uptime_s=view.uptime_s,
         leader_id=None if leading is None else leading.leader_id,
         epoch=0 if leading is None else leading.epoch,
-        cluster_ids=view.clusters,
+        cluster_ids=view.cluster_ids,
         games_per_s=view.games_per_s,
         champions={} if leading is None else {game: it.sha256 for game, it in leading.champions.items()},
-        missing=tuple(missing_champions(view)),
+        missing=tuple(describe_missing_champions(view)),
         nodes=tuple(
             NodeJsonLine(
                 node_id=node.plan.name,
@@ -93,9 +98,9 @@ def build_cluster_json_line(view: LocalClusterView, at: float) -> ClusterJsonLin
                 alive=describe_liveness(node),
                 role=None if node.status is None else node.status.role,
                 cores=node.plan.cores,
-                jobs=len(own_jobs(node)),
+                jobs=len(running_jobs(node)),
                 games_per_h=view.games_per_h(node),
-                installed={game: it for game in view.games if (it := installed(node, game)) is not None},
+                installed={game: it for game in view.games if (it := installed_champion(node, game)) is not None},
                 restarts=node.restarts,
             )
             for node in view.nodes

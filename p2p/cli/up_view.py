@@ -21,7 +21,13 @@ from p2p.cli.loop_view import (
     summarize_games,
 )
 from p2p.cli.table import DASH, TerminalTable
-from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, installed, missing_champions, own_jobs
+from p2p.local_cluster.cluster_view import (
+    LocalClusterView,
+    NodeView,
+    describe_missing_champions,
+    installed_champion,
+    running_jobs,
+)
 
 COLUMNS = ("node", "role", "address", "alive", "cores", "jobs", "games/h", "installed", "restarts")
 NUMERIC_COLUMNS = frozenset({"cores", "jobs", "games/h", "restarts"})
@@ -39,7 +45,7 @@ def render_cluster(view: LocalClusterView) -> RenderableType:
     """Render the whole cluster."""
     if view.is_starting:
         return Group(_render_header(view), Text(STARTING))
-    leading = view.leading
+    leading = view.leader_status
     parts: list[RenderableType] = [_render_header(view)]
     if leading is not None:
         parts += [*render_advice(leading), games_table(leading), render_section("expected", format_forecasts(leading))]
@@ -56,11 +62,11 @@ def render_cluster(view: LocalClusterView) -> RenderableType:
 
 def describe_leader(view: LocalClusterView) -> str:
     """Describe who leads."""
-    leading = view.leading
+    leading = view.leader_status
     if leading is None:
         return "none: no node has responded yet"
-    if len(view.clusters) > 1:
-        clusters = f"they are in {len(view.clusters)} clusters"
+    if len(view.cluster_ids) > 1:
+        clusters = f"they are in {len(view.cluster_ids)} clusters"
         return f"the nodes have not found each other: {clusters}; showing {leading.node_id}"
     if leading.leader_id is None:
         return f"none yet; {leading.node_id} is shown"
@@ -73,11 +79,11 @@ def summarize_cluster(view: LocalClusterView) -> dict[Hashable, str]:
     lines = [view.kernels] if view.kernels else []
     if view.is_starting:
         return {line: line for line in (STARTING, *lines)}
-    leading, responding = view.leading, sum(node.status is not None for node in view.nodes)
+    leading, responding = view.leader_status, sum(node.status is not None for node in view.nodes)
     lines.append(f"{responding} of {len(view.nodes)} nodes responding; leader: {describe_leader(view)}")
     lines += [f"{node.plan.name}: {_liveness_label(node)}" for node in view.nodes if not node.is_healthy]
     if view.goal and leading is not None and leading.champions:
-        lines += missing_champions(view)
+        lines += describe_missing_champions(view)
     summary: dict[Hashable, str] = {line: line for line in lines}
     return summary if leading is None else summary | summarize_games(leading)
 
@@ -103,7 +109,7 @@ def _render_header(view: LocalClusterView) -> Text:
     header.append(f"  up {format_short_duration(view.uptime_s)}{rate}{aim}", "dim")
     if view.ready:
         header.append(f"\n{view.ready}", "bold magenta")
-    leading = view.leading
+    leading = view.leader_status
     if leading is not None and leading.halt is not None:
         text = one_line(f"halted by {leading.halt.by}: {leading.halt.reason}")
         header.append(f"\n{text}; resume with `ringrift loop --resume --data-dir {leading.data_dir}`", "bold yellow")
@@ -112,13 +118,13 @@ def _render_header(view: LocalClusterView) -> Text:
 
 def _format_running_jobs(view: LocalClusterView) -> Iterator[str]:
     """Running jobs with their progress, as their own nodes report it; training and gauntlets come first."""
-    found = [(node.plan.name, job) for node in view.nodes for job in own_jobs(node)]
+    found = [(node.plan.name, job) for node in view.nodes for job in running_jobs(node)]
     found.sort(key=lambda it: it[1].kind == "selfplay")
     yield from (f"{name}: {job.kind} of {job.game}: {job.progress or 'starting'}" for name, job in found[:BUSY_MAX])
 
 
 def _format_cluster_waits(view: LocalClusterView, leading: NodeStatus | None) -> list[str]:
-    lines = list(missing_champions(view)) if view.goal else []
+    lines = list(describe_missing_champions(view)) if view.goal else []
     if leading is not None:
         lines += format_waits(leading)
     return [*lines, view.kernels] if view.kernels else lines
@@ -133,14 +139,14 @@ def _render_nodes_table(view: LocalClusterView) -> TerminalTable:
 
 def _format_node_cells(view: LocalClusterView, node: NodeView) -> tuple[str, ...]:
     status, rate = node.status, view.games_per_h(node)
-    nets = [short_digest(sha256) for game in view.games if (sha256 := installed(node, game)) is not None]
+    nets = [short_digest(sha256) for game in view.games if (sha256 := installed_champion(node, game)) is not None]
     return (
         node.plan.name,
         DASH if status is None else status.role,
         node.plan.address,
         _liveness_label(node),
         f"{node.plan.cores}",
-        f"{len(own_jobs(node))}",
+        f"{len(running_jobs(node))}",
         DASH if rate is None else f"{rate:.0f}",
         " ".join(nets) or DASH,
         f"{node.restarts}",

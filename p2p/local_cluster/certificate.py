@@ -26,10 +26,10 @@ def make_certificate(cert: Path, key: Path, now: datetime.datetime) -> None:
     new = ec.generate_private_key(ec.SECP256R1())
     pem, no_password = serialization.Encoding.PEM, serialization.NoEncryption()
     write_new_private(key, new.private_bytes(pem, serialization.PrivateFormat.PKCS8, no_password))
-    write_whole(cert, certificate_of(new, now).public_bytes(pem))
+    write_whole(cert, build_self_signed(new, now).public_bytes(pem))
 
 
-def certificate_of(key: ec.EllipticCurvePrivateKey, now: datetime.datetime) -> x509.Certificate:
+def build_self_signed(key: ec.EllipticCurvePrivateKey, now: datetime.datetime) -> x509.Certificate:
     """A certificate for this machine's loopback addresses, with every extension that Python 3.13 asks for."""
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "ringrift local cluster")])
     addresses = [x509.IPAddress(ipaddress.ip_address(it)) for it in ADDRESSES]

@@ -22,7 +22,7 @@ PIPE_S = 5.0  # to read the last output of a process that has ended
 TETHER = "p2p.local_cluster.tether"
 
 
-class EndedError(RingriftError):
+class ProcessExitedError(RingriftError):
     """A process ended without having been asked to."""
 
 
@@ -63,30 +63,30 @@ class ClusterProcess:
             start_new_session=True,
         )
         self.pid = process.pid
-        writing = asyncio.create_task(self._write(process), name=f"log of process {process.pid}")
+        writing = asyncio.create_task(self._copy_output_to_log(process), name=f"log of process {process.pid}")
         try:
             started()
             return await process.wait()
         finally:
-            await self._end(process)
+            await self._terminate(process)
             self.pid = None
             await asyncio.wait({writing}, timeout=PIPE_S)  # descendants may keep the pipe open
             writing.cancel()
 
     @property
-    def last_line(self) -> str:
+    def last_output_line(self) -> str:
         """The last line that the process wrote."""
         lines = self._tail.decode("utf-8", "replace").splitlines()
         return one_line(next((it for it in reversed(lines) if it.strip()), ""))
 
-    async def _write(self, process: asyncio.subprocess.Process) -> None:
+    async def _copy_output_to_log(self, process: asyncio.subprocess.Process) -> None:
         """Copy the output of the process to the log."""
         assert process.stdout is not None
         while content := await process.stdout.read(PART_BYTES):
             self._tail = (self._tail + content)[-TAIL_BYTES:]
             await asyncio.to_thread(self._log.write, content)
 
-    async def _end(self, process: asyncio.subprocess.Process) -> None:
+    async def _terminate(self, process: asyncio.subprocess.Process) -> None:
         """Send SIGTERM, and kill the process if it does not end in time."""
         if process.returncode is not None:
             return
@@ -97,7 +97,7 @@ class ClusterProcess:
         for task in waits:
             task.cancel()
         if process.returncode is None:
-            await asyncio.to_thread(kill_all, process.pid)
+            await asyncio.to_thread(kill_process_tree, process.pid)
             await process.wait()
 
 
@@ -106,7 +106,7 @@ def node_environment(inherited: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in inherited.items() if name not in SECRETS} | {"OMP_NUM_THREADS": "1"}
 
 
-def exit_text(code: int) -> str:
+def describe_exit_code(code: int) -> str:
     """How a process ended, in words."""
     if code >= 0:
         return f"exit code {code}"
@@ -116,7 +116,7 @@ def exit_text(code: int) -> str:
         return f"signal {-code}"
 
 
-def kill_all(pid: int) -> None:
+def kill_process_tree(pid: int) -> None:
     """Kill a child of this process with all its descendants. It is suspended first, so that it starts no others."""
     found: list[psutil.Process] = []
     with suppress(psutil.Error):

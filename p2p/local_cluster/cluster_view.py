@@ -50,13 +50,13 @@ class LocalClusterView:
         return not is_up and self.uptime_s < STARTUP_S and not any(node.restarts for node in self.nodes)
 
     @property
-    def leading(self) -> NodeStatus | None:
+    def leader_status(self) -> NodeStatus | None:
         """The status of the leader, or without one of any node that answers; None if none does."""
         statuses = [node.status for node in self.nodes if node.status is not None]
         return max(statuses, key=lambda it: (it.role == "leader", it.epoch), default=None)
 
     @property
-    def clusters(self) -> tuple[str, ...]:
+    def cluster_ids(self) -> tuple[str, ...]:
         """The ids of the clusters that the nodes belong to: one, once they have found each other."""
         ids = (node.status.cluster_id for node in self.nodes if node.status is not None)
         return tuple(dict.fromkeys(it for it in ids if it))
@@ -64,7 +64,7 @@ class LocalClusterView:
     @property
     def games_per_s(self) -> float | None:
         """Selfplay games per second of all nodes together; None if not measured yet."""
-        games = () if self.leading is None else self.leading.games
+        games = () if self.leader_status is None else self.leader_status.games
         rates = [it.games_per_h for it in games if it.games_per_h is not None]
         return sum(rates) / 3600 if rates else None
 
@@ -72,18 +72,18 @@ class LocalClusterView:
         """Selfplay games per hour of a node; None if not measured yet. Only the other nodes' statuses list a node."""
         if len(self.nodes) == 1:
             return None if self.games_per_s is None else 3600 * self.games_per_s
-        statuses = (self.leading, *(it.status for it in self.nodes))
+        statuses = (self.leader_status, *(it.status for it in self.nodes))
         rows = (row for status in statuses if status is not None for row in status.peers)
         return next((row.games_per_h for row in rows if row.node_id == node.plan.name), None)
 
 
-class NewOutcomes:
+class OutcomeDeduplicator:
     """Picks the new outcomes out of the leader's statuses, so that each is shown once, even when the leader changes."""
 
     def __init__(self) -> None:
         self._shown: tuple[ActivityLine, ...] = ()
 
-    def of(self, status: NodeStatus | None) -> list[ActivityLine]:
+    def filter_new(self, status: NodeStatus | None) -> list[ActivityLine]:
         """The outcomes that are new since the last status."""
         if status is None:
             return []
@@ -91,9 +91,9 @@ class NewOutcomes:
         return [it for it in status.recent if it not in before]
 
 
-def missing_champions(view: LocalClusterView) -> Iterator[str]:
+def describe_missing_champions(view: LocalClusterView) -> Iterator[str]:
     """What is missing until every game has a champion that every node has installed."""
-    leading = view.leading
+    leading = view.leader_status
     if leading is None:
         yield "no node has responded yet"
         return
@@ -102,12 +102,12 @@ def missing_champions(view: LocalClusterView) -> Iterator[str]:
         if champion is None:
             yield f"{game} has no champion yet"
             continue
-        late = [node.plan.name for node in view.nodes if installed(node, game) != champion.sha256]
+        late = [node.plan.name for node in view.nodes if installed_champion(node, game) != champion.sha256]
         if late:
             yield f"the {game} champion {short_digest(champion.sha256)} is not installed on {', '.join(late)}"
 
 
-def installed(node: NodeView, game: str) -> str | None:
+def installed_champion(node: NodeView, game: str) -> str | None:
     """The digest of the champion if a node says that it has installed it; None if it has none, or an older one."""
     status = node.status
     champion = None if status is None else status.champions.get(game)
@@ -117,7 +117,7 @@ def installed(node: NodeView, game: str) -> str | None:
     return champion.sha256 if where is not None and node.plan.name in where.nodes else None
 
 
-def own_jobs(node: NodeView) -> Sequence[JobStatusRow]:
+def running_jobs(node: NodeView) -> Sequence[JobStatusRow]:
     """The jobs that run on a node, from its own status: only that has their latest progress."""
     status = node.status
     return () if status is None else [it for it in status.jobs if it.node == node.plan.name and it.status == "running"]

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from time import monotonic
 
-from p2p.local_cluster.child import TETHER, exit_text, kill_all
+from p2p.local_cluster.child import TETHER, describe_exit_code, kill_process_tree
 from p2p.node.stop import MessageDisplay, Stop, signals
 from ringrift_core.backoff import backoff_s
 
@@ -27,7 +27,7 @@ SETTLED_S = 600.0  # a node that has run for this long is restarted without a lo
 
 
 @dataclass(frozen=True, slots=True)
-class Patience:
+class WatchdogTimeouts:
     """How long the guard waits, in seconds."""
 
     start_s: float = 300.0  # for the first report
@@ -35,13 +35,16 @@ class Patience:
     grace_s: float = 90.0  # for the node to stop its jobs and end
 
 
-async def guard(
-    arguments: Sequence[str], environment: Mapping[str, str], display: MessageDisplay, patience: Patience | None = None
+async def run_with_watchdog(
+    arguments: Sequence[str],
+    environment: Mapping[str, str],
+    display: MessageDisplay,
+    timeouts: WatchdogTimeouts | None = None,
 ) -> int:
     """Run `ringrift-p2p ARGUMENTS` until a signal arrives or the node exits cleanly; returns the exit code."""
     stop, failures = Stop(), 0
     with signals(stop, display), tempfile.TemporaryDirectory(prefix="ringrift-guard-") as folder:
-        process = WatchedNodeProcess(arguments, environment, Path(folder) / "notify", patience or Patience())
+        process = WatchedNodeProcess(arguments, environment, Path(folder) / "notify", timeouts or WatchdogTimeouts())
         while True:
             began = monotonic()
             code = await process.run(stop, display)
@@ -49,7 +52,7 @@ async def guard(
                 return code
             failures = 1 if monotonic() - began >= SETTLED_S else failures + 1
             pause_s = backoff_s(1.0, failures - 1, PAUSE_MAX_S)
-            display.show_message(f"the node exited with {exit_text(code)}; restarting it in {pause_s:g} s")
+            display.show_message(f"the node exited with {describe_exit_code(code)}; restarting it in {pause_s:g} s")
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
                     await stop.requested.wait()
@@ -60,14 +63,14 @@ class WatchedNodeProcess:
     """Runs the process of a node, once per call of `run`."""
 
     def __init__(
-        self, arguments: Sequence[str], environment: Mapping[str, str], address: Path, patience: Patience
+        self, arguments: Sequence[str], environment: Mapping[str, str], address: Path, timeouts: WatchdogTimeouts
     ) -> None:
         """`address`: where the node sends its reports."""
-        self._command = [sys.executable, "-P", "-m", TETHER, f"{patience.grace_s:g}", "p2p", *arguments]
-        silent_us = round(1e6 * patience.silent_s)
+        self._command = [sys.executable, "-P", "-m", TETHER, f"{timeouts.grace_s:g}", "p2p", *arguments]
+        silent_us = round(1e6 * timeouts.silent_s)
         self._environment = {**environment, "NOTIFY_SOCKET": str(address), "WATCHDOG_USEC": str(silent_us)}
         self._address = address
-        self._patience = patience
+        self._timeouts = timeouts
 
     async def run(self, stop: Stop, display: MessageDisplay) -> int:
         """Run it until it ends, stops working, or should stop; returns its exit code."""
@@ -79,12 +82,12 @@ class WatchedNodeProcess:
                 *self._command, env=self._environment, stdin=asyncio.subprocess.PIPE, start_new_session=True
             )
             ended = asyncio.create_task(process.wait())
-            silent = asyncio.create_task(self._silence(reports))
+            silent = asyncio.create_task(self._wait_for_silence(reports))
             stopping = asyncio.create_task(stop.requested.wait())
             try:
                 await asyncio.wait((ended, silent, stopping), return_when=asyncio.FIRST_COMPLETED)
                 if stopping.done() and not ended.done():
-                    await self._end(process, stop)
+                    await self._terminate(process, stop)
                 elif not ended.done():
                     display.show_message(
                         f"the node has not reported for {silent.result():g} s: it is hung and will be killed"
@@ -93,13 +96,13 @@ class WatchedNodeProcess:
                 for task in (silent, stopping):
                     task.cancel()
                 if process.returncode is None:
-                    await asyncio.to_thread(kill_all, process.pid)
+                    await asyncio.to_thread(kill_process_tree, process.pid)
                 code = await ended
         return code
 
-    async def _silence(self, reports: socket.socket) -> float:
+    async def _wait_for_silence(self, reports: socket.socket) -> float:
         """Wait until the node has not reported for too long; returns for how many seconds."""
-        loop, limit_s = asyncio.get_running_loop(), self._patience.start_s
+        loop, limit_s = asyncio.get_running_loop(), self._timeouts.start_s
         while True:
             try:
                 async with asyncio.timeout(limit_s):
@@ -110,13 +113,13 @@ class WatchedNodeProcess:
                     continue
                 return limit_s
             if content.startswith((b"READY=1", b"WATCHDOG=1")):
-                limit_s = self._patience.silent_s
+                limit_s = self._timeouts.silent_s
 
-    async def _end(self, process: asyncio.subprocess.Process, stop: Stop) -> None:
+    async def _terminate(self, process: asyncio.subprocess.Process, stop: Stop) -> None:
         """Ask the node to stop, and wait as long as it may take, or until a second signal."""
         with suppress(ProcessLookupError):
             process.send_signal(signal.SIGTERM)
         waits = [asyncio.create_task(process.wait()), asyncio.create_task(stop.at_once.wait())]
-        await asyncio.wait(waits, timeout=self._patience.grace_s, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait(waits, timeout=self._timeouts.grace_s, return_when=asyncio.FIRST_COMPLETED)
         for task in waits:
             task.cancel()

@@ -21,8 +21,8 @@ from managers.events.outcomes import ActivityLine
 from managers.runtime.every import every
 from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus
 from managers.runtime.supervisor import Supervisor
-from p2p.local_cluster.child import ClusterProcess, EndedError, exit_text
-from p2p.local_cluster.cluster_view import LocalClusterView, NewOutcomes, NodeView, missing_champions
+from p2p.local_cluster.child import ClusterProcess, ProcessExitedError, describe_exit_code
+from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, OutcomeDeduplicator, describe_missing_champions
 from p2p.local_cluster.plan import NodePlan
 from p2p.local_cluster.status_poller import POLL_S, TIMEOUT_S, StatusPoller
 from p2p.net.http_client import HttpClient
@@ -76,7 +76,7 @@ class LocalClusterSpec:
 
 
 @dataclass(frozen=True, slots=True)
-class ClusterResult:
+class LocalClusterResult:
     """How the cluster ended."""
 
     code: int  # exit code
@@ -85,7 +85,7 @@ class ClusterResult:
     view: LocalClusterView
 
 
-async def run_cluster(spec: LocalClusterSpec, display: ClusterDisplay) -> ClusterResult:
+async def run_cluster(spec: LocalClusterSpec, display: ClusterDisplay) -> LocalClusterResult:
     """Run until a signal arrives, time is up, every node has the champions, or every node has failed too often."""
     stop = Stop()
     with signals(stop, display):
@@ -102,34 +102,34 @@ class LocalCluster:
         self._began = time.monotonic()
         self._kill_now = asyncio.Event()
         self._reached = asyncio.Event()
-        self._hopeless = asyncio.Event()
+        self._all_failed = asyncio.Event()
         self._has_started = False
-        self._news = NewOutcomes()
+        self._news = OutcomeDeduplicator()
         self._given_up: set[str] = set()
         self._supervisor: Supervisor | None = None
         self._pollers = {plan.name: StatusPoller(plan, http) for plan in spec.plans}
-        self._children = {plan.name: self._child(plan) for plan in spec.plans}
-        self._kernels = None if spec.kernels_log is None else self._compiler(spec.kernels_log)
+        self._children = {plan.name: self._create_node_process(plan) for plan in spec.plans}
+        self._kernels = None if spec.kernels_log is None else self._create_compiler_process(spec.kernels_log)
 
-    async def run(self, stop: Stop) -> ClusterResult:
+    async def run(self, stop: Stop) -> LocalClusterResult:
         """Start everything, watch it until the cluster should end, and stop it."""
         stop.kill_now = self._kill_now.set
         async with Supervisor(
-            list(self._services()), np.random.default_rng(), on_change=self._on_status
+            list(self._build_services()), np.random.default_rng(), on_change=self._on_service_status
         ) as self._supervisor:
-            await self._until(stop.requested, self._reached, self._hopeless, minutes=self._spec.minutes)
+            await self._wait_for_any(stop.requested, self._reached, self._all_failed, minutes=self._spec.minutes)
             if self._spec.stays and self._reached.is_set() and not stop.requested.is_set():
-                self._display.show_message(self._ready_text)
-                await self._until(stop.requested, self._hopeless)
+                self._display.show_message(self._champion_ready_text)
+                await self._wait_for_any(stop.requested, self._all_failed)
             view, reached = self.view(), self._reached.is_set()
             if not stop.requested.is_set():
                 self._display.show_message(self._describe_stop_reason(view))
         code = stop.code if stop.requested.is_set() and not (self._spec.stays and reached) else 0
         if self._spec.until_champion and not reached and not stop.requested.is_set():
             code = NOT_REACHED
-        if self._hopeless.is_set():
+        if self._all_failed.is_set():
             code = NOT_REACHED
-        return ClusterResult(code, reached, time.monotonic() - self._began, view)
+        return LocalClusterResult(code, reached, time.monotonic() - self._began, view)
 
     def view(self) -> LocalClusterView:
         """The present state of the cluster."""
@@ -137,39 +137,39 @@ class LocalCluster:
         compiling = KERNELS in states and states[KERNELS].state is ServiceState.RUNNING
         is_ready = self._spec.stays and self._reached.is_set()
         return LocalClusterView(
-            nodes=tuple(self._node(plan, states.get(plan.name)) for plan in self._spec.plans),
+            nodes=tuple(self._build_node_view(plan, states.get(plan.name)) for plan in self._spec.plans),
             games=self._spec.games,
             uptime_s=time.monotonic() - self._began,
             goal="a champion on every node" if self._spec.until_champion and not is_ready else "",
-            ready=self._ready_text if is_ready else "",
+            ready=self._champion_ready_text if is_ready else "",
             kernels="compiling the rules of the game, only once on this machine" if compiling else "",
             has_started=self._has_started,
         )
 
     # ---- services ----
 
-    def _services(self) -> Iterable[Service]:
+    def _build_services(self) -> Iterable[Service]:
         for plan in self._spec.plans:
             run = partial(self._run_node, plan)
             stop_s = self._spec.drain_s + KILL_S
             yield Service(name=plan.name, run=run, budget=BUDGET, stop_timeout_s=stop_s)
-            yield Service(name=f"{plan.name} IS ASKED", run=partial(self._poll, plan))
-        yield Service(name="PICTURE", run=self._draw)
+            yield Service(name=f"{plan.name} IS ASKED", run=partial(self._poll_node_status, plan))
+        yield Service(name="PICTURE", run=self._refresh_display)
         if self._kernels is not None:
-            yield Service(name=KERNELS, run=partial(self._compile, self._kernels), once=True)
+            yield Service(name=KERNELS, run=partial(self._compile_kernels, self._kernels), once=True)
 
     async def _run_node(self, plan: NodePlan, _beat: Beat) -> None:
-        """Run a node process once; raises EndedError when it exits on its own, so that the Supervisor restarts it."""
+        """Run a node process once; raises ProcessExitedError when it exits on its own, so that the Supervisor restarts it."""
         child, poller = self._children[plan.name], self._pollers[plan.name]
-        poller.forget("starting")
+        poller.clear_status("starting")
         try:
             code = await child.run(lambda: None)
         finally:
-            poller.forget("not running")
-        last = f": {child.last_line}" if child.last_line else ""
-        raise EndedError(f"ended with {exit_text(code)}{last} ({plan.log})")
+            poller.clear_status("not running")
+        last = f": {child.last_output_line}" if child.last_output_line else ""
+        raise ProcessExitedError(f"ended with {describe_exit_code(code)}{last} ({plan.log_path})")
 
-    async def _poll(self, plan: NodePlan, beat: Beat) -> None:
+    async def _poll_node_status(self, plan: NodePlan, beat: Beat) -> None:
         poller, child = self._pollers[plan.name], self._children[plan.name]
 
         async def poll() -> None:
@@ -178,31 +178,31 @@ class LocalCluster:
 
         await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
-    async def _draw(self, beat: Beat) -> None:
+    async def _refresh_display(self, beat: Beat) -> None:
         async def draw() -> None:
             view = self.view()
             self._has_started = not view.is_starting
-            for outcome in self._news.of(view.leading):
+            for outcome in self._news.filter_new(view.leader_status):
                 self._display.show_outcome(outcome)
             self._display.show(view)
-            if self._spec.until_champion and self._has_started and next(missing_champions(view), None) is None:
+            if self._spec.until_champion and self._has_started and next(describe_missing_champions(view), None) is None:
                 self._reached.set()
 
         await every(POLL_S, draw, timeout_s=POLL_S, beat=beat)
 
-    async def _compile(self, child: ClusterProcess, _beat: Beat) -> None:
+    async def _compile_kernels(self, child: ClusterProcess, _beat: Beat) -> None:
         """Compile the kernels while the nodes find each other; their first jobs wait for that."""
         if code := await child.run(lambda: None):
-            raise EndedError(f"compiling ended with {exit_text(code)}: {child.last_line}")
+            raise ProcessExitedError(f"compiling ended with {describe_exit_code(code)}: {child.last_output_line}")
 
     # ---- ends ----
 
     @property
-    def _ready_text(self) -> str:
+    def _champion_ready_text(self) -> str:
         address = f"{self._spec.plans[0].url}/dashboard#games/new/against/{self._spec.games[0]}/champion"
         return f"Your champion is ready: play it at {address} (training continues until you press Ctrl-C)"
 
-    async def _until(self, *events: asyncio.Event, minutes: float | None = None) -> None:
+    async def _wait_for_any(self, *events: asyncio.Event, minutes: float | None = None) -> None:
         tasks = [asyncio.create_task(event.wait()) for event in events]
         try:
             timeout_s = None if minutes is None else 60 * minutes
@@ -212,16 +212,16 @@ class LocalCluster:
                 task.cancel()
 
     def _describe_stop_reason(self, view: LocalClusterView) -> str:
-        if self._hopeless.is_set():
+        if self._all_failed.is_set():
             return "all nodes have failed too many times; stopping"
         if self._reached.is_set():
             return "every node has installed the champions; stopping"
-        missing = "; ".join(missing_champions(view)) if self._spec.until_champion else ""
+        missing = "; ".join(describe_missing_champions(view)) if self._spec.until_champion else ""
         return f"{self._spec.minutes:g} minutes have passed{f', but {missing}' if missing else ''}; stopping"
 
     # ---- state and messages ----
 
-    def _node(self, plan: NodePlan, service: ServiceStatus | None) -> NodeView:
+    def _build_node_view(self, plan: NodePlan, service: ServiceStatus | None) -> NodeView:
         poller, child = self._pollers[plan.name], self._children[plan.name]
         running = service is not None and service.state is ServiceState.RUNNING and child.pid is not None
         return NodeView(
@@ -237,13 +237,13 @@ class LocalCluster:
             silence_reason=poller.silence_reason,
         )
 
-    def _on_status(self, status: ServiceStatus) -> None:
+    def _on_service_status(self, status: ServiceStatus) -> None:
         """Show messages about nodes that died or were given up on; stop the cluster when all were."""
         if status.name not in self._children:
             if status.state in {ServiceState.FAILED, ServiceState.BACKOFF}:
                 self._display.show_message(f"{status.name}: {status.last_error}")
             return
-        error = (status.last_error or "").removeprefix(f"{EndedError.__name__}: ")
+        error = (status.last_error or "").removeprefix(f"{ProcessExitedError.__name__}: ")
         if status.state is ServiceState.BACKOFF:
             self._display.show_message(f"{status.name} {error}; restarting it")
         elif status.state is ServiceState.FAILED:
@@ -254,19 +254,19 @@ class LocalCluster:
             self._display.show_message(f"{status.name} is not stopping")
         (self._given_up.add if status.state is ServiceState.FAILED else self._given_up.discard)(status.name)
         if len(self._given_up) == len(self._children):
-            self._hopeless.set()
+            self._all_failed.set()
 
-    def _child(self, plan: NodePlan) -> ClusterProcess:
+    def _create_node_process(self, plan: NodePlan) -> ClusterProcess:
         return ClusterProcess(
             "p2p",
             self._spec.arguments[plan.name],
-            log=plan.log,
+            log=plan.log_path,
             environment=self._spec.environment,
             grace_s=self._spec.drain_s,
             kill_now=self._kill_now,
         )
 
-    def _compiler(self, log: Path) -> ClusterProcess:
+    def _create_compiler_process(self, log: Path) -> ClusterProcess:
         environment, hurry = self._spec.environment, self._kill_now
         return ClusterProcess(
             KERNELS_MODULE, [], log=log, environment=environment, grace_s=KERNELS_GRACE_S, kill_now=hurry

@@ -17,7 +17,7 @@ PORT_STEP = 10  # between the ports of two nodes that share an address
 TOKEN_NAME = "cluster.token"  # noqa: S105 - the name of the file
 CERT_NAME, KEY_NAME = "cluster.pem", "cluster.key"
 LOG_NAME = "node.log"
-OWN = (  # settings that the plan sets for each node, with the option to use instead; "": there is none
+PER_NODE_SETTINGS = (  # settings that the plan sets for each node, with the option to use instead; "": there is none
     ("node.node_id", ""),
     ("node.peers", "--nodes"),
     ("node.host", ""),
@@ -58,7 +58,7 @@ class NodePlan:
         return f"{'http' if self.tls is None else 'https'}://{self.address}"
 
     @property
-    def log(self) -> Path:
+    def log_path(self) -> Path:
         """The log of its output."""
         return self.folder / "logs" / LOG_NAME
 
@@ -73,7 +73,9 @@ class SharedOptions:
     assignments: Mapping[str, str] | None = None  # by path: the text of the value
 
 
-def plan_of(node: NodeSettings, nodes: int, cores: int, *, many_hosts: bool, tls: bool = False) -> tuple[NodePlan, ...]:
+def plan_nodes(
+    node: NodeSettings, nodes: int, cores: int, *, many_hosts: bool, tls: bool = False
+) -> tuple[NodePlan, ...]:
     """Plan the nodes of a cluster in the folder `node.data_dir`, which share `cores`.
 
     `many_hosts`: all of 127.0.0.0/8 is this machine, as on Linux; then each node has its own address, and all use the
@@ -109,7 +111,7 @@ def plan_of(node: NodeSettings, nodes: int, cores: int, *, many_hosts: bool, tls
     )
 
 
-def arguments_of(plan: NodePlan, options_of_all: SharedOptions) -> list[str]:
+def build_node_arguments(plan: NodePlan, options_of_all: SharedOptions) -> list[str]:
     """The arguments of `ringrift-p2p` for a node."""
     options = {
         "--node-id": plan.name,
@@ -138,13 +140,13 @@ def arguments_of(plan: NodePlan, options_of_all: SharedOptions) -> list[str]:
     return argv + [arg for path, value in sets.items() for arg in ("--set", f"{path}={value}")]
 
 
-def assigned(texts: Sequence[str]) -> dict[str, str]:
+def parse_set_options(texts: Sequence[str]) -> dict[str, str]:
     """Split the assignments of `--set` into values by path; ConfigError for settings that the plan sets itself."""
     found = {}
     for text in texts:
         path, _, value = text.partition("=")
         found[path.strip()] = value
-    for path, option in OWN:
+    for path, option in PER_NODE_SETTINGS:
         if path in found:
             raise ConfigError(f"{path} is set separately for each node; {f'use {option}' if option else 'remove it'}")
     return found

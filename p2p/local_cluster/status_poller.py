@@ -30,7 +30,7 @@ class StatusPoller:
         """Poll the node; a missing or bad answer is noted in `silence_reason` and raises nothing."""
         try:
             async with asyncio.timeout(TIMEOUT_S):
-                status = NodeStatus.model_validate_json(await self._get())
+                status = NodeStatus.model_validate_json(await self._fetch_status())
         except TimeoutError:
             self.status, self.silence_reason = None, f"no answer in {TIMEOUT_S:g} s"
         except (aiohttp.ClientError, OSError) as error:
@@ -39,17 +39,17 @@ class StatusPoller:
             kind = "of another version" if isinstance(error, ValidationError) else str(error)
             self.status, self.silence_reason = None, f"its response is unusable ({kind})"
         else:
-            stranger = status.node_id != self._name
-            self.status = None if stranger else status
+            is_foreign = status.node_id != self._name
+            self.status = None if is_foreign else status
             self.silence_reason = (
-                (f"a different node ({status.node_id}) is responding at this address") if stranger else ""
+                (f"a different node ({status.node_id}) is responding at this address") if is_foreign else ""
             )
 
-    def forget(self, reason: str) -> None:
+    def clear_status(self, reason: str) -> None:
         """Drop the status because the process does not run; `reason` becomes the reason in `silence_reason`."""
         self.status, self.silence_reason = None, reason
 
-    async def _get(self) -> bytes:
+    async def _fetch_status(self) -> bytes:
         try:
             response = await self._http.request(
                 "GET", self._address, "/status", limits=LIMITS, bytes_max=RESPONSE_BYTES_MAX

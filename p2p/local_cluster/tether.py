@@ -23,12 +23,12 @@ def main(arguments: list[str]) -> None:
     nothing = os.open(os.devnull, os.O_RDONLY)
     os.dup2(nothing, STDIN)
     os.close(nothing)
-    threading.Thread(target=end_with, args=(pipe, grace_s), daemon=True, name="tether").start()
+    threading.Thread(target=exit_when_pipe_closes, args=(pipe, grace_s), daemon=True, name="tether").start()
     sys.argv[1:] = arguments[2:]
     runpy.run_module(module, run_name="__main__", alter_sys=True)
 
 
-def end_with(pipe: int, grace_s: float) -> None:
+def exit_when_pipe_closes(pipe: int, grace_s: float) -> None:
     """Wait until the other end of a pipe is closed, then end this process."""
     while os.read(pipe, 1):
         pass

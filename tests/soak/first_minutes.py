@@ -25,7 +25,7 @@ from pathlib import Path
 import aiohttp
 
 from config.node_section import NodeSettings
-from p2p.local_cluster.plan import plan_of
+from p2p.local_cluster.plan import plan_nodes
 from tests.browser.chromium import Page, chromium
 from tests.ports import free_port
 
@@ -206,7 +206,7 @@ async def watch(folder: Path, *, compiled: bool) -> dict:
     """One demo and its figures."""
     await asyncio.to_thread(folder.mkdir, parents=True)
     port, run = free_port(), Run()
-    plans = plan_of(NodeSettings(port=port), NODES, NODES, many_hosts=sys.platform == "linux", tls=False)
+    plans = plan_nodes(NodeSettings(port=port), NODES, NODES, many_hosts=sys.platform == "linux", tls=False)
     async with (
         chromium(folder / "profile") as page,
         aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=20)) as http,

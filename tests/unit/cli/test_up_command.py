@@ -18,13 +18,13 @@ from p2p.cli.up import (
     require_free_ports,
 )
 from p2p.local_cluster.cluster_view import LocalClusterView
-from p2p.local_cluster.nodes import ClusterResult
-from p2p.local_cluster.plan import NodePlan, plan_of
+from p2p.local_cluster.nodes import LocalClusterResult
+from p2p.local_cluster.plan import NodePlan, plan_nodes
 from ringrift_core.errors import RingriftError
 
 
 def plans(folder: Path, port: int = 8770) -> tuple[NodePlan, ...]:
-    return plan_of(NodeSettings(data_dir=folder, port=port), 2, 2, many_hosts=False)
+    return plan_nodes(NodeSettings(data_dir=folder, port=port), 2, 2, many_hosts=False)
 
 
 def test_every_port_that_is_taken_is_named(tmp_path: Path):
@@ -53,7 +53,7 @@ def test_the_token_of_a_cluster_is_made_once_for_its_user_alone(tmp_path: Path):
 
 
 def test_the_certificate_of_a_cluster_is_made_once_for_every_size(tmp_path: Path):
-    few, many = (plan_of(NodeSettings(data_dir=tmp_path), it, 2, many_hosts=True, tls=True) for it in (1, 64))
+    few, many = (plan_nodes(NodeSettings(data_dir=tmp_path), it, 2, many_hosts=True, tls=True) for it in (1, 64))
     assert few[0].tls is not None
     cert, key = few[0].tls
     ensure_certificate(few[0])
@@ -76,7 +76,7 @@ def test_certificates_are_refused(tmp_path: Path):
 
 
 def test_the_last_words_name_the_files_and_how_to_play(tmp_path: Path):
-    ending = ClusterResult(0, True, 600.0, LocalClusterView((), ("hex8_2p",), 600.0))
+    ending = LocalClusterResult(0, True, 600.0, LocalClusterView((), ("hex8_2p",), 600.0))
     words = format_final_summary(ending, 900.0, {"hex8_2p": ("/a/canonical_hex8_2p.pth", "/b/canonical_hex8_2p.pth")})
     assert words[0] == "took 10 min, and 15 min of CPU time across all processes"
     assert words[1:3] == [

@@ -18,11 +18,11 @@ from managers.state.commands import Join
 from p2p.cli.loop_screen import BackgroundWriter, PlainTextDisplay
 from p2p.cli.up_screen import JsonClusterDisplay
 from p2p.cli.up_view import CLUSTER_RENDERER, render_cluster
-from p2p.local_cluster.cluster_view import LocalClusterView, NewOutcomes, NodeView, missing_champions
-from p2p.local_cluster.plan import plan_of
+from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, OutcomeDeduplicator, describe_missing_champions
+from p2p.local_cluster.plan import plan_nodes
 from tests.commanded import GAME, alone, digest
 
-PLANS = plan_of(NodeSettings(data_dir=Path("/data/c")), 3, 4, many_hosts=True)
+PLANS = plan_nodes(NodeSettings(data_dir=Path("/data/c")), 3, 4, many_hosts=True)
 CHAMPION = digest(1)
 
 
@@ -84,20 +84,20 @@ def test_outcomes_stand_before_the_nodes_and_what_is_missing_is_named():
 def test_the_cluster_is_told_of_by_the_node_that_leads_whoever_has_the_highest_epoch():
     leading = said("node-2", role="leader", epoch=5)
     late = said("node-1", role="follower", epoch=9)
-    assert sight(late, leading, None).leading is leading
-    assert sight(late, None, None).leading is late
-    assert sight(None, None, None).leading is None
+    assert sight(late, leading, None).leader_status is leading
+    assert sight(late, None, None).leader_status is late
+    assert sight(None, None, None).leader_status is None
 
 
 def test_nothing_is_missing_once_every_node_says_that_it_has_the_champion():
     everybody = [said(plan.name) for plan in PLANS]
-    assert list(missing_champions(sight(*everybody))) == []
-    assert list(missing_champions(sight(None, None, None))) == ["no node has responded yet"]
+    assert list(describe_missing_champions(sight(*everybody))) == []
+    assert list(describe_missing_champions(sight(None, None, None))) == ["no node has responded yet"]
     other = said("node-3").model_copy(
         update={"champions": {GAME: everybody[0].champions[GAME].model_copy(update={"sha256": digest(2)})}}
     )
-    assert list(missing_champions(sight(*everybody[:2], other))) != []
-    assert list(missing_champions(sight(everybody[0], everybody[1], said("node-3", champions={})))) != []
+    assert list(describe_missing_champions(sight(*everybody[:2], other))) != []
+    assert list(describe_missing_champions(sight(everybody[0], everybody[1], said("node-3", champions={})))) != []
 
 
 def test_trainings_are_shown_before_games_however_many_there_are():
@@ -124,11 +124,11 @@ def test_plain_lines_tell_each_outcome_once_whoever_leads():
         return ActivityLine(at=3.0, event="e", game=GAME, weight="outcome", text=text)
 
     first, second = said("node-1", recent=(told("one"),)), said("node-2", recent=(told("one"), told("two")))
-    out, news = io.StringIO(), NewOutcomes()
+    out, news = io.StringIO(), OutcomeDeduplicator()
     with BackgroundWriter() as writer:
         screen = PlainTextDisplay(writer, out, CLUSTER_RENDERER)
         for found in (sight(first, None, None), sight(None, None, None), sight(None, second, None)):
-            for outcome in news.of(found.leading):
+            for outcome in news.filter_new(found.leader_status):
                 screen.show_outcome(outcome)
             screen.show(found)
     lines = out.getvalue().splitlines()
@@ -140,7 +140,7 @@ def test_a_missing_majority_is_shown_only_after_the_start():
     health = said("node-1").health.model_copy(update={"status": "failing", "reasons": ("no majority",)})
     starting = replace(sight(*(said(plan.name, health=health) for plan in PLANS)), uptime_s=10.0)
     assert shown(starting)[1:] == list(CLUSTER_RENDERER.summary(starting).values()) == ["starting the nodes"]
-    crashed = replace(sight(starting.leading, None, None), uptime_s=10.0)
+    crashed = replace(sight(starting.leader_status, None, None), uptime_s=10.0)
     for view in (replace(starting, has_started=True), replace(starting, uptime_s=61.0), crashed):
         assert "node-1 is failing" in shown(view)[1]
         assert "node-1: failing" in CLUSTER_RENDERER.summary(view).values()

@@ -10,18 +10,18 @@ from hypothesis import strategies as st
 from config.environment import PORT_MAX, ConfigError
 from config.loading import load_settings, parse_override
 from config.node_section import NodeSettings
-from p2p.local_cluster.plan import NodePlan, SharedOptions, arguments_of, assigned, plan_of
+from p2p.local_cluster.plan import NodePlan, SharedOptions, build_node_arguments, parse_set_options, plan_nodes
 
 NODE = NodeSettings(data_dir=Path("/data/c"))
 
 
 def plans(nodes: int, cores: int = 2, *, many_hosts: bool = True, port: int = 8770) -> tuple[NodePlan, ...]:
-    return plan_of(NODE.model_copy(update={"port": port}), nodes, cores, many_hosts=many_hosts)
+    return plan_nodes(NODE.model_copy(update={"port": port}), nodes, cores, many_hosts=many_hosts)
 
 
 def told(plan: NodePlan, given_: SharedOptions) -> dict[str, object]:
     """The settings that the arguments of a node stand for, by path."""
-    words = arguments_of(plan, given_)
+    words = build_node_arguments(plan, given_)
     pairs = list(zip(words[::2], words[1::2], strict=True))
     sets = dict(parse_override(value) for name, value in pairs if name == "--set")
     return {**{name: value for name, value in pairs if name != "--set"}, **sets}
@@ -92,8 +92,8 @@ def test_what_a_node_is_told_are_settings_and_no_secrets(tmp_path: Path):
 
 
 def test_what_the_plan_makes_cannot_be_said_for_all_nodes_alike():
-    assert assigned(["training.steps=5", "games=[hex8_2p]"]) == {"training.steps": "5", "games": "[hex8_2p]"}
+    assert parse_set_options(["training.steps=5", "games=[hex8_2p]"]) == {"training.steps": "5", "games": "[hex8_2p]"}
     with pytest.raises(ConfigError, match="use --port"):
-        assigned(["node.port=1"])
+        parse_set_options(["node.port=1"])
     with pytest.raises(ConfigError, match="remove it"):
-        assigned([" node.node_id = a"])
+        parse_set_options([" node.node_id = a"])

@@ -9,8 +9,8 @@ import pytest
 
 from config.node_section import NodeSettings
 from managers.runtime.service import Beat, Service
-from p2p.local_cluster.nodes import ClusterResult, LocalCluster, LocalClusterSpec
-from p2p.local_cluster.plan import plan_of
+from p2p.local_cluster.nodes import LocalCluster, LocalClusterResult, LocalClusterSpec
+from p2p.local_cluster.plan import plan_nodes
 from p2p.node.stop import Stop
 from tests.virtual_time import run_virtual
 
@@ -28,7 +28,7 @@ class Screen:
 class Crowned(LocalCluster):
     """Has no nodes, and its champion at once."""
 
-    def _services(self) -> Iterable[Service]:
+    def _build_services(self) -> Iterable[Service]:
         async def crown(_beat: Beat) -> None:
             self._reached.set()
 
@@ -37,9 +37,9 @@ class Crowned(LocalCluster):
 
 @pytest.mark.parametrize("stays", [False, True])
 def test_only_a_cluster_that_stays_outlives_its_champion_and_its_time_limit(tmp_path: Path, stays: bool):
-    plans = plan_of(NodeSettings(data_dir=tmp_path), 1, 1, many_hosts=False, tls=False)
+    plans = plan_nodes(NodeSettings(data_dir=tmp_path), 1, 1, many_hosts=False, tls=False)
     order = LocalClusterSpec(plans, {"node-1": []}, {}, ("hex8_2p",), 1.0, MINUTES, until_champion=True, stays=stays)
-    screen, results = Screen(), list[ClusterResult]()
+    screen, results = Screen(), list[LocalClusterResult]()
 
     async def body() -> None:
         stop = Stop()
